@@ -31,6 +31,7 @@
 
 use bytes::Buf;
 
+use crate::checksum;
 use crate::id::{Incarnation, PartitionIndex, SegmentId, TopicId, TopicPartition};
 use crate::limits;
 use crate::metadata::PlannedSlice;
@@ -141,7 +142,7 @@ impl ManifestPage {
             bytes.extend_from_slice(&narrow(slice.end_offset.since(slice.base_offset)).to_be_bytes());
             bytes.extend_from_slice(&[0; 4]);
         }
-        let checksum = crc32c::crc32c(&bytes);
+        let checksum = checksum::crc32c(&bytes);
         bytes.extend_from_slice(&checksum.to_be_bytes());
         bytes
     }
@@ -165,7 +166,7 @@ impl ManifestPage {
             return Err(ManifestPageError::UnknownVersion { version });
         }
         let stored = u32::from_be_bytes(*checksum);
-        let computed = crc32c::crc32c(content);
+        let computed = checksum::crc32c(content);
         if stored != computed {
             return Err(ManifestPageError::Checksum { stored, computed });
         }

@@ -19,6 +19,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::checksum;
 use crate::id::{Incarnation, PageId, PartitionIndex, SegmentId, TopicPartition};
 
 mod backup;
@@ -136,7 +137,7 @@ impl fmt::Display for SegmentKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.merged {
             None => {
-                let folder = crc32c::crc32c(&self.segment.to_bytes()) % SEGMENT_FOLDERS;
+                let folder = checksum::crc32c(&self.segment.to_bytes()) % SEGMENT_FOLDERS;
                 write!(f, "{}{}", segment_folder(self.incarnation, folder), self.segment)
             }
             Some(on) => {

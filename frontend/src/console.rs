@@ -9,6 +9,7 @@
 use axum::body::Body;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
+use carnax_core::checksum;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use http::header::{
@@ -32,7 +33,7 @@ struct Asset {
 impl Asset {
     /// Depends only on the content, so that all processes of a build return the same tag.
     fn tag(&self) -> HeaderValue {
-        let tag = format!("\"{:x}-{:08x}\"", self.content.len(), crc32c::crc32c(self.content));
+        let tag = format!("\"{:x}-{:08x}\"", self.content.len(), checksum::crc32c(self.content));
         HeaderValue::try_from(tag).expect("quoted hexadecimal digits are a valid header value")
     }
 }

@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use carnax_core::checksum;
 use carnax_core::offset::ByteRange;
 use carnax_core::usage::StoreRequests;
 use futures::FutureExt;
@@ -221,7 +222,7 @@ fn checksum(file: &File) -> io::Result<u32> {
         match file.read_at(&mut buffer, position)? {
             0 => return Ok(crc),
             read => {
-                crc = crc32c::crc32c_append(crc, &buffer[..read]);
+                crc = checksum::append_crc32c(crc, &buffer[..read]);
                 position += read as u64;
             }
         }

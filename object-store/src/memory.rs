@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
+use carnax_core::checksum;
 use carnax_core::offset::ByteRange;
 use carnax_core::usage::StoreRequests;
 use futures::FutureExt;
@@ -136,7 +137,7 @@ impl ObjectStore for MemoryStore {
             if state.objects.get(key).map(|object| &object.version) != expected.as_ref() {
                 return Err(ObjectStoreError::version_mismatch(key, expected));
             }
-            let crc32c = crc32c::crc32c(&bytes);
+            let crc32c = checksum::crc32c(&bytes);
             Ok(state.insert(key, bytes, crc32c))
         };
         ready(swap()).boxed()

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use carnax_core::checksum;
 
 /// The content of an object in chunks, with its length and checksum. Cheap to clone, so that retries send the same
 /// chunks.
@@ -19,7 +20,7 @@ pub struct Payload {
 impl Payload {
     /// Creates a payload and computes its checksum.
     pub fn new(chunks: Vec<Bytes>) -> Self {
-        let crc32c = chunks.iter().fold(0, |crc, chunk| crc32c::crc32c_append(crc, chunk));
+        let crc32c = chunks.iter().fold(0, |crc, chunk| checksum::append_crc32c(crc, chunk));
         Self::with_checksum(chunks, crc32c)
     }
 

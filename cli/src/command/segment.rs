@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
+use carnax_core::checksum;
 use carnax_core::limits;
 use carnax_core::record::Batch;
 use carnax_core::segment::{BatchEntry, Footer, SliceEntry};
@@ -124,7 +125,7 @@ fn examine_slice(object: &Bytes, footer: &Footer, slice: &SliceEntry) -> SliceRe
         position: slice.bytes.start,
         length: slice.bytes.length,
         crc32c: format!("{:08x}", slice.crc32c),
-        verified: bytes.is_some_and(|bytes| crc32c::crc32c(&bytes) == slice.crc32c),
+        verified: bytes.is_some_and(|bytes| checksum::crc32c(&bytes) == slice.crc32c),
         batches: footer.batches_of(slice).iter().map(|batch| examine_batch(object, batch)).collect(),
     }
 }

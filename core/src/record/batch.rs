@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::checksum::combine_crc32c;
+use crate::checksum;
 use crate::limits;
 use crate::time::Timestamp;
 
@@ -104,11 +104,11 @@ impl Batch {
     /// corrupt: [verify](Self::verify_checksum) it first.
     pub fn append_to_crc32c(&self, crc32c: u32) -> u32 {
         let (uncovered, covered) = self.bytes.split_at(CRC_COVERS_FROM);
-        let crc32c = crc32c::crc32c_append(crc32c, uncovered);
+        let crc32c = checksum::append_crc32c(crc32c, uncovered);
         if covered.len() < COMBINED_BYTES_MIN {
-            return crc32c::crc32c_append(crc32c, covered);
+            return checksum::append_crc32c(crc32c, covered);
         }
-        combine_crc32c(crc32c, self.header.crc, covered.len() as u64)
+        checksum::combine_crc32c(crc32c, self.header.crc, covered.len() as u64)
     }
 
     /// Verifies a batch from a client: checksum, codec, attributes, counts and limits. Does not decompress or parse

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::checksum;
 use crate::limits;
 use crate::time::Timestamp;
 
@@ -240,7 +241,7 @@ fn seal(bytes: &mut [u8], header: BatchHeader) {
     let mut fixed = Vec::with_capacity(BATCH_HEADER_BYTES);
     BatchHeader { batch_length, ..header }.write(&mut fixed);
     bytes[..BATCH_HEADER_BYTES].copy_from_slice(&fixed);
-    let crc = crc32c::crc32c(&bytes[CRC_COVERS_FROM..]);
+    let crc = checksum::crc32c(&bytes[CRC_COVERS_FROM..]);
     bytes[CRC_AT..CRC_COVERS_FROM].copy_from_slice(&crc.to_be_bytes());
 }
 

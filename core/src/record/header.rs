@@ -2,6 +2,7 @@
 
 use bytes::{Buf, Bytes};
 
+use crate::checksum;
 use crate::limits;
 use crate::time::Timestamp;
 
@@ -88,7 +89,7 @@ impl BatchHeader {
         for part in batch {
             let skipped = not_covered.min(part.len());
             not_covered -= skipped;
-            computed = crc32c::crc32c_append(computed, &part[skipped..]);
+            computed = checksum::append_crc32c(computed, &part[skipped..]);
         }
         if computed == self.crc { Ok(()) } else { Err(BatchError::Checksum { stored: self.crc, computed }) }
     }

@@ -1,5 +1,6 @@
 //! Modifies the header fields of a batch that a server sets.
 
+use crate::checksum;
 use crate::offset::Offset;
 use crate::time::Timestamp;
 
@@ -33,7 +34,7 @@ pub fn stamp_append_time(batch: &mut [u8], append_time: Timestamp) {
     // The timestamp type is bit 3 of the low byte of the attributes.
     header[CRC_COVERS_FROM + 1] |= Attributes::LOG_APPEND_TIME.to_le_bytes()[0];
     header[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8].copy_from_slice(&append_time.millis().to_be_bytes());
-    let crc = crc32c::crc32c(&batch[CRC_COVERS_FROM..]);
+    let crc = checksum::crc32c(&batch[CRC_COVERS_FROM..]);
     batch[CRC_AT..CRC_COVERS_FROM].copy_from_slice(&crc.to_be_bytes());
 }
 

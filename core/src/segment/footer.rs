@@ -2,6 +2,7 @@
 
 use bytes::{Buf, Bytes};
 
+use crate::checksum;
 use crate::id::{PartitionIndex, TopicId, TopicPartition};
 use crate::limits;
 use crate::offset::{ByteRange, Offset};
@@ -98,7 +99,7 @@ impl Footer {
         let at = usize::try_from(length).ok().and_then(|length| before.len().checked_sub(length));
         let at = at.ok_or(SegmentError::TailTooShort { needed: object_size - start })?;
         let footer = &before[at..];
-        let computed = crc32c::crc32c_append(crc32c::crc32c(footer), &trailer[..4]);
+        let computed = checksum::append_crc32c(checksum::crc32c(footer), &trailer[..4]);
         if computed != stored {
             return Err(SegmentError::Checksum { what: "segment footer", stored, computed });
         }
@@ -163,7 +164,7 @@ impl Footer {
             let (bytes, remaining) = rest
                 .split_at_checked(length)
                 .ok_or(SegmentError::InvalidFooter { problem: "a slice exceeds the object" })?;
-            let computed = crc32c::crc32c(bytes);
+            let computed = checksum::crc32c(bytes);
             if computed != slice.crc32c {
                 return Err(SegmentError::Checksum { what: "segment slice", stored: slice.crc32c, computed });
             }

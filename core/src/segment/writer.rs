@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::checksum::combine_crc32c;
+use crate::checksum;
 use crate::id::TopicPartition;
 use crate::limits;
 use crate::metadata::UnitSlice;
@@ -123,7 +123,7 @@ impl SegmentWriter {
         let size = self.size();
         let mut parts = Vec::with_capacity(self.batches + 1);
         parts.push(Bytes::from_static(&MAGIC_AND_VERSION));
-        let mut crc32c = crc32c::crc32c(&MAGIC_AND_VERSION);
+        let mut crc32c = checksum::crc32c(&MAGIC_AND_VERSION);
         let mut units: Vec<Vec<UnitSlice>> = (0..self.units).map(|_| Vec::new()).collect();
         let mut tail =
             Vec::with_capacity(layout::footer_bytes(self.slices.len(), self.batches) + TRAILER_BYTES);
@@ -133,7 +133,7 @@ impl SegmentWriter {
         for (on, slice) in &self.slices {
             slice.write_entry(*on, position, &mut tail);
             slice.place_units(*on, position, &mut units);
-            crc32c = combine_crc32c(crc32c, slice.crc32c, slice.length);
+            crc32c = checksum::combine_crc32c(crc32c, slice.crc32c, slice.length);
             position += slice.length;
         }
         for batch in self.slices.into_values().flat_map(|slice| slice.batches) {
@@ -142,10 +142,10 @@ impl SegmentWriter {
         }
         let footer_length = count(tail.len());
         tail.extend_from_slice(&footer_length.to_be_bytes());
-        let footer_crc32c = crc32c::crc32c(&tail);
+        let footer_crc32c = checksum::crc32c(&tail);
         tail.extend_from_slice(&footer_crc32c.to_be_bytes());
         tail.extend_from_slice(&MAGIC_AND_VERSION);
-        crc32c = crc32c::crc32c_append(crc32c, &tail);
+        crc32c = checksum::append_crc32c(crc32c, &tail);
         let mut chunks = join_small(&parts);
         chunks.push(tail.into());
         SealedSegment { chunks, size, crc32c, units }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
+use carnax_core::checksum;
 use carnax_kafka::message::metadata::Broker;
 
 /// Node ids have 30 bits: Java clients use the numbers above 2³⁰ for their coordinator connections.
@@ -37,7 +38,7 @@ impl AdvertisedAddress {
 
     /// A number that depends only on the address: frontends behind one address are one broker.
     pub(super) fn node_id(&self) -> i32 {
-        let hash = crc32c::crc32c(self.to_string().as_bytes());
+        let hash = checksum::crc32c(self.to_string().as_bytes());
         i32::try_from(hash >> (u32::BITS - NODE_ID_BITS)).unwrap_or_default()
     }
 

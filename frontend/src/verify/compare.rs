@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use carnax_core::checksum;
 use carnax_core::id::{Incarnation, SegmentId, SegmentNumber};
 use carnax_core::object_key::{
     ArchiveKey, BOOTSTRAP, BackupOffKey, INCARNATION, PageKey, SegmentKey, SnapshotKey, SnapshotPartKey,
@@ -134,7 +135,7 @@ impl KnownObjects {
 }
 
 fn checksum(key: &str) -> u32 {
-    crc32c::crc32c(key.as_bytes())
+    checksum::crc32c(key.as_bytes())
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! be empty or contain the append time, and their headers contain the final offsets.
 
 use bytes::Bytes;
+use carnax_core::checksum;
 use carnax_core::metadata::{Manifest, ManifestSlice};
 use carnax_core::offset::ByteRange;
 use carnax_core::record::Batch;
@@ -115,7 +116,7 @@ impl<'a> Examination<'a> {
 
     /// Checks the checksum of a slice, which may be unreferenced.
     fn checksum(&mut self, slice: &SliceEntry, object: &Bytes) {
-        let computed = part(object, slice.bytes).map(|bytes| crc32c::crc32c(&bytes));
+        let computed = part(object, slice.bytes).map(|bytes| checksum::crc32c(&bytes));
         if computed != Some(slice.crc32c) {
             let detail = format!("checksum mismatch in bytes {} of partition {}", slice.bytes, slice.on);
             self.damaged(detail, Vec::new());

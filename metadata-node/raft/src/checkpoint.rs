@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use carnax_core::checksum;
 use carnax_core::id::LogIndex;
 use carnax_metadata_state::{State, snapshot};
 use tokio::sync::Notify;
@@ -100,7 +101,7 @@ struct Crc(u32);
 
 impl Write for Crc {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 = crc32c::crc32c_append(self.0, bytes);
+        self.0 = checksum::append_crc32c(self.0, bytes);
         Ok(bytes.len())
     }
 

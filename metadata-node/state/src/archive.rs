@@ -28,6 +28,7 @@ mod chain;
 mod holdings;
 
 use bytes::{Buf, Bytes};
+use carnax_core::checksum;
 use carnax_core::id::{ClusterId, Incarnation, LogIndex};
 use carnax_core::limits::COMMAND_BYTES_MAX;
 
@@ -93,7 +94,7 @@ pub fn encode(cluster: ClusterId, incarnation: Incarnation, entries: &[ArchivedE
     for number in [incarnation.0, first.index.0, last.index.0] {
         out.extend_from_slice(&number.to_be_bytes());
     }
-    let checksum = crc32c::crc32c(&out);
+    let checksum = checksum::crc32c(&out);
     out.extend_from_slice(&checksum.to_be_bytes());
     let mut expected = first.index.0;
     for entry in entries {
@@ -127,7 +128,7 @@ pub fn decode(
     let found_incarnation = Incarnation(fields.get_u64());
     let first = fields.get_u64();
     let last = fields.get_u64();
-    if crc32c::crc32c(&header[..HEADER_BYTES - 4]) != fields.get_u32() {
+    if checksum::crc32c(&header[..HEADER_BYTES - 4]) != fields.get_u32() {
         return Err(ArchiveError::Damaged { at: 0 });
     }
     if found_cluster != cluster || found_incarnation != incarnation {
@@ -161,7 +162,7 @@ fn next_entry(rest: &mut Bytes, index: LogIndex) -> Option<ArchivedEntry> {
 }
 
 fn checksum_of(entry: &ArchivedEntry) -> u32 {
-    let index = crc32c::crc32c(&entry.index.0.to_be_bytes());
-    let term = crc32c::crc32c_append(index, &entry.term.to_be_bytes());
-    crc32c::crc32c_append(term, &entry.bytes)
+    let index = checksum::crc32c(&entry.index.0.to_be_bytes());
+    let term = checksum::append_crc32c(index, &entry.term.to_be_bytes());
+    checksum::append_crc32c(term, &entry.bytes)
 }

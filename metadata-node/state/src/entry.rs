@@ -9,6 +9,7 @@
 //! A node stops at a version, feature level or command that it does not know: if one node skipped an entry that others
 //! applied, their states would differ.
 
+use carnax_core::checksum;
 use carnax_core::limits;
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -83,7 +84,7 @@ impl Entry {
         let mut bytes = vec![VERSION, 0, 0, 0, 0];
         rmp_serde::encode::write_named(&mut bytes, self)
             .expect("commands have no map keys or types that fail");
-        let checksum = crc32c::crc32c(&bytes[HEADER_BYTES..]);
+        let checksum = checksum::crc32c(&bytes[HEADER_BYTES..]);
         bytes[1..HEADER_BYTES].copy_from_slice(&checksum.to_be_bytes());
         bytes
     }
@@ -111,7 +112,7 @@ impl Entry {
         if version != VERSION {
             return Err(EntryError::UnknownVersion { version });
         }
-        if crc32c::crc32c(content) != u32::from_be_bytes(checksum) {
+        if checksum::crc32c(content) != u32::from_be_bytes(checksum) {
             return Err(EntryError::Checksum);
         }
         // The level is checked first: an entry of a higher level may contain unknown commands.

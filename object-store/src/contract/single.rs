@@ -1,6 +1,7 @@
 //! Tests with one caller.
 
 use bytes::Bytes;
+use carnax_core::checksum;
 use carnax_core::offset::ByteRange;
 
 use super::{assert_mismatch, assert_not_found, put, read};
@@ -15,7 +16,7 @@ pub(super) async fn put_creates_an_object_once(store: &dyn ObjectStore) {
 
     let chunks = vec![Bytes::from_static(b"one "), Bytes::new(), Bytes::from_static(b"object")];
     let payload = Payload::new(chunks);
-    assert_eq!(payload.crc32c(), crc32c::crc32c(b"one object"));
+    assert_eq!(payload.crc32c(), checksum::crc32c(b"one object"));
     store.put_if_absent(key, payload.clone()).await.expect("the key is free");
 
     let head = store.head(key).await.expect("the object exists");

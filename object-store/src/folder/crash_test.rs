@@ -110,7 +110,7 @@ async fn counter(folder: &Path) -> u64 {
 
 /// The expected content of a key: a few bytes to half a MiB, in several chunks.
 fn content(key: &str) -> Payload {
-    let seed = crc32c::crc32c(key.as_bytes());
+    let seed = checksum::crc32c(key.as_bytes());
     let repetitions = 1 + usize::try_from(seed % 1_000).expect("small");
     let chunk = Bytes::from(format!("{key} {seed:08x} ").repeat(16));
     Payload::new(vec![chunk; repetitions])

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use aws_sdk_s3::primitives::{ByteStream, SdkBody};
 use aws_sdk_s3::types::{ChecksumAlgorithm, Delete, Error as KeyError, ObjectIdentifier};
 use aws_smithy_runtime_api::http::Request;
+use carnax_core::checksum;
 use md5::{Digest, Md5};
 
 use super::S3Store;
@@ -47,7 +48,7 @@ impl S3Store {
             // The server stores no checksums, so the content is compared.
             None => {
                 let (bytes, _) = self.read(key, GetRange::WholeUpTo(head.size)).await.map_err(unknown)?;
-                Some(crc32c::crc32c(&bytes))
+                Some(checksum::crc32c(&bytes))
             }
             stored => stored,
         };

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 
+use carnax_core::checksum;
 use carnax_metadata_state::State;
 use carnax_metadata_state::snapshot::{self, Limits};
 
@@ -15,7 +16,7 @@ pub(super) fn write(mut to: impl Write, meta: &SnapshotMeta, state: &State) -> i
     let meta = rmp_serde::to_vec_named(meta).map_err(invalid_data)?;
     to.write_all(&MAGIC)?;
     to.write_all(&u32::try_from(meta.len()).map_err(invalid_data)?.to_le_bytes())?;
-    to.write_all(&crc32c::crc32c(&meta).to_le_bytes())?;
+    to.write_all(&checksum::crc32c(&meta).to_le_bytes())?;
     to.write_all(&meta)?;
     snapshot::write(state, &mut to)?;
     to.flush()
@@ -35,7 +36,7 @@ pub(super) fn read(mut from: impl Read) -> io::Result<(SnapshotMeta, State)> {
     }
     let mut meta = Vec::new();
     (&mut from).take(length.into()).read_to_end(&mut meta)?;
-    if crc32c::crc32c(&meta) != crc {
+    if checksum::crc32c(&meta) != crc {
         return Err(invalid_data("damaged snapshot: checksum mismatch in its metadata"));
     }
     let meta = rmp_serde::from_slice(&meta).map_err(invalid_data)?;

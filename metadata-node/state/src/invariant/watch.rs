@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use carnax_core::checksum;
 use carnax_core::id::{Incarnation, LogIndex, TopicPartition};
 use carnax_core::time::Timestamp;
 
@@ -118,7 +119,7 @@ fn equals_other_nodes(state: &State) -> bool {
     if snapshot::write(state, &mut bytes).is_err() {
         return false;
     }
-    let sum = crc32c::crc32c(&bytes);
+    let sum = checksum::crc32c(&bytes);
     let mut states = STATES.lock().unwrap_or_else(PoisonError::into_inner);
     let log = state.cluster.as_ref().map(|cluster| cluster.incarnation);
     *states.entry((log, state.applied())).or_insert(sum) == sum

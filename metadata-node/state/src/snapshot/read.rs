@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
+use carnax_core::checksum;
 use carnax_core::id::{NodeId, PartitionIndex, TopicId};
 use carnax_core::limits;
 use carnax_core::name::FencingToken;
@@ -160,10 +161,10 @@ impl<R: Read> Frames<'_, R> {
         if arrived as u64 != u64::from(length) {
             return Err(ReadError::Io(io::ErrorKind::UnexpectedEof.into()));
         }
-        if crc32c::crc32c(&self.content) != u32::from_be_bytes(checksum) {
+        if checksum::crc32c(&self.content) != u32::from_be_bytes(checksum) {
             return Err(ReadError::Checksum { frame });
         }
-        self.checksum = crc32c::crc32c_append(self.checksum, &self.content);
+        self.checksum = checksum::append_crc32c(self.checksum, &self.content);
         self.number += 1;
         rmp_serde::from_slice(&self.content).map_err(|source| ReadError::Content { frame, source })
     }

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 
+use carnax_core::checksum;
 use carnax_core::id::TopicId;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
@@ -232,9 +233,9 @@ impl<W: Write> Frames<'_, W> {
         rmp_serde::encode::write_named(&mut self.content, frame).map_err(io::Error::other)?;
         let length = u32::try_from(self.content.len()).map_err(io::Error::other)?;
         self.to.write_all(&length.to_be_bytes())?;
-        self.to.write_all(&crc32c::crc32c(&self.content).to_be_bytes())?;
+        self.to.write_all(&checksum::crc32c(&self.content).to_be_bytes())?;
         self.to.write_all(&self.content)?;
-        self.checksum = crc32c::crc32c_append(self.checksum, &self.content);
+        self.checksum = checksum::append_crc32c(self.checksum, &self.content);
         self.frames += 1;
         Ok(())
     }
