@@ -15,6 +15,7 @@
 //! an existing object, and no partial object is visible. Nothing is cached. There is no background work, so an idle
 //! store causes no cost.
 
+mod buffer;
 mod buffer_body;
 mod conditional_writes;
 #[cfg(any(test, feature = "contract"))]
@@ -33,6 +34,7 @@ mod url;
 mod verb;
 mod version;
 
+pub use buffer::Buffer;
 pub use buffer_body::BufferBody;
 pub use conditional_writes::{ConditionalWriteError, check_conditional_writes};
 pub use error::{ObjectStoreError, SharedError};

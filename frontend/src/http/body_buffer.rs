@@ -7,6 +7,7 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::request_hash::RequestHasher;
+use carnax_object_store::Buffer;
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -29,28 +30,27 @@ pub(super) async fn collect(
     mut hasher: Option<&mut RequestHasher>,
 ) -> Result<(Bytes, OwnedSemaphorePermit), Problem> {
     let mut permit = reserve(memory, 0)?;
-    let mut joined = Vec::new();
+    let mut joined = Buffer::with_capacity(0);
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
             Problem::new(ErrorCode::Malformed, format!("request body incomplete: {error}"))
         })?;
         let Ok(data) = frame.into_data() else { continue };
-        let length = joined.len() + data.len();
+        let length = joined.filled() + data.len();
         if length as u64 > bytes_max {
             return Err(too_large(bytes_max));
         }
         let bytes = u32::try_from(data.len()).unwrap_or(u32::MAX);
         permit.merge(reserve(memory, bytes.saturating_mul(copies))?);
         if length > joined.capacity() {
-            joined.reserve_exact(buffer_bytes(length, expected) - joined.len());
+            joined.reallocate(buffer_bytes(length, expected));
         }
         joined.extend_from_slice(&data);
         if let Some(hasher) = &mut hasher {
             hasher.write(&data);
         }
     }
-    joined.shrink_to_fit();
-    Ok((joined.into(), permit))
+    Ok((joined.freeze(), permit))
 }
 
 /// The size of the buffer for a body of which `length` bytes have arrived.

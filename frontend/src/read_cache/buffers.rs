@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
+use carnax_object_store::Buffer;
 
 /// Size of the buffers into which objects are read.
 ///
@@ -94,21 +95,21 @@ impl Buffers {
     /// Copies the bytes into buffers of [`BUFFER_BYTES`].
     pub(crate) fn copied(&self) -> Self {
         let mut copy = Self::default();
-        let mut current = Vec::with_capacity(self.length.min(BUFFER_BYTES));
+        let mut current = Buffer::with_capacity(self.length.min(BUFFER_BYTES));
         for part in &self.parts {
             let mut rest = &part[..];
             while !rest.is_empty() {
-                let (fitting, remaining) = rest.split_at(rest.len().min(BUFFER_BYTES - current.len()));
+                let (fitting, remaining) = rest.split_at(rest.len().min(BUFFER_BYTES - current.filled()));
                 current.extend_from_slice(fitting);
                 rest = remaining;
-                if current.len() == BUFFER_BYTES {
-                    let missing = self.length - copy.length - current.len();
-                    let next = Vec::with_capacity(missing.min(BUFFER_BYTES));
-                    copy.push(std::mem::replace(&mut current, next).into());
+                if current.filled() == BUFFER_BYTES {
+                    let missing = self.length - copy.length - current.filled();
+                    let next = Buffer::with_capacity(missing.min(BUFFER_BYTES));
+                    copy.push(std::mem::replace(&mut current, next).freeze());
                 }
             }
         }
-        copy.push(current.into());
+        copy.push(current.freeze());
         copy
     }
 }

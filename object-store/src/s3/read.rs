@@ -7,6 +7,7 @@ use carnax_core::offset::ByteRange;
 
 use super::S3Store;
 use super::attempt::{Cause, FailedAttempt};
+use crate::buffer::Buffer;
 use crate::error::ObjectStoreError;
 use crate::store::{GetRange, ListPage, ListedObject, ObjectHead};
 use crate::verb::Verb;
@@ -169,7 +170,7 @@ async fn collect(
     let mut missing =
         usize::try_from(length).map_err(|_| FailedAttempt::unavailable("object does not fit in memory"))?;
     let mut buffers = Vec::with_capacity(missing.div_ceil(buffer_bytes));
-    let mut current = Vec::with_capacity(missing.min(buffer_bytes));
+    let mut current = Buffer::with_capacity(missing.min(buffer_bytes));
     while let Some(chunk) = response.body.next().await {
         let chunk = chunk
             .map_err(|error| FailedAttempt::unavailable(format!("failed to read response body: {error}")))?;
@@ -178,14 +179,14 @@ async fn collect(
             if missing == 0 {
                 return Err(FailedAttempt::unavailable("response body longer than its declared length"));
             }
-            let room = missing.min(buffer_bytes - current.len());
+            let room = missing.min(buffer_bytes - current.filled());
             let (fitting, remaining) = rest.split_at(room.min(rest.len()));
             current.extend_from_slice(fitting);
             missing -= fitting.len();
             rest = remaining;
-            if current.len() == buffer_bytes || missing == 0 {
-                let next = Vec::with_capacity(missing.min(buffer_bytes));
-                buffers.push(Bytes::from(std::mem::replace(&mut current, next)));
+            if current.filled() == buffer_bytes || missing == 0 {
+                let next = Buffer::with_capacity(missing.min(buffer_bytes));
+                buffers.push(std::mem::replace(&mut current, next).freeze());
             }
         }
     }
