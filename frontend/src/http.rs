@@ -44,10 +44,13 @@ pub use routes::{Permission, Route, routes};
 
 /// The router for the configured roles.
 pub(crate) fn router(api: Arc<Api>) -> Router {
-    routes::all(&api)
+    let mut router = routes::all(&api)
         .fallback(problem::no_such_route)
         .method_not_allowed_fallback(problem::no_such_method)
-        .layer(middleware::from_fn_with_state(Arc::clone(&api), problem::render))
-        .layer(middleware::from_fn_with_state(Arc::clone(&api), cors::allow_origins))
-        .with_state(api)
+        .layer(middleware::from_fn_with_state(Arc::clone(&api), problem::render));
+    // Each layer adds several allocations to every request.
+    if !api.settings.cors.cors_origins.is_empty() {
+        router = router.layer(middleware::from_fn_with_state(Arc::clone(&api), cors::allow_origins));
+    }
+    router.with_state(api)
 }

@@ -35,9 +35,6 @@ const MAX_AGE: &str = "7200";
 
 pub(super) async fn allow_origins(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let origins = &api.settings.cors.cors_origins;
-    if origins.is_empty() {
-        return next.run(request).await;
-    }
     let allowed = allowed_origin(origins, request.headers());
     let is_preflight =
         request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
