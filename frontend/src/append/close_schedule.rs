@@ -17,6 +17,16 @@ pub(crate) struct CloseSchedule {
     opened_at: Duration,
 }
 
+/// The state of the segments before the open one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EarlierSegments {
+    Acknowledged,
+    InProgress {
+        /// The number of those that are being uploaded.
+        uploads: usize,
+    },
+}
+
 impl CloseSchedule {
     pub(crate) fn new(settings: &AppendSettings) -> Self {
         let budget = PutBudget::new(settings.puts_per_second);
@@ -44,26 +54,38 @@ impl CloseSchedule {
         self.expected.arrived();
     }
 
-    /// The appends of a segment were acknowledged, this time after it was closed.
-    pub(crate) fn committed(&mut self, now: Duration, append_time: Duration, appends: usize) {
-        self.pace.committed(append_time);
-        self.expected.acknowledged(now, appends, self.pace.interval());
+    /// The appends of a segment were acknowledged, after a commit of this duration.
+    pub(crate) fn committed(&mut self, now: Duration, commit_time: Duration, appends: usize) {
+        self.pace.committed(commit_time);
+        self.expected.acknowledged(now, appends, self.pace.return_time());
     }
 
-    /// The time for which the segment stays open, unless it is full. `is_idle`: whether no other segment is in progress.
-    pub(crate) fn wait(&self, now: Duration, bytes: u64, is_idle: bool) -> Duration {
+    /// The time for which a segment of this size stays open, unless it is full.
+    pub(crate) fn wait(&self, now: Duration, bytes: u64, earlier: EarlierSegments) -> Duration {
         let wait = match self.linger {
             Some(linger) => (self.opened_at + linger).saturating_sub(now),
-            None if bytes >= FREE_BYTES => Duration::ZERO,
-            None if is_idle => self.expected.wait(now),
+            None if bytes >= earlier.bytes_enough() => Duration::ZERO,
+            None if earlier == EarlierSegments::Acknowledged => self.expected.wait(now),
             None => self.pace.wait(now).max(self.expected.wait(now)),
         };
         wait.max(self.budget.time_until(now, bytes))
     }
 }
 
+impl EarlierSegments {
+    /// The size at which the open segment waits for no further appends. While more uploads are in progress, the object
+    /// store is busy anyway, and larger objects need fewer requests.
+    fn bytes_enough(self) -> u64 {
+        match self {
+            Self::Acknowledged => FREE_BYTES,
+            Self::InProgress { uploads } => FREE_BYTES.saturating_mul(uploads.max(1) as u64),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use super::EarlierSegments::{Acknowledged, InProgress};
     use super::*;
     use crate::config::Settings;
 
@@ -79,11 +101,11 @@ mod tests {
         let mut schedule = schedule(None, Some(4.0));
         (0..200).for_each(|_| schedule.committed(Duration::ZERO, 20 * MILLISECOND, 0));
         schedule.closed(Duration::ZERO, 1);
-        assert_eq!(schedule.wait(MILLISECOND, 1, true), Duration::ZERO);
-        assert!(schedule.wait(MILLISECOND, 1, false) > 5 * MILLISECOND);
-        assert_eq!(schedule.wait(MILLISECOND, FREE_BYTES, false), Duration::ZERO);
+        assert_eq!(schedule.wait(MILLISECOND, 1, Acknowledged), Duration::ZERO);
+        assert!(schedule.wait(MILLISECOND, 1, InProgress { uploads: 1 }) > 5 * MILLISECOND);
+        assert_eq!(schedule.wait(MILLISECOND, FREE_BYTES, InProgress { uploads: 1 }), Duration::ZERO);
         (0..240).for_each(|_| schedule.closed(Duration::ZERO, 0));
-        assert_eq!(schedule.wait(Duration::ZERO, 0, true), 250 * MILLISECOND);
+        assert_eq!(schedule.wait(Duration::ZERO, 0, Acknowledged), 250 * MILLISECOND);
     }
 
     #[test]
@@ -92,17 +114,27 @@ mod tests {
         (0..200).for_each(|_| schedule.committed(Duration::ZERO, 20 * MILLISECOND, 0));
         schedule.committed(MILLISECOND, 20 * MILLISECOND, 2);
         schedule.added();
-        assert!(schedule.wait(2 * MILLISECOND, 1, true) > 5 * MILLISECOND);
-        assert_eq!(schedule.wait(2 * MILLISECOND, FREE_BYTES, true), Duration::ZERO);
+        assert!(schedule.wait(2 * MILLISECOND, 1, Acknowledged) > 5 * MILLISECOND);
+        assert_eq!(schedule.wait(2 * MILLISECOND, FREE_BYTES, Acknowledged), Duration::ZERO);
         schedule.added();
-        assert_eq!(schedule.wait(2 * MILLISECOND, 2, true), Duration::ZERO);
+        assert_eq!(schedule.wait(2 * MILLISECOND, 2, Acknowledged), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_segment_waits_for_one_mebibyte_per_upload_in_progress() {
+        let mut schedule = schedule(None, Some(4.0));
+        (0..200).for_each(|_| schedule.committed(Duration::ZERO, 2 * MILLISECOND, 0));
+        let busy = InProgress { uploads: 3 };
+        assert!(schedule.wait(MILLISECOND, 3 * FREE_BYTES - 1, busy) > 5 * MILLISECOND);
+        assert_eq!(schedule.wait(MILLISECOND, 3 * FREE_BYTES, busy), Duration::ZERO);
+        assert_eq!(schedule.wait(8 * MILLISECOND, FREE_BYTES, busy), Duration::ZERO);
     }
 
     #[test]
     fn a_linger_is_fixed() {
         let mut schedule = schedule(Some(300 * MILLISECOND), None);
         schedule.opened(50 * MILLISECOND);
-        assert_eq!(schedule.wait(150 * MILLISECOND, FREE_BYTES, true), 200 * MILLISECOND);
-        assert_eq!(schedule.wait(400 * MILLISECOND, 1, false), Duration::ZERO);
+        assert_eq!(schedule.wait(150 * MILLISECOND, FREE_BYTES, Acknowledged), 200 * MILLISECOND);
+        assert_eq!(schedule.wait(400 * MILLISECOND, 1, InProgress { uploads: 1 }), Duration::ZERO);
     }
 }

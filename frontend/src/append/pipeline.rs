@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::accumulate::{CloseDecision, OpenSegment, Submission, SubmissionGroup, when_to_close};
 use super::acknowledge::{UnitAck, not_sent, outcome_unknown, pretend_accepted};
-use super::close_schedule::CloseSchedule;
+use super::close_schedule::{CloseSchedule, EarlierSegments};
 use super::commit::{CommitResult, Committer};
 use super::context::AppendContext;
 use super::counts::{count_outcome, count_usage};
@@ -67,6 +67,8 @@ struct AppendPipeline {
     /// In the order of closing, without the segments that are being committed.
     in_flight: VecDeque<InFlightSegment>,
     uploads: FuturesUnordered<BoxFuture<'static, UploadResult>>,
+    /// The start of the last segment commit.
+    commit_started: Instant,
     /// `None` during a session call.
     committer: Option<Committer>,
     session_call: Option<BoxFuture<'static, (Committer, SessionResult)>>,
@@ -133,6 +135,7 @@ impl AppendPipeline {
             next_number: 0,
             in_flight: VecDeque::new(),
             uploads: FuturesUnordered::new(),
+            commit_started: Instant::now(),
             committer: Some(committer),
             session_call: None,
             input_closed: false,
@@ -194,12 +197,19 @@ impl AppendPipeline {
             && self.inline.allows(self.started.elapsed(), bytes)
     }
 
+    fn earlier_segments(&self) -> EarlierSegments {
+        match self.in_flight.is_empty() && self.session_call.is_none() {
+            true => EarlierSegments::Acknowledged,
+            false => EarlierSegments::InProgress { uploads: self.uploads.len() },
+        }
+    }
+
     fn close_if_due(&mut self) -> Option<Duration> {
         if self.is_inline() {
             // While earlier segments are in progress, appends share the next one. It is committed right after them, which
             // is earlier than with an upload.
             let overtakes = self.context.bugs.makes(DeliberateBug::OvertakeUploads);
-            if overtakes || self.in_flight.is_empty() && self.session_call.is_none() {
+            if overtakes || self.earlier_segments() == EarlierSegments::Acknowledged {
                 self.close();
             }
             return None;
@@ -207,8 +217,7 @@ impl AppendPipeline {
         let waiting = self.in_flight.iter().any(|segment| matches!(segment.stage, Stage::Waiting(_)));
         let slot_free = !waiting && self.uploads.len() < self.context.settings.uploads_max;
         let fill = self.open.fill_level();
-        let is_idle = self.in_flight.is_empty() && self.session_call.is_none();
-        let wait = self.schedule.wait(self.started.elapsed(), fill.bytes, is_idle);
+        let wait = self.schedule.wait(self.started.elapsed(), fill.bytes, self.earlier_segments());
         match when_to_close(fill, self.context.settings.segment_bytes, wait, slot_free) {
             CloseDecision::Now => self.close(),
             // No further submissions will arrive, so waiting is useless.
@@ -281,6 +290,7 @@ impl AppendPipeline {
             self.committer = Some(committer);
             return;
         }
+        self.commit_started = Instant::now();
         self.session_call = Some(Box::pin(async move {
             let commits = segments.iter().filter_map(InFlightSegment::commit).collect();
             let incarnations = segments.iter().filter_map(InFlightSegment::incarnation).collect();
@@ -421,7 +431,7 @@ impl AppendPipeline {
                 self.inline.accepted();
             } else {
                 let appends = segment.acks.iter().map(|ack| ack.requests.len()).sum();
-                self.schedule.committed(self.started.elapsed(), segment.closed_at.elapsed(), appends);
+                self.schedule.committed(self.started.elapsed(), self.commit_started.elapsed(), appends);
             }
         }
         let mut outcomes = outcomes.into_iter();
