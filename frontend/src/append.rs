@@ -36,9 +36,11 @@ mod sequence;
 mod topic_batch_builder;
 mod unit;
 mod upload;
+mod upload_load;
 mod upload_pace;
 
 pub(crate) use accept::Accept;
 pub(crate) use acknowledge::Appended;
 pub(crate) use context::{AppendContext, draining};
 pub(crate) use pipeline::{run_pipeline, submissions};
+pub(crate) use upload_load::UploadLoad;

@@ -40,6 +40,7 @@ use tokio_util::sync::CancellationToken;
 use crate::deliberate_bugs::DeliberateBugs;
 use crate::metadata_client::{CommandError, MetadataClient};
 use crate::metrics::Metrics;
+use crate::read_cache::ReadCache;
 
 pub(crate) use append_load::AppendLoad;
 use lease_renewal::LeaseRenewal;
@@ -59,6 +60,7 @@ pub(crate) type StopCheck<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 pub struct Maintenance {
     pub(crate) client: Arc<MetadataClient>,
     pub(crate) object_store: Arc<dyn ObjectStore>,
+    pub(crate) cache: Arc<ReadCache>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) throttle: Arc<RequestThrottle>,

@@ -20,6 +20,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use carnax_core::metadata::PlannedSlice;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::ByteRange;
@@ -144,6 +145,13 @@ impl ReadCache {
         self.evict(&mut state);
     }
 
+    /// Returns a range of an object that this frontend uploaded, if it is still cached. This does not count as a use.
+    pub(crate) fn uploaded(&self, key: SegmentKey, range: ByteRange) -> Option<Bytes> {
+        let object = self.state().object(key)?.clone();
+        let is_within = range.end().is_some_and(|end| end <= object.len() as u64);
+        is_within.then(|| object.slice(in_memory(range.start), in_memory(range.length)).to_bytes())
+    }
+
     /// Reads a range of an object.
     ///
     /// If blocks in the range are missing, the GETs for them also read the missing blocks of `expected` around them:
@@ -192,7 +200,7 @@ impl ReadCache {
         let expected = object.blocks(expected.unwrap_or(range));
         let mut reads = Vec::new();
         let mut state = self.state();
-        if state.has_object(object.key) {
+        if state.object(object.key).is_some() {
             return reads;
         }
         for block in object.blocks(range) {

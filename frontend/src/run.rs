@@ -22,7 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::access::Access;
-use crate::append::{Accept, AppendContext, run_pipeline, submissions};
+use crate::append::{Accept, AppendContext, UploadLoad, run_pipeline, submissions};
 use crate::config::{AppendSettings, Role, Settings, TokenRequirement};
 use crate::fetch::Fetch;
 use crate::fetch::memory::FetchMemory;
@@ -233,6 +233,7 @@ impl Frontend {
             cache: Arc::clone(&cache),
             metrics: Arc::clone(&metrics),
             usage: Arc::clone(&usage),
+            upload_load: Arc::new(UploadLoad::new(settings.append.uploads_max)),
             quotas: Arc::new(QuotaLimiter::new(Arc::clone(&clock), Arc::clone(&metrics))),
             tasks: uploads.clone(),
             in_progress: appends.clone(),
@@ -301,6 +302,7 @@ impl Frontend {
         Maintenance {
             client: Arc::clone(&self.api.client),
             object_store: Arc::clone(&self.components.object_store),
+            cache: Arc::clone(&self.api.accept.context.cache),
             metrics: Arc::clone(&self.api.metrics),
             entropy: Arc::clone(&self.api.entropy),
             throttle: Arc::default(),
@@ -308,6 +310,7 @@ impl Frontend {
                 clock: Arc::clone(&self.api.clock),
                 appends: self.appends.clone(),
                 uploads: self.uploads.clone(),
+                upload_load: Arc::clone(&self.api.accept.context.upload_load),
                 uploads_max: self.api.settings.append.uploads_max,
                 memory: Arc::clone(&self.api.append_memory),
                 memory_max: usize::try_from(self.api.settings.append.append_memory_bytes)

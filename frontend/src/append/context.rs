@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::log_clock::LogClock;
+use super::upload_load::UploadLoad;
 use crate::config::AppendSettings;
 use crate::deliberate_bugs::DeliberateBugs;
 use crate::metadata_client::MetadataClient;
@@ -36,6 +37,7 @@ pub(crate) struct AppendContext {
     pub(crate) usage: Arc<Usage>,
     pub(crate) quotas: Arc<QuotaLimiter>,
     pub(crate) tasks: TaskTracker,
+    pub(crate) upload_load: Arc<UploadLoad>,
     /// Accepted appends without a response.
     pub(crate) in_progress: TaskTracker,
     pub(crate) draining: CancellationToken,

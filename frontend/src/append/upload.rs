@@ -50,6 +50,7 @@ pub(crate) async fn upload(context: &AppendContext, upload: Upload) -> Result<Re
     let uploaded = tokio::time::timeout(limit, put(context, &object, &mut last_error)).await;
     let key = uploaded.unwrap_or_else(|_| Err(timed_out(limit, last_error.as_ref())))?;
     context.metrics.upload_seconds.observe(started.elapsed().as_secs_f64());
+    context.upload_load.add(context.clock.monotonic(), started.elapsed());
     context.cache.insert_object(key, &object.payload);
     tracing::debug!(segment = %key.segment, bytes = object.payload.length(), "segment uploaded");
     Ok(ReadySegment { key, object, inline: false })

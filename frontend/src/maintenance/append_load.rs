@@ -9,6 +9,8 @@ use carnax_platform::clock::Clock;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
+use crate::append::UploadLoad;
+
 /// Duration of a measurement. The worker merges nothing meanwhile, so the result is the load of the appends.
 const MEASUREMENT: Duration = Duration::from_millis(500);
 const SAMPLES: u32 = 20;
@@ -19,6 +21,7 @@ pub(crate) struct AppendLoad {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) appends: TaskTracker,
     pub(crate) uploads: TaskTracker,
+    pub(crate) upload_load: Arc<UploadLoad>,
     pub(crate) uploads_max: usize,
     pub(crate) memory: Arc<Semaphore>,
     pub(crate) memory_max: usize,
@@ -46,9 +49,10 @@ impl Load {
 }
 
 impl AppendLoad {
-    /// Measures whether appends saturate the frontend. Returns at once if there are none.
+    /// Measures whether appends saturate the frontend. Returns at once if there are none, and during a burst.
     pub(crate) async fn is_saturated(&self) -> bool {
-        let is_saturated = !self.appends.is_empty() && self.measure().await.is_saturated();
+        let is_saturated = self.upload_load.is_in_burst(self.clock.monotonic())
+            || !self.appends.is_empty() && self.measure().await.is_saturated();
         if self.was_saturated.swap(is_saturated, Ordering::Relaxed) != is_saturated {
             let message =
                 if is_saturated { "appends saturate this frontend, merges wait" } else { "merges continue" };

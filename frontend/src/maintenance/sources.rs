@@ -1,5 +1,5 @@
 //! Reads the slices of a plan from the object store, each object once: whole if most of it is needed, otherwise in
-//! ranges.
+//! ranges. Objects that this frontend uploaded are taken from its cache while they are there.
 
 use std::collections::BTreeMap;
 
@@ -199,6 +199,9 @@ async fn get(
     key: &SegmentKey,
     range: ByteRange,
 ) -> Result<Bytes, ObjectStoreError> {
+    if let Some(bytes) = maintenance.cache.uploaded(*key, range) {
+        return Ok(bytes);
+    }
     let key = key.to_string();
     let get = maintenance.object_store.get(&key, GetRange::Bytes(range));
     Ok(maintenance.throttle.request(get).await?.0)

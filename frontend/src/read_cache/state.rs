@@ -93,9 +93,9 @@ impl State {
         Some((reading.first, read))
     }
 
-    /// Whether a whole object is cached.
-    pub(super) fn has_object(&self, key: SegmentKey) -> bool {
-        self.entries.contains_key(&(key, None))
+    /// An object that is cached as a whole.
+    pub(super) fn object(&self, key: SegmentKey) -> Option<&Buffers> {
+        self.entries.get(&(key, None)).map(|entry| &entry.bytes)
     }
 
     pub(super) fn is_missing(&self, key: SegmentKey, block: u64) -> bool {

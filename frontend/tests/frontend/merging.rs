@@ -84,6 +84,25 @@ async fn all_reads_return_the_same_records_after_a_merge() {
 }
 
 #[tokio::test]
+async fn a_frontend_merges_its_own_segments_without_reading_them() {
+    let frontend = start().await;
+    frontend.create_topic("t", 1).await;
+    let worker = worker(&frontend);
+    let values: Vec<String> = (0..40).map(|number| format!("value {number}")).collect();
+    for value in &values {
+        let append = Request::post("/v1/topics/t/records")
+            .header("content-type", "application/json")
+            .body(Body::from(json!({"records": [{"value": value}]}).to_string()));
+        assert_eq!(worker.router().oneshot(append.unwrap()).await.unwrap().status(), StatusCode::OK);
+    }
+    let gets = frontend.store.calls(Verb::Get);
+    merge(&worker).await;
+    assert_eq!(frontend.store.calls(Verb::Get), gets);
+    assert_eq!(frontend.values("t").await, values);
+    frontend.stop().await;
+}
+
+#[tokio::test]
 async fn merged_records_keep_their_append_times() {
     let frontend =
         start_with_small_segments(json!({"retention.ms": "-1", "message.timestamp.type": "LogAppendTime"}))
