@@ -64,6 +64,8 @@ pub struct Plan {
     pub linger: Option<Duration>,
     /// The number of frontends.
     pub frontends: usize,
+    /// Whether the other frontends only serve requests.
+    pub only_first_maintains: bool,
     /// URL of the SQS server for wake-ups, if it is not the server of the bucket.
     pub sqs_endpoint: Option<String>,
     /// URL of the queue for maintenance workers elsewhere. Without it, the frontends do the maintenance.
@@ -82,6 +84,7 @@ impl Plan {
             binaries: binaries.clone(),
             linger: Some(Duration::from_millis(5)),
             frontends: 2,
+            only_first_maintains: false,
             sqs_endpoint: None,
             maintenance_queue: None,
             certificates: None,
@@ -218,6 +221,9 @@ impl ProcessCluster {
         let mut flags = vec![("--listen", address.clone()), ("--metadata", metadata.join(","))];
         if let Some(linger) = self.plan.linger {
             flags.push(("--linger-ms", linger.as_millis().to_string()));
+        }
+        if self.plan.only_first_maintains && number > 0 {
+            flags.push(("--roles", "serve".to_owned()));
         }
         flags.extend(self.plan.certificates.iter().flat_map(Certificates::frontend_flags));
         let name = format!("frontend-{number}");

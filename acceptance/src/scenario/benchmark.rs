@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use carnax_s3_test_server::Latency;
 
+use crate::bucket;
 use crate::cluster::{Plan, ProcessCluster, S3Bucket};
 use crate::report::Report;
 use crate::setup::{BenchmarkPart, Settings};
@@ -27,6 +28,8 @@ const WRITER_RATE: &str = "3";
 const WRITER_DURATION_FACTOR: u32 = 30;
 /// Enough for 64 writers without an upload.
 const INLINE_BYTES_PER_SECOND: &str = "2MiB";
+/// The default of the metadata nodes.
+const BACKUP_INTERVAL_MS: &str = "10000";
 /// The rate at which s2-lite writes to its store with a flush interval of 5 ms.
 const PUTS_PER_SECOND: &str = "200";
 
@@ -57,9 +60,6 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
         results.leave_out("throughput", "--weed");
         return Ok(results.report());
     };
-    if is_selected(BenchmarkPart::Throughput) {
-        compare_throughput(settings, duration, &store, &mut results).await?;
-    }
     match &programs.s2 {
         _ if !is_selected(BenchmarkPart::Records) => {}
         Some(s2) => {
@@ -67,6 +67,10 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
             compare_records(settings, duration, &store, &s2, &mut results).await?;
         }
         None => results.leave_out("s2-lite", "--s2"),
+    }
+    // The last part, because the disk then writes gigabytes, which delays the fsyncs of the metadata nodes.
+    if is_selected(BenchmarkPart::Throughput) {
+        compare_throughput(settings, duration, &store, &mut results).await?;
     }
     Ok(results.report())
 }
@@ -115,12 +119,18 @@ async fn compare_throughput(
     store: &Store,
     results: &mut Results,
 ) -> Result<()> {
-    let cluster = ProcessCluster::start(&plan(settings, Some(store.bucket("throughput")))).await?;
+    // The second frontend is only there for its empty cache. If it merged, the store would do more work for one side of
+    // the comparisons than for the other.
+    let plan = Plan { only_first_maintains: true, ..plan(settings, Some(store.bucket("throughput"))) };
+    let cluster = ProcessCluster::start(&plan).await?;
     let tool = Tool::new(settings, &cluster);
-    for (callers, parts) in [("8", "append"), ("64", "append"), ("16", "append,catch-up,guarantees")] {
+    for (callers, parts) in [("64", "append"), ("8", "append"), ("16", "append,catch-up,guarantees")] {
         let rows = tool.throughput(duration, callers, parts, None).await?;
         let name = format!("{callers} callers of 1 MiB");
         results.compare_rows(&name, "raw PUT", rows.get("append")?, rows.get("raw put")?, 0.9);
+        if callers == "64" {
+            compare_merged_bytes(&cluster, results).await?;
+        }
         if parts != "append" {
             results.compare_rows("catch-up", "raw GET", rows.get("catch-up")?, rows.get("raw get")?, 0.0);
             let idempotent = rows.get("produce, idempotent")?;
@@ -141,7 +151,16 @@ async fn compare_throughput(
     cluster.end()
 }
 
-/// Many writers of single records, with equal requests to both systems.
+/// The work of merges while appends have saturated the frontend. It limits the throughput that they can have taken.
+async fn compare_merged_bytes(cluster: &ProcessCluster, results: &mut Results) -> Result<()> {
+    let metrics = bucket::frontend_metrics(cluster).await;
+    let bytes = |name: &str| metrics.get(name).with_context(|| format!("no metric {name}"));
+    let share = bytes("carnax_frontend_merged_bytes_total")? / bytes("carnax_frontend_appended_bytes_total")?;
+    results.add("64 callers of 1 MiB", "bytes merged per byte appended", share, Goal::AtMost(0.05));
+    Ok(())
+}
+
+/// Many writers of single records, with equal requests to one frontend and to s2-lite.
 async fn compare_records(
     settings: &Settings,
     duration: Duration,
@@ -149,7 +168,7 @@ async fn compare_records(
     s2: &S2Lite,
     results: &mut Results,
 ) -> Result<()> {
-    let mut plan = plan(settings, Some(store.bucket("records")));
+    let mut plan = Plan { frontends: 1, ..plan(settings, Some(store.bucket("records"))) };
     plan.variables.push(("CARNAX_PUTS_PER_SECOND", PUTS_PER_SECOND.to_owned()));
     let cluster = ProcessCluster::start(&plan).await?;
     let comparison = single_records::compare(&cluster, s2, duration).await?;
@@ -160,5 +179,6 @@ async fn compare_records(
 
 /// A cluster with the default settings, unlike those of the other scenarios.
 fn plan(settings: &Settings, bucket: Option<S3Bucket>) -> Plan {
-    Plan { linger: None, bucket, ..Plan::new(&settings.binaries) }
+    let variables = vec![("CARNAX_BACKUP_INTERVAL_MS", BACKUP_INTERVAL_MS.to_owned())];
+    Plan { linger: None, bucket, variables, ..Plan::new(&settings.binaries) }
 }
