@@ -124,7 +124,7 @@ async fn compare_throughput(
     let plan = Plan { only_first_maintains: true, ..plan(settings, Some(store.bucket("throughput"))) };
     let cluster = ProcessCluster::start(&plan).await?;
     let tool = Tool::new(settings, &cluster);
-    for (callers, parts) in [("64", "append"), ("8", "append"), ("16", "append,catch-up,guarantees")] {
+    for (callers, parts) in [("64", "append"), ("8", "append"), ("16", "append,catch-up")] {
         let rows = tool.throughput(duration, callers, parts, None).await?;
         let name = format!("{callers} callers of 1 MiB");
         results.compare_rows(&name, "raw PUT", rows.get("append")?, rows.get("raw put")?, 0.9);
@@ -133,10 +133,12 @@ async fn compare_throughput(
         }
         if parts != "append" {
             results.compare_rows("catch-up", "raw GET", rows.get("catch-up")?, rows.get("raw get")?, 0.0);
-            let idempotent = rows.get("produce, idempotent")?;
-            results.compare_rows("idempotence", "plain", idempotent, rows.get("produce, plain")?, 0.97);
         }
     }
+    // With a new topic: the records of the other comparisons would be merged meanwhile.
+    let rows = tool.throughput(duration * 2, "16", "guarantees", None).await?;
+    let (idempotent, plain) = (rows.get("produce, idempotent")?, rows.get("produce, plain")?);
+    results.compare_rows("idempotence", "plain", idempotent, plain, 0.97);
     if let Some(nginx) = &settings.other_programs.nginx {
         let proxy = Proxy::start(nginx).await?;
         let rows = tool.throughput(duration, "16", "append,catch-up", Some(&proxy)).await?;
