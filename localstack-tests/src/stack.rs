@@ -54,6 +54,7 @@ impl Stack {
             binaries,
             linger: Some(Duration::from_millis(5)),
             frontends: FRONTENDS,
+            only_first_maintains: false,
             sqs_endpoint: None,
             maintenance_queue: outputs.maintenance_queue.map(|queue| queue.url),
             certificates: None,
