@@ -200,6 +200,8 @@ async fn get(
     range: ByteRange,
 ) -> Result<Bytes, ObjectStoreError> {
     if let Some(bytes) = maintenance.cache.uploaded(*key, range) {
+        // Otherwise, a plan whose objects are all cached would occupy this thread until all of them are copied.
+        tokio::task::yield_now().await;
         return Ok(bytes);
     }
     let key = key.to_string();
