@@ -9,7 +9,8 @@
 //!
 //! [`open`] opens the store of an [`ObjectStoreUrl`]. The contract is documented at [`ObjectStore`]; all
 //! implementations pass the test suite in the module `contract` (feature `contract`). [`check_conditional_writes`]
-//! checks in about a second whether a server implements conditional writes correctly.
+//! checks in about a second whether a server implements conditional writes correctly. [`Buffer`] reuses the memory of
+//! large reads and uploads.
 //!
 //! Invariants: the crate has no knowledge of segments, topics or offsets. [`ObjectStore::put_if_absent`] never changes
 //! an existing object, and no partial object is visible. Nothing is cached. There is no background work, so an idle
