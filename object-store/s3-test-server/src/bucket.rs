@@ -16,7 +16,7 @@ use s3s::dto::{
 };
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
-use crate::latency::{Latency, ResponseTimes, mix};
+use crate::latency::{Latency, PairedPuts, ResponseTimes, mix};
 use crate::{BUCKET, Fault, Operation};
 
 /// A status that closes the connection instead of being sent.
@@ -34,6 +34,7 @@ struct State {
     requests: BTreeMap<Operation, u64>,
     script: BTreeMap<Operation, VecDeque<Fault>>,
     latency: Latency,
+    paired: PairedPuts,
     response_times: BTreeMap<Operation, Vec<Duration>>,
     /// Percentage of requests that are answered with 503.
     slow_down: u64,
@@ -68,6 +69,10 @@ impl Shared {
 
     pub(crate) fn set_latency(&self, latency: Latency) {
         self.state().latency = latency;
+    }
+
+    pub(crate) fn pair_puts(&self, paired: PairedPuts) {
+        self.state().paired = paired;
     }
 
     pub(crate) fn take_response_times(&self, operation: Operation) -> ResponseTimes {
@@ -151,8 +156,13 @@ impl Bucket {
     }
 
     /// Counts and delays a request, and applies faults that occur before execution. Returns the fault to apply
-    /// afterwards.
-    async fn before_execution(&self, operation: Operation, bucket: &str) -> S3Result<(Fault, Request)> {
+    /// afterwards. `number` selects the delay, instead of the position among all requests.
+    async fn before_execution(
+        &self,
+        operation: Operation,
+        bucket: &str,
+        number: Option<u64>,
+    ) -> S3Result<(Fault, Request)> {
         let received = Instant::now();
         let (fault, delay, event) = {
             let mut state = self.shared.state();
@@ -160,7 +170,7 @@ impl Bucket {
             *state.requests.entry(operation).or_default() += 1;
             let fault = state.script.get_mut(&operation).and_then(VecDeque::pop_front);
             let fault = fault.unwrap_or_else(|| state.random_fault());
-            (fault, state.latency.of_request(state.events), state.events)
+            (fault, state.latency.of_request(number.unwrap_or(state.events)), state.events)
         };
         let request = Request { shared: Arc::clone(&self.shared), operation, event, received };
         if !delay.is_zero() {
@@ -218,7 +228,8 @@ fn close_connection() -> S3Error {
 impl S3 for Bucket {
     async fn put_object(&self, request: S3Request<PutObjectInput>) -> S3Result<S3Response<PutObjectOutput>> {
         let input = request.input;
-        let (fault, write) = self.before_execution(Operation::Put, &input.bucket).await?;
+        let number = self.shared.state().paired.number_of(&input.key);
+        let (fault, write) = self.before_execution(Operation::Put, &input.bucket, number).await?;
         let bytes = collect(input.body).await?;
         // Base64, as in the request header.
         let checksum = BASE64_STANDARD.encode(crc32c::crc32c(&bytes).to_be_bytes());
@@ -258,7 +269,7 @@ impl S3 for Bucket {
 
     async fn get_object(&self, request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
         let input = request.input;
-        let (fault, _request) = self.before_execution(Operation::Get, &input.bucket).await?;
+        let (fault, _request) = self.before_execution(Operation::Get, &input.bucket, None).await?;
         let stored = self.find(&input.key)?;
         let size = stored.bytes.len();
         let (bytes, content_range) = match input.range {
@@ -286,7 +297,7 @@ impl S3 for Bucket {
         request: S3Request<HeadObjectInput>,
     ) -> S3Result<S3Response<HeadObjectOutput>> {
         let input = request.input;
-        let (fault, _request) = self.before_execution(Operation::Head, &input.bucket).await?;
+        let (fault, _request) = self.before_execution(Operation::Head, &input.bucket, None).await?;
         let stored = self.find(&input.key)?;
         let output = HeadObjectOutput {
             content_length: i64::try_from(stored.bytes.len()).ok(),
@@ -302,7 +313,7 @@ impl S3 for Bucket {
         request: S3Request<ListObjectsV2Input>,
     ) -> S3Result<S3Response<ListObjectsV2Output>> {
         let input = request.input;
-        let (fault, _request) = self.before_execution(Operation::List, &input.bucket).await?;
+        let (fault, _request) = self.before_execution(Operation::List, &input.bucket, None).await?;
         let prefix = input.prefix.unwrap_or_default();
         // A token is never empty.
         let resumed =
@@ -339,7 +350,7 @@ impl S3 for Bucket {
         request: S3Request<DeleteObjectsInput>,
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
         let input = request.input;
-        let (fault, _request) = self.before_execution(Operation::Delete, &input.bucket).await?;
+        let (fault, _request) = self.before_execution(Operation::Delete, &input.bucket, None).await?;
         if input.delete.objects.len() > 1_000 {
             return Err(s3_error!(MalformedXML));
         }

@@ -1,5 +1,6 @@
 //! The response times of the server: their distribution, and what was measured.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Quantiles of the response times of Amazon S3, in milliseconds: a median of 30 ms, 150 ms at 99 %, and one request in
@@ -12,8 +13,8 @@ const S3_QUANTILES: [(f64, f64); 7] =
 pub enum Latency {
     /// The same for all requests.
     Fixed(Duration),
-    /// Like Amazon S3, for objects up to some megabytes. The delay of a request depends only on the seed and the number
-    /// of requests before it, not on its key.
+    /// Like Amazon S3, for objects up to some megabytes. Unless it is a paired put, the delay of a request depends only on
+    /// the seed and the number of requests before it, not on its key.
     S3 {
         /// Selects the sequence of delays.
         seed: u64,
@@ -34,11 +35,35 @@ impl From<Duration> for Latency {
 
 impl Latency {
     /// The delay of the request with this number.
-    pub(crate) fn of_request(self, number: u64) -> Duration {
+    pub fn of_request(self, number: u64) -> Duration {
         match self {
             Self::Fixed(delay) => delay,
             Self::S3 { seed } => s3_delay(fraction(mix(seed) ^ number)),
         }
+    }
+}
+
+/// Series of uploads that get the same delays, each in the order of its keys.
+#[derive(Debug, Default)]
+pub(crate) struct PairedPuts(Vec<Series>);
+
+#[derive(Debug)]
+struct Series {
+    key_part: String,
+    keys: BTreeSet<String>,
+}
+
+impl PairedPuts {
+    pub(crate) fn new(key_parts: &[&str]) -> Self {
+        let series = |part: &&str| Series { key_part: (*part).to_owned(), keys: BTreeSet::new() };
+        Self(key_parts.iter().map(series).collect())
+    }
+
+    /// The number that selects the delay of a put, if it is the first one of a key in a series. Other requests count from
+    /// the opposite end, so that their delays are independent.
+    pub(crate) fn number_of(&mut self, key: &str) -> Option<u64> {
+        let series = self.0.iter_mut().find(|series| key.contains(&series.key_part))?;
+        series.keys.insert(key.to_owned()).then(|| u64::MAX - series.keys.len() as u64)
     }
 }
 
@@ -102,5 +127,14 @@ mod tests {
         }
         assert_eq!(delays(1), delays(1));
         assert_ne!(delays(1), delays(2));
+    }
+
+    #[test]
+    fn only_first_puts_of_paired_series_share_their_delays() {
+        let mut paired = PairedPuts::new(&["a/", "b/"]);
+        let [a1, again, a2, other, b1, b2] =
+            ["a/1", "a/1", "a/2", "c/1", "b/x", "b/y"].map(|key| paired.number_of(key));
+        assert!(a1.is_some() && a2.is_some() && a1 != a2);
+        assert_eq!([b1, b2, again, other], [a1, a2, None, None]);
     }
 }

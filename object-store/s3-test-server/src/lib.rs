@@ -27,6 +27,7 @@ use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
 use bucket::{Bucket, CLOSE_CONNECTION, Shared};
+use latency::PairedPuts;
 pub use latency::{Latency, ResponseTimes};
 
 /// The only bucket.
@@ -143,6 +144,12 @@ impl S3TestServer {
     /// if both were in progress at the same time. Amazon S3 documents both answers.
     pub fn set_latency(&self, latency: impl Into<Latency>) {
         self.shared.set_latency(latency.into());
+    }
+
+    /// Gives the same sequence of delays to the keys that contain each of these strings, so that a comparison of two
+    /// clients does not depend on which of them is lucky. Further puts of a key have independent delays.
+    pub fn pair_puts(&self, parts: &[&str]) {
+        self.shared.pair_puts(PairedPuts::new(parts));
     }
 
     /// Returns the response times of an operation since the previous call, including the upload of the body but not
