@@ -4,6 +4,9 @@
 //! S3's slowest requests take several times the median, and a second copy is usually not slow as well. The share of
 //! second copies is limited. It falls to a tenth where the first copy usually wins anyway, for example because the
 //! network or this machine is the bottleneck.
+//!
+//! The less credit for second copies is left, the longer a request must take to get one. With a fixed threshold, requests
+//! that are only a little slow would use up the credit, and none would be left for those that take a second.
 
 use std::time::Duration;
 
@@ -14,19 +17,23 @@ const SMALLEST_CLASS_BYTES: u64 = 256 * 1024;
 const RECENT_REQUESTS: usize = 256;
 /// Requests before the first hedged one.
 const REQUESTS_MIN: usize = 32;
-/// Part of recent requests that are not slow.
-const NORMAL_PERCENT: usize = 94;
+/// Part of recent requests that are not slow while there is no credit. Each unit of credit lowers it by one.
+const NORMAL_PERCENT_MAX: usize = 99;
 /// Faster requests are never hedged.
 const DELAY_MIN: Duration = Duration::from_millis(10);
 
 /// Maximum number of second copies that can be sent at once.
-const CREDIT_MAX: f64 = 4.0;
+const CREDIT_MAX: f64 = 6.0;
+/// The credit at which about as many requests are slow as it allows on average.
+const CREDIT_AT_START: f64 = 3.5;
 /// Second copies per request, on average.
 const CREDIT_PER_REQUEST: f64 = 0.045;
 /// The same, while second copies do not help.
 const CREDIT_PER_REQUEST_USELESS: f64 = 0.004;
 /// Part of second copies that have to win for hedging to be useful.
 const WINS_MIN: f64 = 0.1;
+/// Hedging counts as useless if the first 18 second copies lose.
+const WINS_AT_START: f64 = 0.25;
 
 /// The policy for one kind of request.
 #[derive(Debug)]
@@ -39,14 +46,15 @@ pub(super) struct HedgePolicy {
 
 impl HedgePolicy {
     pub(super) fn new() -> Self {
-        Self { recent: Default::default(), credit: 1.0, wins: 0.5 }
+        Self { recent: Default::default(), credit: CREDIT_AT_START, wins: WINS_AT_START }
     }
 
     /// Registers a request. Returns the time after which it is slow, unless too little is known about such requests.
     pub(super) fn slow_after(&mut self, bytes: u64) -> Option<Duration> {
         let earned = if self.wins < WINS_MIN { CREDIT_PER_REQUEST_USELESS } else { CREDIT_PER_REQUEST };
         self.credit = (self.credit + earned).min(CREDIT_MAX);
-        self.recent[size_class(bytes)].slow_after()
+        let copies = (1..=NORMAL_PERCENT_MAX).take_while(|copies| *copies as f64 <= self.credit).count();
+        self.recent[size_class(bytes)].slow_after(NORMAL_PERCENT_MAX - copies)
     }
 
     /// Whether a second copy of a slow request may be sent.
@@ -88,12 +96,12 @@ impl RecentTimes {
         self.next = (self.next + 1) % RECENT_REQUESTS;
     }
 
-    fn slow_after(&self) -> Option<Duration> {
+    fn slow_after(&self, normal_percent: usize) -> Option<Duration> {
         if self.times.len() < REQUESTS_MIN {
             return None;
         }
         let mut times = self.times.clone();
-        let position = times.len() * NORMAL_PERCENT / 100;
+        let position = times.len() * normal_percent / 100;
         let (_, normal, _) = times.select_nth_unstable(position);
         Some((*normal).max(DELAY_MIN))
     }
@@ -101,6 +109,8 @@ impl RecentTimes {
 
 #[cfg(test)]
 mod tests {
+    use carnax_s3_test_server::Latency;
+
     use super::*;
 
     const MILLISECOND: Duration = Duration::from_millis(1);
@@ -110,7 +120,9 @@ mod tests {
         let mut policy = HedgePolicy::new();
         assert_eq!(policy.slow_after(1), None);
         (1..=100).for_each(|millis| policy.completed(1, millis * MILLISECOND));
-        assert_eq!(policy.slow_after(1), Some(95 * MILLISECOND));
+        assert_eq!(policy.slow_after(1), Some(97 * MILLISECOND));
+        assert!(policy.take_credit() && policy.take_credit());
+        assert_eq!(policy.slow_after(1), Some(99 * MILLISECOND), "less credit is left");
         assert_eq!(policy.slow_after(1 << 20), None, "larger requests take longer");
         (0..RECENT_REQUESTS).for_each(|_| policy.completed(1, MILLISECOND));
         assert_eq!(policy.slow_after(1), Some(DELAY_MIN));
@@ -135,7 +147,28 @@ mod tests {
         let useful = second_copies(true);
         assert!((440..=460).contains(&useful), "{useful}");
         let useless = second_copies(false);
-        assert!((60..=90).contains(&useless), "{useless}");
+        assert!((50..=70).contains(&useless), "{useless}");
+    }
+
+    #[test]
+    fn credit_is_left_for_the_slowest_requests() {
+        let latency = Latency::S3 { seed: 1 };
+        let mut policy = HedgePolicy::new();
+        let (mut outliers, mut hedged_outliers, mut copies) = (0, 0, 0);
+        for number in 0..30_000 {
+            let first = latency.of_request(2 * number);
+            let delay = policy.slow_after(1).filter(|delay| *delay < first && policy.take_credit());
+            let second = delay.map(|delay| delay + latency.of_request(2 * number + 1));
+            second.inspect(|second| policy.second_copy_completed(*second < first));
+            policy.completed(1, second.map_or(first, |second| second.min(first)));
+            copies += u32::from(second.is_some());
+            if first > 500 * MILLISECOND {
+                outliers += 1;
+                hedged_outliers += u32::from(second.is_some());
+            }
+        }
+        assert!(outliers > 40 && hedged_outliers * 10 >= outliers * 9, "{hedged_outliers} of {outliers}");
+        assert!((1_200..=1_500).contains(&copies), "{copies}");
     }
 
     #[test]
