@@ -87,7 +87,8 @@ impl MetadataClient {
         let mut backoff = Backoff::new(self.nodes().configured.len());
         loop {
             let (index, node) = self.current();
-            let error = match node.call(query.clone(), self.try_timeout(end)).await {
+            // The call needs several KiB, which would otherwise be part of every request that might miss a cache.
+            let error = match Box::pin(node.call(query.clone(), self.try_timeout(end))).await {
                 Ok(answer) => return Ok(answer),
                 Err(CallError::Refused(problem)) if !is_node_error(problem.code) => return Err(problem),
                 Err(error) => error,
@@ -186,7 +187,7 @@ impl MetadataClient {
     ) -> Result<C::Reply, CallError> {
         let (index, current) = self.current();
         let node = self.nodes().leader.clone().unwrap_or(current);
-        let result = node.call(command, timeout).await;
+        let result = Box::pin(node.call(command, timeout)).await;
         match &result {
             Err(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {
                 self.update_leader(problem.facts.leader_address.as_deref(), node.address(), index);
