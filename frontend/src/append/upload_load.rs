@@ -1,4 +1,4 @@
-//! Remembers when uploads last used half of their slots, so that merges do not start between two bursts of appends.
+//! Remembers when uploads last used a quarter of their slots, so that merges do not start between two bursts of appends.
 //!
 //! A merge takes seconds and is not interrupted. One that started in a short pause would slow down the next burst.
 
@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// The shortest period over which the use of the slots is averaged.
 const PERIOD_MIN: Duration = Duration::from_millis(500);
+/// Segments grow while uploads are in progress, so that writers who wait for the object store use only few slots.
+const BUSY_SLOTS_DIVISOR: u32 = 4;
 /// A shorter pause belongs to the burst before it.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 
@@ -22,7 +24,7 @@ struct Periods {
     /// The start of the current period, and the total duration of the uploads that ended in it.
     start: Duration,
     uploading: Duration,
-    /// The end of the last period in which half of the slots were used.
+    /// The end of the last period in which a quarter of the slots was used.
     busy_until: Option<Duration>,
 }
 
@@ -37,7 +39,7 @@ impl UploadLoad {
         periods.uploading += upload_time;
         let length = now.saturating_sub(periods.start);
         if length >= PERIOD_MIN {
-            let is_busy = periods.uploading >= length.saturating_mul(self.slots) / 2;
+            let is_busy = periods.uploading >= length.saturating_mul(self.slots) / BUSY_SLOTS_DIVISOR;
             let busy_until = if is_busy { Some(now) } else { periods.busy_until };
             *periods = Periods { start: now, uploading: Duration::ZERO, busy_until };
         }
@@ -66,12 +68,12 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_uses_half_of_the_slots_and_lasts_through_short_pauses() {
+    fn a_burst_uses_a_quarter_of_the_slots_and_lasts_through_short_pauses() {
         let load = UploadLoad::new(8);
-        let end = upload(&load, Duration::from_secs(100), 3);
+        let end = upload(&load, Duration::from_secs(100), 1);
         assert!(!load.is_in_burst(end));
 
-        let end = upload(&load, end + Duration::from_secs(60), 5);
+        let end = upload(&load, end + Duration::from_secs(60), 3);
         assert!(load.is_in_burst(end));
         let light_until = upload(&load, end + Duration::from_secs(5), 1);
         assert!(load.is_in_burst(light_until));
