@@ -4,7 +4,7 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /build
 COPY . .
-RUN cargo build --locked --release -p carnax-frontend
+RUN cargo build --locked --profile production -p carnax-frontend
 
 FROM debian:bookworm-slim
 # The CA certificates must be current at build time, so their version is not pinned.
@@ -13,7 +13,7 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 890 --create-home --home-dir /var/lib/carnax carnax
-COPY --from=build /build/target/release/carnax-frontend /usr/local/bin/carnax-frontend
+COPY --from=build /build/target/production/carnax-frontend /usr/local/bin/carnax-frontend
 USER 890
 EXPOSE 8080
 ENTRYPOINT ["/usr/local/bin/carnax-frontend"]

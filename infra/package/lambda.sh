@@ -5,7 +5,7 @@
 #
 # PACKAGE selects another function of this workspace, such as carnax-woken-consumer. PROFILE=dev packages a debug build.
 # PROGRAM packages a program that was built before.
-# For other architectures, use `cargo lambda build --release --arm64`.
+# For other architectures, use `cargo lambda build --profile production --arm64`.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
@@ -27,7 +27,7 @@ for tool in objdump python3; do
 done
 
 package=${PACKAGE:-carnax-lambda}
-profile=${PROFILE:-release}
+profile=${PROFILE:-production}
 folder=${CARGO_TARGET_DIR:-target}
 program=${PROGRAM:-}
 if [[ -z $program ]]; then

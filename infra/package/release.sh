@@ -34,8 +34,8 @@ read_version() {
 
 # The packages are named explicitly: with the whole workspace, the programs would get features that only tests need.
 build_programs() {
-  cargo build --locked --release -p carnax-cli -p carnax-frontend -p carnax-metadata-node -p carnax-lambda --bins
-  PROGRAMS=${CARGO_TARGET_DIR:-target}/release
+  cargo build --locked --profile production -p carnax-cli -p carnax-frontend -p carnax-metadata-node -p carnax-lambda --bins
+  PROGRAMS=${CARGO_TARGET_DIR:-target}/production
 }
 
 # Copies a program without its symbols, after checking that it runs on the supported systems.
