@@ -45,6 +45,9 @@ struct Arguments {
     /// SeaweedFS, the object store of `benchmark`; without it, only latency is measured
     #[arg(long, value_name = "PROGRAM")]
     weed: Option<PathBuf>,
+    /// Folder for the data of SeaweedFS, so that it does not share a disk with the metadata nodes [default: the temporary folder]
+    #[arg(long, value_name = "DIR")]
+    store_dir: Option<PathBuf>,
     /// nginx, a reference for `benchmark`
     #[arg(long, value_name = "PROGRAM")]
     nginx: Option<PathBuf>,
@@ -91,6 +94,7 @@ async fn run(arguments: Arguments) -> Result<()> {
             output: arguments.output.clone(),
             other_programs: OtherPrograms {
                 weed: arguments.weed.clone(),
+                store_dir: arguments.store_dir.clone(),
                 nginx: arguments.nginx.clone(),
                 s2: arguments.s2.clone(),
             },

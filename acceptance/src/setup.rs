@@ -54,6 +54,8 @@ pub enum BenchmarkPart {
 pub struct OtherPrograms {
     /// `weed` of SeaweedFS, the object store.
     pub weed: Option<PathBuf>,
+    /// The folder in which the object store keeps its data, instead of the temporary one.
+    pub store_dir: Option<PathBuf>,
     /// `nginx`, a proxy in front of the object store.
     pub nginx: Option<PathBuf>,
     /// `s2`, which includes s2-lite.

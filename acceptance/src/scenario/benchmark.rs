@@ -7,6 +7,7 @@ mod programs;
 mod results;
 mod single_records;
 mod small_appends;
+mod throughput;
 mod tool;
 
 use std::time::Duration;
@@ -14,18 +15,19 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use carnax_s3_test_server::Latency;
 
-use crate::bucket;
 use crate::cluster::{Plan, ProcessCluster, S3Bucket};
 use crate::report::Report;
 use crate::setup::{BenchmarkPart, Settings};
-use programs::{Proxy, S2Lite, Store};
+use programs::{S2Lite, Store};
 use results::{Goal, Results};
 use tool::Tool;
 
 /// Appends per second of the only writer, which is less than any budget for uploads.
 const WRITER_RATE: &str = "3";
 /// The writer needs this many times as long as the other measurements for a meaningful 99th percentile.
-const WRITER_DURATION_FACTOR: u32 = 30;
+const WRITER_DURATION_FACTOR: u32 = 10;
+/// Parts of the keys of segments and of the raw uploads of `carnax bench`.
+const COMPARED_KEYS: [&str; 2] = ["/segments/", "bench/"];
 /// Enough for 64 writers without an upload.
 const INLINE_BYTES_PER_SECOND: &str = "2MiB";
 /// The default of the metadata nodes.
@@ -39,7 +41,7 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
     let programs = &settings.other_programs;
     let mut results = Results::default();
     let store = match &programs.weed {
-        Some(weed) => Some(Store::start(weed).await?),
+        Some(weed) => Some(Store::start(weed, programs.store_dir.as_deref()).await?),
         None => None,
     };
     let is_selected = |part| settings.parts.is_empty() || settings.parts.contains(&part);
@@ -56,7 +58,7 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
         small_appends::measure_default(&cluster, writer_duration / 6, &mut results).await?;
         cluster.end()?;
     }
-    let Some(store) = store else {
+    let (Some(store), Some(weed)) = (store, &programs.weed) else {
         results.leave_out("throughput", "--weed");
         return Ok(results.report());
     };
@@ -68,9 +70,11 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
         }
         None => results.leave_out("s2-lite", "--s2"),
     }
+    // The next store needs its ports.
+    drop(store);
     // The last part, because the disk then writes gigabytes, which delays the fsyncs of the metadata nodes.
     if is_selected(BenchmarkPart::Throughput) {
-        compare_throughput(settings, duration, &store, &mut results).await?;
+        throughput::compare(settings, duration, weed, &mut results).await?;
     }
     Ok(results.report())
 }
@@ -87,6 +91,7 @@ async fn compare_latency(
         let cluster = ProcessCluster::start(&plan(settings, bucket)).await?;
         if let Some(latency) = latency {
             cluster.store()?.set_latency(latency);
+            cluster.store()?.pair_puts(&COMPARED_KEYS);
         }
         let rows = Tool::new(settings, &cluster).writer(duration, WRITER_RATE).await?;
         cluster.end()?;
@@ -110,55 +115,6 @@ async fn compare_latency(
         let (append, put) = (fast.get("append")?, fast.get("raw put")?);
         results.compare_ms("one writer", "p50", append.p50_ms, put.p50_ms, Goal::AtMost(put.p50_ms + 3.0));
     }
-    Ok(())
-}
-
-async fn compare_throughput(
-    settings: &Settings,
-    duration: Duration,
-    store: &Store,
-    results: &mut Results,
-) -> Result<()> {
-    // The second frontend is only there for its empty cache. If it merged, the store would do more work for one side of
-    // the comparisons than for the other.
-    let plan = Plan { only_first_maintains: true, ..plan(settings, Some(store.bucket("throughput"))) };
-    let cluster = ProcessCluster::start(&plan).await?;
-    let tool = Tool::new(settings, &cluster);
-    for (callers, parts) in [("64", "append"), ("8", "append"), ("16", "append,catch-up")] {
-        let rows = tool.throughput(duration, callers, parts, None).await?;
-        let name = format!("{callers} callers of 1 MiB");
-        results.compare_rows(&name, "raw PUT", rows.get("append")?, rows.get("raw put")?, 0.9);
-        if callers == "64" {
-            compare_merged_bytes(&cluster, results).await?;
-        }
-        if parts != "append" {
-            results.compare_rows("catch-up", "raw GET", rows.get("catch-up")?, rows.get("raw get")?, 0.0);
-        }
-    }
-    // With a new topic: the records of the other comparisons would be merged meanwhile.
-    let rows = tool.throughput(duration * 2, "16", "guarantees", None).await?;
-    let (idempotent, plain) = (rows.get("produce, idempotent")?, rows.get("produce, plain")?);
-    results.compare_rows("idempotence", "plain", idempotent, plain, 0.97);
-    if let Some(nginx) = &settings.other_programs.nginx {
-        let proxy = Proxy::start(nginx).await?;
-        let rows = tool.throughput(duration, "16", "append,catch-up", Some(&proxy)).await?;
-        let (append, put) = (rows.get("append")?, rows.get("raw put")?);
-        let (fetch, get) = (rows.get("catch-up")?, rows.get("raw get")?);
-        results.compare_rows("catch-up", "nginx", fetch, get, 0.9);
-        results.compare_cpu("append", append, put)?;
-        results.compare_cpu("catch-up", fetch, get)?;
-    } else {
-        results.leave_out("nginx", "--nginx");
-    }
-    cluster.end()
-}
-
-/// The work of merges while appends have saturated the frontend. It limits the throughput that they can have taken.
-async fn compare_merged_bytes(cluster: &ProcessCluster, results: &mut Results) -> Result<()> {
-    let metrics = bucket::frontend_metrics(cluster).await;
-    let bytes = |name: &str| metrics.get(name).with_context(|| format!("no metric {name}"));
-    let share = bytes("carnax_frontend_merged_bytes_total")? / bytes("carnax_frontend_appended_bytes_total")?;
-    results.add("64 callers of 1 MiB", "bytes merged per byte appended", share, Goal::AtMost(0.05));
     Ok(())
 }
 

@@ -30,9 +30,11 @@ struct Program {
 }
 
 impl Program {
-    /// Starts a program and waits until it accepts connections. `arguments` gets the path of its folder.
+    /// Starts a program and waits until it accepts connections. `arguments` gets the path of its folder, which is in
+    /// `parent` or in the temporary folder.
     async fn start(
         program: &Path,
+        parent: Option<&Path>,
         address: &str,
         environment: Vec<(String, String)>,
         arguments: impl FnOnce(&Path) -> Result<Vec<String>>,
@@ -40,7 +42,8 @@ impl Program {
         // The ports are fixed, and some programs listen on all addresses.
         ensure!(isolation::is_isolated(), "other programs need a network namespace: run this as root");
         let name = program.file_name().and_then(|name| name.to_str()).context("invalid program name")?;
-        let folder = tempfile::Builder::new().prefix("carnax-benchmark-").tempdir()?;
+        let parent = parent.map_or_else(std::env::temp_dir, Path::to_owned);
+        let folder = tempfile::Builder::new().prefix("carnax-benchmark-").tempdir_in(parent)?;
         let arguments = arguments(folder.path())?;
         let mut process = Process::new(name, program, arguments, environment, folder.path());
         process.start()?;
@@ -60,8 +63,8 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) async fn start(weed: &Path) -> Result<Self> {
-        let program = Program::start(weed, STORE_ADDRESS, Vec::new(), |folder| {
+    pub(super) async fn start(weed: &Path, parent: Option<&Path>) -> Result<Self> {
+        let program = Program::start(weed, parent, STORE_ADDRESS, Vec::new(), |folder| {
             let credentials = json!([{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}]);
             let identity = json!({"name": "benchmark", "credentials": credentials, "actions": ["Admin"]});
             let access = folder.join("access.json");
@@ -109,7 +112,7 @@ pub(super) struct Proxy {
 
 impl Proxy {
     pub(super) async fn start(nginx: &Path) -> Result<Self> {
-        let program = Program::start(nginx, PROXY_ADDRESS, Vec::new(), |folder| {
+        let program = Program::start(nginx, None, PROXY_ADDRESS, Vec::new(), |folder| {
             let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
                 .map(|kind| format!("{kind}_temp_path {};", folder.display()))
                 .join(" ");
@@ -163,7 +166,7 @@ impl S2Lite {
         ];
         let environment =
             environment.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let program = Program::start(s2, S2_ADDRESS, environment, |_| {
+        let program = Program::start(s2, None, S2_ADDRESS, environment, |_| {
             let (_, port) = S2_ADDRESS.rsplit_once(':').context("address without a port")?;
             let arguments = ["lite", "--port", port, "--no-dashboard", "--bucket", BUCKET, "--path", "s2"];
             Ok(arguments.map(str::to_owned).to_vec())

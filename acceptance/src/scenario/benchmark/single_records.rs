@@ -15,8 +15,10 @@ const WRITERS: u32 = 64;
 const TOPIC: &str = "records";
 const PARTITIONS: u32 = 12;
 const VALUE_BYTES: usize = 100;
-/// The systems take turns.
-const ROUNDS: u32 = 5;
+/// The systems take turns after this time.
+const ROUND: Duration = Duration::from_millis(500);
+/// Time to open the connections.
+const WARM_UP: Duration = Duration::from_secs(2);
 
 /// Records per second.
 #[derive(Debug, Default)]
@@ -45,15 +47,15 @@ pub(super) async fn compare(cluster: &ProcessCluster, s2: &S2Lite, duration: Dur
     for stream in 0..PARTITIONS {
         s2.api.call::<Value>(0, &s2_call(stream)?).await.context("failed to create a stream")?;
     }
-    // Opens the connections.
-    write(&api, &carnax_call, duration / ROUNDS).await?;
-    write(&s2.api, &s2_call, duration / ROUNDS).await?;
+    write(&api, &carnax_call, WARM_UP).await?;
+    write(&s2.api, &s2_call, WARM_UP).await?;
+    let rounds = u32::try_from(duration.as_millis() / ROUND.as_millis())?;
     let mut comparison = Comparison::default();
-    for _ in 0..ROUNDS {
-        let carnax = write(&api, &carnax_call, duration / ROUNDS).await?;
-        let s2 = write(&s2.api, &s2_call, duration / ROUNDS).await?;
-        comparison.carnax += carnax / f64::from(ROUNDS);
-        comparison.s2 += s2 / f64::from(ROUNDS);
+    for _ in 0..rounds {
+        let carnax = write(&api, &carnax_call, ROUND).await?;
+        let s2 = write(&s2.api, &s2_call, ROUND).await?;
+        comparison.carnax += carnax / f64::from(rounds);
+        comparison.s2 += s2 / f64::from(rounds);
         comparison.ratios.push(carnax / s2);
     }
     Ok(comparison)

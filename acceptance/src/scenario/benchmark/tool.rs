@@ -11,6 +11,9 @@ use super::programs::Proxy;
 use crate::cluster::ProcessCluster;
 use crate::setup::Settings;
 
+/// The speed of a shared machine changes within a few seconds. Shorter rounds would largely consist of their start and end.
+const ROUND_SECONDS: u64 = 2;
+
 /// The command line tool, with the environment of a cluster.
 #[derive(Debug)]
 pub(super) struct Tool {
@@ -62,7 +65,7 @@ impl Tool {
         self.run(duration, &[&["--parts", "append", "--rate", rate], &record[..]].concat(), None).await
     }
 
-    /// Requests of 1 MiB. With a proxy, all requests that bypass the cluster use it.
+    /// Requests of 1 MiB, in short rounds. With a proxy, all requests that bypass the cluster use it.
     pub(super) async fn throughput(
         &self,
         duration: Duration,
@@ -70,7 +73,8 @@ impl Tool {
         parts: &str,
         proxy: Option<&Proxy>,
     ) -> Result<Rows> {
-        self.run(duration, &["--parts", parts, "--concurrency", callers], proxy).await
+        let rounds = duration.as_secs().div_ceil(ROUND_SECONDS).to_string();
+        self.run(duration, &["--parts", parts, "--concurrency", callers, "--rounds", &rounds], proxy).await
     }
 
     async fn run(&self, duration: Duration, arguments: &[&str], proxy: Option<&Proxy>) -> Result<Rows> {
