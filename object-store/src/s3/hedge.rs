@@ -17,19 +17,21 @@ const SMALLEST_CLASS_BYTES: u64 = 256 * 1024;
 const RECENT_REQUESTS: usize = 256;
 /// Requests before the first hedged one.
 const REQUESTS_MIN: usize = 32;
-/// Part of recent requests that are not slow while there is no credit. Each unit of credit lowers it by one.
+/// Part of recent requests that are not slow while there is no credit. It is one lower for each copy that the credit allows.
 const NORMAL_PERCENT_MAX: usize = 99;
 /// Faster requests are never hedged.
 const DELAY_MIN: Duration = Duration::from_millis(10);
 
-/// Maximum number of second copies that can be sent at once.
-const CREDIT_MAX: f64 = 6.0;
-/// The credit at which about as many requests are slow as it allows on average.
-const CREDIT_AT_START: f64 = 3.5;
-/// Second copies per request, on average.
-const CREDIT_PER_REQUEST: f64 = 0.045;
+/// The credit that one second copy needs.
+const CREDIT_PER_COPY: usize = 1_000;
+/// Limits the number of second copies that can be sent at once.
+const CREDIT_MAX: usize = 6 * CREDIT_PER_COPY;
+/// With this credit, 4 % of the requests are slow, which is about the share that gets a second copy.
+const CREDIT_AT_START: usize = 3_500;
+/// The credit that each request adds: 4.5 % of a copy.
+const CREDIT_PER_REQUEST: usize = 45;
 /// The same, while second copies do not help.
-const CREDIT_PER_REQUEST_USELESS: f64 = 0.004;
+const CREDIT_PER_REQUEST_USELESS: usize = 4;
 /// Part of second copies that have to win for hedging to be useful.
 const WINS_MIN: f64 = 0.1;
 /// Hedging counts as useless if the first 18 second copies lose.
@@ -39,7 +41,7 @@ const WINS_AT_START: f64 = 0.25;
 #[derive(Debug)]
 pub(super) struct HedgePolicy {
     recent: [RecentTimes; SIZE_CLASSES],
-    credit: f64,
+    credit: usize,
     /// Moving average of the part of second copies that won.
     wins: f64,
 }
@@ -53,15 +55,14 @@ impl HedgePolicy {
     pub(super) fn slow_after(&mut self, bytes: u64) -> Option<Duration> {
         let earned = if self.wins < WINS_MIN { CREDIT_PER_REQUEST_USELESS } else { CREDIT_PER_REQUEST };
         self.credit = (self.credit + earned).min(CREDIT_MAX);
-        let copies = (1..=NORMAL_PERCENT_MAX).take_while(|copies| *copies as f64 <= self.credit).count();
-        self.recent[size_class(bytes)].slow_after(NORMAL_PERCENT_MAX - copies)
+        self.recent[size_class(bytes)].slow_after(NORMAL_PERCENT_MAX - self.credit / CREDIT_PER_COPY)
     }
 
     /// Whether a second copy of a slow request may be sent.
     pub(super) fn take_credit(&mut self) -> bool {
-        let has_credit = self.credit >= 1.0;
+        let has_credit = self.credit >= CREDIT_PER_COPY;
         if has_credit {
-            self.credit -= 1.0;
+            self.credit -= CREDIT_PER_COPY;
         }
         has_credit
     }
@@ -148,6 +149,15 @@ mod tests {
         assert!((440..=460).contains(&useful), "{useful}");
         let useless = second_copies(false);
         assert!((50..=70).contains(&useless), "{useless}");
+    }
+
+    #[test]
+    fn a_stall_after_many_fast_requests_causes_only_few_second_copies() {
+        let mut policy = HedgePolicy::new();
+        for _ in 0..10_000 {
+            policy.slow_after(1);
+        }
+        assert_eq!((0..100).filter(|_| policy.take_credit()).count(), 6);
     }
 
     #[test]
