@@ -40,12 +40,13 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
     let duration = (writer_duration / WRITER_DURATION_FACTOR).max(Duration::from_secs(1));
     let programs = &settings.other_programs;
     let mut results = Results::default();
-    let store = match &programs.weed {
-        Some(weed) => Some(Store::start(weed, programs.store_dir.as_deref()).await?),
-        None => None,
-    };
+    let store_dir = programs.store_dir.as_deref();
     let is_selected = |part| settings.parts.is_empty() || settings.parts.contains(&part);
     if is_selected(BenchmarkPart::Latency) {
+        let store = match &programs.weed {
+            Some(weed) => Some(Store::start(weed, store_dir).await?),
+            None => None,
+        };
         compare_latency(settings, writer_duration, store.as_ref(), &mut results).await?;
     }
     if is_selected(BenchmarkPart::Small) {
@@ -58,20 +59,19 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
         small_appends::measure_default(&cluster, writer_duration / 6, &mut results).await?;
         cluster.end()?;
     }
-    let (Some(store), Some(weed)) = (store, &programs.weed) else {
+    let Some(weed) = &programs.weed else {
         results.leave_out("throughput", "--weed");
         return Ok(results.report());
     };
     match &programs.s2 {
         _ if !is_selected(BenchmarkPart::Records) => {}
         Some(s2) => {
+            let store = Store::start(weed, store_dir).await?;
             let s2 = S2Lite::start(s2, &store.bucket("s2")).await?;
             compare_records(settings, duration, &store, &s2, &mut results).await?;
         }
         None => results.leave_out("s2-lite", "--s2"),
     }
-    // The next store needs its ports.
-    drop(store);
     // The last part, because the disk then writes gigabytes, which delays the fsyncs of the metadata nodes.
     if is_selected(BenchmarkPart::Throughput) {
         throughput::compare(settings, duration, weed, &mut results).await?;
