@@ -43,7 +43,7 @@ impl Latency {
     }
 }
 
-/// Series of uploads that get the same delays, each in the order of its keys.
+/// Series of uploads that get the same sequence of delays.
 #[derive(Debug, Default)]
 pub(crate) struct PairedPuts(Vec<Series>);
 
@@ -59,8 +59,8 @@ impl PairedPuts {
         Self(key_parts.iter().map(series).collect())
     }
 
-    /// The number that selects the delay of a put, if it is the first one of a key in a series. Other requests count from
-    /// the opposite end, so that their delays are independent.
+    /// The number that selects the delay of a put, if it is the first one of a key in a series. These numbers count down
+    /// from the maximum, so that they differ from those of other requests.
     pub(crate) fn number_of(&mut self, key: &str) -> Option<u64> {
         let series = self.0.iter_mut().find(|series| key.contains(&series.key_part))?;
         series.keys.insert(key.to_owned()).then(|| u64::MAX - series.keys.len() as u64)

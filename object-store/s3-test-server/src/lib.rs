@@ -147,7 +147,7 @@ impl S3TestServer {
     }
 
     /// Gives the same sequence of delays to the keys that contain each of these strings, so that a comparison of two
-    /// clients does not depend on which of them is lucky. Further puts of a key have independent delays.
+    /// clients depends less on chance. Further puts of a key have independent delays.
     pub fn pair_puts(&self, parts: &[&str]) {
         self.shared.pair_puts(PairedPuts::new(parts));
     }
