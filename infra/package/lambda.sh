@@ -5,7 +5,7 @@
 #
 # PACKAGE selects another function of this workspace, such as carnax-woken-consumer. PROFILE=dev packages a debug build.
 # PROGRAM packages a program that was built before.
-# For other architectures, use `cargo lambda build --profile production --arm64`.
+# For other architectures, use `cargo lambda build --release --arm64`.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
