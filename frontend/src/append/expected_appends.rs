@@ -7,6 +7,10 @@
 //!  acknowledged: 64 ─▶ 63 ─▶ 62 ─▶ … ─▶ 0: closed
 //!                                  └ closed after the time limit: the others send nothing, or later
 //! ```
+//!
+//! The time limit doubles when more than half of the appends have arrived: then these writers do wait for their responses,
+//! and the last ones are only late because the machine is busy with the others. Writers with a schedule of their own rarely
+//! reach that share, so they do not wait longer.
 
 use std::time::Duration;
 
@@ -14,27 +18,31 @@ use std::time::Duration;
 /// at zero.
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedAppends {
-    count: usize,
-    until: Duration,
+    expected: usize,
+    arrived: usize,
+    acknowledged_at: Duration,
+    return_time: Duration,
 }
 
 impl ExpectedAppends {
-    /// Expects as many appends as were acknowledged, for at most this time.
-    pub(crate) fn acknowledged(&mut self, now: Duration, appends: usize, wait_max: Duration) {
-        if self.until <= now {
-            self.count = 0;
-        }
-        self.count = self.count.saturating_add(appends);
-        self.until = now + wait_max;
+    /// Expects as many appends as were acknowledged, most of them within `return_time`.
+    pub(crate) fn acknowledged(&mut self, now: Duration, appends: usize, return_time: Duration) {
+        let missing = if self.wait(now).is_zero() { 0 } else { self.expected - self.arrived };
+        *self = Self { expected: missing + appends, arrived: 0, acknowledged_at: now, return_time };
     }
 
     pub(crate) fn arrived(&mut self) {
-        self.count = self.count.saturating_sub(1);
+        self.arrived = self.expected.min(self.arrived + 1);
     }
 
     /// The time for which the open segment waits for the expected appends.
     pub(crate) fn wait(&self, now: Duration) -> Duration {
-        if self.count == 0 { Duration::ZERO } else { self.until.saturating_sub(now) }
+        let limit = match self.expected - self.arrived {
+            0 => return Duration::ZERO,
+            missing if missing < self.arrived => self.return_time * 2,
+            _ => self.return_time,
+        };
+        (self.acknowledged_at + limit).saturating_sub(now)
     }
 }
 
@@ -51,10 +59,21 @@ mod tests {
         expected.acknowledged(10 * MILLISECOND, 2, 4 * MILLISECOND);
         expected.acknowledged(11 * MILLISECOND, 1, 4 * MILLISECOND);
         expected.arrived();
-        expected.arrived();
         assert_eq!(expected.wait(12 * MILLISECOND), 3 * MILLISECOND);
         expected.arrived();
+        expected.arrived();
         assert_eq!(expected.wait(12 * MILLISECOND), Duration::ZERO);
+    }
+
+    #[test]
+    fn the_last_writers_get_more_time_when_most_have_returned() {
+        let mut expected = ExpectedAppends::default();
+        expected.acknowledged(10 * MILLISECOND, 64, 4 * MILLISECOND);
+        (0..32).for_each(|_| expected.arrived());
+        assert_eq!(expected.wait(13 * MILLISECOND), MILLISECOND);
+        expected.arrived();
+        assert_eq!(expected.wait(13 * MILLISECOND), 5 * MILLISECOND);
+        assert_eq!(expected.wait(18 * MILLISECOND), Duration::ZERO);
     }
 
     #[test]
