@@ -19,6 +19,9 @@ const RECENT_REQUESTS: usize = 256;
 const REQUESTS_MIN: usize = 32;
 /// Part of recent requests that are not slow while there is no credit. It is one lower for each copy that the credit allows.
 const NORMAL_PERCENT_MAX: usize = 99;
+/// A slow request takes at least this many times the median. Otherwise, it usually ends before a second copy would. If the
+/// store or the network is the bottleneck, few requests take that long, and copies would only add to the load.
+const SLOW_MEDIANS_MIN: u32 = 3;
 /// Faster requests are never hedged.
 const DELAY_MIN: Duration = Duration::from_millis(10);
 
@@ -102,9 +105,8 @@ impl RecentTimes {
             return None;
         }
         let mut times = self.times.clone();
-        let position = times.len() * normal_percent / 100;
-        let (_, normal, _) = times.select_nth_unstable(position);
-        Some((*normal).max(DELAY_MIN))
+        let mut percentile = |percent| *times.select_nth_unstable(self.times.len() * percent / 100).1;
+        Some(percentile(normal_percent).max(percentile(50) * SLOW_MEDIANS_MIN).max(DELAY_MIN))
     }
 }
 
@@ -120,13 +122,20 @@ mod tests {
     fn a_request_is_slow_if_it_takes_longer_than_most_recent_ones_of_its_size() {
         let mut policy = HedgePolicy::new();
         assert_eq!(policy.slow_after(1), None);
-        (1..=100).for_each(|millis| policy.completed(1, millis * MILLISECOND));
+        (1..=100).for_each(|rank| policy.completed(1, if rank > 60 { rank } else { 20 } * MILLISECOND));
         assert_eq!(policy.slow_after(1), Some(97 * MILLISECOND));
         assert!(policy.take_credit() && policy.take_credit());
         assert_eq!(policy.slow_after(1), Some(99 * MILLISECOND), "less credit is left");
         assert_eq!(policy.slow_after(1 << 20), None, "larger requests take longer");
         (0..RECENT_REQUESTS).for_each(|_| policy.completed(1, MILLISECOND));
         assert_eq!(policy.slow_after(1), Some(DELAY_MIN));
+    }
+
+    #[test]
+    fn no_request_is_slow_if_all_take_about_the_same_time() {
+        let mut policy = HedgePolicy::new();
+        (20..=60).for_each(|millis| policy.completed(1, millis * MILLISECOND));
+        assert_eq!(policy.slow_after(1), Some(120 * MILLISECOND));
     }
 
     /// The number of second copies for 10,000 slow requests.
