@@ -46,8 +46,7 @@ pub use routes::{Permission, Route, routes};
 pub(crate) fn router(api: Arc<Api>) -> Router {
     let mut router = routes::all(&api)
         .fallback(problem::no_such_route)
-        .method_not_allowed_fallback(problem::no_such_method)
-        .layer(middleware::from_fn_with_state(Arc::clone(&api), problem::render));
+        .method_not_allowed_fallback(problem::no_such_method);
     // Each layer adds several allocations to every request.
     if !api.settings.cors.cors_origins.is_empty() {
         router = router.layer(middleware::from_fn_with_state(Arc::clone(&api), cors::allow_origins));

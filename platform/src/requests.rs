@@ -37,8 +37,9 @@ impl RequestIds {
     }
 
     /// Runs `work` with these ids as those of the current task; its calls include them.
-    pub async fn scope<T>(self, work: impl Future<Output = T>) -> T {
-        CURRENT.scope(self, work).await
+    pub fn scope<T>(self, work: impl Future<Output = T>) -> impl Future<Output = T> {
+        // The future of an `async fn` would contain `work` twice.
+        CURRENT.scope(self, work)
     }
 
     /// The ids in the headers of a call.

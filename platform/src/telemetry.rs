@@ -15,7 +15,7 @@ mod spans;
 
 use std::io::IsTerminal;
 
-use http::HeaderMap;
+use http::{HeaderMap, StatusCode};
 use tracing::Span;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
@@ -124,6 +124,13 @@ pub fn continue_trace(span: &Span, headers: &HeaderMap) {
     spans::continue_trace(span, headers);
     #[cfg(not(feature = "opentelemetry"))]
     let _ = (span, headers);
+}
+
+/// Sets the field `status` of the current span, whose request has ended. Only exported spans need it: no log line follows.
+pub fn record_status(status: StatusCode) {
+    if cfg!(feature = "opentelemetry") {
+        Span::current().record("status", status.as_u16());
+    }
 }
 
 /// Adds the current trace to the headers of a call.

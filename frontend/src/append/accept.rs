@@ -126,6 +126,10 @@ impl Accept {
             };
             Ok((name, topic))
         };
+        // Most requests have one topic. Concurrent queries would cost them several allocations.
+        if let (Some(name), 1) = (names.first(), names.len()) {
+            return Ok(TopicsByName::from([query(name.clone()).await?]));
+        }
         let queries = futures::stream::iter(names.iter().cloned().map(query));
         queries.buffered(TOPIC_QUERIES_MAX).try_collect().await
     }

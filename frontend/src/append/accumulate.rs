@@ -80,6 +80,8 @@ pub(crate) struct SharedRecords {
     pub(crate) topic: Arc<Topic>,
     /// Whether the routing depends on the partition count of the topic.
     pub(crate) keyed: bool,
+    /// The partitions of the records that have one.
+    pub(crate) partitions: BTreeSet<PartitionIndex>,
     pub(crate) records: Vec<RoutedRecord>,
 }
 
@@ -244,9 +246,7 @@ impl OpenSegment {
     }
 
     fn push_shared(&mut self, shared: SharedRecords) -> (usize, Vec<RecordRange>) {
-        let SharedRecords { topic, keyed, records } = shared;
-        let partitions: BTreeSet<PartitionIndex> =
-            records.iter().filter_map(|record| record.partition).collect();
+        let SharedRecords { topic, keyed, partitions, records } = shared;
         let key = (topic.id, topic.partition_count, topic.message_bytes_max);
         let has_room = |position: &usize| match &self.units[*position].content.batches {
             UnitBatches::Shared(_, builder) => builder.has_room_for(&partitions),
@@ -312,8 +312,8 @@ impl UnitContent {
 impl SharedRecords {
     /// Upper bound of the number of partitions.
     fn partitions_max(&self) -> usize {
-        let partitions: BTreeSet<_> = self.records.iter().map(|record| record.partition).collect();
-        partitions.len() + 1
+        let has_unrouted = self.records.iter().any(|record| record.partition.is_none());
+        self.partitions.len() + usize::from(has_unrouted) + 1
     }
 }
 

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{content_type, header};
 use carnax_core::problem::{Problem, ProblemDocument};
 use carnax_platform::requests::RequestIds;
 use carnax_platform::telemetry;
-use http::{HeaderValue, Method, StatusCode, Uri};
+use http::{HeaderValue, StatusCode, Uri};
 use tracing::Instrument;
 
 use super::api::Api;
@@ -40,22 +39,26 @@ impl IntoResponse for Failure {
     }
 }
 
-/// Assigns a request id and writes the body of error responses.
-pub(super) async fn render(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    let id = request_id(&api, &request);
+/// Assigns a request id, calls `handle`, and writes the body of its response if that is an error. Every request passes through
+/// this function.
+pub(super) async fn render<F: Future<Output = Response>>(
+    api: &Api,
+    request: Request,
+    handle: impl FnOnce(Request) -> F,
+) -> Response {
+    let id = request_id(api, &request);
     let requests = RequestIds::one(id.to_str().unwrap_or_default());
     let path = shown_path(request.uri());
     let method = request.method();
     let span = tracing::info_span!("request", id = %requests, %method, path, status = tracing::field::Empty);
     telemetry::continue_trace(&span, request.headers());
-    requests.scope(respond(&api, id, request, next)).instrument(span).await
+    let is_coding_supported = ContentCoding::of(request.headers()).is_ok();
+    let respond = async { complete(api, id, handle(request).await, is_coding_supported) };
+    requests.scope(respond).instrument(span).await
 }
 
-async fn respond(api: &Api, id: HeaderValue, request: Request, next: Next) -> Response {
-    let is_coding_supported = ContentCoding::of(request.headers()).is_ok();
-    let mut response = next.run(request).await;
-    let problem = response.extensions_mut().remove::<Problem>();
-    if let Some(problem) = problem.or_else(|| path_rejection(&response)) {
+fn complete(api: &Api, id: HeaderValue, mut response: Response, is_coding_supported: bool) -> Response {
+    if let Some(problem) = response.extensions_mut().remove::<Problem>() {
         api.metrics.problems.with_label_values(&[problem.code.as_str()]).inc();
         if problem.code == ErrorCode::Internal {
             tracing::error!(%problem, "internal error while handling request");
@@ -69,14 +72,8 @@ async fn respond(api: &Api, id: HeaderValue, request: Request, next: Next) -> Re
         }
     }
     response.headers_mut().insert(header::REQUEST_ID, id);
-    tracing::Span::current().record("status", response.status().as_u16());
+    telemetry::record_status(response.status());
     response
-}
-
-/// The router rejects path parameters that are not UTF-8 with its own response, which this problem replaces.
-fn path_rejection(response: &Response) -> Option<Problem> {
-    let rejected = response.status() == StatusCode::BAD_REQUEST;
-    rejected.then(|| Problem::new(ErrorCode::Malformed, "path is not valid UTF-8"))
 }
 
 pub(super) fn write(problem: &Problem, request_id: Option<String>) -> Response {
@@ -116,12 +113,16 @@ fn shown_path(uri: &Uri) -> String {
     uri.path().chars().take(PATH_SHOWN_MAX).collect()
 }
 
-pub(super) async fn no_such_route(uri: Uri) -> Failure {
-    let detail = format!("no route for path {}", shown_path(&uri));
-    Failure(Problem::new(ErrorCode::RouteNotFound, detail))
+pub(super) async fn no_such_route(State(api): State<Arc<Api>>, request: Request) -> Response {
+    let detail = format!("no route for path {}", shown_path(request.uri()));
+    refuse(&api, request, Problem::new(ErrorCode::RouteNotFound, detail)).await
 }
 
-pub(super) async fn no_such_method(method: Method, uri: Uri) -> Failure {
-    let detail = format!("method {method} not allowed for path {}", shown_path(&uri));
-    Failure(Problem::new(ErrorCode::MethodNotAllowed, detail))
+pub(super) async fn no_such_method(State(api): State<Arc<Api>>, request: Request) -> Response {
+    let detail = format!("method {} not allowed for path {}", request.method(), shown_path(request.uri()));
+    refuse(&api, request, Problem::new(ErrorCode::MethodNotAllowed, detail)).await
+}
+
+async fn refuse(api: &Api, request: Request, problem: Problem) -> Response {
+    render(api, request, |_| async { Failure(problem).into_response() }).await
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
+use axum::extract::rejection::RawPathParamsRejection;
 use axum::extract::{FromRequestParts, RawPathParams, Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
@@ -25,7 +26,7 @@ use super::admission::RequestPermit;
 use super::api::Api;
 use super::deduplication::ArrivalTime;
 use super::key_query::KeyQuery;
-use super::problem::Failure;
+use super::problem::{self, Failure};
 use super::stream_permission::while_permitted;
 use super::{
     append, atomic, cluster, fencing, fetch, fetch_partitions, groups, openapi, operations, parameters,
@@ -148,16 +149,31 @@ pub(super) fn all(api: &Arc<Api>) -> Router<Arc<Api>> {
 }
 
 fn guarded(route: MethodRouter<Arc<Api>>, api: &Arc<Api>, permission: Permission) -> MethodRouter<Arc<Api>> {
-    route.route_layer(middleware::from_fn_with_state((Arc::clone(api), permission), guard))
+    route.route_layer(middleware::from_fn_with_state((Arc::clone(api), permission), respond))
 }
 
-/// Rejects requests without the required permission.
-async fn guard(
+/// The only layer of a route, because each layer adds several allocations to every request.
+async fn respond(
     State((api, permission)): State<(Arc<Api>, Permission)>,
-    params: RawPathParams,
+    params: Result<RawPathParams, RawPathParamsRejection>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let path = params.ok().as_ref().map(Path::of);
+    problem::render(&api, request, |request| guard(&api, permission, path, request, next)).await
+}
+
+/// Rejects requests without the required permission. `path` is `None` if a parameter is not UTF-8.
+async fn guard(
+    api: &Arc<Api>,
+    permission: Permission,
+    path: Option<Path>,
     mut request: Request,
     next: Next,
 ) -> Response {
+    let Some(path) = path else {
+        return Failure(Problem::new(ErrorCode::Malformed, "path is not valid UTF-8")).into_response();
+    };
     if permission == Public {
         return next.run(request).await;
     }
@@ -166,7 +182,6 @@ async fn guard(
         Ok(permit) => permit,
         Err(problem) => return Failure(problem).into_response(),
     };
-    let path = Path::of(&params);
     let caller = match authorize(&api.access, request.uri(), request.headers(), permission, &path).await {
         Ok(caller) => caller,
         Err(problem) => return Failure(problem).into_response(),
@@ -187,7 +202,7 @@ async fn guard(
         return Failure(problem).into_response();
     }
     if is_stream(&response) {
-        keep_checking(response, api, caller, permit, permission, path)
+        keep_checking(response, Arc::clone(api), caller, permit, permission, path)
     } else {
         response
     }

@@ -207,6 +207,8 @@ async fn unknown_routes_methods_and_invalid_parameters_are_rejected() {
         ("GET", "/v1/topics/none", "topic_not_found"),
         ("GET", "/v1/topics?limit=0", "invalid_value"),
         ("PUT", "/v1/topics/..%2f", "invalid_value"),
+        ("GET", "/v1/topics/t/partitions/%ff/records", "malformed"),
+        ("GET", "/console/%ff", "malformed"),
         ("DELETE", "/v1/topics/t/partitions/0/records", "invalid_value"),
         ("DELETE", "/v1/cluster/nodes/x", "invalid_value"),
     ] {
@@ -217,6 +219,7 @@ async fn unknown_routes_methods_and_invalid_parameters_are_rejected() {
         frontend.call("PUT", "/v1/topics/new", &[], body).await.problem("invalid_value");
     }
     frontend.call("PUT", "/v1/topics/new", &[], "{\"parts\":1}").await.problem("malformed");
+    assert_eq!(frontend.call("PATCH", "/healthz", &[], "").await.header("allow"), "GET,HEAD");
     let with_request_id = frontend.call("GET", "/healthz", &[("carnax-request-id", "mine-1")], "").await;
     assert_eq!(with_request_id.header("carnax-request-id"), "mine-1");
     frontend.stop().await;

@@ -118,7 +118,8 @@ impl TopicAppend {
             return Err(too_many_partitions());
         }
         if !deduplication.is_some() {
-            return Ok(Content::Shared(SharedRecords { topic: Arc::clone(topic), keyed, records: routed }));
+            let topic = Arc::clone(topic);
+            return Ok(Content::Shared(SharedRecords { topic, keyed, partitions, records: routed }));
         }
         let mut builder = TopicBatchBuilder::default();
         for partition in partitions {
