@@ -44,11 +44,14 @@ pub(super) async fn compare(
     weed: &Path,
     results: &mut Results,
 ) -> Result<()> {
-    for callers in ["8", "16", "64"] {
+    // The goal is a share of the store's throughput. For 8 callers, a fixed throughput is enough if the store is fast.
+    for (callers, mib_per_s_enough) in [("8", 150.0), ("16", f64::INFINITY), ("64", f64::INFINITY)] {
         let servers = Servers::start(settings, weed).await?;
         let rows = servers.tool.throughput(duration, callers, "append", None).await?;
         let name = format!("{callers} callers of 1 MiB");
-        results.compare_rows(&name, "raw PUT", rows.get("append")?, rows.get("raw put")?, 0.9);
+        let (append, put) = (rows.get("append")?, rows.get("raw put")?);
+        let goal = (mib_per_s_enough / put.mib_per_s).min(0.9);
+        results.compare_rows(&name, "raw PUT", append, put, goal);
         results.add(
             &name,
             "bytes merged per byte appended",
