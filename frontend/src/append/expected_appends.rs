@@ -8,9 +8,9 @@
 //!                                  └ closed after the time limit: the others send nothing, or later
 //! ```
 //!
-//! The time limit doubles when more than half of the appends have arrived: then these writers do wait for their responses,
-//! and the last ones are only late because the machine is busy with the others. Writers with a schedule of their own rarely
-//! reach that share, so they do not wait longer.
+//! The time limit doubles when more than half of the appends have arrived: the last writers are then probably late because
+//! the machine is busy with the others. Writers that do not wait for responses reach that share in time only with a fast
+//! object store.
 
 use std::time::Duration;
 
