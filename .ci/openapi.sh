@@ -48,6 +48,7 @@ if [[ -n ${CARNAX_NODE_MODULES:-} ]]; then
 fi
 
 # Streams have no end, so schemathesis does not know how to request them. What it keeps goes into the folder.
+# It gets one worker: workers are threads that call `ast.parse`, which is not thread-safe in Python 3.11.7 and fails at random.
 (
   cd "$folder"
   python3 - "$description" >openapi.json <<'PYTHON'
@@ -57,7 +58,7 @@ fetch = description["paths"]["/v1/topics/{topic}/partitions/{partition}/records"
 fetch["parameters"] = [parameter for parameter in fetch["parameters"] if parameter["name"] != "follow"]
 json.dump(description, sys.stdout)
 PYTHON
-  schemathesis --no-color run openapi.json --url "$CARNAX_ENDPOINT" --workers 2 --max-time "$seconds" --request-timeout 40 \
+  schemathesis --no-color run openapi.json --url "$CARNAX_ENDPOINT" --workers 1 --max-time "$seconds" --request-timeout 40 \
     --phases examples,coverage,fuzzing --continue-on-failure --warnings off --exclude-path '/v1/topics/{topic}/records' \
     --checks not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,response_headers_conformance
 )
