@@ -91,20 +91,21 @@ pub(crate) async fn messages_as_records(stack: &Stack) -> Result<()> {
             }
         }
     }
+    let client = stack.cluster.client(&[1])?;
+    let mut consumer = client.consumer("ordered").start(carnax::Start::Earliest).build().await?;
+    let mut stored: BTreeMap<String, Vec<u64>> = BTreeMap::new();
     wait::until("all messages are records", async || {
-        let mut stored: BTreeMap<String, Vec<u64>> = BTreeMap::new();
-        let consumer = stack.cluster.client(&[1])?.consumer("ordered").start(carnax::Start::Earliest);
-        for record in consumer.build().await?.poll(1_000, Duration::from_millis(500)).await? {
+        for record in consumer.poll(1_000, Duration::from_millis(500)).await? {
             let key = String::from_utf8(record.key.context("record without a key")?.to_vec())?;
             // LocalStack reformats JSON bodies.
             let value: Value = serde_json::from_slice(&record.value.context("record without a value")?)?;
             stored.entry(key).or_default().push(value["number"].as_u64().context("record without a number")?);
         }
-        let count: usize = stored.values().map(Vec::len).sum();
-        ensure!(count <= 40, "{count} records from 40 messages: {stored:?}");
-        Ok((stored == expected).then_some(()))
+        Ok((stored.values().map(Vec::len).sum::<usize>() >= 40).then_some(()))
     })
-    .await?;
+    .await
+    .with_context(|| format!("records so far: {stored:?}"))?;
+    ensure!(stored == expected, "expected {expected:?}, actual {stored:?}");
     let mut letters = Vec::new();
     wait::until("invalid messages are in the dead-letter queue", async || {
         letters.extend(receive(&dead_letters).await?.into_iter().map(|letter| letter.body));
@@ -112,6 +113,9 @@ pub(crate) async fn messages_as_records(stack: &Stack) -> Result<()> {
     })
     .await?;
     ensure!(letters.iter().all(|letter| letter == "no flight"), "{letters:?}");
+    let partitions = admin.describe_topic("ordered").await?.partition_offsets;
+    let count: u64 = partitions.iter().map(|partition| partition.high_watermark.0).sum();
+    ensure!(count == 40, "{count} records from 40 messages");
     Ok(())
 }
 
