@@ -21,6 +21,12 @@ pub enum DeliberateBug {
     MergeLosesSlice,
     /// Key compaction removes some records that are the newest of their keys.
     CompactionLosesNewest,
+    /// An offset commit is applied after its Kafka client has closed the connection, over a newer one.
+    ApplyAbandonedCommit,
+    /// The commit feed stays on a metadata node that is isolated from the others.
+    FeedStaysOnIsolatedNode,
+    /// A frontend stays in the broker list although it cannot reach the object store or the metadata nodes.
+    StayBrokerWhenCutOff,
 }
 
 impl DeliberateBugs {

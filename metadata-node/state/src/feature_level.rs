@@ -26,7 +26,12 @@ impl FeatureLevel {
     /// | 9 | Kafka clients: consumer protocol for groups; one counter for the epochs of a group; larger subscriptions |
     /// | 10 | small appends that the metadata nodes store until they are in the object store |
     /// | 11 | Kafka clients: the first batch of a producer is stored first, also in a topic that is newer than the producer; lookups by timestamp find records in manifest pages whose timestamps are ahead of their append |
-    pub const CURRENT: Self = Self(11);
+    /// | 12 | all changes of version 0.3 (`docs/upgrades.md`) |
+    ///
+    /// Each release has one level. What `apply` decides at the level of a release never changes again.
+    pub const CURRENT: Self = Self(12);
+    /// Introduced all changes of version 0.3.
+    pub const V0_3: Self = Self(12);
     /// The level of a cluster whose state does not record one: the last level before it was recorded.
     pub const UNRECORDED: Self = Self(5);
     /// Introduced producers, idempotency keys, conditions and group offsets of append units.
