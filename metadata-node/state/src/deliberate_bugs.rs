@@ -73,6 +73,8 @@ pub enum DeliberateBug {
     ForgetInline,
     /// A flush also removes the inline segments that were committed since its plan.
     FlushDropsNewer,
+    /// A flush takes one run of adjacent slices per partition, and the next one waits although further runs are due.
+    FlushFallsBehind,
     /// The leader notes entries as archived before it writes them to the archive.
     NoteBeforeArchive,
     /// Merge plans contain inline slices.
