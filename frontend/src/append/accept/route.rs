@@ -18,7 +18,7 @@ use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 
 use super::deduplication::Deduplication;
-use super::timestamp::{RequestTime, check_timestamp};
+use super::timestamp::{RequestTime, check_batch_timestamps, check_timestamp};
 use crate::append::accumulate::{Content, SharedRecords};
 use crate::append::topic_batch_builder::{RoutedRecord, TopicBatchBuilder};
 use crate::append::unit::Unit;
@@ -286,7 +286,7 @@ pub(super) fn check_batches(
 ) -> Result<(), Problem> {
     for (index, batch) in batches.iter().enumerate() {
         let subject = format_args!("batch {index} of partition {partition}");
-        check_timestamp(topic, subject, batch.max_timestamp(), log_time)?;
+        check_batch_timestamps(topic, subject, batch, log_time)?;
     }
     let lengths = batches.iter().map(|batch| batch.bytes().len());
     match lengths.max().filter(|length| *length > topic.message_bytes_max) {

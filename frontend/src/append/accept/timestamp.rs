@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
+use carnax_core::record::Batch;
 use carnax_core::time::{Timestamp, Utc};
 use carnax_core::topic::TIMESTAMP_AFTER_MAX;
 
@@ -44,6 +45,16 @@ pub(super) fn check_timestamp(
         facts.topic = Some(topic.name.to_string());
         facts.limit = u64::try_from(max).ok();
     }))
+}
+
+/// Checks the timestamps of a batch that a client has encoded.
+pub(super) fn check_batch_timestamps(
+    topic: &Topic,
+    subject: fmt::Arguments<'_>,
+    batch: &Batch,
+    log_time: Timestamp,
+) -> Result<(), Problem> {
+    check_timestamp(topic, subject, batch.max_timestamp(), log_time)
 }
 
 /// Formats a long duration in years or days, and a short one in milliseconds, the unit of the limit.
