@@ -61,7 +61,7 @@ pub use fetch::{
     CommitNotice, FetchFrom, FetchPlan, FetchPlans, InlineSlice, PartitionNotice, PlanFetch, PlanFetches,
     PlannedPage, PlannedSlice, TopicRef, WatchCommits,
 };
-pub use frontend::{AnnounceFrontend, LiveFrontend, LiveFrontends};
+pub use frontend::{AnnounceFrontend, HealthReported, LiveFrontend, LiveFrontends, ReportHealth};
 pub use group::{
     AssignedTopic, Assignor, CommitOffsets, CommittedNow, CommittedOffset, DeleteGroup, DeletedGroup,
     DescribeGroup, FetchOffsets, GroupDescription, GroupPage, GroupPhase, GroupSummary, Heartbeat, JoinGroup,
@@ -168,6 +168,7 @@ calls! {
     HeartbeatClassicGroup => ClassicHeartbeat;
     OpenKafkaProducer => KafkaProducerOpened;
     AnnounceFrontend => LiveFrontends;
+    ReportHealth => HealthReported;
     AlterSettings => SettingsDescription;
     DescribeSettings => SettingsDescription;
     PutWakeup => WakeupDescription;

@@ -1,4 +1,4 @@
-//! The frontends that serve Kafka clients. The metadata leader keeps the list in memory only.
+//! The frontends that serve Kafka clients, and those that can work. The metadata leader keeps both in memory only.
 
 use serde::{Deserialize, Serialize};
 
@@ -37,4 +37,25 @@ pub struct LiveFrontend {
     pub address: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+}
+
+/// Reports whether a frontend can serve clients, and asks whether another one can. Served by a leader that hears most
+/// voters; a report counts for [`ANNOUNCE_EXPIRY`](crate::limits::ANNOUNCE_EXPIRY).
+///
+/// Nodes of earlier versions answer `route_not_found`. Needs no feature level.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportHealth {
+    /// A random number for the process.
+    pub process: u64,
+    /// Whether the frontend can take over the clients of another one.
+    pub works: bool,
+    /// Whether it serves Kafka clients. Only a frontend that also does can replace it.
+    pub serves_kafka: bool,
+}
+
+/// The reply to [`ReportHealth`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthReported {
+    /// Whether another frontend can take over the clients; `None` while a new leader may not have heard all frontends.
+    pub others_work: Option<bool>,
 }
