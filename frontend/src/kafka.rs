@@ -28,6 +28,7 @@ mod error;
 mod fetch;
 mod frame_reader;
 mod groups;
+mod incoming;
 mod list_offsets;
 mod metadata;
 mod partitions;

@@ -31,6 +31,7 @@ mod kafka;
 pub mod maintenance;
 mod metadata_client;
 mod metrics;
+mod offset_commit;
 mod quota;
 mod read_cache;
 mod run;

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 
 use super::connection_state::ConnectionState;
 use super::frame_reader::{Frame, read_frame};
+use super::incoming::Incoming;
 use super::reply::Reply;
 use super::server::KafkaServer;
 use super::session::Session;
@@ -34,13 +35,14 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Cancellation: submitted appends are still committed.
 pub(super) async fn serve(
     server: Arc<KafkaServer>,
-    stream: impl AsyncRead + AsyncWrite + Send,
+    stream: impl AsyncRead + AsyncWrite + Send + 'static,
     peer: IpAddr,
 ) {
-    let (mut reader, mut writer) = tokio::io::split(stream);
+    let (reader, mut writer) = tokio::io::split(stream);
     let (frames, received) = mpsc::channel(REQUESTS_AHEAD);
     let (replies, completed) = mpsc::channel(REPLIES_MAX);
-    let state = Arc::new(ConnectionState::default());
+    let state = Arc::new(ConnectionState::new(Incoming::new(reader)));
+    let mut reader = &state.incoming;
     let reading = async {
         if let Err(error) = read(&server, &mut reader, &state, frames).await {
             tracing::debug!(%error, "failed to receive Kafka request");
@@ -89,7 +91,11 @@ async fn read(
 }
 
 async fn respond(mut session: Session, mut frames: mpsc::Receiver<Frame>, replies: mpsc::Sender<Reply>) {
+    let mut was_idle = true;
     while let Some(frame) = frames.recv().await {
+        if was_idle {
+            session.note_arrival();
+        }
         match session.respond(frame).await {
             Ok(reply) => {
                 if replies.send(reply).await.is_err() {
@@ -101,6 +107,7 @@ async fn respond(mut session: Session, mut frames: mpsc::Receiver<Frame>, replie
                 return;
             }
         }
+        was_idle = frames.is_empty();
     }
 }
 

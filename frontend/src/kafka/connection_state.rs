@@ -4,11 +4,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_util::sync::CancellationToken;
 
+use super::incoming::Incoming;
 use super::throttle::AppendThrottle;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ConnectionState {
-    /// Cancelled when the client has closed the connection, so that long polls end.
+    pub(super) incoming: Incoming,
+    /// Cancelled when no more requests are read, so that long polls end.
     pub(super) hung_up: CancellationToken,
     /// Until then, only small requests are accepted.
     pub(super) authenticated: AtomicBool,
@@ -16,6 +18,15 @@ pub(super) struct ConnectionState {
 }
 
 impl ConnectionState {
+    pub(super) fn new(incoming: Incoming) -> Self {
+        Self {
+            incoming,
+            hung_up: CancellationToken::new(),
+            authenticated: AtomicBool::new(false),
+            append_throttle: AppendThrottle::default(),
+        }
+    }
+
     pub(super) fn set_authenticated(&self) {
         self.authenticated.store(true, Ordering::Relaxed);
     }

@@ -28,6 +28,7 @@ use super::reply::{Envelope, Reply};
 use super::server::KafkaServer;
 use super::{configs, fetch, list_offsets, metadata, partitions, topics};
 use crate::access::Caller;
+use crate::deliberate_bugs::DeliberateBug;
 
 /// A request of an authenticated client.
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +46,19 @@ impl Call<'_> {
     /// # Errors
     /// The request cannot be decoded.
     pub(super) async fn respond(self, body: Reader) -> Result<Reply, DecodeError> {
+        let handling = Box::pin(self.handle(body));
+        let applies_abandoned =
+            self.server.api.settings.deliberate_bugs.makes(DeliberateBug::ApplyAbandonedCommit);
+        if !overwrites(self.envelope.api) || applies_abandoned {
+            return handling.await;
+        }
+        match self.client.incoming.unless_closed(handling).await {
+            Some(reply) => reply,
+            None => Ok(Box::pin(std::future::ready(None))),
+        }
+    }
+
+    async fn handle(self, body: Reader) -> Result<Reply, DecodeError> {
         let Self { server, caller, client, envelope, hung_up } = self;
         Ok(match envelope.api {
             ApiKey::Fetch => {
@@ -97,7 +111,7 @@ impl Call<'_> {
             }
             ApiKey::LeaveGroup => {
                 let request = LeaveGroupRequest::decode(body)?;
-                envelope.reply(&membership::leave(server, caller, version, request).await)
+                envelope.reply(&membership::leave(server, caller, client, version, request).await)
             }
             ApiKey::ConsumerGroupHeartbeat => {
                 let request = ConsumerGroupHeartbeatRequest::decode(body)?;
@@ -105,7 +119,7 @@ impl Call<'_> {
             }
             ApiKey::OffsetCommit => {
                 let request = OffsetCommitRequest::decode(body)?;
-                envelope.reply(&offsets::commit(server, caller, request).await)
+                envelope.reply(&offsets::commit(server, caller, client, request).await)
             }
             _ => {
                 let request = OffsetFetchRequest::decode(body)?;
@@ -115,7 +129,7 @@ impl Call<'_> {
     }
 
     async fn administrate(self, body: Reader) -> Result<Reply, DecodeError> {
-        let Self { server, caller, envelope, .. } = self;
+        let Self { server, caller, client, envelope, .. } = self;
         Ok(match envelope.api {
             ApiKey::CreateTopics => {
                 let request = CreateTopicsRequest::decode(body)?;
@@ -163,9 +177,25 @@ impl Call<'_> {
             }
             ApiKey::OffsetDelete => {
                 let request = OffsetDeleteRequest::decode(body)?;
-                envelope.reply(&offsets::delete(server, caller, request).await)
+                envelope.reply(&offsets::delete(server, caller, client, request).await)
             }
             api => unreachable!("{api:?} is handled by the callers"),
         })
     }
+}
+
+/// Whether a request could undo what its client has done since it gave the request up. Such a request ends when the
+/// connection closes. Requests for membership decide by themselves, because a member may leave without waiting.
+fn overwrites(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::OffsetCommit
+            | ApiKey::OffsetDelete
+            | ApiKey::DeleteGroups
+            | ApiKey::CreateTopics
+            | ApiKey::DeleteTopics
+            | ApiKey::DeleteRecords
+            | ApiKey::AlterConfigs
+            | ApiKey::IncrementalAlterConfigs
+    )
 }

@@ -4,6 +4,7 @@ pub(super) mod admin;
 pub(super) mod consumer;
 pub(super) mod consumer_describe;
 pub(super) mod coordinator;
+pub(super) mod last_commits;
 pub(super) mod membership;
 pub(super) mod offered_members;
 pub(super) mod offsets;

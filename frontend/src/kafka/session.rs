@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_core::problem::Problem;
 use carnax_kafka::frame::{Request, RequestStart};
@@ -15,6 +16,7 @@ use super::cluster::{CONSUMER_PROTOCOL, PRODUCERS_AND_GROUPS};
 use super::connection_state::ConnectionState;
 use super::dispatch::Call;
 use super::frame_reader::Frame;
+use super::groups::last_commits::LastCommits;
 use super::groups::membership::Client;
 use super::groups::offered_members::OfferedMembers;
 use super::reply::{Envelope, Reply};
@@ -32,7 +34,10 @@ pub(super) struct Session {
     /// The name that the client gives itself.
     client: String,
     peer: IpAddr,
+    /// When a request last arrived at the idle connection. Those that wait behind it may be as old.
+    arrived: Duration,
     offered_members: OfferedMembers,
+    last_commits: LastCommits,
 }
 
 /// Why the server closes a connection. The protocol has no response for these cases.
@@ -54,13 +59,20 @@ impl Session {
             caller: None,
             client: String::new(),
             peer,
+            arrived: Duration::ZERO,
             offered_members: OfferedMembers::default(),
+            last_commits: LastCommits::default(),
         }
     }
 
     /// The name of the client, for logs.
     pub(super) fn client(&self) -> &str {
         &self.client
+    }
+
+    /// Notes that a request has arrived while no other one was being handled.
+    pub(super) fn note_arrival(&mut self) {
+        self.arrived = self.server.api.clock.monotonic();
     }
 
     /// Handles a request. Appends are only submitted; their reply completes later.
@@ -116,7 +128,14 @@ impl Session {
                 expects_response.then(|| envelope.encode(&response, None))
             }));
         }
-        let client = Client { id: &self.client, address: self.peer, offered_members: &self.offered_members };
+        let client = Client {
+            id: &self.client,
+            address: self.peer,
+            arrived: self.arrived,
+            incoming: &self.state.incoming,
+            offered_members: &self.offered_members,
+            last_commits: &self.last_commits,
+        };
         let call = Call { server: &server, caller: &caller, client, hung_up: &self.state.hung_up, envelope };
         Box::pin(call.respond(body)).await.map_err(invalid)
     }

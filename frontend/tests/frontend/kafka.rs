@@ -2,6 +2,7 @@
 //! Method: a small Kafka client, with messages encoded by the crate `kafka-protocol`, against a frontend with a fake
 //! metadata node.
 
+mod abandoned;
 mod brokers;
 mod client;
 mod consumer_groups;

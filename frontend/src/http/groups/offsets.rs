@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
@@ -28,6 +29,7 @@ use crate::http::parameters;
 use crate::http::problem::Failure;
 use crate::metadata_client::CommandError;
 use crate::metadata_client::topics::Topic;
+use crate::offset_commit::{self, KnownOffsets, Request};
 
 const PAGE_OFFSETS_DEFAULT: u32 = 1_000;
 /// A page of this size fits into an RPC message, even with metadata of maximum length for each offset.
@@ -86,6 +88,7 @@ pub(in crate::http) async fn commit(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<CommitOffsetsResponse>, Failure> {
+    let arrived = api.clock.monotonic();
     let group = parameters::group(&group)?;
     let CommitOffsetsRequest { member, epoch, number, offsets: entries } =
         api.document(body, &headers).await?;
@@ -106,7 +109,7 @@ pub(in crate::http) async fn commit(
         offsets: Vec::new(),
     };
     command.offsets = resolve(&api, &entries, false).await?;
-    let committed = match send(&api, command.clone()).await {
+    let committed = match send_any(&api, command.clone(), arrived).await {
         // The cached topics may be outdated.
         Err(problem) if depends_on_topics(problem.code) => {
             let fresh = resolve(&api, &entries, true).await?;
@@ -114,23 +117,29 @@ pub(in crate::http) async fn commit(
                 return Err(problem.into());
             }
             command.offsets = fresh;
-            send(&api, command).await?
+            send_any(&api, command, arrived).await?
         }
         other => other?,
     };
     Ok(Json(CommitOffsetsResponse { ignored: committed.ignored }))
 }
 
-/// Commits offsets, and retries if the outcome is unknown and a retry cannot overwrite a later commit.
+async fn send_any(api: &Api, command: CommitOffsets, arrived: Duration) -> Result<OffsetsCommitted, Problem> {
+    if command.number.is_some() || command.offsets.iter().all(|offset| offset.from != CommittedNow::Any) {
+        return send(api, command).await;
+    }
+    // The server drops the handler of a request whose client has closed the connection.
+    let request = Request { arrived, is_connected: || true };
+    offset_commit::commit(api, &command, &KnownOffsets::new(), &request).await
+}
+
+/// Sends a commit with a number or with conditions for all offsets. It cannot overwrite a later commit, so it is retried
+/// if the outcome is unknown.
 ///
 /// # Errors
 /// Those of the state machine; `outcome_unknown` also if a retry is rejected, because the first attempt may have taken
 /// effect.
 pub(super) async fn send(api: &Api, command: CommitOffsets) -> Result<OffsetsCommitted, Problem> {
-    let conditional = command.offsets.iter().all(|offset| offset.from != CommittedNow::Any);
-    if command.number.is_none() && !conditional {
-        return api.client.command(command).await.map_err(CommandError::into_problem);
-    }
     match api.client.idempotent_command(command).await {
         // The first attempt may have moved the offsets, so that the condition of the retry failed.
         Err(CommandError::RefusedRetry(problem)) => Err(Problem::new(

@@ -35,7 +35,14 @@ pub(in crate::kafka) async fn heartbeat(
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     let (member_id, member_epoch) = (request.member_id.clone(), request.member_epoch);
-    let answer = answer(server, caller, client, request).await;
+    let answering = Box::pin(answer(server, caller, client, request));
+    // A member may leave without waiting for the response. Other abandoned requests could restore an old subscription.
+    let answer = if member_epoch < ConsumerGroupHeartbeatRequest::JOIN {
+        answering.await
+    } else {
+        let answer = client.incoming.unless_closed(answering).await;
+        answer.unwrap_or_else(|| Err(KafkaError::CoordinatorNotAvailable.into()))
+    };
     answer.unwrap_or_else(|Refusal { error, message }| ConsumerGroupHeartbeatResponse {
         error,
         error_message: Some(message),

@@ -22,8 +22,10 @@ use carnax_kafka::message::membership::{
 use tokio_util::sync::CancellationToken;
 
 use super::super::error;
+use super::super::incoming::Incoming;
 use super::super::server::{KafkaServer, report};
 use super::check_group;
+use super::last_commits::LastCommits;
 use super::offered_members::OfferedMembers;
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
@@ -35,12 +37,16 @@ const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 /// Characters of the client id at the start of a member id.
 const MEMBER_PREFIX_MAX: usize = 64;
 
-/// A client, for the description of its group, and the member ids that it can use.
+/// A client, for the description of its group, and what its connection remembers.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::kafka) struct Client<'a> {
     pub(in crate::kafka) id: &'a str,
     pub(in crate::kafka) address: IpAddr,
+    /// The earliest time at which the request can have arrived, by the monotonic clock.
+    pub(in crate::kafka) arrived: Duration,
+    pub(in crate::kafka) incoming: &'a Incoming,
     pub(in crate::kafka) offered_members: &'a OfferedMembers,
+    pub(in crate::kafka) last_commits: &'a LastCommits,
 }
 
 pub(in crate::kafka) async fn join(
@@ -75,7 +81,7 @@ pub(in crate::kafka) async fn join(
         client.offered_members.add(command.member);
         return JoinGroupResponse { member_id, ..failed(KafkaError::MemberIdRequired) };
     }
-    match join_generation(server, &command, hung_up).await {
+    match join_generation(server, client, &command, hung_up).await {
         Ok(Some(generation)) => joined(generation, &command.member, protocol_type, version),
         // The client has closed the connection and does not receive the response.
         Ok(None) => failed(KafkaError::CoordinatorNotAvailable),
@@ -142,15 +148,20 @@ pub(super) fn known_member(id: &str) -> Result<MemberId, KafkaError> {
 /// Waits for the other members; `None` if the client hangs up.
 async fn join_generation(
     server: &KafkaServer,
+    client: Client<'_>,
     command: &JoinClassicGroup,
     hung_up: &CancellationToken,
 ) -> Result<Option<ClassicGeneration>, Problem> {
     loop {
         let join = server.api.client.idempotent_command(command.clone());
-        if let Some(generation) = join.await.map_err(CommandError::into_problem)?.joined {
+        // An abandoned request of a static member would replace the member that its client has become since.
+        let reply =
+            client.incoming.unless_closed(join).await.transpose().map_err(CommandError::into_problem)?;
+        let is_closed = reply.is_none();
+        if let Some(generation) = reply.and_then(|reply| reply.joined) {
             return Ok(Some(generation));
         }
-        if hung_up.is_cancelled() {
+        if is_closed || hung_up.is_cancelled() {
             if command.is_new {
                 // The client has no generation. If it returns, it joins with a new id.
                 let (group, member) = (command.group.clone(), command.member.clone());
@@ -259,6 +270,7 @@ pub(in crate::kafka) async fn heartbeat(
 pub(in crate::kafka) async fn leave(
     server: &KafkaServer,
     caller: &Caller,
+    client: Client<'_>,
     version: i16,
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
@@ -268,8 +280,14 @@ pub(in crate::kafka) async fn leave(
     };
     let mut members = Vec::with_capacity(request.members.len());
     for member in request.members {
-        let error = leave_one(server, &group, &member).await.err().unwrap_or(KafkaError::None);
-        members.push((member, error));
+        let leaving = leave_one(server, &group, &member);
+        let left = if member.member_id.is_empty() {
+            // The instance id of an abandoned request may belong to a new process.
+            client.incoming.unless_closed(leaving).await.unwrap_or(Err(KafkaError::CoordinatorNotAvailable))
+        } else {
+            leaving.await
+        };
+        members.push((member, left.err().unwrap_or(KafkaError::None)));
     }
     let first = members.first().map_or(KafkaError::None, |(_, error)| *error);
     LeaveGroupResponse { error: if version < 3 { first } else { KafkaError::None }, members }

@@ -18,11 +18,12 @@ use carnax_kafka::message::group_offsets::{
 };
 
 use super::super::error;
+use super::super::incoming::Presence;
 use super::super::server::{KafkaServer, report};
 use super::check_group;
-use super::membership::Member;
+use super::membership::{Client, Member};
 use crate::access::Caller;
-use crate::metadata_client::CommandError;
+use crate::offset_commit::{self, Request};
 
 /// Offsets per page of a query.
 const PAGE_OFFSETS: u32 = 10_000;
@@ -38,6 +39,7 @@ type TopicResults = (String, Vec<(i32, KafkaError)>);
 pub(in crate::kafka) async fn commit(
     server: &KafkaServer,
     caller: &Caller,
+    client: Client<'_>,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let all_fail = |topics: Vec<CommitTopic>, error| {
@@ -61,17 +63,17 @@ pub(in crate::kafka) async fn commit(
         Ok(parsed) => parsed,
         Err(error) => return all_fail(request.topics, error),
     };
-    let mut topics = commit_all(server, caller, request.topics, |offsets| CommitOffsets {
-        group: group.clone(),
-        member: member.clone(),
-        instance: instance.clone(),
+    let command = CommitOffsets {
+        group,
+        member,
+        instance,
         number: None,
         only_if_empty: false,
         past_end: true,
-        offsets,
-    })
-    .await;
-    if member.is_none() {
+        offsets: Vec::new(),
+    };
+    let mut topics = commit_all(server, caller, client, command, request.topics).await;
+    if !is_member {
         // The partitions have owners, and the caller is not a member.
         replace_errors(&mut topics, KafkaError::StaleMemberEpoch, KafkaError::UnknownMemberId);
     }
@@ -82,6 +84,7 @@ pub(in crate::kafka) async fn commit(
 pub(in crate::kafka) async fn delete(
     server: &KafkaServer,
     caller: &Caller,
+    client: Client<'_>,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     let OffsetDeleteRequest { group_id, topics } = request;
@@ -110,16 +113,16 @@ pub(in crate::kafka) async fn delete(
         name,
         partitions: partitions.into_iter().map(removed).collect(),
     });
-    let mut topics = commit_all(server, caller, topics.collect(), |offsets| CommitOffsets {
-        group: group.clone(),
+    let command = CommitOffsets {
+        group,
         member: None,
         instance: None,
         number: None,
         only_if_empty: true,
         past_end: true,
-        offsets,
-    })
-    .await;
+        offsets: Vec::new(),
+    };
+    let mut topics = commit_all(server, caller, client, command, topics.collect()).await;
     replace_errors(&mut topics, KafkaError::UnknownMemberId, KafkaError::GroupSubscribedToTopic);
     OffsetDeleteResponse { error: KafkaError::None, topics }
 }
@@ -129,16 +132,17 @@ fn replace_errors(topics: &mut [TopicResults], from: KafkaError, to: KafkaError)
     errors.filter(|error| **error == from).for_each(|error| *error = to);
 }
 
-/// Commits the valid offsets, in as many commands as necessary.
+/// Commits the valid offsets, in as many commands like `command` as necessary.
 async fn commit_all(
     server: &KafkaServer,
     caller: &Caller,
+    client: Client<'_>,
+    mut command: CommitOffsets,
     requested: Vec<CommitTopic>,
-    command: impl Fn(Vec<OffsetCommit>) -> CommitOffsets,
 ) -> Vec<TopicResults> {
-    let mut offsets = Vec::new();
-    // The position of each offset in the response.
-    let mut positions = Vec::new();
+    // Each offset with its positions in the response. Of several offsets for a partition, the last one counts.
+    let mut offsets = BTreeMap::new();
+    let mut positions: BTreeMap<TopicPartition, Vec<(usize, usize)>> = BTreeMap::new();
     let mut topics: Vec<TopicResults> = Vec::with_capacity(requested.len());
     for CommitTopic { name, partitions } in requested {
         let mut results = Vec::with_capacity(partitions.len());
@@ -146,8 +150,8 @@ async fn commit_all(
             let index = partition.partition_index;
             let error = match offset(server, caller, &name, partition).await {
                 Ok(offset) => {
-                    offsets.push(offset);
-                    positions.push((topics.len(), results.len()));
+                    positions.entry(offset.on).or_default().push((topics.len(), results.len()));
+                    offsets.insert(offset.on, offset);
                     KafkaError::None
                 }
                 Err(error) => error,
@@ -156,16 +160,27 @@ async fn commit_all(
         }
         topics.push((name, results));
     }
-    let chunks = offsets.chunks(limits::GROUP_COMMIT_OFFSETS_MAX);
-    for (offsets, positions) in chunks.zip(positions.chunks(limits::GROUP_COMMIT_OFFSETS_MAX)) {
-        let committed = server.api.client.command(command(offsets.to_vec())).await;
-        if let Err(problem) = committed.map_err(CommandError::into_problem) {
-            report(server, "OffsetCommit", &problem);
-            for (topic, partition) in positions {
-                topics[*topic].1[*partition].1 = error::offset_commit(problem.code);
+    let mut known = client.last_commits.take(&command.group);
+    let is_connected = || client.incoming.presence() == Presence::Connected;
+    let mut request = Request { arrived: client.arrived, is_connected };
+    let mut offsets = offsets.into_values();
+    while offsets.len() > 0 {
+        command.offsets = offsets.by_ref().take(limits::GROUP_COMMIT_OFFSETS_MAX).collect();
+        match offset_commit::commit(&server.api, &command, &known, &request).await {
+            Ok(_) => {
+                known.extend(command.offsets.iter().map(|offset| (offset.on, offset.offset)));
+                // The time that a large request takes is no delay.
+                request.arrived = server.api.clock.monotonic();
+            }
+            Err(problem) => {
+                report(server, "OffsetCommit", &problem);
+                for (topic, partition) in command.offsets.iter().flat_map(|offset| &positions[&offset.on]) {
+                    topics[*topic].1[*partition].1 = error::offset_commit(problem.code);
+                }
             }
         }
     }
+    client.last_commits.put(command.group, known);
     topics
 }
 
