@@ -22,7 +22,19 @@ export interface FetchedPartition {
   /** The offset at which to continue; compaction leaves holes. */
   next_offset: number;
   high_watermark: number;
+  /** The requested offset, if it was deleted. */
+  deletedFrom?: number;
 }
+
+/** Offsets that were deleted before they were read: from `start` to before `end`. */
+export interface DeletedRecords {
+  topic: string;
+  partition: number;
+  start: number;
+  end: number;
+}
+
+export type DeletedListener = (deleted: DeletedRecords) => void;
 
 export interface FetchOptions {
   /** How long to wait for the first record. */
@@ -30,8 +42,8 @@ export interface FetchOptions {
   recordsMax?: number;
   /** Default: `json`. */
   encoding?: 'json' | 'base64';
-  /** Whether to continue at the log start where retention has deleted the next record. Default: an error. */
-  skipDeleted?: boolean;
+  /** Called where retention has deleted the next record. Reading continues at the log start. Default: an error. */
+  onDeleted?: DeletedListener;
   signal?: AbortSignal | undefined;
 }
 
@@ -39,7 +51,7 @@ export interface FetchOptions {
 export async function fetchPartitions(
   transport: Transport,
   positions: readonly Position[],
-  { waitMs = 0, recordsMax, encoding = 'json', skipDeleted = false, signal }: FetchOptions,
+  { waitMs = 0, recordsMax, encoding = 'json', onDeleted, signal }: FetchOptions,
 ): Promise<FetchedPartition[]> {
   const partitions = positions.map(({ topic, topicId, partition, offset }) => ({
     topic,
@@ -49,7 +61,7 @@ export async function fetchPartitions(
   }));
   const resultsOf = (body: unknown): PartitionResult[] => {
     const results = (body as { partitions: PartitionResult[] }).partitions;
-    return skipDeleted ? results.map((result, index) => withoutDeleted(result, positions[index])) : results;
+    return onDeleted ? results.map((result, index) => withoutDeleted(result, positions[index])) : results;
   };
   const response = await transport.send({
     method: 'POST',
@@ -59,7 +71,11 @@ export async function fetchPartitions(
     signal,
     check: body => failure(positions, resultsOf(body)),
   });
-  return resultsOf(response).filter((result): result is FetchedPartition => !('error' in result));
+  const fetched = resultsOf(response).filter((result): result is FetchedPartition => !('error' in result));
+  for (const { topic, partition, deletedFrom: start, next_offset: end } of fetched) {
+    if (start !== undefined) onDeleted?.({ topic, partition, start, end });
+  }
+  return fetched;
 }
 
 /** The results are in the order of the positions. */
@@ -69,9 +85,17 @@ type PartitionResult = FetchedPartition | { error: unknown };
 function withoutDeleted(result: PartitionResult, position: Position | undefined): PartitionResult {
   const error = 'error' in result ? errorFromProblem(result.error) : undefined;
   if (!position || error?.code !== 'offset_below_log_start') return result;
-  const { topic, topicId, partition } = position;
+  const { topic, topicId, partition, offset: deletedFrom } = position;
   const { log_start_offset, high_watermark } = error.facts as { log_start_offset: number; high_watermark: number };
-  return { topic, topic_id: topicId, partition, records: [], next_offset: log_start_offset, high_watermark };
+  return {
+    topic,
+    topic_id: topicId,
+    partition,
+    records: [],
+    next_offset: log_start_offset,
+    high_watermark,
+    deletedFrom,
+  };
 }
 
 /**

@@ -1,4 +1,4 @@
-import { FETCH_PARTITIONS_MAX, fetchPartitions } from './fetch.js';
+import { type DeletedListener, FETCH_PARTITIONS_MAX, fetchPartitions } from './fetch.js';
 import { type GroupHandler, groupRecords, HANDLER_RECORDS_MAX } from './group-batch.js';
 import { commitOwned, type GroupOffset, groupOffsets, groupPosition, type OffsetCommit } from './group-offsets.js';
 import type { Transport } from './transport.js';
@@ -9,6 +9,7 @@ export async function drainTopic<T>(
   groupPath: string,
   topic: string,
   handler: GroupHandler<T>,
+  onDeleted: DeletedListener,
   signal: AbortSignal | undefined,
 ): Promise<number> {
   const commit = async (offsets: OffsetCommit[]): Promise<void> => {
@@ -22,7 +23,7 @@ export async function drainTopic<T>(
     const unread = [...free.values()].filter(offset => groupPosition(offset).offset < offset.high_watermark);
     if (unread.length === 0) return count;
     const positions = unread.slice(0, FETCH_PARTITIONS_MAX).map(groupPosition);
-    const options = { recordsMax: HANDLER_RECORDS_MAX, skipDeleted: true, signal };
+    const options = { recordsMax: HANDLER_RECORDS_MAX, onDeleted, signal };
     const fetched = await fetchPartitions(transport, positions, options);
     const records = groupRecords<T>(fetched);
     if (records.length > 0) await handler(records);

@@ -1,5 +1,5 @@
 import { CarnaxError } from './error.js';
-import { FETCH_PARTITIONS_MAX, fetchPartitions, type Position } from './fetch.js';
+import { type DeletedListener, FETCH_PARTITIONS_MAX, fetchPartitions, type Position } from './fetch.js';
 import { type GroupHandler, groupRecords, HANDLER_RECORDS_MAX } from './group-batch.js';
 import { commitOwned, groupOffsets, groupPosition, type OffsetCommit } from './group-offsets.js';
 import { type AssignedTopic, GroupSession } from './group-session.js';
@@ -12,13 +12,14 @@ export async function runMember<T>(
   groupPath: string,
   topics: readonly string[],
   handler: GroupHandler<T>,
+  onDeleted: DeletedListener,
   signal: AbortSignal,
 ): Promise<void> {
   while (!signal.aborted) {
     try {
       const session = await GroupSession.join(transport, groupPath, topics, signal);
       try {
-        await new MemberRun(transport, groupPath, session, handler, signal).run();
+        await new MemberRun(transport, groupPath, session, handler, onDeleted, signal).run();
       } finally {
         await session.leave();
       }
@@ -40,6 +41,7 @@ class MemberRun<T> {
     private readonly groupPath: string,
     private readonly session: GroupSession,
     private readonly handler: GroupHandler<T>,
+    private readonly onDeleted: DeletedListener,
     private readonly signal: AbortSignal,
   ) {}
 
@@ -109,7 +111,7 @@ class MemberRun<T> {
         return await fetchPartitions(this.transport, positions, {
           waitMs,
           recordsMax: HANDLER_RECORDS_MAX,
-          skipDeleted: true,
+          onDeleted: this.onDeleted,
           signal: stop.signal,
         });
       }

@@ -1,13 +1,22 @@
+import type { DeletedListener, DeletedRecords } from './fetch.js';
 import type { GroupHandler } from './group-batch.js';
 import { drainTopic } from './group-drain.js';
 import { runMember } from './group-run.js';
 import type { Transport } from './transport.js';
 
-export interface DrainOptions {
+export interface GroupOptions {
+  /**
+   * Called if records were deleted before the group has processed them. It continues after them, unless the function
+   * throws. Default: a warning on the console.
+   */
+  onDeleted?: DeletedListener | undefined;
+}
+
+export interface DrainOptions extends GroupOptions {
   signal?: AbortSignal | undefined;
 }
 
-export interface RunOptions {
+export interface RunOptions extends GroupOptions {
   /** Stops the member after the records that it processes. */
   signal: AbortSignal;
 }
@@ -27,15 +36,29 @@ export class Group {
    * Processes the records up to the present end of a topic, and returns their number. For functions that run now and
    * then. Partitions that a member or another call processes at the same time are left to it.
    */
-  drain<T = unknown>(topic: string, handler: GroupHandler<T>, { signal }: DrainOptions = {}): Promise<number> {
-    return drainTopic(this.#transport, this.#path, topic, handler, signal);
+  drain<T = unknown>(
+    topic: string,
+    handler: GroupHandler<T>,
+    { onDeleted = warn, signal }: DrainOptions = {},
+  ): Promise<number> {
+    return drainTopic(this.#transport, this.#path, topic, handler, onDeleted, signal);
   }
 
   /**
    * Joins the group and processes the partitions that the cluster assigns, until the signal is aborted. For workers that
    * run all the time. Rejects if the handler throws, or if the cluster cannot be reached for `timeoutMs`.
    */
-  run<T = unknown>(topics: readonly string[], handler: GroupHandler<T>, { signal }: RunOptions): Promise<void> {
-    return runMember(this.#transport, this.#path, topics, handler, signal);
+  run<T = unknown>(
+    topics: readonly string[],
+    handler: GroupHandler<T>,
+    { onDeleted = warn, signal }: RunOptions,
+  ): Promise<void> {
+    return runMember(this.#transport, this.#path, topics, handler, onDeleted, signal);
   }
+}
+
+function warn({ topic, partition, start, end }: DeletedRecords): void {
+  console.warn(
+    `carnax: offsets ${start} to ${end - 1} of ${topic}/${partition} were deleted before they were processed`,
+  );
 }

@@ -1,6 +1,7 @@
 export { Carnax, type CarnaxOptions } from './client.js';
 export { CarnaxError } from './error.js';
 // The types that calls return or pass to functions, so that applications can name them.
+export type { DeletedRecords } from './fetch.js';
 export type { Group } from './group.js';
 export type { GroupRecord } from './group-batch.js';
 export type { ReadRecord } from './reader.js';

@@ -1,4 +1,5 @@
 import { formatCursor, parseCursor } from './cursor.js';
+import { CarnaxError } from './error.js';
 import { FETCH_PARTITIONS_MAX, fetchPartitions, type Position } from './fetch.js';
 import { findOffsets, type TopicOffsets } from './offsets.js';
 import { decodeRecord, encodingOf, type StoredRecord, type ValueFormat } from './record.js';
@@ -94,7 +95,12 @@ async function addPartitions(
   place: TopicOffsets,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const { offsets } = await findOffsets(transport, topic, 'earliest', signal);
+  const { topicId, offsets } = await findOffsets(transport, topic, 'earliest', signal);
+  // No fetch would notice it if the topic ends before the cursor.
+  if (topicId !== place.topicId) {
+    const message = `the cursor belongs to another topic, or ${topic} was deleted and created again`;
+    throw new CarnaxError(message, { code: 'topic_recreated', facts: { expected: place.topicId, actual: topicId } });
+  }
   place.offsets.push(...offsets.slice(place.offsets.length));
 }
 

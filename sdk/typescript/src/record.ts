@@ -1,4 +1,5 @@
 import { decodeBase64, encodeBase64 } from './base64.js';
+import { bytesOf, jsonText } from './json.js';
 
 /** How values are written in requests and responses. */
 export type ValueFormat = 'json' | 'bytes';
@@ -7,7 +8,7 @@ export type ValueFormat = 'json' | 'bytes';
 export interface NewRecord<T> {
   /** Records with the same key go to the same partition, in order. */
   key?: string | null | undefined;
-  /** Any JSON value, or bytes in a topic of bytes; `null` is a tombstone, which deletes the key in compacted topics. */
+  /** Any JSON value, or bytes, which are stored as they are; `null` is a tombstone, which deletes the key in compacted topics. */
   value: T | null;
   /** Names may repeat. */
   headers?: readonly (readonly [name: string, value: string | null])[] | undefined;
@@ -31,18 +32,16 @@ export interface StoredRecord<T> {
   headers: [name: string, value: string | null][];
 }
 
-/** The JSON text of a record for the API. */
+/** The JSON text of a record for the API. It must not change between versions: repeats are recognized by their bodies. */
 export function encodeRecord<T>(record: NewRecord<T>, format: ValueFormat): string {
   const { key, value, headers, partition } = record;
   const timestamp = record.timestamp instanceof Date ? record.timestamp.getTime() : record.timestamp;
   // JSON has neither of them: the server would see a missing value, or the time of the request.
   if (timestamp !== undefined && !Number.isFinite(timestamp)) throw new TypeError('invalid timestamp of a record');
-  if (format === 'bytes' && value !== null) {
-    if (!(value instanceof Uint8Array)) throw new TypeError('the value of a record is not a Uint8Array');
-    return JSON.stringify({ key, value_base64: encodeBase64(value), headers, timestamp, partition });
-  }
-  if ((JSON.stringify(value) as string | undefined) === undefined)
-    throw new TypeError('the value of a record cannot be written as JSON');
+  const bytes = bytesOf(value);
+  if (bytes) return JSON.stringify({ key, value_base64: encodeBase64(bytes), headers, timestamp, partition });
+  if (format === 'bytes' && value !== null) throw new TypeError('the value of a record is not a Uint8Array');
+  jsonText(value, 'the value of a record');
   return JSON.stringify({ key, value, headers, timestamp, partition });
 }
 

@@ -1,8 +1,9 @@
 import { CarnaxError } from './error.js';
 import { keyReader } from './key-reader.js';
-import { type ApiRecord, decodeRecord } from './record.js';
+import { murmur2 } from './partitioner.js';
+import { formatStreamCursor, parseStreamCursor, type StreamCursor, streamTag } from './stream-cursor.js';
 import type { StreamId } from './stream-id.js';
-import { CHUNK_HEADER, END_HEADER } from './stream-writer.js';
+import { chunkText, decodeStreamRecord, type StreamRecord } from './stream-record.js';
 import type { Transport } from './transport.js';
 
 export interface StreamReadOptions {
@@ -23,53 +24,103 @@ export interface StreamChunk<T> {
   cursor: string;
 }
 
-/** The next chunk, and the record to look for it. */
-interface Place {
-  offset: number;
-  chunk: number;
-}
-
-export function parseStreamCursor(cursor: string): Place {
-  const [, offset, chunk] = /^(\d{1,16})\.(\d{1,16})$/.exec(cursor) ?? [];
-  if (chunk === undefined) throw new TypeError('invalid cursor of a stream');
-  return { offset: Number(offset), chunk: Number(chunk) };
-}
-
-/** Reads the key of the stream from the place where it began. */
+/**
+ * Reads the key of the stream from the place where it began, or from the cursor.
+ *
+ * @param otherCursor What a cursor of another stream leads to: an error, or the first chunk.
+ */
 export async function* readStream<T>(
   transport: Transport,
   id: StreamId,
-  { from, idleMs = 60_000, signal }: StreamReadOptions,
+  options: StreamReadOptions,
+  otherCursor: 'refuse' | 'ignore' = 'refuse',
 ): AsyncGenerator<StreamChunk<T>, void, undefined> {
-  const cursor = from?.cursor ?? undefined;
-  const place = cursor === undefined ? { offset: id.offset, chunk: 0 } : parseStreamCursor(cursor);
-  const read = keyReader(transport, id);
-  let idleSince = performance.now();
-  for (;;) {
-    const idleLeft = idleSince + idleMs - performance.now();
-    if (idleLeft <= 0) throw new CarnaxError(`no record for ${idleMs} ms`, { code: 'stream_idle', retryable: true });
-    const waitMs = Math.ceil(Math.min(transport.pollMs, idleLeft));
-    const fetched = await read(place.offset, { waitMs, signal });
-    for (const record of fetched.records) {
-      const { first, chunks, end } = streamRecord(record);
-      if (first > place.chunk) throw new CarnaxError(`chunk ${place.chunk} is missing`, { code: 'stream_failed' });
-      // The writer repeats a record if it does not know whether the record was stored.
-      for (const chunk of chunks.slice(place.chunk - first)) {
+  const { from, signal } = options;
+  let cursor = typeof from?.cursor === 'string' ? parseStreamCursor(from.cursor) : undefined;
+  if (cursor && !(await isCursorOf(transport, id, cursor, signal))) {
+    if (otherCursor === 'refuse') throw new TypeError('the cursor belongs to another stream');
+    cursor = undefined;
+  }
+  const tag = streamTag(id);
+  // The number of the next chunk to deliver, and the hashes of those that were seen.
+  let next = cursor?.chunk ?? 0;
+  const hashes = new Map<number, number>();
+  let start = cursor?.offset ?? id.offset;
+  reading: for (;;) {
+    for await (const { offset, first, chunks, end } of streamRecords(transport, id, start, options)) {
+      if (first > next) throw failed(`chunk ${next} is missing`);
+      // Chunks are repeated after a lost response, and by a second writer. Only equal ones are the same answer.
+      for (const [index, chunk] of chunks.entries()) {
+        const number = first + index;
+        const [known, hash] = [hashes.get(number), murmur2(new TextEncoder().encode(chunkText(chunk)))];
+        if (known === undefined && number < next && start > id.offset && offset > start) {
+          // The original is before the cursor.
+          start = id.offset;
+          continue reading;
+        }
+        if ((known ?? hash) !== hash) throw failed(`a second writer has stored another chunk ${number}`);
+        hashes.set(number, hash);
+        if (number < next) continue;
         signal?.throwIfAborted();
-        place.chunk += 1;
-        yield { chunk: chunk as T, cursor: `${record.offset}.${place.chunk}` };
+        next += 1;
+        yield { chunk: chunk as T, cursor: formatStreamCursor(offset, next, tag) };
       }
-      if (end === 'complete') return;
-      if (end !== undefined) throw new CarnaxError('the writer has failed', { code: 'stream_failed' });
-      idleSince = performance.now();
+      if (end === undefined) continue;
+      if (end !== 'complete') throw failed('the writer has failed');
+      if (first + chunks.length < next) throw failed('a second writer has stored fewer chunks');
+      return;
     }
-    place.offset = fetched.nextOffset;
   }
 }
 
-/** The chunks of a record, the number of the first one, and how the stream ended, if it is the last record. */
-function streamRecord(record: ApiRecord): { first: number; chunks: unknown[]; end: string | null | undefined } {
-  const { value, headers } = decodeRecord<unknown[]>(0, record);
-  const header = (name: string): string | null | undefined => headers.find(([other]) => other === name)?.[1];
-  return { first: Number(header(CHUNK_HEADER)), chunks: value ?? [], end: header(END_HEADER) };
+/** Whether the error shows that the records of a stream no longer exist. */
+export function isExpired(error: unknown): boolean {
+  const codes = ['offset_below_log_start', 'topic_not_found', 'topic_recreated'];
+  return error instanceof CarnaxError && codes.includes(error.code);
+}
+
+/** The records from an offset on. Ends only with an error. */
+async function* streamRecords(
+  transport: Transport,
+  id: StreamId,
+  start: number,
+  { idleMs = 60_000, signal }: StreamReadOptions,
+): AsyncGenerator<StreamRecord & { offset: number }, never, undefined> {
+  const read = keyReader(transport, id);
+  let idleSince = performance.now();
+  for (let offset = start; ;) {
+    const idleLeft = idleSince + idleMs - performance.now();
+    if (idleLeft <= 0) throw new CarnaxError(`no record for ${idleMs} ms`, { code: 'stream_idle', retryable: true });
+    const waitMs = Math.ceil(Math.min(transport.pollMs, idleLeft));
+    const fetched = await read(offset, { waitMs, signal });
+    for (const record of fetched.records) {
+      yield { offset: record.offset, ...decodeStreamRecord(record) };
+      idleSince = performance.now();
+    }
+    offset = fetched.nextOffset;
+  }
+}
+
+/** A cursor without a tag must point to a record of the stream that has its chunk. */
+async function isCursorOf(
+  transport: Transport,
+  id: StreamId,
+  { offset, chunk, tag }: StreamCursor,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  if (tag !== undefined) return tag === streamTag(id);
+  if (offset < id.offset) return false;
+  try {
+    const [record] = (await keyReader(transport, id)(offset, { signal })).records;
+    if (record?.offset !== offset) return false;
+    const { first, chunks } = decodeStreamRecord(record);
+    return first < chunk && chunk <= first + chunks.length;
+  } catch (error) {
+    if (error instanceof CarnaxError && error.code === 'offset_above_high_watermark') return false;
+    throw error;
+  }
+}
+
+function failed(reason: string): CarnaxError {
+  return new CarnaxError(reason, { code: 'stream_failed' });
 }

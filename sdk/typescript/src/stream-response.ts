@@ -1,5 +1,6 @@
 import { CarnaxError } from './error.js';
-import type { StreamChunk } from './stream-reader.js';
+import { isExpired, type StreamChunk } from './stream-reader.js';
+import { chunkText } from './stream-record.js';
 import { sleep } from './wait.js';
 
 /** The event id after the last chunk. */
@@ -17,12 +18,14 @@ const HEADERS = {
 
 /**
  * Sends each chunk as an event with its cursor as the id, and `[DONE]` at the end. If the stream has failed, the
- * response breaks off after the id that tells browsers not to reconnect.
+ * response breaks off after the id that tells browsers not to reconnect. If it has expired, the only event is
+ * `expired`.
  */
 export function eventResponse<T>(chunks: AsyncGenerator<StreamChunk<T>>, stop: AbortController): Response {
   const encoder = new TextEncoder();
   let next: Promise<IteratorResult<StreamChunk<T>, unknown>> | undefined;
   let failure: { error: unknown } | undefined;
+  let hasChunks = false;
   const body = new ReadableStream<Uint8Array>({
     start: controller => {
       // Some servers send the response headers with the first bytes of the body.
@@ -45,9 +48,16 @@ export function eventResponse<T>(chunks: AsyncGenerator<StreamChunk<T>>, stop: A
           send(`id: ${END_EVENT_ID}\ndata: [DONE]`);
           controller.close();
         } else {
-          send(`id: ${result.value.cursor}\ndata: ${JSON.stringify(result.value.chunk)}`);
+          hasChunks = true;
+          send(`id: ${result.value.cursor}\ndata: ${chunkText(result.value.chunk)}`);
         }
       } catch (error) {
+        if (!hasChunks && isExpired(error)) {
+          // Because of its name, `onmessage` does not take the event for the end of an empty answer.
+          send(`id: ${END_EVENT_ID}\nevent: expired\ndata: [DONE]`);
+          controller.close();
+          return;
+        }
         if (!isFinal(error)) throw error;
         // An error discards what is not yet read, so it follows with the next call.
         send(`id: ${END_EVENT_ID}`);

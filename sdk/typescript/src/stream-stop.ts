@@ -1,5 +1,6 @@
 import { CarnaxError } from './error.js';
 import { keyReader } from './key-reader.js';
+import { appendToStream } from './stream-append.js';
 import type { StreamId } from './stream-id.js';
 import type { Transport } from './transport.js';
 import { sleep } from './wait.js';
@@ -18,12 +19,7 @@ function stopKey({ key }: StreamId): string {
 
 /** Stores the record that stops the writer, wherever it runs. A repeat has no further effect. */
 export async function stopStream(transport: Transport, id: StreamId): Promise<void> {
-  await transport.send({
-    method: 'POST',
-    path: `/topics/${id.topic}/partitions/${id.partition}/records?encoding=json`,
-    body: JSON.stringify({ records: [{ key: stopKey(id), value: true }] }),
-    headers: { 'carnax-topic-id': id.topicId },
-  });
+  await appendToStream(transport, id, JSON.stringify({ key: stopKey(id), value: true }));
 }
 
 /** Returns a signal that is aborted when the stream is stopped. It is followed until the writer has ended. */

@@ -1,11 +1,9 @@
 import { Batches } from './batches.js';
+import { CarnaxError } from './error.js';
+import { appendToStream } from './stream-append.js';
 import type { StreamId } from './stream-id.js';
+import { encodeChunk, type EncodedChunk, encodeStreamRecord, type StreamEnd } from './stream-record.js';
 import type { Transport } from './transport.js';
-
-/** The number of the first chunk of a record. */
-export const CHUNK_HEADER = 'chunk';
-/** `complete` or `failed`, in the last record. */
-export const END_HEADER = 'end';
 
 /** A third of the time after which a writer counts as dead by default, so that a record may be late or lost. */
 const KEEP_ALIVE_MS = 20_000;
@@ -29,15 +27,8 @@ export function streamWritable<T>(
 ): WritableStream<T> {
   let next = 0;
   // Without an idempotency key, because the numbers show readers which records are repeated.
-  const append = async (chunks: string[], end?: 'complete' | 'failed'): Promise<void> => {
-    const headers = [[CHUNK_HEADER, String(next)], ...(end ? [[END_HEADER, end]] : [])];
-    const [key, headersText] = [JSON.stringify(id.key), JSON.stringify(headers)];
-    await transport.send({
-      method: 'POST',
-      path: `/topics/${id.topic}/partitions/${id.partition}/records?encoding=json`,
-      body: `{"records":[{"key":${key},"value":[${chunks.join(',')}],"headers":${headersText}}]}`,
-      headers: { 'carnax-topic-id': id.topicId },
-    });
+  const append = async (chunks: EncodedChunk[], end?: StreamEnd): Promise<void> => {
+    await appendToStream(transport, id, encodeStreamRecord(id.key, next, chunks, end));
     next += chunks.length;
   };
   let timer: ReturnType<typeof setTimeout> | undefined;
@@ -56,34 +47,33 @@ export function streamWritable<T>(
     clearTimeout(timer);
     ended();
   };
-  let batches: Batches;
-  const finish = async (end: 'complete' | 'failed'): Promise<void> => {
-    try {
-      await append(await batches.finish(), end);
-    } finally {
-      stop();
-    }
+  let batches: Batches<EncodedChunk>;
+  let outcome: StreamEnd | undefined;
+  const finish = async (end: StreamEnd): Promise<void> => {
+    outcome = end;
+    await batches.finish();
+    stop();
   };
   return new WritableStream<T>({
     start: controller => {
-      const send = (chunks: string[]): Promise<void> => {
+      const send = (chunks: EncodedChunk[], isLast: boolean): Promise<void> => {
         keepAlive();
-        return append(chunks);
+        return append(chunks, isLast ? outcome : undefined);
       };
-      batches = new Batches(LIMITS, send, error => {
+      batches = new Batches(LIMITS, send, async error => {
         stop();
+        // The cluster is reachable, but has refused a record. Without an end, readers would wait for more.
+        if (error instanceof CarnaxError && !error.retryable) await append([], 'failed').catch(() => undefined);
         controller.error(error);
       });
       keepAlive();
     },
     write: async chunk => {
       try {
-        const text = JSON.stringify(chunk) as string | undefined;
-        if (text === undefined) throw new TypeError('a chunk cannot be written as JSON');
-        await batches.add(text);
+        await batches.add(encodeChunk(chunk));
       } catch (error) {
         // After a failed write, neither `close` nor `abort` is called.
-        finish('failed').catch(() => undefined);
+        await finish('failed').catch(() => undefined);
         throw error;
       }
     },

@@ -1,6 +1,8 @@
+import { keyReader } from './key-reader.js';
 import { readUrl, type ReadUrlOptions } from './read-url.js';
+import { parseStreamCursor } from './stream-cursor.js';
 import { formatStreamId, type StreamId } from './stream-id.js';
-import { parseStreamCursor, readStream, type StreamChunk, type StreamReadOptions } from './stream-reader.js';
+import { isExpired, readStream, type StreamChunk, type StreamReadOptions } from './stream-reader.js';
 import { END_EVENT_ID, eventResponse } from './stream-response.js';
 import { followStop, stopStream } from './stream-stop.js';
 import { streamWritable } from './stream-writer.js';
@@ -29,7 +31,7 @@ export class Stream<T> {
 
   /**
    * Returns the writer of the stream; call it once. `close()` completes when all chunks are stored, and ends the stream.
-   * `abort()` marks it as failed.
+   * `abort()` marks it as failed. Chunks are JSON values or bytes. A retry of an answer needs a new stream.
    */
   writable(): WritableStream<T> {
     return streamWritable(this.#transport, this.#parts, () => {
@@ -55,7 +57,8 @@ export class Stream<T> {
    * Reads the chunks and waits for new ones until the stream ends.
    *
    * The generator throws a {@link CarnaxError} with the code `stream_failed` after the chunks of a writer that was
-   * aborted, and `stream_idle` if the writer stopped without ending the stream.
+   * aborted or if a second writer has stored other chunks, and `stream_idle` if the writer stopped without ending the
+   * stream. A cursor of another stream is a `TypeError`.
    */
   read(options: StreamReadOptions = {}): AsyncGenerator<StreamChunk<T>, void, undefined> {
     return readStream(this.#transport, this.#parts, options);
@@ -71,8 +74,22 @@ export class Stream<T> {
 
   /**
    * Returns the chunks as server-sent events for `useChat` and `EventSource`. The last event is `[DONE]`; a browser that
-   * reconnects after it gets status 204, which stops it.
+   * reconnects after it gets status 204, which stops it. So does a request for a stream that has expired. With the
+   * `Last-Event-ID` of another stream, the response begins at the first chunk.
+   *
+   * @throws {CarnaxError} if the stream cannot be read.
    */
+  async respond(options: StreamResponseOptions = {}): Promise<Response> {
+    try {
+      await keyReader(this.#transport, this.#parts)(this.#parts.offset, { signal: options.request?.signal });
+    } catch (error) {
+      if (isExpired(error)) return new Response(null, { status: 204 });
+      throw error;
+    }
+    return this.response(options);
+  }
+
+  /** Like {@link respond}, but returns before the first request. An expired stream has only an event named `expired`. */
   response({ request }: StreamResponseOptions = {}): Response {
     const cursor = request?.headers.get('last-event-id') ?? undefined;
     if (cursor === END_EVENT_ID) return new Response(null, { status: 204 });
@@ -85,6 +102,7 @@ export class Stream<T> {
     request?.signal.addEventListener('abort', () => {
       stop.abort(request.signal.reason);
     });
-    return eventResponse(this.read({ from: { cursor }, signal: stop.signal }), stop);
+    const chunks = readStream(this.#transport, this.#parts, { from: { cursor }, signal: stop.signal }, 'ignore');
+    return eventResponse(chunks, stop);
   }
 }

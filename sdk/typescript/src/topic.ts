@@ -75,7 +75,7 @@ export class Topic<T> {
     const stop = (): void => {
       stopped.abort(signal?.reason);
     };
-    let batches: Batches;
+    let batches: Batches<string>;
     return new WritableStream<NewRecord<T>>({
       start: controller => {
         const send = async (texts: string[]): Promise<void> => {

@@ -4,6 +4,8 @@ import { sleep, withTimeout } from './wait.js';
 
 /** The time for one attempt, without the time that a long poll waits. Another endpoint may respond where one hangs. */
 const ATTEMPT_TIMEOUT_MS = 10_000;
+/** An attempt also has the time to send its body at 2 Mbit/s. */
+const UPLOAD_BYTES_PER_MS = 250;
 /** With less time, an attempt could be sent but time out before its response. */
 const ATTEMPT_TIME_MIN_MS = 100;
 /** Errors of Node.js before anything was sent. */
@@ -71,10 +73,14 @@ export class Transport {
     let sideEffects: 'none' | 'possible' = 'none';
     let previous: CarnaxError | undefined;
     let failedEndpoints = 0;
+    let timeouts = 0;
+    const uploadMs = Math.floor(new TextEncoder().encode(request.body).length / UPLOAD_BYTES_PER_MS);
     for (let attempt = 1; ; attempt++) {
       const endpoint = this.#endpoint;
       const remaining = Math.max(0, deadline - Date.now());
-      const timeoutMs = Math.min(remaining, ATTEMPT_TIMEOUT_MS + (request.waitMs ?? 0));
+      // If no endpoint has responded in time, the link may be too slow.
+      const factor = 2 ** Math.floor(timeouts / endpoints.length);
+      const timeoutMs = Math.min(remaining, (ATTEMPT_TIMEOUT_MS + uploadMs) * factor + (request.waitMs ?? 0));
       let error: CarnaxError;
       try {
         return (await this.#attempt(endpoints[endpoint] ?? '', request, timeoutMs)) as R;
@@ -84,6 +90,7 @@ export class Transport {
         error = reason;
       }
       if (error.sideEffects === 'possible') sideEffects = 'possible';
+      if (error.code === 'timeout') timeouts += 1;
       let delay = Math.max(backoffMs(attempt, Math.random()), retryAfterMs(error));
       if (isEndpointFailure(error)) {
         // Concurrent requests may have changed the endpoint already.
@@ -111,7 +118,8 @@ export class Transport {
       let response: Response, text: string;
       try {
         const { method, body = null } = request;
-        const init = { method, headers, body, signal, cache: 'no-store' } as const;
+        // After most redirects, `fetch` would send a GET instead of the append, and succeed.
+        const init = { method, headers, body, signal, cache: 'no-store', redirect: 'manual' } as const;
         response = await fetch(`${endpoint}/v1${request.path}`, init);
         text = await response.text();
       } catch (cause) {
@@ -145,6 +153,8 @@ function connectionError(endpoint: string, timeoutMs: number, isTimeout: boolean
 
 function readResponse(endpoint: string, response: Response, text: string, check: ApiRequest['check']): unknown {
   const { status } = response;
+  const redirect = redirectError(endpoint, response);
+  if (redirect) throw redirect;
   let body: unknown;
   try {
     body = JSON.parse(text);
@@ -156,14 +166,33 @@ function readResponse(endpoint: string, response: Response, text: string, check:
     if (error) throw error;
     return body;
   }
-  const problem = response.ok ? undefined : errorFromProblem(body, status);
-  if (problem) {
-    const seconds = Number(response.headers.get('retry-after') ?? 0);
-    if (seconds > 0) retryAfter.set(problem, seconds * 1_000);
-    throw problem;
+  const error = (response.ok ? undefined : errorFromProblem(body, status)) ?? foreignError(endpoint, status);
+  const seconds = Number(response.headers.get('retry-after') ?? 0);
+  if (seconds > 0 && error.code !== 'invalid_response') retryAfter.set(error, seconds * 1_000);
+  throw error;
+}
+
+/** Browsers hide the status and the location of a redirect. A replacement of `fetch` may have followed it. */
+function redirectError(endpoint: string, response: Response): CarnaxError | undefined {
+  const { status, redirected } = response;
+  if (!redirected && response.type !== 'opaqueredirect' && !(status >= 300 && status < 400)) return undefined;
+  const location = redirected ? response.url : (response.headers.get('location') ?? 'another URL');
+  return new CarnaxError(`${endpoint} redirects to ${location}, which is not followed: change the endpoint`, {
+    code: 'invalid_response',
+    status,
+    sideEffects: redirected ? 'possible' : 'none',
+    facts: { location },
+  });
+}
+
+/** The error of a response that is not from Carnax, but from a gateway or another server. */
+function foreignError(endpoint: string, status: number): CarnaxError {
+  // Gateways check their limits before they forward a request.
+  if (status === 429) {
+    return new CarnaxError(`throttled by ${endpoint}`, { code: 'too_many_requests', status, retryable: true });
   }
-  // Not from Carnax, but from a proxy or another server.
-  throw new CarnaxError(`unexpected response from ${endpoint}, status ${status}`, {
+  if (status === 413) return new CarnaxError(`request too large for ${endpoint}`, { code: 'too_large', status });
+  return new CarnaxError(`unexpected response from ${endpoint}, status ${status}`, {
     code: 'invalid_response',
     status,
     retryable: isProxyFailure(status),

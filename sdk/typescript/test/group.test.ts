@@ -80,6 +80,30 @@ test('a group continues after records that retention has deleted', async () => {
   assert.deepEqual(seen, [0, 1, 2, 3, 6, 7, ...range(510).slice(10), 1_008, 1_009]);
 });
 
+test('a group reports the records that it skips', async t => {
+  await fill('skipped', 1, 2);
+  const group = carnax.group('late');
+  await group.drain('skipped', () => undefined);
+  await append('skipped', 2, 8);
+  await expire('skipped', 6);
+  const onDeleted = (deleted: unknown): never => {
+    assert.deepEqual(deleted, { topic: 'skipped', partition: 0, start: 2, end: 6 });
+    throw new Error('records are missing');
+  };
+  await assert.rejects(
+    group.drain('skipped', () => undefined, { onDeleted }),
+    /records are missing/,
+  );
+  const signal = AbortSignal.timeout(30_000);
+  await assert.rejects(
+    group.run(['skipped'], () => undefined, { onDeleted, signal }),
+    /records are missing/,
+  );
+  const warn = t.mock.method(console, 'warn', () => undefined);
+  assert.equal(await group.drain('skipped', () => undefined), 2);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /offsets 2 to 5 of skipped\/0 were deleted/);
+});
+
 test('of two passes at once, one leaves the partition to the other', async () => {
   await fill('raced', 1, 1_200);
   let calls = 0;

@@ -106,6 +106,17 @@ test('reading continues after a cursor in all partitions', async () => {
   await assert.rejects(topic.read({ from: { cursor: '../nonsense' } }).next(), TypeError);
 });
 
+test('a cursor of a deleted topic is an error, also if the new topic is shorter', async () => {
+  const topic = carnax.topic<number>('replaced');
+  await topic.create();
+  await topic.append({ value: 1 });
+  const cursor = (await topic.read().next()).value?.cursor;
+  await fetch(`${server.endpoint}/v1/topics/replaced`, { method: 'DELETE' });
+  await topic.create();
+  await topic.append({ value: 2 });
+  await assert.rejects(topic.read({ from: { cursor } }).next(), { code: 'topic_recreated' });
+});
+
 test('reading begins at a time or at the end', async () => {
   const topic = carnax.topic<number>('times');
   await topic.create();

@@ -23,7 +23,7 @@ export async function createApp(
         return new Response(null, { status: 202 });
       }
       case 'GET /answer':
-        return active ? carnax.stream(active).response({ request }) : new Response(null, { status: 204 });
+        return active ? carnax.stream(active).respond({ request }) : new Response(null, { status: 204 });
       default:
         return new Response('not found', { status: 404 });
     }
