@@ -1,5 +1,13 @@
+import {
+  appendAtomically,
+  type AppendedPartition,
+  type AppendOptions,
+  type AppendResult,
+  type Condition,
+  type InTopic,
+} from './append.js';
 import { Group } from './group.js';
-import type { ValueFormat } from './record.js';
+import type { NewRecord, ValueFormat } from './record.js';
 import { Stream } from './stream.js';
 import { beginStreamId, parseStreamId } from './stream-id.js';
 import { Topic } from './topic.js';
@@ -44,6 +52,14 @@ export class Carnax {
   topic(name: string, options: { as: 'bytes' }): Topic<Uint8Array>;
   topic<T>(name: string, { as = 'json' }: { as?: ValueFormat } = {}): Topic<T> {
     return new Topic(this.#transport, name, as);
+  }
+
+  /** Stores records in any topics: all of them, or none. */
+  append(
+    records: readonly InTopic<NewRecord<unknown>>[],
+    options: AppendOptions<InTopic<Condition>> = {},
+  ): Promise<AppendResult<InTopic<AppendedPartition>>> {
+    return appendAtomically(this.#transport, records, options);
   }
 
   /** Returns a consumer group. */

@@ -1,6 +1,7 @@
 export { Carnax, type CarnaxOptions } from './client.js';
 export { CarnaxError } from './error.js';
 // The types that calls return or pass to functions, so that applications can name them.
+export type { AppendResult, Condition } from './append.js';
 export type { DeletedRecords } from './fetch.js';
 export type { Group } from './group.js';
 export type { GroupRecord } from './group-batch.js';
@@ -8,4 +9,4 @@ export type { ReadRecord } from './reader.js';
 export type { NewRecord } from './record.js';
 export type { Stream } from './stream.js';
 export type { StreamChunk } from './stream-reader.js';
-export type { AppendResult, Topic } from './topic.js';
+export type { Topic } from './topic.js';

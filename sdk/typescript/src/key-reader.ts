@@ -1,6 +1,6 @@
 import { CarnaxError } from './error.js';
 import { fetchPartitions, type FetchOptions, type Position } from './fetch.js';
-import type { ApiRecord } from './record.js';
+import { type ApiRecord, decodeRecord } from './record.js';
 import type { Transport } from './transport.js';
 
 /** The place of one key in its partition. */
@@ -32,8 +32,9 @@ export function keyReader(transport: Transport, { key, ...position }: KeyPositio
         serverFilters = false;
       }
     }
+    const format = options.encoding === 'base64' ? 'bytes' : 'json';
     const [fetched] = await fetchPartitions(transport, [{ ...position, offset }], options);
-    const records = (fetched?.records ?? []).filter(record => record.key === key);
+    const records = (fetched?.records ?? []).filter(record => decodeRecord(0, record, format).key === key);
     return { records, nextOffset: fetched?.next_offset ?? offset };
   };
 }
@@ -47,9 +48,10 @@ export function keyQuery({ key, partition, offset, topicId }: KeyPosition): URLS
 async function fetchKey(
   transport: Transport,
   position: KeyPosition,
-  { waitMs = 0, signal }: FetchOptions,
+  { waitMs = 0, encoding = 'json', signal }: FetchOptions,
 ): Promise<FetchedKey> {
   const query = keyQuery(position);
+  query.set('encoding', encoding);
   query.set('wait_ms', String(waitMs));
   const response = await transport.send<{ records: ApiRecord[]; next_offset: number }>({
     method: 'GET',

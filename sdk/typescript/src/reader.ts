@@ -1,7 +1,15 @@
 import { formatCursor, parseCursor } from './cursor.js';
 import { CarnaxError } from './error.js';
-import { FETCH_PARTITIONS_MAX, fetchPartitions, type Position } from './fetch.js';
+import {
+  FETCH_PARTITIONS_MAX,
+  type FetchedPartition,
+  type FetchOptions,
+  fetchPartitions,
+  type Position,
+} from './fetch.js';
+import { keyReader } from './key-reader.js';
 import { findOffsets, type TopicOffsets } from './offsets.js';
+import { partitionOf } from './partitioner.js';
 import { decodeRecord, encodingOf, type StoredRecord, type ValueFormat } from './record.js';
 import type { Transport } from './transport.js';
 
@@ -11,12 +19,21 @@ export type Start =
   | 'latest'
   /** The first record of each partition with this time or a later one. */
   | { time: Date | number }
+  /** The record with this offset. If the topic has several partitions, `partition` or `key` must select one. */
+  | { offset: number }
   /** After the record with this cursor. Without one, the beginning. */
   | { cursor: string | null | undefined };
 
 export interface ReadOptions {
   /** Default: `earliest`. */
   from?: Start | undefined;
+  /** Reads only this partition. */
+  partition?: number | undefined;
+  /**
+   * Reads only the records with this key, from `partition` or else from the one that appends with this key go to. If
+   * that changes because partitions are added, the error is `stale_routing`.
+   */
+  key?: string | undefined;
   /** Whether to wait for new records at the end. Default: false. */
   follow?: boolean | undefined;
   signal?: AbortSignal | undefined;
@@ -32,26 +49,36 @@ export interface ReadRecord<T> extends StoredRecord<T> {
 const PARTITIONS_REFRESH_MS = 60_000;
 const REQUEST_RECORDS_MAX = 10_000;
 
-/** Reads all partitions of a topic, each in the order of its offsets. */
+/** Reads the selected partitions of a topic, each in the order of its offsets. */
 export async function* readTopic<T>(
   transport: Transport,
   topic: string,
   format: ValueFormat,
-  { from = 'earliest', follow = false, signal }: ReadOptions,
+  options: ReadOptions,
 ): AsyncGenerator<ReadRecord<T>, void, undefined> {
+  const { from = 'earliest', follow = false, key, signal } = options;
   const place = await startOffsets(transport, topic, from, signal);
+  const countAtStart = place.offsets.length;
+  if (typeof from === 'object' && 'cursor' in from) await addPartitions(transport, topic, place, signal);
+  const selected = selectedPartition(options, countAtStart, place.offsets.length);
+  if (typeof from === 'object' && 'offset' in from) setOffset(place, selected, from.offset);
   const ends = follow ? undefined : (await findOffsets(transport, topic, 'latest', signal)).offsets;
+  if (ends && typeof from === 'object' && 'offset' in from && from.offset > (ends[selected ?? 0] ?? 0)) {
+    throw new CarnaxError(`offset ${from.offset} is after the end`, { code: 'offset_above_high_watermark' });
+  }
   let refreshed = Date.now();
   for (;;) {
-    const positions = openPositions(topic, place, ends);
+    const positions = openPositions(topic, place, ends).filter(
+      ({ partition }) => partition === (selected ?? partition),
+    );
     if (positions.length === 0) return;
     // A server responds as soon as there is a record. With several requests, none may hold up the others.
     const isSingle = positions.length <= FETCH_PARTITIONS_MAX;
     const waitMs = follow ? (isSingle ? transport.pollMs : 100) : 0;
     for (let first = 0; first < positions.length; first += FETCH_PARTITIONS_MAX) {
       const some = positions.slice(first, first + FETCH_PARTITIONS_MAX);
-      const options = { waitMs, recordsMax: REQUEST_RECORDS_MAX, encoding: encodingOf(format), signal };
-      const fetched = await fetchPartitions(transport, some, options);
+      const request = { waitMs, recordsMax: REQUEST_RECORDS_MAX, encoding: encodingOf(format), signal };
+      const fetched = await fetchRecords(transport, some, key, request);
       for (const { partition, records, next_offset } of fetched) {
         const end = ends?.[partition] ?? Infinity;
         const cursorAt = cursors(place, partition);
@@ -65,9 +92,42 @@ export async function* readTopic<T>(
     }
     if (follow && Date.now() - refreshed > PARTITIONS_REFRESH_MS) {
       await addPartitions(transport, topic, place, signal);
+      selectedPartition(options, countAtStart, place.offsets.length);
       refreshed = Date.now();
     }
   }
+}
+
+/** The only partition to read, if there is one. The topic had `countAtStart` partitions at the start position. */
+function selectedPartition({ partition, key }: ReadOptions, countAtStart: number, count: number): number | undefined {
+  if (partition !== undefined) {
+    if (Number.isInteger(partition) && partition >= 0 && partition < count) return partition;
+    throw new CarnaxError(`no partition ${partition}: the topic has ${count}`, { code: 'partition_not_found' });
+  }
+  if (key === undefined) return undefined;
+  const [before, now] = [partitionOf(key, countAtStart), partitionOf(key, count)];
+  if (before === now) return now;
+  const message = `partitions were added, and the key has moved from partition ${before} to ${now}`;
+  throw new CarnaxError(message, { code: 'stale_routing', facts: { partition: now } });
+}
+
+function setOffset({ offsets }: TopicOffsets, partition: number | undefined, offset: number): void {
+  if (!Number.isSafeInteger(offset) || offset < 0) throw new TypeError('invalid offset to read from');
+  if (partition === undefined && offsets.length > 1) throw new TypeError('an offset needs a partition or a key');
+  offsets[partition ?? 0] = offset;
+}
+
+/** With a key, there is one position. */
+async function fetchRecords(
+  transport: Transport,
+  positions: Position[],
+  key: string | undefined,
+  options: FetchOptions,
+): Promise<Pick<FetchedPartition, 'partition' | 'records' | 'next_offset'>[]> {
+  const [position] = positions;
+  if (key === undefined || !position) return fetchPartitions(transport, positions, options);
+  const { records, nextOffset } = await keyReader(transport, { ...position, key })(position.offset, options);
+  return [{ partition: position.partition, records, next_offset: nextOffset }];
 }
 
 async function startOffsets(
@@ -82,10 +142,10 @@ async function startOffsets(
     if (!Number.isSafeInteger(time)) throw new TypeError('invalid time to read from');
     return findOffsets(transport, topic, Math.max(0, time), signal);
   }
-  if (from.cursor === null || from.cursor === undefined) return findOffsets(transport, topic, 'earliest', signal);
-  const place = parseCursor(from.cursor);
-  await addPartitions(transport, topic, place, signal);
-  return place;
+  const cursor = 'cursor' in from ? from.cursor : undefined;
+  return cursor === null || cursor === undefined
+    ? findOffsets(transport, topic, 'earliest', signal)
+    : parseCursor(cursor);
 }
 
 /** Adds the partitions that the topic got since then, from their first records. */

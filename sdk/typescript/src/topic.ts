@@ -1,3 +1,4 @@
+import { type AppendOptions, type AppendResult, appendToTopic } from './append.js';
 import { Batches } from './batches.js';
 import { readTopic, type ReadOptions, type ReadRecord } from './reader.js';
 import { encodeRecord, type NewRecord, type ValueFormat } from './record.js';
@@ -8,26 +9,6 @@ export interface CreateOptions {
   partitions?: number | undefined;
   /** Topic configuration, such as `{ 'retention.ms': 259_200_000 }`. */
   config?: Readonly<Record<string, string | number | boolean>> | undefined;
-}
-
-export interface AppendOptions {
-  /**
-   * Calls with the same key store their records once, within an hour: use the id of the event that causes them. The
-   * same key with other records is an error (`body_mismatch`). Default: a random key, which covers the retries of this
-   * call.
-   */
-  idempotencyKey?: string | undefined;
-  signal?: AbortSignal | undefined;
-}
-
-export interface AppendResult {
-  /**
-   * Whether the records were stored before, by an earlier call with the same `idempotencyKey` or by an attempt of this
-   * call whose response was lost. False without a key.
-   */
-  duplicate: boolean;
-  /** The partitions that got records. Their offsets begin at `baseOffset`; `appendTime` is in milliseconds since 1970. */
-  results: { partition: number; baseOffset: number; count: number; appendTime: number }[];
 }
 
 export interface TopicWritableOptions {
@@ -59,10 +40,21 @@ export class Topic<T> {
   /** Stores one or more records: all of them, or none. */
   async append(records: NewRecord<T> | readonly NewRecord<T>[], options: AppendOptions = {}): Promise<AppendResult> {
     const all = Array.isArray(records) ? (records as readonly NewRecord<T>[]) : [records as NewRecord<T>];
-    return this.#append(
-      all.map(record => encodeRecord(record, this.#format)),
-      options,
-    );
+    const encoded = all.map(record => encodeRecord(record, this.#format));
+    return appendToTopic(this.#transport, this.#name, encoded, options);
+  }
+
+  /**
+   * Sets the fencing token of a partition, or removes it with `null`. From then on, appends with another token as their
+   * condition fail. Returns the offset that the next record gets.
+   */
+  async setFencingToken(partition: number, token: string | null): Promise<{ nextOffset: number }> {
+    const response = await this.#transport.send<{ high_watermark: number }>({
+      method: 'PUT',
+      path: `${this.#path}/partitions/${encodeURIComponent(partition)}/fencing-token`,
+      body: JSON.stringify({ token }),
+    });
+    return { nextOffset: response.high_watermark };
   }
 
   /**
@@ -79,7 +71,7 @@ export class Topic<T> {
     return new WritableStream<NewRecord<T>>({
       start: controller => {
         const send = async (texts: string[]): Promise<void> => {
-          await this.#append(texts, { signal: stopped.signal });
+          await appendToTopic(this.#transport, this.#name, texts, { signal: stopped.signal });
         };
         batches = new Batches({ buffered: bufferRecords, requestLength: 4 * 1024 * 1024 }, send, error => {
           signal?.removeEventListener('abort', stop);
@@ -105,34 +97,10 @@ export class Topic<T> {
   }
 
   /**
-   * Reads the records of all partitions, each partition in order. Without `follow`, it ends at the end that the topic
+   * Reads the records of all partitions, or of one partition or key, each partition in order. Without `follow`, it ends at the end that the topic
    * has when reading begins.
    */
   read(options: ReadOptions = {}): AsyncGenerator<ReadRecord<T>, void, undefined> {
     return readTopic(this.#transport, this.#name, this.#format, options);
   }
-
-  /** Appends encoded records. */
-  async #append(records: readonly string[], { idempotencyKey, signal }: AppendOptions): Promise<AppendResult> {
-    // The cluster has one set of keys for all topics of an access token, but an event may be stored in several topics.
-    const key =
-      idempotencyKey === undefined ? crypto.randomUUID() : `${this.#name}/${encodeURIComponent(idempotencyKey)}`;
-    const response = await this.#transport.send<ApiAppendResponse>({
-      method: 'POST',
-      path: `${this.#path}/records?encoding=json`,
-      body: `{"records":[${records.join(',')}]}`,
-      headers: { 'idempotency-key': key },
-      signal,
-    });
-    const results = response.results.map(({ partition, base_offset, count, append_time }) => {
-      return { partition, baseOffset: base_offset, count, appendTime: append_time };
-    });
-    // A random key belongs to this call alone, so a duplicate is its own retry.
-    return { duplicate: idempotencyKey !== undefined && response.duplicate, results };
-  }
-}
-
-interface ApiAppendResponse {
-  duplicate: boolean;
-  results: { partition: number; base_offset: number; count: number; append_time: number }[];
 }

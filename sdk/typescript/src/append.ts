@@ -1,0 +1,123 @@
+import { encodeRecord, type NewRecord } from './record.js';
+import type { Transport } from './transport.js';
+
+/** What must hold for a partition, also for one that gets no record. Otherwise, the error is `condition_failed`. */
+export interface Condition {
+  partition: number;
+  /** The offset that the next record of the partition gets. */
+  nextOffset?: number | undefined;
+  /** The token that was last set with `setFencingToken`. */
+  fencingToken?: string | undefined;
+}
+
+export interface AppendOptions<C = Condition> {
+  /**
+   * Calls with the same key store their records once, within an hour: use the id of the event that causes them. The
+   * same key with other records is an error (`body_mismatch`). Default: a random key, which covers the retries of this
+   * call.
+   */
+  idempotencyKey?: string | undefined;
+  conditions?: readonly C[] | undefined;
+  signal?: AbortSignal | undefined;
+}
+
+/** The records that a partition got. */
+export interface AppendedPartition {
+  partition: number;
+  /** The offset of the first record. */
+  baseOffset: number;
+  count: number;
+  /** Milliseconds since 1970. */
+  appendTime: number;
+}
+
+export interface AppendResult<P = AppendedPartition> {
+  /**
+   * Whether the records were stored before, by an earlier call with the same `idempotencyKey` or by an attempt of this
+   * call whose response was lost. False without a key.
+   */
+  duplicate: boolean;
+  results: P[];
+}
+
+/** Something that belongs to a topic, in a call that spans several. */
+export type InTopic<V> = V & { topic: string };
+
+/** Appends encoded records to one topic. */
+export async function appendToTopic(
+  transport: Transport,
+  topic: string,
+  records: readonly string[],
+  { conditions = [], ...options }: AppendOptions,
+): Promise<AppendResult> {
+  const [path, body] =
+    conditions.length === 0
+      ? [`/topics/${encodeURIComponent(topic)}/records`, `{"records":[${records.join(',')}]}`]
+      : [
+          '/append',
+          atomicBody(
+            records.map(record => withTopic(topic, record)),
+            conditions.map(condition => ({ ...condition, topic })),
+          ),
+        ];
+  const { duplicate, results } = await send(transport, path, body, topic, options);
+  return { duplicate, results: results.map(appendedPartition) };
+}
+
+/** Appends records to any topics. */
+export async function appendAtomically(
+  transport: Transport,
+  records: readonly InTopic<NewRecord<unknown>>[],
+  { conditions = [], ...options }: AppendOptions<InTopic<Condition>>,
+): Promise<AppendResult<InTopic<AppendedPartition>>> {
+  const encoded = records.map(record => withTopic(record.topic, encodeRecord(record, 'json')));
+  const { duplicate, results } = await send(transport, '/append', atomicBody(encoded, conditions), '', options);
+  return { duplicate, results: results.map(result => ({ topic: result.topic ?? '', ...appendedPartition(result) })) };
+}
+
+interface ApiAppended {
+  /** Only from `/append`, and not in the repeated response for a topic that was deleted. */
+  topic?: string;
+  partition: number;
+  base_offset: number;
+  count: number;
+  append_time: number;
+}
+
+/** @param scope The cluster has one set of keys for each access token, but an event may be stored in several topics. */
+async function send(
+  transport: Transport,
+  path: string,
+  body: string,
+  scope: string,
+  { idempotencyKey, signal }: Omit<AppendOptions, 'conditions'>,
+): Promise<AppendResult<ApiAppended>> {
+  // With the key, a retry gets the first response instead of failing at a condition that its own records have changed.
+  const key = idempotencyKey === undefined ? crypto.randomUUID() : `${scope}/${encodeURIComponent(idempotencyKey)}`;
+  const { duplicate, results } = await transport.send<AppendResult<ApiAppended>>({
+    method: 'POST',
+    path: `${path}?encoding=json`,
+    body,
+    headers: { 'idempotency-key': key },
+    signal,
+  });
+  // A random key belongs to this call alone, so a duplicate is its own retry.
+  return { duplicate: idempotencyKey !== undefined && duplicate, results };
+}
+
+function withTopic(topic: string, record: string): string {
+  return `{"topic":${JSON.stringify(topic)},${record.slice(1)}`;
+}
+
+function atomicBody(records: readonly string[], conditions: readonly InTopic<Condition>[]): string {
+  const encoded = conditions.map(({ topic, partition, nextOffset, fencingToken }) => {
+    // JSON would turn NaN into null, which the server takes for no condition.
+    if (nextOffset !== undefined && !Number.isSafeInteger(nextOffset)) throw new TypeError('invalid nextOffset');
+    return { topic, partition, expected_next_offset: nextOffset, fencing_token: fencingToken };
+  });
+  return `{"records":[${records.join(',')}],"conditions":${JSON.stringify(encoded)}}`;
+}
+
+function appendedPartition({ partition, base_offset, count, append_time }: ApiAppended): AppendedPartition {
+  return { partition, baseOffset: base_offset, count, appendTime: append_time };
+}
