@@ -5,9 +5,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
-use carnax_core::problem::ProblemDocument;
-use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
+use carnax_core::problem::{Problem, ProblemDocument};
+use http::header::{ACCEPT, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
 use crate::error::RequestError;
@@ -76,10 +77,20 @@ impl ApiResponse {
 
     /// The error that a response with an error status describes.
     pub(super) fn into_error(self) -> RequestError {
-        let Ok(mut document) = serde_json::from_slice::<ProblemDocument>(&self.body) else {
-            let text: String =
-                String::from_utf8_lossy(&self.body).chars().take(QUOTED_CHARACTERS_MAX).collect();
-            return self.unexpected(format_args!("not a problem document: {text:?}"));
+        if let Some(location) = self.headers.get(LOCATION).filter(|_| self.status.is_redirection()) {
+            let location = quoted(location.as_bytes());
+            return self.unexpected(format_args!(
+                "redirect to {location}, which is not followed: change the endpoint"
+            ));
+        }
+        let mut document = match serde_json::from_slice::<ProblemDocument>(&self.body) {
+            Ok(document) => document,
+            // A gateway throttles before it forwards a request, so this means the same as the error of a frontend.
+            Err(_) if self.status == StatusCode::TOO_MANY_REQUESTS => {
+                let detail = format!("throttled by a gateway: {}", quoted(&self.body));
+                ProblemDocument::from_problem(&Problem::new(ErrorCode::TooManyRequests, detail), None)
+            }
+            Err(_) => return self.unexpected(format_args!("not a problem document: {}", quoted(&self.body))),
         };
         let header = self.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
         let retry_after_seconds: Option<u64> = header.or(document.facts.retry_after_seconds);
@@ -90,6 +101,11 @@ impl ApiResponse {
             endpoint: self.endpoint,
         }
     }
+}
+
+fn quoted(bytes: &[u8]) -> String {
+    let text: String = String::from_utf8_lossy(bytes).chars().take(QUOTED_CHARACTERS_MAX).collect();
+    format!("{text:?}")
 }
 
 /// Parses an id, a name or a pattern.

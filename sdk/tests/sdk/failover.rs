@@ -161,6 +161,35 @@ async fn unexpected_responses_of_a_proxy_are_errors() {
 }
 
 #[tokio::test]
+async fn a_request_that_a_gateway_throttles_is_repeated() {
+    let calls = AtomicUsize::new(0);
+    let server = Server::start(move |_| {
+        let throttled = http::Response::builder().status(429).header("retry-after", "0");
+        std::future::ready(match calls.fetch_add(1, Ordering::Relaxed) {
+            0 | 1 => Reply::Response(throttled.body(r#"{"Message":"Rate Exceeded."}"#.into()).unwrap()),
+            _ => Reply::problem(ErrorCode::TopicNotFound, |_| {}),
+        })
+    })
+    .await;
+    // Deleting a topic is not idempotent.
+    let error = client(&server).admin().delete_topic("t").await.unwrap_err();
+    assert!(error.is(ErrorCode::TopicNotFound), "{error:?}");
+    assert_eq!((server.received_count(), error.side_effects()), (3, SideEffects::None));
+}
+
+#[tokio::test]
+async fn a_redirect_is_an_error_that_names_its_location() {
+    let server = Server::start(|_| async {
+        let moved = http::Response::builder().status(301).header("location", "/moved");
+        Reply::Response(moved.body("".into()).unwrap())
+    })
+    .await;
+    let error = in_time(client(&server).admin().delete_topic("t")).await.unwrap_err();
+    assert!(error.to_string().contains(r#"redirect to "/moved""#) && !error.retryable(), "{error}");
+    assert_eq!(server.received_count(), 1);
+}
+
+#[tokio::test]
 async fn names_that_would_change_the_path_are_not_sent() {
     let server = Server::start(|_| async { Reply::problem(ErrorCode::TopicNotFound, |_| {}) }).await;
     let admin = client(&server).admin();
