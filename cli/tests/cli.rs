@@ -13,6 +13,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
+use std::sync::mpsc;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord};
@@ -36,6 +37,14 @@ fn failing_endpoint() -> String {
     let endpoint = format!("http://{}", listener.local_addr().expect("address"));
     std::thread::spawn(move || listener.incoming().for_each(drop));
     endpoint
+}
+
+/// The lines of a running program, so that a test can wait for them with a deadline.
+fn lines(output: impl Read + Send + 'static) -> mpsc::Receiver<String> {
+    let (sender, lines) = mpsc::channel();
+    let mut output = BufReader::new(output).lines().map_while(Result::ok);
+    std::thread::spawn(move || output.try_for_each(|line| sender.send(line)));
+    lines
 }
 
 fn text(bytes: &[u8]) -> String {

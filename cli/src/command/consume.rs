@@ -4,9 +4,9 @@ mod group;
 mod writer;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use carnax::{Client, Consumer, Offset, PartitionIndex, Start};
+use carnax::{Client, Consumer, Offset, PartitionIndex, Start, TopicResponse};
 use clap::Args;
 
 use crate::exit::UsageError;
@@ -20,6 +20,8 @@ use writer::RecordWriter;
 
 const POLL_RECORDS_MAX: usize = 10_000;
 const POLL_WAIT: Duration = Duration::from_secs(1);
+/// How often a follower looks for new partitions.
+const PARTITIONS_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example: carnax consume flights --from earliest --until-end --output json")]
@@ -82,7 +84,8 @@ impl Consume {
     pub(crate) async fn run(self, global: &GlobalOptions, out: &mut Output) -> anyhow::Result<()> {
         let client = global.client()?;
         // Read before the start positions, so that records appended in between are not awaited.
-        let ends = self.ends(&client).await?;
+        let topic = client.admin().describe_topic(&self.topic).await?;
+        let ends = self.ends(&topic);
         if matches!(self.from, Some(Start::Offset(_))) && ends.len() > 1 && self.group.is_none() {
             return Err(UsageError("--from OFFSET requires a single --partition").into());
         }
@@ -104,27 +107,29 @@ impl Consume {
         if !self.partition.is_empty() {
             builder = builder.partitions(self.partition.iter().copied().map(PartitionIndex));
         }
-        read(builder.build().await?, limits, &mut writer).await
+        let followed = (follows && self.partition.is_empty()).then_some((&client, &topic));
+        Box::pin(read(builder.build().await?, followed, limits, &mut writer)).await
     }
 
     /// The high watermarks of the partitions to read.
-    async fn ends(&self, client: &Client) -> anyhow::Result<BTreeMap<PartitionIndex, Offset>> {
-        let topic = client.admin().describe_topic(&self.topic).await?;
+    fn ends(&self, topic: &TopicResponse) -> BTreeMap<PartitionIndex, Offset> {
         let selected = topic
             .partition_offsets
             .iter()
             .filter(|bounds| self.partition.is_empty() || self.partition.contains(&bounds.partition.0));
-        Ok(selected.map(|bounds| (bounds.partition, bounds.high_watermark)).collect())
+        selected.map(|bounds| (bounds.partition, bounds.high_watermark)).collect()
     }
 }
 
-/// Prints the records of a consumer without a group.
+/// Prints the records of a consumer without a group, and those of the partitions that are added to a `followed` topic.
 async fn read(
     mut consumer: Consumer,
+    followed: Option<(&Client, &TopicResponse)>,
     mut limits: Limits,
     writer: &mut RecordWriter<'_>,
 ) -> anyhow::Result<()> {
     remove_finished(&mut limits, &consumer);
+    let mut partitions_checked = Instant::now();
     while limits.remaining > 0 && limits.ends.as_ref().is_none_or(|ends| !ends.is_empty()) {
         for record in consumer.poll(limits.poll_records(), POLL_WAIT).await? {
             if limits.includes(record.partition, record.offset) {
@@ -135,8 +140,34 @@ async fn read(
         // Shows new records at once, and detects a closed pipe.
         writer.flush()?;
         remove_finished(&mut limits, &consumer);
+        if let Some((client, topic)) =
+            followed.filter(|_| partitions_checked.elapsed() >= PARTITIONS_INTERVAL)
+        {
+            consumer = with_new_partitions(client, topic, consumer).await?;
+            partitions_checked = Instant::now();
+        }
     }
     Ok(())
+}
+
+/// Returns a consumer with the same positions that also reads new partitions, from their first records.
+async fn with_new_partitions(
+    client: &Client,
+    topic: &TopicResponse,
+    consumer: Consumer,
+) -> anyhow::Result<Consumer> {
+    let current = client.admin().describe_topic(topic.name.as_str()).await?;
+    // The next fetch reports a topic that was created again.
+    if current.topic_id != topic.topic_id || current.partition_offsets.len() <= consumer.partitions().count()
+    {
+        return Ok(consumer);
+    }
+    let mut builder = client.consumer(topic.name.as_str()).start(Start::Earliest);
+    for partition in consumer.partitions() {
+        builder =
+            builder.start_of(partition, consumer.position(partition).map_or(Start::Earliest, Start::Offset));
+    }
+    Ok(builder.build().await?)
 }
 
 fn remove_finished(limits: &mut Limits, consumer: &Consumer) {

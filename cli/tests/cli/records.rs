@@ -5,8 +5,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use carnax::{Admin, Client, Offset, PartitionIndex, RequestError};
 use serde_json::Value;
 use tempfile::TempDir;
+use tokio::runtime::Runtime;
 
 use super::text;
 
@@ -63,10 +65,21 @@ impl Server {
     }
 
     /// Returns standard error.
-    fn fail(&self, arguments: &[&str], input: &[u8]) -> String {
+    pub(crate) fn fail(&self, arguments: &[&str], input: &[u8]) -> String {
         let output = self.run(arguments, input);
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {}", text(&output.stdout));
         text(&output.stderr)
+    }
+
+    /// Calls the API.
+    pub(crate) fn admin<T>(&self, call: impl AsyncFnOnce(Admin) -> Result<T, RequestError>) -> T {
+        let client = Client::builder().endpoints([&self.endpoint]).build().expect("valid endpoint");
+        Runtime::new().expect("runtime").block_on(call(client.admin())).expect("call succeeds")
+    }
+
+    /// Deletes the records before an offset.
+    pub(crate) fn trim(&self, topic: &str, partition: u32, before: u64) {
+        self.admin(async |admin| admin.trim(topic, PartitionIndex(partition), Offset(before)).await);
     }
 
     /// The records of a topic as JSON, without their topic.
@@ -215,4 +228,36 @@ fn a_group_continues_after_the_printed_records() {
     }
     numbers.sort_unstable();
     assert_eq!(numbers, (0..50).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_group_that_starts_at_the_end_skips_no_later_record() {
+    let server = Server::start();
+    server.succeed(&["topic", "create", "t", "--partitions", "1"], b"");
+    server.succeed(&["produce", "t"], b"0\n");
+    let consume = ["consume", "t", "--group", "g", "--from", "latest", "--until-end"];
+    assert_eq!(server.succeed(&consume, b""), "");
+    server.succeed(&["produce", "t"], b"1\n");
+    assert_eq!(server.succeed(&consume, b""), "1\n");
+    server.succeed(&["produce", "t"], b"2\n3\n4\n");
+    server.trim("t", 0, 3);
+    let output = server.run(&consume, b"");
+    assert_eq!(text(&output.stdout), "3\n4\n");
+    assert!(text(&output.stderr).contains("offset out of range"), "{}", text(&output.stderr));
+}
+
+#[test]
+fn a_follower_reads_partitions_that_are_added() {
+    let server = Server::start();
+    server.succeed(&["topic", "create", "t", "--partitions", "1"], b"");
+    server.succeed(&["produce", "t"], b"first\n");
+    let follow = ["consume", "t", "--follow", "--from", "earliest", "--max-records", "2"];
+    let mut follower = server.command(&follow).spawn().expect("program starts");
+    let lines = super::lines(follower.stdout.take().expect("piped"));
+    let next = || lines.recv_timeout(Duration::from_secs(60)).expect("a record is printed");
+    assert_eq!(next(), "first");
+    server.succeed(&["topic", "alter", "t", "--partitions", "2"], b"");
+    server.succeed(&["produce", "t", "--partition", "1"], b"second\n");
+    assert_eq!(next(), "second");
+    assert!(follower.wait().expect("program ends").success());
 }

@@ -77,7 +77,12 @@ impl Client {
             member: None,
             client_name: String::new(),
             prefetch_bytes: 32 * 1024 * 1024,
-            settings: Settings { reset: OffsetReset::Error, auto_commit: None, wait: Duration::from_secs(5) },
+            settings: Settings {
+                reset: OffsetReset::Error,
+                initial: None,
+                auto_commit: None,
+                wait: Duration::from_secs(5),
+            },
             listener: None,
         }
     }
@@ -136,6 +141,15 @@ impl GroupBuilder {
     #[must_use]
     pub fn offset_reset(mut self, reset: OffsetReset) -> Self {
         self.settings.reset = reset;
+        self
+    }
+
+    /// Sets the start position only for partitions without a committed offset (default: that of
+    /// [`offset_reset`](Self::offset_reset)). A group can thus begin at the end, and still not skip to the end when its
+    /// next record was deleted.
+    #[must_use]
+    pub fn initial_offset(mut self, initial: OffsetReset) -> Self {
+        self.settings.initial = Some(initial);
         self
     }
 

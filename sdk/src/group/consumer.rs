@@ -29,6 +29,8 @@ use crate::consumer::{ConsumeError, ConsumedRecord, Fetcher, OffsetReset, Reader
 #[derive(Debug, Clone)]
 pub(super) struct Settings {
     pub(super) reset: OffsetReset,
+    /// Replaces `reset` for partitions without a committed offset.
+    pub(super) initial: Option<OffsetReset>,
     pub(super) auto_commit: Option<Duration>,
     pub(super) wait: Duration,
 }

@@ -138,7 +138,7 @@ impl GroupConsumer {
             let id = id(&entry);
             let Some(topic) = self.starting.remove(&id) else { continue };
             self.commits.set_committed(id, entry.offset);
-            match start_offset(&entry, self.settings.reset) {
+            match start_offset(&entry, self.settings.initial.unwrap_or(self.settings.reset)) {
                 Some(position) => self.start_reading(self.fetcher(id, topic), position),
                 None => {
                     let partition = named(id, &topic);

@@ -27,7 +27,7 @@ pub(super) struct GroupReader<'a> {
 
 impl GroupReader<'_> {
     pub(super) async fn run(&self, mut limits: Limits, writer: &mut RecordWriter<'_>) -> anyhow::Result<()> {
-        let reset = match self.from {
+        let initial = match self.from {
             None | Some(Start::Earliest) => OffsetReset::Earliest,
             Some(Start::Latest) => OffsetReset::Latest,
             Some(Start::Offset(_) | Start::Timestamp(_) | Start::Last(_)) => {
@@ -38,7 +38,9 @@ impl GroupReader<'_> {
             }
         };
         let mut interrupts = Interrupts::new()?;
-        let builder = self.client.group(self.group).topics([self.topic]).offset_reset(reset);
+        // If the next record of the group was deleted, the remaining ones are still new to it, whatever --from says.
+        let builder = self.client.group(self.group).topics([self.topic]);
+        let builder = builder.offset_reset(OffsetReset::Earliest).initial_offset(initial);
         let mut consumer = builder.client_name("carnax consume").build().await?;
         let result = self.read(&mut consumer, &mut limits, writer, &mut interrupts).await;
         // Also after an error, so that other members get the partitions at once.
@@ -59,7 +61,7 @@ impl GroupReader<'_> {
         while limits.remaining > 0 && !is_finished(consumer, limits) {
             let records = tokio::select! {
                 biased;
-                () = interrupts.next() => return Ok(()),
+                () = interrupts.next() => break,
                 records = consumer.poll(limits.poll_records(), wait) => records?,
             };
             if !records.is_empty() {
@@ -76,6 +78,10 @@ impl GroupReader<'_> {
                 waits_since = None;
                 message("waiting for partitions: other members of the group have all of them");
             }
+        }
+        // Also without records: otherwise, the next command with --from latest would skip those that arrive until then.
+        if !consumer.assignment().is_empty() {
+            consumer.commit().await?;
         }
         Ok(())
     }
