@@ -4,6 +4,7 @@
 //! append with an unknown outcome, another function that processes the same partition, and a repeated event.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use carnax::{
@@ -81,6 +82,11 @@ fn start(committed: &GroupOffsetResponse) -> Offset {
     committed.offset.unwrap_or(committed.log_start_offset).max(committed.log_start_offset)
 }
 
+/// Returns the offsets that were deleted before the group reached them.
+fn deleted(committed: Option<Offset>, log_start: Offset) -> Option<Range<Offset>> {
+    committed.map(|committed| committed..log_start).filter(|range| !range.is_empty())
+}
+
 /// Returns the highest end offset in all events, by partition.
 fn ends(wakeups: &Wakeups, progress: &Progress) -> BTreeMap<PartitionIndex, Offset> {
     let mut ends: BTreeMap<PartitionIndex, Offset> = BTreeMap::new();
@@ -156,6 +162,12 @@ async fn append(client: &Client, settings: &Settings, reads: &[PartitionRead]) -
         Ok(_) => {
             let records = reads.iter().map(|read| read.records.len()).sum();
             tracing::info!(records, partitions = reads.len(), "processed records");
+            for PartitionRead { committed, .. } in reads {
+                if let Some(Range { start, end }) = deleted(committed.offset, committed.log_start_offset) {
+                    let partition = committed.partition;
+                    tracing::warn!(%partition, %start, %end, "skipped records that were deleted before they were processed");
+                }
+            }
             Ok(records)
         }
         // Another function has processed one of the partitions. Nothing was stored; the next round uses the new
@@ -174,5 +186,17 @@ async fn append(client: &Client, settings: &Settings, reads: &[PartitionRead]) -
             Ok(0)
         }
         Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_records_after_a_committed_offset_count_as_skipped() {
+        assert_eq!(deleted(Some(Offset(100)), Offset(150)), Some(Offset(100)..Offset(150)));
+        assert_eq!(deleted(Some(Offset(150)), Offset(150)), None);
+        assert_eq!(deleted(None, Offset(150)), None);
     }
 }
