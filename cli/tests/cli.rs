@@ -6,6 +6,8 @@ mod connections;
 mod dev;
 #[path = "cli/mirror.rs"]
 mod mirror;
+#[path = "cli/mirror_failures.rs"]
+mod mirror_failures;
 #[path = "cli/records.rs"]
 mod records;
 

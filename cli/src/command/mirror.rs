@@ -1,28 +1,33 @@
 //! `carnax mirror`: copies topics to another cluster.
 //!
 //! Each append to the destination also stores how far its partition was copied. A mirror therefore needs no state of its own:
-//! after a failure, it opens a new [`Session`], in the same way as the next process after a crash.
+//! after a failure, it opens a new [`Session`], in the same way as the next process after a crash. A topic that cannot
+//! be copied is suspended, and the others continue.
 
 mod batches;
 mod destination;
 mod groups;
 mod meter;
 mod offset_map;
+mod open;
+mod origins;
 mod partition;
 mod progress;
+mod restrictions;
 mod selection;
 mod session;
+mod suspensions;
+mod topic;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
-use carnax::{ErrorCode, RequestError, TopicPattern};
+use anyhow::{Context, ensure};
+use carnax::{TopicName, TopicPattern};
 use clap::Args;
 use serde::Serialize;
 
-use crate::exit;
 use crate::interrupt::{Interrupted, Interrupts};
 use crate::options::GlobalOptions;
 use crate::output::Output;
@@ -31,8 +36,10 @@ use crate::wait_notice::WaitNotice;
 
 use groups::{GroupTranslator, TranslatedGroup};
 use meter::Meter;
+use open::Opener;
 use selection::GroupPattern;
 use session::{Clusters, Session};
+use suspensions::{Suspensions, is_recoverable};
 
 /// The environment variable that may hold the access token for the destination.
 const TOKEN_VARIABLE: &str = "CARNAX_TO_TOKEN";
@@ -43,6 +50,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Additional time between checks, for each topic.
 const CHECK_INTERVAL_PER_TOPIC: Duration = Duration::from_millis(5);
 const GROUPS_INTERVAL: Duration = Duration::from_secs(5);
+/// The time until new topics are found, and suspended ones are tried again.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
 /// Sessions in a row that may fail without a copied record, unless the mirror follows the source.
 const FAILURES_MAX: u32 = 3;
@@ -80,6 +88,9 @@ pub(crate) struct Mirror {
     /// Also copy to topics of the destination that have records of another origin
     #[arg(long)]
     into_existing: bool,
+    /// Continue with a warning if records were deleted in the source before they were copied
+    #[arg(long)]
+    skip_deleted: bool,
     /// Copy this many partitions at the same time; each needs up to 16 MiB of memory
     #[arg(long, value_name = "PARTITIONS", default_value = "16", value_parser = clap::value_parser!(u16).range(1..=1_000))]
     concurrency: u16,
@@ -110,9 +121,10 @@ impl Mirror {
         let meter = Meter::new();
         let started = Instant::now();
         let mut summary = Summary::default();
+        let mut suspensions = Suspensions::new(&meter);
         let mut interrupts = Interrupts::new()?;
         let result = tokio::select! {
-            result = Box::pin(self.copy(&clusters, &meter, &mut summary)) => result,
+            result = Box::pin(self.copy(&clusters, &meter, &mut suspensions, &mut summary)) => result,
             () = interrupts.next() => match self.follow {
                 true => Ok(()),
                 false => Err(Interrupted.into()),
@@ -128,26 +140,41 @@ impl Mirror {
             return result.context(context);
         }
         result?;
+        suspensions.check()?;
         out.document(&summary, Summary::text)?;
         Ok(())
     }
 
     /// Opens sessions until one succeeds.
-    async fn copy(&self, clusters: &Clusters, meter: &Meter, summary: &mut Summary) -> anyhow::Result<()> {
+    async fn copy(
+        &self,
+        clusters: &Clusters,
+        meter: &Meter,
+        suspensions: &mut Suspensions<'_>,
+        summary: &mut Summary,
+    ) -> anyhow::Result<()> {
         let patterns = &self.groups;
         selection::check_groups(&clusters.source, patterns).await?;
+        let selected = selection::topics(&clusters.source, &self.topics).await?;
+        selection::check_topics(&selected, &self.topics)?;
+        progress::check_access(&clusters.destination).await?;
         let mut groups = GroupTranslator { clusters, patterns, meter, reported: BTreeSet::new() };
+        let opener = Opener { clusters, meter, into_existing: self.into_existing };
         let mut failures = 0;
         loop {
             let copied_before = meter.records();
-            let Err(error) = self.session(clusters, meter, &mut groups, summary).await else { return Ok(()) };
+            let result = match self.follow {
+                true => Box::pin(self.follow_source(opener, &mut groups, suspensions, summary)).await,
+                false => {
+                    Box::pin(self.copy_to_end(opener, &selected, &mut groups, suspensions, summary)).await
+                }
+            };
+            let Err(error) = result else { return Ok(()) };
             if meter.records() > copied_before {
                 failures = 0;
             }
             failures += 1;
-            let has_opened = summary.topics > 0;
-            let is_recoverable = exit::is_temporary(&error) || is_topic_change(&error);
-            if !has_opened || !is_recoverable || (failures > FAILURES_MAX && !self.follow) {
+            if !is_recoverable(&error) || (failures > FAILURES_MAX && !self.follow) {
                 return Err(error);
             }
             let delay = Duration::from_millis(50 << failures.min(10)).min(BACKOFF_MAX);
@@ -156,47 +183,66 @@ impl Mirror {
         }
     }
 
-    /// Copies until the end of the source, or with `--follow` until the first error.
-    async fn session(
+    /// A session that copies the records that exist now.
+    async fn copy_to_end(
         &self,
-        clusters: &Clusters,
-        meter: &Meter,
+        opener: Opener<'_>,
+        selected: &BTreeSet<TopicName>,
         groups: &mut GroupTranslator<'_>,
+        suspensions: &mut Suspensions<'_>,
         summary: &mut Summary,
     ) -> anyhow::Result<()> {
-        let concurrency = self.concurrency.into();
-        let mut is_up_to_date = false;
+        let mut session = Session::new(opener, self.skip_deleted);
+        session.select(selected, suspensions).await?;
         loop {
-            let selected = selection::topics(&clusters.source, &self.topics).await?;
-            let mut session = Session::open(clusters, selected, self.into_existing, meter).await?;
-            summary.topics = session.topic_count();
-            let mut groups_translated: Option<Instant> = None;
-            let mut discovered = Instant::now();
-            loop {
-                let started = Instant::now();
-                let deadline = self.follow.then(|| started + TURN);
-                let has_records = session.copy(concurrency, deadline).await?;
-                summary.partitions = session.partition_count();
-                if groups_translated.is_none_or(|last| last.elapsed() >= GROUPS_INTERVAL) {
-                    summary.groups = groups.translate(&session).await?;
-                    groups_translated = Some(Instant::now());
-                }
-                if !self.follow {
-                    return Ok(());
-                }
-                if !has_records && !is_up_to_date {
-                    meter.message("all records are copied, waiting for new ones");
-                    is_up_to_date = true;
-                }
-                if discovered.elapsed() >= DISCOVERY_INTERVAL {
-                    if !session.copies(&selection::topics(&clusters.source, &self.topics).await?) {
-                        break;
-                    }
-                    discovered = Instant::now();
-                }
-                let per_topic = CHECK_INTERVAL_PER_TOPIC * u32::try_from(summary.topics).unwrap_or(u32::MAX);
-                tokio::time::sleep_until((started + CHECK_INTERVAL.max(per_topic)).into()).await;
+            session.copy(self.concurrency.into(), None, suspensions).await?;
+            if session.is_caught_up() {
+                break;
             }
+        }
+        (summary.topics, summary.partitions) = (session.topic_count(), session.partition_count());
+        summary.groups = groups.translate(&session).await?;
+        Ok(())
+    }
+
+    /// A session that ends with an error, or when all topics are suspended.
+    async fn follow_source(
+        &self,
+        opener: Opener<'_>,
+        groups: &mut GroupTranslator<'_>,
+        suspensions: &mut Suspensions<'_>,
+        summary: &mut Summary,
+    ) -> anyhow::Result<()> {
+        let mut session = Session::new(opener, self.skip_deleted);
+        let mut is_up_to_date = false;
+        let mut groups_translated: Option<Instant> = None;
+        let mut discovered: Option<Instant> = None;
+        loop {
+            if discovered.is_none_or(|last| last.elapsed() >= DISCOVERY_INTERVAL) {
+                let selected = selection::topics(&opener.clusters.source, &self.topics).await?;
+                session.select(&selected, suspensions).await?;
+                discovered = Some(Instant::now());
+            }
+            let started = Instant::now();
+            let has_records =
+                session.copy(self.concurrency.into(), Some(started + TURN), suspensions).await?;
+            (summary.topics, summary.partitions) = (session.topic_count(), session.partition_count());
+            if summary.topics == 0 {
+                ensure!(!suspensions.is_empty(), "all selected topics were deleted in the source");
+                return Ok(());
+            }
+            if groups_translated.is_none_or(|last| last.elapsed() >= GROUPS_INTERVAL) {
+                summary.groups = groups.translate(&session).await?;
+                groups_translated = Some(Instant::now());
+            }
+            if !suspensions.is_empty() {
+                is_up_to_date = false;
+            } else if !has_records && !is_up_to_date {
+                opener.meter.message("all records are copied, waiting for new ones");
+                is_up_to_date = true;
+            }
+            let per_topic = CHECK_INTERVAL_PER_TOPIC * u32::try_from(summary.topics).unwrap_or(u32::MAX);
+            tokio::time::sleep_until((started + CHECK_INTERVAL.max(per_topic)).into()).await;
         }
     }
 }
@@ -213,11 +259,4 @@ impl Summary {
         }
         text
     }
-}
-
-/// Whether a topic was deleted, or created again, while it was copied.
-fn is_topic_change(error: &anyhow::Error) -> bool {
-    let codes = [ErrorCode::TopicNotFound, ErrorCode::TopicRecreated, ErrorCode::PartitionNotFound];
-    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<RequestError>());
-    causes.any(|cause| codes.into_iter().any(|code| cause.is(code)))
 }

@@ -14,6 +14,11 @@ pub(super) struct Span {
 }
 
 impl Span {
+    /// A position without records: there is nothing to copy before it.
+    pub(super) fn empty(source: Offset, destination: Offset) -> Self {
+        Self { source: source..source, destination: destination..destination }
+    }
+
     /// Whether the source range has no gaps, so that each record has a known offset.
     fn is_exact(&self) -> bool {
         length(&self.source) == length(&self.destination)
@@ -23,13 +28,19 @@ impl Span {
 /// All spans of a partition, in the order of their offsets.
 #[derive(Debug, Clone, Default)]
 pub(super) struct OffsetMap {
+    /// Without the empty ones.
     spans: Vec<Span>,
+    end: Option<Offset>,
 }
 
 impl OffsetMap {
-    /// One past the last copied record of the source.
+    /// The offset of the source at which the copy continues.
     pub(super) fn end(&self) -> Option<Offset> {
-        self.spans.last().map(|span| span.source.end)
+        self.end
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        !self.spans.is_empty()
     }
 
     /// Returns the span to store for further records: the last one with its new end, or a new one.
@@ -50,6 +61,10 @@ impl OffsetMap {
 
     /// Adds a span, or replaces the one with the same start.
     pub(super) fn put(&mut self, span: Span) {
+        self.end = self.end.max(Some(span.source.end));
+        if span.source.is_empty() {
+            return;
+        }
         match self.spans.binary_search_by_key(&span.source.start, |span| span.source.start) {
             Ok(index) => self.spans[index] = span,
             Err(index) => self.spans.insert(index, span),
@@ -124,5 +139,11 @@ mod tests {
     #[test]
     fn without_copied_records_a_consumer_starts_at_the_beginning() {
         assert_eq!(OffsetMap::default().translate(Offset(7)), Offset(0));
+        let mut map = OffsetMap::default();
+        map.put(Span::empty(Offset(5), Offset(3)));
+        assert_eq!(
+            (map.end(), map.has_records(), map.translate(Offset(7))),
+            (Some(Offset(5)), false, Offset(0))
+        );
     }
 }

@@ -2,43 +2,31 @@
 
 use std::time::Instant;
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, ensure};
 use carnax::{
-    AppendCondition, AppendHead, AppendPart, AtomicAppendResponse, Client, ErrorCode, FencingToken,
-    FetchRequest, FetchResponse, Offset, PartitionIndex, RequestError, TopicId, TopicName,
+    AtomicAppendResponse, Client, ErrorCode, FetchRequest, FetchResponse, Offset, PartitionIndex,
+    RequestError,
 };
 
 use super::batches::{Prepared, prepare};
+use super::destination::TopicPair;
 use super::meter::Meter;
 use super::offset_map::{OffsetMap, Span};
-use super::progress::{self, PROGRESS_PARTITION, PROGRESS_TOPIC, Route};
+use super::progress;
 
 /// The size of a fetch and an append. A fetch can return one more batch, which still fits into a request.
 const CHUNK_BYTES: u64 = 4 * 1024 * 1024;
-/// The partition of each destination topic that has the fencing token of the mirror, for all partitions of the topic.
-pub(super) const FENCED_PARTITION: PartitionIndex = PartitionIndex(0);
-
-/// A topic of the source and its copy.
-#[derive(Debug)]
-pub(super) struct TopicPair {
-    pub(super) name: TopicName,
-    pub(super) source_id: TopicId,
-    pub(super) destination_id: TopicId,
-    /// The largest record batch that the destination accepts.
-    pub(super) batch_bytes_max: usize,
-}
 
 /// What the copies of all partitions share.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Copier<'a> {
     pub(super) source: &'a Client,
     pub(super) destination: &'a Client,
-    /// Only appends with this token are accepted, so that earlier mirrors of the same topics cannot continue.
-    pub(super) fencing_token: &'a FencingToken,
-    pub(super) progress_topic: TopicId,
     pub(super) meter: &'a Meter,
     /// When to continue with other partitions, even if this one has more records.
     pub(super) deadline: Option<Instant>,
+    /// Whether to continue after records that were deleted before they were copied.
+    pub(super) skip_deleted: bool,
 }
 
 #[derive(Debug)]
@@ -84,18 +72,30 @@ impl PartitionCopy {
                     false => Ok(None),
                 }
             };
-            let (appended, next) = tokio::try_join!(self.append(copier, topic, chunk.prepared), fetch_next)?;
-            if let Some(Appended { span, destination_end }) = appended {
+            // A failed fetch must not cancel the append: the source may no longer have its records.
+            let (appended, next) = tokio::join!(self.append(copier, topic, chunk.prepared), fetch_next);
+            if let Some(Appended { span, destination_end }) = appended? {
                 self.destination_end = destination_end;
                 self.offsets.put(span);
             }
             copier.meter.advance(next_offset.since(self.position));
             self.position = next_offset;
-            match next {
+            match next? {
                 Some(next) => chunk = next,
-                None => return Ok(()),
+                None => return self.store_position(copier, topic).await,
             }
         }
+    }
+
+    /// Stores a position after offsets without records, so that they do not count as missing when they are deleted.
+    async fn store_position(&mut self, copier: Copier<'_>, topic: &TopicPair) -> anyhow::Result<()> {
+        if self.offsets.end().unwrap_or(Offset::ZERO) < self.position {
+            let span = Span::empty(self.position, self.destination_end);
+            let progress = progress::encode(&topic.name, topic.route(self.partition), span.clone())?;
+            topic.append(copier.destination, None, progress).await?;
+            self.offsets.put(span);
+        }
+        Ok(())
     }
 
     async fn fetch(&self, copier: Copier<'_>, topic: &TopicPair, position: Offset) -> anyhow::Result<Chunk> {
@@ -104,14 +104,21 @@ impl PartitionCopy {
         request.topic_id = Some(topic.source_id);
         let raw = copier.source.raw();
         let mut result = raw.fetch(topic.name.as_str(), &request).await;
-        if let Some(log_start) = result.as_ref().err().and_then(log_start_above) {
+        while let Some(log_start) = result.as_ref().err().and_then(log_start_above) {
+            let (name, partition, last) = (&topic.name, self.partition, log_start.0.saturating_sub(1));
+            let missing = format!(
+                "offsets {} to {last} of {name}/{partition} were deleted in the source before they were copied",
+                request.offset
+            );
+            ensure!(copier.skip_deleted, "{missing}; continue without them with --skip-deleted");
+            copier.meter.message(&format!("warning: {missing}"));
             request.offset = log_start;
             result = raw.fetch(topic.name.as_str(), &request).await;
         }
         let at = || format!("cannot read {}/{} at offset {}", topic.name, self.partition, request.offset);
         let FetchResponse { batches, next_offset, caught_up, .. } = result.with_context(at)?;
         ensure!(next_offset > request.offset || caught_up, "{}: no records before the end", at());
-        let prepared = prepare(&batches, request.offset, topic.batch_bytes_max).with_context(at)?;
+        let prepared = prepare(&batches, request.offset, topic.batch_bytes_max()).with_context(at)?;
         Ok(Chunk { prepared, next_offset })
     }
 
@@ -125,50 +132,12 @@ impl PartitionCopy {
         let Some(Prepared { batches, records, source }) = prepared else { return Ok(None) };
         let destination = self.destination_end..Offset(self.destination_end.0 + records);
         let span = self.offsets.extended(Span { source, destination });
-        let route = Route {
-            source_topic: topic.source_id,
-            destination_topic: topic.destination_id,
-            partition: self.partition,
-        };
-        let progress = progress::encode(&topic.name, route, span.clone())?;
-        let part = |topic: &TopicName, id, partition| AppendPart {
-            topic: topic.clone(),
-            topic_id: Some(id),
-            partition,
-            partition_count: None,
-            bytes: 0,
-        };
-        let head = AppendHead {
-            parts: vec![
-                part(&topic.name, topic.destination_id, self.partition),
-                part(&PROGRESS_TOPIC.parse()?, copier.progress_topic, PROGRESS_PARTITION),
-            ],
-            conditions: vec![AppendCondition {
-                topic: topic.name.clone(),
-                topic_id: Some(topic.destination_id),
-                partition: FENCED_PARTITION,
-                expected_next_offset: None,
-                fencing_token: Some(copier.fencing_token.clone()),
-            }],
-            group: None,
-        };
+        let progress = progress::encode(&topic.name, topic.route(self.partition), span.clone())?;
         let bytes = batches.len();
-        let appended = copier.destination.raw().append_atomically(head, &[batches, progress]).await;
-        let appended = appended.map_err(|error| self.append_error(topic, error))?;
+        let appended = topic.append(copier.destination, Some((self.partition, batches)), progress).await?;
         copier.meter.add(records, bytes);
         let destination_end = end_of(&appended, topic, self.partition).unwrap_or(span.destination.end);
         Ok(Some(Appended { span, destination_end }))
-    }
-
-    fn append_error(&self, topic: &TopicPair, error: RequestError) -> anyhow::Error {
-        let name = &topic.name;
-        if error.is(ErrorCode::ConditionFailed) {
-            return anyhow!(
-                "another mirror has started to copy topic {name} to this destination, so this one ends"
-            );
-        }
-        anyhow::Error::new(error)
-            .context(format!("cannot append to {name}/{} in the destination", self.partition))
     }
 }
 

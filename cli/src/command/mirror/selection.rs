@@ -1,22 +1,19 @@
 //! The topics and groups that the command line selects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
-use carnax::{Client, GroupName, GroupSummary, TopicName, TopicPattern, TopicResponse};
+use carnax::{Client, GroupName, GroupSummary, TopicName, TopicPattern};
 use carnax_core::name::pattern_matches;
 
 use super::progress::PROGRESS_TOPIC;
 
-/// Returns the matching topics, by name.
-///
-/// # Errors
-/// A pattern matches no topic.
+/// Returns the matching topics.
 pub(super) async fn topics(
     source: &Client,
     patterns: &[TopicPattern],
-) -> anyhow::Result<BTreeMap<TopicName, TopicResponse>> {
-    let mut selected = BTreeMap::new();
+) -> anyhow::Result<BTreeSet<TopicName>> {
+    let mut selected = BTreeSet::new();
     for pattern in patterns {
         // A valid pattern can start with dots, which are not a valid name.
         let prefix =
@@ -24,12 +21,19 @@ pub(super) async fn topics(
         let listed = source.admin().list_topics(prefix.unwrap_or_default()).await?;
         let is_selected =
             |name: &TopicName| pattern.matches(name.as_str()) && name.as_str() != PROGRESS_TOPIC;
-        let matching = listed.into_iter().filter(|topic| is_selected(&topic.name));
-        let mut matching = matching.peekable();
-        ensure!(matching.peek().is_some(), "no topic in the source matches {}", pattern.as_str());
-        selected.extend(matching.map(|topic| (topic.name.clone(), topic)));
+        selected.extend(listed.into_iter().map(|topic| topic.name).filter(is_selected));
     }
     Ok(selected)
+}
+
+/// # Errors
+/// A pattern matches none of the selected topics.
+pub(super) fn check_topics(selected: &BTreeSet<TopicName>, patterns: &[TopicPattern]) -> anyhow::Result<()> {
+    for pattern in patterns {
+        let matches = selected.iter().any(|name| pattern.matches(name.as_str()));
+        ensure!(matches, "no topic in the source matches {}", pattern.as_str());
+    }
+    Ok(())
 }
 
 /// # Errors
@@ -88,6 +92,6 @@ mod tests {
         assert!(
             !matches("a:b", "a:bc") && !matches("a?", "a") && !matches("*b", "abc") && !matches("a*a", "a")
         );
-        assert!(GroupPattern::parse("a b").is_err() && GroupPattern::parse("").is_err());
+        assert!(GroupPattern::parse(&"a".repeat(10_000)).is_err() && GroupPattern::parse("").is_err());
     }
 }

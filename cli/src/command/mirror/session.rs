@@ -1,23 +1,16 @@
-//! One attempt to copy topics: from taking over from earlier mirrors to the first error.
-//!
-//! The order of the steps when a session opens makes every attempt exact, whatever became of the last appends of an earlier
-//! one: first, a new fencing token excludes all appends that may still be on their way. Only then, the progress is read.
+//! One attempt to copy topics: from taking over from earlier mirrors to the first error that a new attempt can overcome.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::time::Instant;
 
-use anyhow::{Context, ensure};
-use carnax::{Client, FencingToken, Offset, PartitionIndex, TopicName, TopicResponse};
-use carnax_platform::entropy::{Entropy, SystemEntropy};
-use futures::{StreamExt, TryStreamExt, stream};
+use carnax::{Client, TopicName};
+use futures::{StreamExt, stream};
 
-use super::destination;
-use super::meter::Meter;
-use super::offset_map::OffsetMap;
-use super::partition::{Copier, FENCED_PARTITION, PartitionCopy, TopicPair};
-use super::progress::{self, Route};
-
-const CONCURRENT_LOOKUPS: usize = 16;
+use super::open::Opener;
+use super::partition::Copier;
+use super::suspensions::{Suspensions, TakenOver, is_recoverable};
+use super::topic::{Failures, MirroredTopic, MirroredTopics};
 
 /// Both clusters.
 #[derive(Debug, Clone)]
@@ -26,79 +19,33 @@ pub(super) struct Clusters {
     pub(super) destination: Client,
 }
 
+/// After an error of any method, the session must be dropped.
 #[derive(Debug)]
 pub(super) struct Session<'a> {
-    clusters: &'a Clusters,
-    meter: &'a Meter,
-    fencing_token: FencingToken,
-    progress_topic: carnax::TopicId,
-    topics: BTreeMap<TopicName, MirroredTopic>,
-}
-
-#[derive(Debug)]
-pub(super) struct MirroredTopic {
-    pub(super) pair: TopicPair,
-    partitions: Vec<PartitionCopy>,
-}
-
-impl MirroredTopic {
-    /// The copy of a partition, or none if the partition was added since the last call of [`Session::copy`].
-    pub(super) fn partition(&self, partition: PartitionIndex) -> Option<&PartitionCopy> {
-        self.partitions.iter().find(|copy| copy.partition == partition)
-    }
+    opener: Opener<'a>,
+    skip_deleted: bool,
+    topics: MirroredTopics,
 }
 
 impl<'a> Session<'a> {
-    /// Prepares the destination, stops earlier mirrors of these topics and reads how far they came.
-    ///
-    /// # Errors
-    /// A topic of the destination has records of another origin, unless `into_existing` is set; any failed request.
-    pub(super) async fn open(
-        clusters: &'a Clusters,
-        selected: BTreeMap<TopicName, TopicResponse>,
-        into_existing: bool,
-        meter: &'a Meter,
-    ) -> anyhow::Result<Self> {
-        let destination = &clusters.destination;
-        let prepare = |source: TopicResponse| async move {
-            let topic = destination::ensure_topic(destination, &source, meter).await?;
-            Ok::<_, anyhow::Error>((source, topic.name))
-        };
-        let prepared = stream::iter(selected.into_values()).map(prepare).buffered(CONCURRENT_LOOKUPS);
-        let prepared: Vec<(TopicResponse, TopicName)> = prepared.try_collect().await?;
-        let progress_topic = progress::ensure_topic(destination).await?;
-        let fencing_token: FencingToken = format!("mirror-{:016x}", SystemEntropy.next_u64()).parse()?;
-        let fence = |(source, name): (TopicResponse, TopicName)| {
-            let token = &fencing_token;
-            async move {
-                let admin = destination.admin();
-                admin.set_fencing_token(name.as_str(), FENCED_PARTITION, Some(token.as_str())).await?;
-                Ok::<_, anyhow::Error>((source, admin.describe_topic(name.as_str()).await?))
-            }
-        };
-        let fenced = stream::iter(prepared).map(fence).buffered(CONCURRENT_LOOKUPS);
-        let fenced: Vec<(TopicResponse, TopicResponse)> = fenced.try_collect().await?;
-        let mut progress = progress::read(destination).await?;
-        let mut topics = BTreeMap::new();
-        for (source, copy) in fenced {
-            let topic = MirroredTopic::new(&source, &copy, &mut progress);
-            let has_progress = topic.partitions.iter().any(|copy| copy.offsets.end().is_some());
-            let has_records =
-                copy.partition_offsets.iter().any(|bounds| bounds.high_watermark > Offset::ZERO);
-            ensure!(
-                into_existing || has_progress || !has_records,
-                "topic {} of the destination has records of another origin: delete it, or add to them with --into-existing",
-                copy.name
-            );
-            topics.insert(source.name, topic);
-        }
-        Ok(Self { clusters, meter, fencing_token, progress_topic, topics })
+    pub(super) fn new(opener: Opener<'a>, skip_deleted: bool) -> Self {
+        Self { opener, skip_deleted, topics: MirroredTopics::new() }
     }
 
-    /// Whether the session copies exactly these topics.
-    pub(super) fn copies(&self, selected: &BTreeMap<TopicName, TopicResponse>) -> bool {
-        let ids = selected.values().map(|topic| topic.topic_id);
-        self.topics.values().map(|topic| topic.pair.source_id).eq(ids)
+    /// Opens the topics that are new or suspended.
+    pub(super) async fn select(
+        &mut self,
+        selected: &BTreeSet<TopicName>,
+        suspensions: &mut Suspensions<'_>,
+    ) -> anyhow::Result<()> {
+        suspensions.retain(selected);
+        self.check_tokens(suspensions).await?;
+        let is_wanted =
+            |name: &&TopicName| !self.topics.contains_key(*name) && !suspensions.is_taken_over(name);
+        let names = selected.iter().filter(is_wanted).cloned().collect();
+        let opened = Box::pin(self.opener.open(names, suspensions)).await?;
+        self.topics.extend(opened);
+        Ok(())
     }
 
     pub(super) fn topic(&self, name: &TopicName) -> Option<&MirroredTopic> {
@@ -113,102 +60,80 @@ impl<'a> Session<'a> {
         self.topics.values().map(|topic| topic.partitions.len()).sum()
     }
 
-    /// Copies all records that exist now, or until the deadline at least some of each partition. Returns whether there were
-    /// any.
+    /// Whether the last round has copied all records that existed at its start, except those of suspended topics.
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.topics.values().all(MirroredTopic::is_caught_up)
+    }
+
+    /// One round: copies the records that exist now, or until the deadline at least some of each partition. Returns whether
+    /// there were any.
     pub(super) async fn copy(
         &mut self,
         concurrency: usize,
         deadline: Option<Instant>,
+        suspensions: &mut Suspensions<'_>,
     ) -> anyhow::Result<bool> {
-        let Clusters { source, destination } = self.clusters;
-        let describe = |name: TopicName| async move {
-            let described = source.admin().describe_topic(name.as_str()).await;
-            described.with_context(|| format!("cannot describe topic {name} in the source"))
-        };
-        let names: Vec<_> = self.topics.keys().cloned().collect();
-        let described = stream::iter(names).map(describe).buffered(CONCURRENT_LOOKUPS);
-        let described: Vec<TopicResponse> = described.try_collect().await?;
-        let copier = Copier {
-            source,
-            destination,
-            fencing_token: &self.fencing_token,
-            progress_topic: self.progress_topic,
-            meter: self.meter,
-            deadline,
-        };
+        let Opener { clusters, meter, .. } = self.opener;
+        let Clusters { source, destination } = clusters;
+        let topics = mem::take(&mut self.topics);
+        self.topics = suspensions.for_each(topics, |topic| topic.begin_round(clusters)).await?;
+        let has_records = !self.is_caught_up();
+        let copier = Copier { source, destination, meter, deadline, skip_deleted: self.skip_deleted };
+        let mut failures = self.copy_partitions(copier, concurrency).await?;
+        let is_taken_over = failures.values().flat_map(Failures::values).any(|error| error.is::<TakenOver>());
+        let topics = mem::take(&mut self.topics).into_iter().map(|(name, topic)| {
+            let failures = failures.remove(&name).unwrap_or_default();
+            (name, (topic, failures))
+        });
+        let end_round =
+            |(topic, failures): (MirroredTopic, Failures)| topic.end_round(destination, meter, failures);
+        self.topics = suspensions.for_each(topics, end_round).await?;
+        if is_taken_over {
+            self.check_tokens(suspensions).await?;
+        }
+        for name in self.topics.keys() {
+            suspensions.resume(name);
+        }
+        Ok(has_records)
+    }
+
+    /// Returns the failures that concern only their topics.
+    async fn copy_partitions(
+        &mut self,
+        copier: Copier<'_>,
+        concurrency: usize,
+    ) -> anyhow::Result<BTreeMap<TopicName, Failures>> {
         let mut copies = Vec::new();
         let mut offsets = 0;
-        for (topic, current) in self.topics.values_mut().zip(&described) {
-            topic.add_partitions(destination, current).await?;
-            let MirroredTopic { pair, partitions } = topic;
-            for (copy, bounds) in partitions.iter_mut().zip(&current.partition_offsets) {
-                copy.position = copy.position.max(bounds.log_start_offset);
-                let end = bounds.high_watermark;
-                ensure!(
-                    copy.position <= end,
-                    "{}/{} was copied up to offset {}, but ends at {end} in the source",
-                    pair.name,
-                    copy.partition,
-                    copy.position
-                );
+        for MirroredTopic { pair, partitions, source, .. } in self.topics.values_mut() {
+            let pair = &*pair;
+            for (copy, bounds) in partitions.iter_mut().zip(&source.partition_offsets) {
+                let (partition, end) = (copy.partition, bounds.high_watermark);
                 if copy.position < end {
                     offsets += end.since(copy.position);
-                    copies.push(copy.copy(copier, pair, end));
+                    copies
+                        .push(async move { (pair, partition, Box::pin(copy.copy(copier, pair, end)).await) });
                 }
             }
         }
-        self.meter.expect(offsets);
-        stream::iter(copies).buffer_unordered(concurrency).try_collect::<()>().await?;
-        Ok(offsets > 0)
-    }
-}
-
-impl MirroredTopic {
-    fn new(
-        source: &TopicResponse,
-        copy: &TopicResponse,
-        progress: &mut std::collections::HashMap<Route, OffsetMap>,
-    ) -> Self {
-        let batch_bytes_max = copy.config.get("max.message.bytes").and_then(|bytes| bytes.parse().ok());
-        let pair = TopicPair {
-            name: source.name.clone(),
-            source_id: source.topic_id,
-            destination_id: copy.topic_id,
-            batch_bytes_max: batch_bytes_max.unwrap_or(carnax_core::limits::BATCH_BYTES_DEFAULT),
-        };
-        let partition = |index: u32| {
-            let partition = PartitionIndex(index);
-            let (source_topic, destination_topic) = (pair.source_id, pair.destination_id);
-            let offsets = progress.remove(&Route { source_topic, destination_topic, partition });
-            let offsets = offsets.unwrap_or_default();
-            let bounds = copy.partition_offsets.iter().find(|bounds| bounds.partition == partition);
-            PartitionCopy {
-                partition,
-                position: offsets.end().unwrap_or(Offset::ZERO),
-                destination_end: bounds.map_or(Offset::ZERO, |bounds| bounds.high_watermark),
-                offsets,
+        copier.meter.expect(offsets);
+        let mut failures: BTreeMap<TopicName, Failures> = BTreeMap::new();
+        let mut results = stream::iter(copies).buffer_unordered(concurrency);
+        while let Some((pair, partition, result)) = results.next().await {
+            let Err(error) = result else { continue };
+            if is_recoverable(&error) {
+                return Err(error);
             }
-        };
-        let partitions = (0..source.partitions).map(partition).collect();
-        Self { pair, partitions }
+            failures.entry(pair.name.clone()).or_default().insert(partition, error);
+        }
+        Ok(failures)
     }
 
-    /// Follows partitions that were added to the source.
-    async fn add_partitions(&mut self, destination: &Client, source: &TopicResponse) -> anyhow::Result<()> {
-        let known = u32::try_from(self.partitions.len())?;
-        if source.partitions <= known {
-            return Ok(());
-        }
-        let name = self.pair.name.as_str();
-        if destination.admin().describe_topic(name).await?.partitions < source.partitions {
-            destination::add_partitions(destination, name, source.partitions).await?;
-        }
-        self.partitions.extend((known..source.partitions).map(|index| PartitionCopy {
-            partition: PartitionIndex(index),
-            position: Offset::ZERO,
-            destination_end: Offset::ZERO,
-            offsets: OffsetMap::default(),
-        }));
+    /// Suspends the topics that another mirror has taken over. Without new records, no append shows that.
+    async fn check_tokens(&mut self, suspensions: &mut Suspensions<'_>) -> anyhow::Result<()> {
+        let destination = &self.opener.clusters.destination;
+        let topics = mem::take(&mut self.topics);
+        self.topics = suspensions.for_each(topics, |topic| topic.check_token(destination)).await?;
         Ok(())
     }
 }
