@@ -150,6 +150,7 @@ impl Fetch {
         loop {
             let plan = self.plan_or_wait(&mut request, &mut topic).await?;
             let started = tokio::time::Instant::now();
+            request.max_bytes = request.max_bytes.min(self.memory.response_bytes_max());
             let memory = self.reserve(&plan, &request).await?;
             let read = match self.read(&plan, &request, topic.log_append_time).await {
                 Ok(read) => read,
@@ -167,13 +168,6 @@ impl Fetch {
             self.metrics.fetch_seconds.observe(started.elapsed().as_secs_f64());
             return Ok((Fetched { memory, ..Fetched::new(&plan, read, &request) }, topic));
         }
-    }
-
-    /// Counts the bytes and records of a fetch, and returns its result without memory.
-    fn fetched(&self, plan: &FetchPlan, read: SliceRead, request: &FetchRequest, topic: &Topic) -> Fetched {
-        let fetched = Fetched::new(plan, read, request);
-        self.count(&fetched, request.token.as_ref(), topic);
-        fetched
     }
 
     /// Counts the bytes and records of a fetch for metrics, quotas and usage.

@@ -33,6 +33,7 @@ mod list_offsets;
 mod metadata;
 mod partitions;
 mod produce;
+mod repeated;
 mod reply;
 mod sasl;
 mod server;

@@ -14,6 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum time for which a fetch waits for memory.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Once half of the memory is in use, a response gets this fraction of the rest.
+const FREE_MEMORY_DIVISOR: u64 = 16;
 
 /// The memory for all fetches. Clones share it.
 #[derive(Debug, Clone)]
@@ -41,6 +43,13 @@ impl FetchMemory {
     pub(crate) fn new(bytes: u64) -> Self {
         let permits = usize::try_from(bytes).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
         Self { free: Arc::new(Semaphore::new(permits)), total: bytes }
+    }
+
+    /// The most bytes that the next response should have. Responses get smaller as the memory fills up, so that clients
+    /// that are slow to read them leave some for the others.
+    pub(crate) fn response_bytes_max(&self) -> u64 {
+        let free = self.free.available_permits() as u64;
+        if free > self.total / 2 { u64::MAX } else { (free / FREE_MEMORY_DIVISOR).max(1) }
     }
 
     /// Reserves memory, waiting for it if necessary. A request for more than the total reserves all of it.

@@ -1,5 +1,8 @@
 //! Fetches from several partitions: one metadata query plans all of them, and one wait ends with the first new record.
 
+mod shares;
+
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,14 +23,27 @@ use super::failure::{ReadFailure, is_not_found};
 use super::memory::MemoryPermit;
 use super::read::SliceRead;
 use super::respond::JsonSpace;
-use super::{Fetch, FetchRequest, Fetched, planned_bytes, read_bytes_max};
+use super::{Fetch, FetchRequest, Fetched, planned_bytes};
 use crate::cpu_bound::with_records;
 use crate::metadata_client::topics::Topic;
+use shares::{Allocation, Planned, allocate, enforce_limits, turns};
 
 /// Partitions with less text share a buffer of the response.
 const JOINED_BYTES: usize = 64 * 1024;
 /// Partitions that are looked up or read at the same time.
 const CONCURRENT_PARTITIONS: usize = 8;
+
+/// The size of a response with several partitions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ResponseSize {
+    /// The bytes to wait for.
+    pub(crate) min_bytes: u64,
+    /// About the most bytes. Each partition can exceed its share of them, and its own limit, with its first batch.
+    pub(crate) max_bytes: u64,
+    /// Kafka's rules: only the first batch of the response can exceed this or the limit of its partition, and the order
+    /// of the request decides which one that is.
+    pub(crate) strict_max_bytes: Option<u64>,
+}
 
 /// The results of a fetch from several partitions.
 #[derive(Debug)]
@@ -61,19 +77,21 @@ impl Target {
 }
 
 impl Fetch {
-    /// Fetches about `max_bytes` from several partitions. Waits up to `wait` until they have `min_bytes` or an error.
+    /// Fetches from several partitions. Waits until they have enough bytes or an error, for up to `wait` or until
+    /// `interrupt` completes.
     ///
-    /// If there is more, the partitions take turns: each request starts with another one.
+    /// If there is more than fits, the partitions take turns: each request starts with another one.
     ///
     /// # Errors
     /// Errors that concern all partitions: a failed metadata query, an exceeded quota, or no memory.
     pub(crate) async fn fetch_partitions(
         &self,
         requests: Vec<FetchRequest>,
-        min_bytes: u64,
-        max_bytes: u64,
+        size: ResponseSize,
         wait: Duration,
+        interrupt: impl Future<Output = ()>,
     ) -> Result<FetchedPartitions, Problem> {
+        let ResponseSize { min_bytes, max_bytes, strict_max_bytes } = size;
         // A plan does not exceed the limit of its partition by much.
         let min_bytes =
             requests.iter().map(|request| request.max_bytes).fold(min_bytes, u64::min).min(max_bytes);
@@ -85,37 +103,58 @@ impl Fetch {
         });
         let mut targets: Vec<Result<Target, Problem>> =
             resolved.buffered(CONCURRENT_PARTITIONS).collect().await;
-        let plans = self.plan_all_or_wait(&mut targets, min_bytes, wait).await?;
+        let plans = self.plan_all_or_wait(&mut targets, min_bytes, wait, interrupt).await?;
         let planned = |(target, plan): (&Result<Target, Problem>, &Result<FetchPlan, Problem>)| Planned {
             bytes: plan.as_ref().map_or(0, |plan| planned_bytes(&plan.slices)),
             batch_bytes_max: target.as_ref().map_or(0, |target| target.topic.message_bytes_max as u64),
         };
         let planned: Vec<_> = targets.iter().zip(&plans).map(planned).collect();
-        let first = self.next_first.fetch_add(1, Ordering::Relaxed);
-        let Allocation { shares, reserved } = allocate(&planned, first, max_bytes);
+        let first = match strict_max_bytes {
+            Some(_) => 0,
+            None => self.next_first.fetch_add(1, Ordering::Relaxed),
+        };
+        let Allocation { shares, reserved } =
+            allocate(&planned, first, max_bytes, self.memory.response_bytes_max());
         let memory = if reserved == 0 { None } else { Some(self.memory.reserve(reserved).await?) };
-        let reads = targets.into_iter().zip(plans).zip(shares).map(|((target, plan), share)| async move {
-            let (mut target, plan) = (target?, plan?);
-            let Some(share) = share else { return Ok(self.not_read(&plan, &target)) };
-            let Target { request, topic } = &mut target;
-            request.max_bytes = share.min(self.quotas.fetch_bytes_max(request.token.as_ref(), topic)?);
-            match self.read(&plan, request, topic.log_append_time).await {
-                Ok(read) => Ok(self.fetched(&plan, read, request, topic)),
-                // The object was merged or deleted after the plan was made.
-                Err(ReadFailure::Missing(_)) => self.fetch(request.clone()).await,
-                Err(failure) => Err(failure.into_problem()),
-            }
+        // The futures are large, so each one is created only when it has its turn.
+        let reads = futures::stream::iter(targets.into_iter().zip(plans).zip(shares))
+            .map(|((target, plan), share)| async move {
+                let (target, plan) = (target?, plan?);
+                Ok::<_, Problem>((self.read_share(&target, &plan, share).await?, target))
+            })
+            .buffered(CONCURRENT_PARTITIONS)
+            .boxed();
+        let mut results: Vec<_> = reads.collect().await;
+        if let Some(max_bytes) = strict_max_bytes {
+            let read = results.iter_mut().flatten();
+            enforce_limits(read.map(|(fetched, target)| (fetched, target.request.max_bytes)), max_bytes);
+        }
+        let counted = results.into_iter().map(|result| {
+            let (fetched, Target { request, topic }) = result?;
+            self.count(&fetched, request.token.as_ref(), &topic);
+            Ok(fetched)
         });
-        let reads: Vec<_> = reads.collect();
-        let results: Vec<_> = futures::stream::iter(reads).buffered(CONCURRENT_PARTITIONS).collect().await;
         let partition = |((topic, partition), result)| FetchedPartition { topic, partition, result };
-        let partitions = names.into_iter().zip(results).map(partition).collect();
+        let partitions = names.into_iter().zip(counted).map(partition).collect();
         Ok(FetchedPartitions { partitions, first, memory })
     }
 
-    /// The result for a partition with records for which there was no space in the response.
-    fn not_read(&self, plan: &FetchPlan, target: &Target) -> Fetched {
-        self.fetched(plan, SliceRead::until(plan.start), &target.request, &target.topic)
+    /// Reads about `share` bytes of a partition; nothing if there is no space for it in the response.
+    async fn read_share(
+        &self,
+        Target { request, topic }: &Target,
+        plan: &FetchPlan,
+        share: Option<u64>,
+    ) -> Result<Fetched, Problem> {
+        let Some(share) = share else { return Ok(Fetched::new(plan, SliceRead::until(plan.start), request)) };
+        let quota = self.quotas.fetch_bytes_max(request.token.as_ref(), topic)?;
+        let request = FetchRequest { max_bytes: share.min(request.max_bytes).min(quota), ..request.clone() };
+        match self.read(plan, &request, topic.log_append_time).await {
+            Ok(read) => Ok(Fetched::new(plan, read, &request)),
+            // The object was merged or deleted after the plan was made.
+            Err(ReadFailure::Missing(_)) => Ok(Box::pin(self.fetch_uncounted(request)).await?.0),
+            Err(failure) => Err(failure.into_problem()),
+        }
     }
 
     /// Plans all partitions, repeatedly until they have `min_bytes` or an error, or until the wait time is over.
@@ -124,8 +163,10 @@ impl Fetch {
         targets: &mut [Result<Target, Problem>],
         min_bytes: u64,
         wait: Duration,
+        interrupt: impl Future<Output = ()>,
     ) -> Result<Vec<Result<FetchPlan, Problem>>, Problem> {
-        let end = Instant::now() + wait;
+        let mut end = Instant::now() + wait;
+        let mut interrupt = pin!(interrupt);
         let mut registered = Vec::new();
         let mut registrations = Vec::new();
         loop {
@@ -150,6 +191,7 @@ impl Fetch {
                 _ = select_all(changes) => {}
                 () = self.draining.cancelled() => {}
                 () = tokio::time::sleep_until(end) => {}
+                () = &mut interrupt => end = Instant::now(),
             }
             // The next query includes all commits that were reported so far.
             for registration in &registrations {
@@ -186,9 +228,11 @@ impl Fetch {
             };
             planned.push((target, answer));
         }
-        let completed: Vec<_> =
-            planned.into_iter().map(|(target, answer)| self.complete(answer, target)).collect();
-        Ok(futures::stream::iter(completed).buffered(CONCURRENT_PARTITIONS).collect().await)
+        let completed = futures::stream::iter(planned)
+            .map(move |(target, answer)| self.complete(answer, target, max_slices))
+            .buffered(CONCURRENT_PARTITIONS)
+            .boxed();
+        Ok(completed.collect().await)
     }
 
     async fn query_plans(&self, fetches: Vec<PlanFetch>) -> Result<Vec<Result<FetchPlan, Problem>>, Problem> {
@@ -215,6 +259,7 @@ impl Fetch {
         &self,
         plan: Result<FetchPlan, Problem>,
         target: &mut Result<Target, Problem>,
+        max_slices: u32,
     ) -> Result<FetchPlan, Problem> {
         let mut plan = plan?;
         let Target { request, topic } = target.as_mut().map_err(|problem| problem.clone())?;
@@ -223,6 +268,8 @@ impl Fetch {
             Err(failure) if is_not_found(&failure) => plan = self.plan(request, topic).await?,
             Err(failure) => return Err(failure.into_problem()),
         }
+        plan.slices.truncate(max_slices as usize);
+        plan.slices.shrink_to_fit();
         if plan.topic_id != topic.id {
             *topic = self.topics.refresh(&request.topic).await?;
         }
@@ -331,56 +378,6 @@ impl FetchedPartition {
     }
 }
 
-/// The order in which `count` partitions have their turns.
-fn turns(count: usize, first: usize) -> impl Iterator<Item = usize> {
-    (0..count).map(move |position| (first % count + position) % count)
-}
-
-/// What can be read from a partition.
-#[derive(Debug, Clone, Copy)]
-struct Planned {
-    bytes: u64,
-    /// At least one batch is read, whatever the share of the partition is.
-    batch_bytes_max: u64,
-}
-
-/// How much to read from each partition.
-#[derive(Debug, PartialEq, Eq)]
-struct Allocation {
-    /// The maximum bytes for each partition; `None` if it must wait for the next request.
-    shares: Vec<Option<u64>>,
-    /// The memory for all of them.
-    reserved: u64,
-}
-
-/// Divides `max_bytes` among the partitions with planned bytes, starting with the partition `first` (modulo their
-/// number). Partitions with large batches can use up the memory of the request before all had their turn.
-fn allocate(planned: &[Planned], first: usize, max_bytes: u64) -> Allocation {
-    let reserved_max = read_bytes_max(u64::MAX, max_bytes);
-    let mut waiting = planned.iter().filter(|planned| planned.bytes > 0).count() as u64;
-    let mut left = max_bytes;
-    let mut allocation = Allocation { shares: vec![Some(1); planned.len()], reserved: 0 };
-    let mut is_full = false;
-    for index in turns(planned.len(), first) {
-        let Planned { bytes, batch_bytes_max } = planned[index];
-        if bytes == 0 {
-            continue;
-        }
-        let share = bytes.min((left / waiting).max(1));
-        waiting -= 1;
-        let reserved = bytes.min(share.saturating_mul(2).max(batch_bytes_max));
-        is_full |= allocation.reserved > 0 && allocation.reserved + reserved > reserved_max;
-        if is_full {
-            allocation.shares[index] = None;
-            continue;
-        }
-        allocation.reserved += reserved;
-        allocation.shares[index] = Some(share);
-        left = left.saturating_sub(share);
-    }
-    allocation
-}
-
 #[cfg(test)]
 mod tests {
     use carnax_core::id::{Incarnation, LogIndex, SegmentId, TopicId};
@@ -390,25 +387,6 @@ mod tests {
     use carnax_core::time::Timestamp;
 
     use super::*;
-
-    const MIB: u64 = 1024 * 1024;
-
-    #[test]
-    fn partitions_with_records_share_the_bytes_and_take_turns() {
-        let planned = |bytes| Planned { bytes, batch_bytes_max: MIB };
-        let allocated = allocate(&[0, 100, 0, 10 * MIB, 300].map(planned), 0, MIB);
-        assert_eq!(allocated.shares, [Some(1), Some(100), Some(1), Some((MIB - 100) / 2), Some(300)]);
-        assert!(allocated.reserved >= MIB / 2 && allocated.reserved <= read_bytes_max(u64::MAX, MIB));
-
-        let large = [planned(100 * MIB); 20];
-        for first in [0, 3, 23] {
-            let Allocation { shares, reserved } = allocate(&large, first, MIB);
-            assert!(shares[first % 20].is_some(), "the first partition is always read: {shares:?}");
-            assert!(shares.contains(&None), "large batches use up the memory: {shares:?}");
-            assert!(reserved <= read_bytes_max(u64::MAX, MIB));
-        }
-        assert_eq!(allocate(&[], 5, MIB), Allocation { shares: Vec::new(), reserved: 0 });
-    }
 
     /// The metadata nodes return a limited number of bytes that they have themselves.
     #[test]

@@ -25,6 +25,7 @@ use super::problem::Failure;
 use super::{fetch, parameters};
 use crate::access::{CACHE_TTL, Caller};
 use crate::fetch::FetchRequest;
+use crate::fetch::partitions::ResponseSize;
 use crate::fetch::respond::{JsonSpace, ResponseLimit};
 
 #[derive(Debug, Deserialize)]
@@ -98,7 +99,8 @@ pub(super) async fn fetch(
         }
     }
     api.fetch.quotas.charge_fetch_request(caller.token(), topics.values().map(|topic| &**topic))?;
-    let fetched = api.fetch.fetch_partitions(requests, 1, max_bytes, wait).await?;
+    let size = ResponseSize { min_bytes: 1, max_bytes, strict_max_bytes: None };
+    let fetched = api.fetch.fetch_partitions(requests, size, wait, std::future::pending()).await?;
     // The token may have been revoked during a long poll.
     if started.elapsed() >= CACHE_TTL {
         check_access(&api.access.reauthenticate(&caller).await?, &request.partitions)?;

@@ -1,10 +1,11 @@
 //! Fetch: reads batches from several partitions with one metadata query and one long poll.
 
+mod hole;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
@@ -12,7 +13,6 @@ use carnax_core::limits;
 use carnax_core::metadata::FetchFrom;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_core::record::{gap_batch, set_base_offset, set_leader_epoch};
 use carnax_core::topic::TopicName;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::fetch::{
@@ -21,18 +21,45 @@ use carnax_kafka::message::fetch::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::repeated::NamedPartitions;
 use super::server::{KafkaServer, report};
 use super::{error, throttle};
 use crate::access::{CACHE_TTL, Caller};
 use crate::fetch::memory::MemoryPermit;
+use crate::fetch::partitions::ResponseSize;
 use crate::fetch::{self, Fetched};
 use crate::metadata_client::topics::Topic;
 
-/// Clients do not validate offsets without a leader epoch.
-const NO_LEADER_EPOCH: i32 = -1;
+/// The epochs of a request that names all of its partitions: with and without the wish for a session.
+const FULL_FETCH_EPOCHS: [i32; 2] = [0, -1];
 
-type Topics = BTreeMap<String, Result<Arc<Topic>, Problem>>;
-type Results = Vec<Result<Fetched, Problem>>;
+type Topics = BTreeMap<String, Result<Arc<Topic>, KafkaError>>;
+type Results = Vec<Result<Fetched, Failure>>;
+
+/// What a client learns about the error of a partition. It is much smaller than a [`Problem`].
+#[derive(Debug, Clone, Copy)]
+struct Failure {
+    error: KafkaError,
+    high_watermark: Option<Offset>,
+    log_start: Option<Offset>,
+}
+
+impl Failure {
+    fn reported(server: &KafkaServer, problem: &Problem) -> Self {
+        report(server, "Fetch", problem);
+        Self {
+            error: error::fetch(problem.code),
+            high_watermark: problem.facts.high_watermark,
+            log_start: problem.facts.log_start_offset,
+        }
+    }
+}
+
+impl From<KafkaError> for Failure {
+    fn from(error: KafkaError) -> Self {
+        Self { error, high_watermark: None, log_start: None }
+    }
+}
 
 /// Fetches records. A long poll ends early if the client hangs up.
 pub(super) async fn fetch(
@@ -41,21 +68,18 @@ pub(super) async fn fetch(
     request: &FetchRequest,
     hung_up: &CancellationToken,
 ) -> (FetchResponse, Option<MemoryPermit>) {
-    if request.session_id != 0 {
+    if !FULL_FETCH_EPOCHS.contains(&request.session_epoch) {
         let error = KafkaError::FetchSessionIdNotFound;
         return (FetchResponse { error, topics: Vec::new() }, None);
     }
+    let mut request = request.clone();
+    remove_repeated(&mut request.topics);
     let started = Instant::now();
-    let topics = find_topics(server, caller, request).await;
-    if let Some(response) = refer_to_zone(server, request, &topics).await {
+    let topics = find_topics(server, caller, &request).await;
+    if let Some(response) = refer_to_zone(server, &request, &topics).await {
         return (response, None);
     }
-    let fetched = tokio::select! {
-        fetched = fetch_all(server, caller, request, &topics) => fetched,
-        // The client has closed the connection and does not receive the response.
-        () = hung_up.cancelled() => return (FetchResponse { error: KafkaError::None, topics: Vec::new() }, None),
-    };
-    let (results, memory) = fetched;
+    let (results, memory) = fetch_all(server, caller, &request, &topics, hung_up.cancelled()).await;
     // The permissions may have been revoked during a long poll.
     let current = match started.elapsed() >= CACHE_TTL {
         true => server.authenticate_again(Some(caller)).await,
@@ -66,19 +90,24 @@ pub(super) async fn fetch(
         Err(problem) => Err(problem.clone()),
     };
     let mut results = results.into_iter();
-    let topic = |topic: &FetchTopic| {
+    let topic = |FetchTopic { topic, partitions }| {
         let partition = |partition: &FetchPartition| {
-            let result = results.next().unwrap_or_else(|| Err(no_result()));
-            let result = result.and_then(|fetched| still_allowed(&topic.topic).map(|()| fetched));
-            respond(server, partition.partition, result)
+            let result = results.next().unwrap_or(Err(KafkaError::UnknownServerError.into()));
+            let result = result.and_then(|fetched| {
+                still_allowed(&topic).map(|()| fetched).map_err(|problem| Failure::reported(server, &problem))
+            });
+            respond(partition.partition, result)
         };
-        FetchedTopic {
-            topic: topic.topic.clone(),
-            partitions: topic.partitions.iter().map(partition).collect(),
-        }
+        let partitions = partitions.iter().map(partition).collect();
+        FetchedTopic { topic, partitions }
     };
-    let topics = request.topics.iter().map(topic).collect();
+    let topics = request.topics.into_iter().map(topic).collect();
     (FetchResponse { error: KafkaError::None, topics }, memory)
+}
+
+fn remove_repeated(topics: &mut Vec<FetchTopic>) {
+    let mut named = NamedPartitions::default();
+    topics.retain_mut(|topic| named.retain_new(&topic.topic, &mut topic.partitions, |one| one.partition));
 }
 
 /// Refers a client to the frontends in its zone, if there are any and this is none of them.
@@ -113,23 +142,33 @@ async fn refer_to_zone(
 }
 
 async fn find_topics(server: &KafkaServer, caller: &Caller, request: &FetchRequest) -> Topics {
+    let mut last_partitions = BTreeMap::<String, i32>::new();
+    for FetchTopic { topic, partitions } in &request.topics {
+        let last = last_partitions.entry(topic.clone()).or_default();
+        *last = partitions.iter().map(|partition| partition.partition).fold(*last, i32::max);
+    }
     let mut topics = Topics::new();
-    for FetchTopic { topic: name, .. } in &request.topics {
-        if topics.contains_key(name) {
-            continue;
-        }
-        let found = match topic_name(name, caller) {
-            Ok(topic) => server.api.topics.get(&topic).await,
-            Err(problem) => Err(problem),
-        };
-        topics.insert(name.clone(), found);
+    for (name, last) in last_partitions {
+        let found = find_topic(server, caller, &name, last).await;
+        topics.insert(name, found.map_err(|problem| Failure::reported(server, &problem).error));
     }
     topics
 }
 
-fn topic_name(name: &str, caller: &Caller) -> Result<TopicName, Problem> {
+async fn find_topic(
+    server: &KafkaServer,
+    caller: &Caller,
+    name: &str,
+    last_partition: i32,
+) -> Result<Arc<Topic>, Problem> {
     caller.check(Operation::Read, Resource::Topic(name))?;
-    name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))
+    let name: TopicName = name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))?;
+    let topic = server.api.topics.get(&name).await?;
+    // The partition may have been added since the topic was cached.
+    if last_partition.unsigned_abs() >= topic.partition_count {
+        return server.api.topics.refresh(&name).await;
+    }
+    Ok(topic)
 }
 
 /// The result for each partition, in the order of the request.
@@ -138,39 +177,48 @@ async fn fetch_all(
     caller: &Caller,
     request: &FetchRequest,
     topics: &Topics,
+    interrupt: impl Future<Output = ()>,
 ) -> (Results, Option<MemoryPermit>) {
-    let partitions = request.topics.iter().flat_map(|topic| {
-        let found = &topics[&topic.topic];
-        topic.partitions.iter().map(move |partition| match found {
-            Ok(topic) => partition_request(caller, topic, *partition),
-            Err(problem) => Err(problem.clone()),
-        })
-    });
-    let partitions: Vec<Result<fetch::FetchRequest, Problem>> = partitions.collect();
-    let all_fail = |problem: &Problem| partitions.iter().map(|_| Err(problem.clone())).collect();
+    let mut requests = Vec::new();
+    let mut checked = Vec::new();
+    for FetchTopic { topic, partitions } in &request.topics {
+        let found = topics[topic].as_ref().map_err(|error| *error);
+        for partition in partitions {
+            let valid = found.and_then(|topic| partition_request(caller, topic, *partition));
+            checked.push(valid.map(|valid| requests.push(valid)));
+        }
+    }
+    let all_fail = |problem: &Problem| -> Results {
+        let failure = Failure::reported(server, problem);
+        checked.iter().map(|_| Err(failure)).collect()
+    };
     let fetch = &server.api.fetch;
     let charge =
         || fetch.quotas.charge_fetch_request(caller.token(), topics.values().flatten().map(|topic| &**topic));
     if let Err(problem) = throttle::wait(Duration::MAX, charge).await {
         return (all_fail(&problem), None);
     }
-    let requests: Vec<_> = partitions.iter().flatten().cloned().collect();
-    let wait = match requests.len() == partitions.len() {
+    let wait = match requests.len() == checked.len() {
         true => Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
         // Errors are reported at once.
         false => Duration::ZERO,
     };
-    let min_bytes = u64::try_from(request.min_bytes).unwrap_or(0);
-    let max_bytes = bytes_max(request.max_bytes);
+    let size = ResponseSize {
+        min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
+        max_bytes: bytes_max(request.max_bytes),
+        strict_max_bytes: Some(u64::try_from(request.max_bytes).unwrap_or(0)),
+    };
     let wait = wait.min(limits::FETCH_WAIT_MAX);
-    match fetch.fetch_partitions(requests, min_bytes, max_bytes, wait).await {
+    match fetch.fetch_partitions(requests, size, wait, interrupt).await {
         Ok(fetched) => {
             let (results, memory) = fetched.into_results();
             let mut results = results.into_iter();
-            let result = |partition: Result<_, Problem>| {
-                partition.and_then(|_| results.next().unwrap_or_else(|| Err(no_result())))
+            let result = |checked: &Result<(), KafkaError>| -> Result<Fetched, Failure> {
+                (*checked)?;
+                let result = results.next().ok_or(KafkaError::UnknownServerError)?;
+                result.map_err(|problem| Failure::reported(server, &problem))
             };
-            (partitions.into_iter().map(result).collect(), memory)
+            (checked.iter().map(result).collect(), memory)
         }
         Err(problem) => (all_fail(&problem), None),
     }
@@ -180,15 +228,15 @@ fn partition_request(
     caller: &Caller,
     topic: &Topic,
     partition: FetchPartition,
-) -> Result<fetch::FetchRequest, Problem> {
+) -> Result<fetch::FetchRequest, KafkaError> {
     let FetchPartition { partition, fetch_offset, partition_max_bytes } = partition;
-    let offset = u64::try_from(fetch_offset).map_err(|_| {
-        Problem::new(ErrorCode::OffsetBelowLogStart, format!("invalid offset {fetch_offset}"))
-    })?;
+    let partition = u32::try_from(partition).ok().filter(|index| *index < topic.partition_count);
+    let partition = partition.ok_or(KafkaError::UnknownTopicOrPartition)?;
+    let offset = u64::try_from(fetch_offset).map_err(|_| KafkaError::OffsetOutOfRange)?;
     Ok(fetch::FetchRequest {
         topic: topic.name.clone(),
         topic_id: None,
-        partition: PartitionIndex(u32::try_from(partition).unwrap_or(u32::MAX)),
+        partition: PartitionIndex(partition),
         key: None,
         from: FetchFrom::Offset(Offset(offset)),
         max_bytes: bytes_max(partition_max_bytes),
@@ -202,7 +250,7 @@ fn bytes_max(requested: i32) -> u64 {
     u64::try_from(requested).unwrap_or(0).clamp(1, limits::FETCH_BYTES_MAX)
 }
 
-fn respond(server: &KafkaServer, partition: i32, result: Result<Fetched, Problem>) -> FetchedPartition {
+fn respond(partition: i32, result: Result<Fetched, Failure>) -> FetchedPartition {
     match result {
         Ok(fetched) => FetchedPartition {
             partition_index: partition,
@@ -210,36 +258,15 @@ fn respond(server: &KafkaServer, partition: i32, result: Result<Fetched, Problem
             high_watermark: fetched.high_watermark.as_i64(),
             log_start_offset: fetched.log_start.as_i64(),
             preferred_broker: None,
-            records: records(&fetched),
+            records: hole::batches_with_marker(fetched),
         },
-        Err(problem) => {
-            report(server, "Fetch", &problem);
-            let bound = |offset: Option<Offset>| offset.map_or(-1, Offset::as_i64);
-            FetchedPartition {
-                partition_index: partition,
-                error: error::fetch(problem.code),
-                high_watermark: bound(problem.facts.high_watermark),
-                log_start_offset: bound(problem.facts.log_start_offset),
-                preferred_broker: None,
-                records: Vec::new(),
-            }
-        }
+        Err(Failure { error, high_watermark, log_start }) => FetchedPartition {
+            partition_index: partition,
+            error,
+            high_watermark: high_watermark.map_or(-1, Offset::as_i64),
+            log_start_offset: log_start.map_or(-1, Offset::as_i64),
+            preferred_broker: None,
+            records: Vec::new(),
+        },
     }
-}
-
-/// The batches with their offsets. Clients continue after the last offset of the last batch, so a gap before the next
-/// record becomes a batch without records.
-fn records(fetched: &Fetched) -> Vec<Bytes> {
-    let gap = fetched.next_offset.0.saturating_sub(fetched.start.0).min(1 << 31);
-    if !fetched.batches.is_empty() || gap == 0 {
-        return fetched.write_batches_with(|header| set_leader_epoch(header, NO_LEADER_EPOCH));
-    }
-    let mut batch = BytesMut::from(gap_batch(u32::try_from(gap).unwrap_or(1 << 31)).bytes().as_ref());
-    set_base_offset(&mut batch, fetched.start);
-    set_leader_epoch(&mut batch, NO_LEADER_EPOCH);
-    vec![batch.freeze()]
-}
-
-fn no_result() -> Problem {
-    Problem::new(ErrorCode::Internal, "no result for a partition")
 }

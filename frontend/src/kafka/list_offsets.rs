@@ -18,6 +18,7 @@ use carnax_kafka::message::list_offsets::{
 use futures::StreamExt;
 
 use super::error;
+use super::repeated::NamedPartitions;
 use super::server::{KafkaServer, report};
 use crate::access::Caller;
 use crate::fetch::FetchRequest;
@@ -29,18 +30,30 @@ const CONCURRENT_LOOKUPS: usize = 8;
 pub(super) async fn list(
     server: &KafkaServer,
     caller: &Caller,
-    request: ListOffsetsRequest,
+    mut request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
-    let topics = request.topics.into_iter().map(|topic| list_topic(server, caller, topic));
-    let topics: Vec<_> = topics.collect();
-    ListOffsetsResponse { topics: futures::stream::iter(topics).buffered(CONCURRENT_LOOKUPS).collect().await }
+    let mut named = NamedPartitions::default();
+    request
+        .topics
+        .retain_mut(|topic| named.retain_new(&topic.name, &mut topic.partitions, |one| one.partition_index));
+    let topics = request.topics.into_iter().map(|topic| list_topic(server, caller, topic, &named));
+    let topics = futures::stream::iter(topics).buffered(CONCURRENT_LOOKUPS).boxed();
+    ListOffsetsResponse { topics: topics.collect().await }
 }
 
-async fn list_topic(server: &KafkaServer, caller: &Caller, topic: ListOffsetsTopic) -> ListedOffsetsTopic {
+async fn list_topic(
+    server: &KafkaServer,
+    caller: &Caller,
+    topic: ListOffsetsTopic,
+    named: &NamedPartitions,
+) -> ListedOffsetsTopic {
     let ListOffsetsTopic { name, partitions } = topic;
     let described = describe(server, caller, &name).await;
     let lookups = partitions.into_iter().map(async |partition: ListOffsetsPartition| {
         let found = match &described {
+            Ok(_) if named.is_repeated(&name, partition.partition_index) => {
+                Err(Problem::new(ErrorCode::InvalidValue, "partition named more than once"))
+            }
             Ok(topic) => find(server, caller, topic, partition).await,
             Err(problem) => Err(problem.clone()),
         };
@@ -58,8 +71,8 @@ async fn list_topic(server: &KafkaServer, caller: &Caller, topic: ListOffsetsTop
             offset: position.map_or(-1, |found| found.offset.as_i64()),
         }
     });
-    let lookups: Vec<_> = lookups.collect();
-    let partitions = futures::stream::iter(lookups).buffered(CONCURRENT_LOOKUPS).collect().await;
+    let lookups = futures::stream::iter(lookups).buffered(CONCURRENT_LOOKUPS).boxed();
+    let partitions = lookups.collect().await;
     ListedOffsetsTopic { name, partitions }
 }
 

@@ -1,20 +1,24 @@
 //! Metadata: frontends as brokers, and topics, which can be created on first use.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
 use carnax_core::metadata::{CreateTopic, DescribeTopic, ListTopics, TopicDescription, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::topic::{ConfigEntries, TopicName};
+use carnax_kafka::message::Response;
 use carnax_kafka::message::metadata::{
-    MetadataRequest, MetadataRequestTopic, MetadataResponse, PartitionMetadata, TopicMetadata,
+    MetadataRequest, MetadataRequestTopic, MetadataResponse, PartitionMetadata, TopicMetadata, WithFollowers,
 };
 use carnax_kafka::{KafkaError, Uuid};
 use futures::StreamExt;
 
 use super::broker_list::BrokerList;
 use super::server::{KafkaServer, report};
-use super::{client_zone, error};
+use super::{client_zone, error, repeated};
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
@@ -37,9 +41,30 @@ pub(super) async fn describe(
     caller: &Caller,
     client_id: &str,
     request: MetadataRequest,
-) -> MetadataResponse {
+) -> impl Response + use<> {
     let brokers = server.brokers.get().await;
     let leaders = Leaders { brokers: &brokers, zone: client_zone::of_client(client_id) };
+    let response = with_leaders(server, caller, request, leaders).await;
+    WithFollowers { response, followers: followers(brokers) }
+}
+
+/// The replicas of a partition besides its leader: in each zone, the frontend to which a fetch refers the clients of that
+/// zone. Java clients read only from replicas.
+fn followers(brokers: Arc<BrokerList>) -> impl Fn(Uuid, PartitionMetadata) -> Vec<i32> {
+    let zones: BTreeSet<String> = brokers.brokers().into_iter().filter_map(|broker| broker.rack).collect();
+    move |topic: Uuid, partition: PartitionMetadata| {
+        let (topic, index) = (TopicId::from_bytes(topic), partition.partition_index.unsigned_abs());
+        let replicas = zones.iter().map(|zone| brokers.leader(topic, index, Some(zone)));
+        replicas.filter(|replica| *replica != partition.leader_id).collect()
+    }
+}
+
+async fn with_leaders(
+    server: &KafkaServer,
+    caller: &Caller,
+    request: MetadataRequest,
+    leaders: Leaders<'_>,
+) -> MetadataResponse {
     let topics = match request.topics {
         None => match all_topics(server, caller, leaders).await {
             Ok(topics) => topics,
@@ -48,15 +73,20 @@ pub(super) async fn describe(
                 return without_brokers();
             }
         },
-        Some(topics) => {
+        Some(mut topics) => {
+            // Java clients send an empty name with an id.
+            for topic in topics.iter_mut().filter(|topic| topic.topic_id != Uuid::default()) {
+                topic.name = None;
+            }
+            repeated::remove(&mut topics, |topic| (topic.topic_id, topic.name.clone()));
             let create = request.allow_auto_topic_creation;
             let topics = topics.into_iter().map(|topic| named_topic(server, caller, topic, create, leaders));
             futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).collect().await
         }
     };
     MetadataResponse {
-        controller_id: brokers.nearest(server.brokers.node_id(), "", leaders.zone).node_id,
-        brokers: brokers.brokers(),
+        controller_id: leaders.brokers.nearest(server.brokers.node_id(), "", leaders.zone).node_id,
+        brokers: leaders.brokers.brokers(),
         cluster_id: server.cluster().await.id,
         topics,
     }

@@ -16,6 +16,7 @@ use carnax_kafka::message::partitions::{
 };
 
 use super::error;
+use super::repeated::{self, NamedPartitions};
 use super::server::{KafkaServer, report};
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
@@ -26,11 +27,15 @@ const ALL_RECORDS: i64 = -1;
 pub(super) async fn create(
     server: &KafkaServer,
     caller: &Caller,
-    request: CreatePartitionsRequest,
+    mut request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
+    let repeated = repeated::remove(&mut request.topics, |(name, _)| name.clone());
     let mut results = Vec::with_capacity(request.topics.len());
     for (name, count) in request.topics {
-        let result = add_partitions(server, caller, &name, count, request.validate_only).await;
+        let result = match repeated.contains(&name) {
+            true => Err(Problem::new(ErrorCode::Malformed, repeated::TOPIC_REPEATED)),
+            false => add_partitions(server, caller, &name, count, request.validate_only).await,
+        };
         let (error, error_message) = match result {
             Ok(()) => (KafkaError::None, None),
             Err(problem) => {
@@ -73,14 +78,19 @@ async fn add_partitions(
 pub(super) async fn delete_records(
     server: &KafkaServer,
     caller: &Caller,
-    request: DeleteRecordsRequest,
+    mut request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
+    let mut named = NamedPartitions::default();
+    request.topics.retain_mut(|(name, partitions)| named.retain_new(name, partitions, |(index, _)| *index));
     let mut topics = Vec::with_capacity(request.topics.len());
     for (name, partitions) in request.topics {
         let topic = find(server, caller, &name, true).await;
         let mut results = Vec::with_capacity(partitions.len());
         for (partition_index, offset) in partitions {
             let trimmed = match &topic {
+                Ok(_) if named.is_repeated(&name, partition_index) => {
+                    Err(Problem::new(ErrorCode::Malformed, "partition named more than once"))
+                }
                 Ok(topic) => trim(server, topic, partition_index, offset).await,
                 Err(problem) => Err(problem.clone()),
             };

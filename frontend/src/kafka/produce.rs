@@ -9,7 +9,7 @@ use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::produce::{
-    ProducePartition, ProduceRequest, ProduceResponse, ProducedPartition, ProducedTopic,
+    ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic, ProducedPartition, ProducedTopic,
 };
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -20,10 +20,22 @@ use crate::access::Caller;
 use crate::append::accept::partitions::{PartitionAppend, RefusedAppend, SubmittedAppend};
 use crate::metadata_client::topics::Topic;
 
+/// Bytes of error messages and positions of invalid records in one response. Further errors have only their code.
+const DETAIL_BYTES_MAX: usize = 1024 * 1024;
+/// The position of an invalid record, in memory and in the response.
+const POSITION_BYTES: usize = 10;
+
 /// The partitions of a request whose results are pending.
 struct PendingTopic {
     name: String,
-    partitions: Vec<(i32, Result<SubmittedAppend, RefusedAppend>)>,
+    /// The error of each partition that was refused before its append was submitted.
+    partitions: Vec<Result<i32, ProducedPartition>>,
+}
+
+/// Describes the errors of one request.
+struct Failures {
+    server: Arc<KafkaServer>,
+    detail_bytes_left: usize,
 }
 
 /// Submits all batches to the append pipeline. The returned future waits for the results.
@@ -34,21 +46,22 @@ pub(super) async fn submit(
     request: ProduceRequest,
     memory: OwnedSemaphorePermit,
 ) -> impl Future<Output = ProduceResponse> + Send + use<> {
+    let mut failures = Failures { server: Arc::clone(server), detail_bytes_left: DETAIL_BYTES_MAX };
     let mut pending = Vec::with_capacity(request.topics.len());
     let mut appends = Vec::new();
     for topic in request.topics {
-        let found = find_topic(server, caller, &topic.name).await;
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for ProducePartition { index, records } in topic.partitions {
-            let append = match &found {
-                Ok(topic) => partition(server, topic, index).await.map(|(topic, partition)| {
-                    appends.push(PartitionAppend { topic, partition, records: records.unwrap_or_default() });
-                }),
-                Err(problem) => Err(problem.clone()),
-            };
-            partitions.push((index, append));
-        }
-        pending.push((topic.name, partitions));
+        let found = find_topic(server, caller, &topic).await;
+        let ProduceTopic { name, partitions } = topic;
+        let check = |ProducePartition { index, records }| -> Result<i32, ProducedPartition> {
+            let mut refuse = |problem: &Problem| failures.describe(&name, index, problem, Vec::new());
+            let topic = Arc::clone(found.as_ref().map_err(&mut refuse)?);
+            let partition = PartitionIndex(u32::try_from(index).unwrap_or(u32::MAX));
+            topic.check_partition(partition).map_err(|problem| refuse(&problem))?;
+            appends.push(PartitionAppend { topic, partition, records: records.unwrap_or_default() });
+            Ok(index)
+        };
+        let partitions = partitions.into_iter().map(check).collect();
+        pending.push(PendingTopic { name, partitions });
     }
     let accept = &server.api.accept;
     let submitted = match throttle.charge(accept, &appends, caller.token(), request.timeout_ms) {
@@ -58,29 +71,27 @@ pub(super) async fn submit(
         }
         Err(problem) => appends.iter().map(|_| Err(problem.clone().into())).collect(),
     };
-    let mut submitted = submitted.into_iter();
-    let pending: Vec<_> = pending
-        .into_iter()
-        .map(|(name, partitions)| PendingTopic {
-            name,
-            partitions: partitions
-                .into_iter()
-                .map(|(index, append)| {
-                    let submit = |()| submitted.next().unwrap_or_else(|| Err(no_result().into()));
-                    (index, append.map_err(RefusedAppend::from).and_then(submit))
-                })
-                .collect(),
-        })
-        .collect();
-    results(Arc::clone(server), pending)
+    results(pending, submitted, failures)
 }
 
-async fn results(server: Arc<KafkaServer>, pending: Vec<PendingTopic>) -> ProduceResponse {
+async fn results(
+    pending: Vec<PendingTopic>,
+    submitted: Vec<Result<SubmittedAppend, RefusedAppend>>,
+    mut failures: Failures,
+) -> ProduceResponse {
+    let mut submitted = submitted.into_iter();
     let mut topics = Vec::with_capacity(pending.len());
     for PendingTopic { name, partitions: pending } in pending {
         let mut partitions = Vec::with_capacity(pending.len());
-        for (index, append) in pending {
-            let result = match append {
+        for partition in pending {
+            let index = match partition {
+                Ok(index) => index,
+                Err(refused) => {
+                    partitions.push(refused);
+                    continue;
+                }
+            };
+            let result = match submitted.next().unwrap_or_else(|| Err(no_result().into())) {
                 Ok(append) => append.result().await.map_err(RefusedAppend::from),
                 Err(refused) => Err(refused),
             };
@@ -97,7 +108,9 @@ async fn results(server: Arc<KafkaServer>, pending: Vec<PendingTopic>) -> Produc
                     record_errors: Vec::new(),
                     error_message: None,
                 },
-                Err(refused) => failed(&server, &name, index, refused),
+                Err(RefusedAppend { problem, records_without_key }) => {
+                    failures.describe(&name, index, &problem, records_without_key)
+                }
             });
         }
         topics.push(ProducedTopic { name, partitions });
@@ -105,46 +118,52 @@ async fn results(server: Arc<KafkaServer>, pending: Vec<PendingTopic>) -> Produc
     ProduceResponse { topics }
 }
 
-fn failed(server: &KafkaServer, topic: &str, index: i32, refused: RefusedAppend) -> ProducedPartition {
-    let RefusedAppend { problem, records_without_key } = refused;
-    report(server, "Produce", &problem);
-    let error = error::produce(problem.code);
-    if error == KafkaError::UnknownTopicOrPartition
-        && let Ok(topic) = topic.parse()
-    {
-        // The cached metadata may be outdated.
-        server.api.topics.remove(&topic);
-    }
-    ProducedPartition {
-        index,
-        error,
-        base_offset: -1,
-        log_append_time_ms: -1,
-        log_start_offset: -1,
-        record_errors: records_without_key,
-        error_message: Some(problem.detail),
+impl Failures {
+    fn describe(
+        &mut self,
+        topic: &str,
+        index: i32,
+        problem: &Problem,
+        mut record_errors: Vec<i32>,
+    ) -> ProducedPartition {
+        report(&self.server, "Produce", problem);
+        let error = error::produce(problem.code);
+        if error == KafkaError::UnknownTopicOrPartition
+            && let Ok(topic) = topic.parse()
+        {
+            // The cached metadata may be outdated.
+            self.server.api.topics.remove(&topic);
+        }
+        let error_message = (self.detail_bytes_left > 0).then(|| problem.detail.clone());
+        record_errors.truncate(self.detail_bytes_left / POSITION_BYTES);
+        let detail_bytes = problem.detail.len() + record_errors.len() * POSITION_BYTES;
+        self.detail_bytes_left = self.detail_bytes_left.saturating_sub(detail_bytes);
+        ProducedPartition {
+            index,
+            error,
+            base_offset: -1,
+            log_append_time_ms: -1,
+            log_start_offset: -1,
+            record_errors,
+            error_message,
+        }
     }
 }
 
-async fn find_topic(server: &KafkaServer, caller: &Caller, name: &str) -> Result<Arc<Topic>, Problem> {
-    let topic: TopicName = name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))?;
-    caller.check(Operation::Write, Resource::Topic(name))?;
-    server.api.topics.get(&topic).await
-}
-
-/// Checks that a partition exists. It may have been added since the topic was cached.
-async fn partition(
+async fn find_topic(
     server: &KafkaServer,
-    topic: &Arc<Topic>,
-    index: i32,
-) -> Result<(Arc<Topic>, PartitionIndex), Problem> {
-    let partition = PartitionIndex(u32::try_from(index).unwrap_or(u32::MAX));
-    let topic = match topic.check_partition(partition) {
-        Ok(()) => Arc::clone(topic),
-        Err(_) => server.api.topics.refresh(&topic.name).await?,
-    };
-    topic.check_partition(partition)?;
-    Ok((topic, partition))
+    caller: &Caller,
+    wanted: &ProduceTopic,
+) -> Result<Arc<Topic>, Problem> {
+    let name: TopicName =
+        wanted.name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))?;
+    caller.check(Operation::Write, Resource::Topic(name.as_str()))?;
+    let topic = server.api.topics.get(&name).await?;
+    // A partition may have been added since the topic was cached.
+    if wanted.partitions.iter().any(|partition| partition.index.unsigned_abs() >= topic.partition_count) {
+        return server.api.topics.refresh(&name).await;
+    }
+    Ok(topic)
 }
 
 fn no_result() -> Problem {

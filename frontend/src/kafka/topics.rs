@@ -13,23 +13,36 @@ use carnax_kafka::{KafkaError, Uuid};
 use futures::StreamExt;
 
 use super::error::{self, Refusal};
+use super::repeated::{self, TOPIC_REPEATED};
 use super::server::{KafkaServer, report};
 use super::topic_config;
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
+/// Topics per request whose configuration is in the response.
+pub(super) const CONFIGURATIONS_MAX: usize = 25_000;
 /// Concurrent commands per request.
 const CONCURRENT_TOPICS: usize = 16;
 
 pub(super) async fn create(
     server: &KafkaServer,
     caller: &Caller,
-    request: CreateTopicsRequest,
+    mut request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     let validate_only = request.validate_only;
+    let repeated = repeated::remove(&mut request.topics, |topic| topic.name.clone());
+    let count = request.topics.len();
     let topics = request.topics.into_iter().map(async |topic: topics::CreateTopic| {
         let name = topic.name.clone();
-        match create_one(server, caller, topic, validate_only).await {
+        let created = if count > CONFIGURATIONS_MAX {
+            let reason = format!("too many topics in one request: {count}, limit {CONFIGURATIONS_MAX}");
+            Err(Refusal::new(KafkaError::InvalidRequest, &reason))
+        } else if repeated.contains(&name) {
+            Err(Refusal::new(KafkaError::InvalidRequest, TOPIC_REPEATED))
+        } else {
+            create_one(server, caller, topic, validate_only).await
+        };
+        match created {
             Ok(created) => created_topic(name, created),
             Err(Refusal { error, message }) => CreatedTopic {
                 name,
@@ -41,8 +54,8 @@ pub(super) async fn create(
             },
         }
     });
-    let topics: Vec<_> = topics.collect();
-    CreateTopicsResponse { topics: futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).collect().await }
+    let topics = futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).boxed();
+    CreateTopicsResponse { topics: topics.collect().await }
 }
 
 /// The result for a created topic; `None` if it was only validated.
@@ -104,11 +117,15 @@ async fn create_one(
 pub(super) async fn delete(
     server: &KafkaServer,
     caller: &Caller,
-    request: DeleteTopicsRequest,
+    mut request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
+    let repeated = repeated::remove(&mut request.topics, |topic| (topic.name.clone(), topic.topic_id));
     let topics = request.topics.into_iter().map(async |topic: topics::DeleteTopic| {
         let topics::DeleteTopic { name, topic_id } = topic;
         let result = match &name {
+            _ if repeated.contains(&(name.clone(), topic_id)) => {
+                Err(Refusal::new(KafkaError::InvalidRequest, TOPIC_REPEATED))
+            }
             Some(name) => delete_one(server, caller, name).await,
             None => Err(Refusal::new(KafkaError::UnknownTopicId, "topics can be deleted only by name")),
         };
@@ -118,8 +135,8 @@ pub(super) async fn delete(
         };
         DeletedTopic { name, topic_id, error, error_message }
     });
-    let topics: Vec<_> = topics.collect();
-    DeleteTopicsResponse { topics: futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).collect().await }
+    let topics = futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).boxed();
+    DeleteTopicsResponse { topics: topics.collect().await }
 }
 
 async fn delete_one(server: &KafkaServer, caller: &Caller, name: &str) -> Result<Uuid, Refusal> {

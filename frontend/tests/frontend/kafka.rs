@@ -6,8 +6,11 @@ mod abandoned;
 mod brokers;
 mod client;
 mod consumer_groups;
+mod fetches;
+mod metadata;
 mod outages;
 mod quotas;
+mod repeated;
 
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ pub struct MetadataRequest {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetadataRequestTopic {
-    /// The id, if the name is absent.
+    /// The id, which has priority over the name; all zeros for none.
     pub topic_id: Uuid,
     pub name: Option<String>,
 }
@@ -53,12 +53,19 @@ pub struct TopicMetadata {
     pub partitions: Vec<PartitionMetadata>,
 }
 
-/// A partition. Its leader is also its only replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionMetadata {
     pub partition_index: i32,
     /// The node id of the leader.
     pub leader_id: i32,
+}
+
+/// A response whose partitions have more replicas than their leaders.
+#[derive(Debug)]
+pub struct WithFollowers<F> {
+    pub response: MetadataResponse,
+    /// Returns the node ids of the other replicas of a partition, given the id of its topic.
+    pub followers: F,
 }
 
 impl Message for MetadataRequest {
@@ -83,23 +90,35 @@ impl Message for MetadataRequest {
 
 impl Response for MetadataResponse {
     fn encode(&self, writer: &mut Writer) {
-        writer.since(3, |writer| writer.i32(0));
-        writer.structs(&self.brokers, |writer, broker| {
-            writer.i32(broker.node_id);
-            writer.string(&broker.host);
-            writer.i32(broker.port);
-            writer.since(1, |writer| writer.nullable_string(broker.rack.as_deref()));
-        });
-        writer.since(2, |writer| writer.nullable_string(self.cluster_id.as_deref()));
-        writer.since(1, |writer| writer.i32(self.controller_id));
-        writer.structs(&self.topics, topic);
-        if (8..=10).contains(&writer.version()) {
-            writer.i32(OPERATIONS_UNKNOWN);
-        }
+        response(writer, self, &|_, _| Vec::new());
     }
 }
 
-fn topic(writer: &mut Writer, topic: &TopicMetadata) {
+impl<F: Fn(Uuid, PartitionMetadata) -> Vec<i32>> Response for WithFollowers<F> {
+    fn encode(&self, writer: &mut Writer) {
+        response(writer, &self.response, &self.followers);
+    }
+}
+
+type Followers<'a> = &'a dyn Fn(Uuid, PartitionMetadata) -> Vec<i32>;
+
+fn response(writer: &mut Writer, response: &MetadataResponse, followers: Followers<'_>) {
+    writer.since(3, |writer| writer.i32(0));
+    writer.structs(&response.brokers, |writer, broker| {
+        writer.i32(broker.node_id);
+        writer.string(&broker.host);
+        writer.i32(broker.port);
+        writer.since(1, |writer| writer.nullable_string(broker.rack.as_deref()));
+    });
+    writer.since(2, |writer| writer.nullable_string(response.cluster_id.as_deref()));
+    writer.since(1, |writer| writer.i32(response.controller_id));
+    writer.structs(&response.topics, |writer, metadata| topic(writer, metadata, followers));
+    if (8..=10).contains(&writer.version()) {
+        writer.i32(OPERATIONS_UNKNOWN);
+    }
+}
+
+fn topic(writer: &mut Writer, topic: &TopicMetadata, followers: Followers<'_>) {
     writer.i16(topic.error.code());
     if writer.version() >= 12 {
         writer.nullable_string(topic.name.as_deref());
@@ -115,8 +134,10 @@ fn topic(writer: &mut Writer, topic: &TopicMetadata) {
         writer.i32(partition.leader_id);
         // Without a leader epoch, clients do not validate their offsets.
         writer.since(7, |writer| writer.i32(-1));
+        let mut replicas = followers(topic.topic_id, *partition);
+        replicas.insert(0, partition.leader_id);
         for _ in ["replicas", "in-sync replicas"] {
-            writer.array(&[partition.leader_id], |writer, id| writer.i32(*id));
+            writer.array(&replicas, |writer, id| writer.i32(*id));
         }
         // Offline replicas.
         writer.since(5, Writer::empty_array);

@@ -1,0 +1,98 @@
+//! Goal: fetch responses follow Kafka's rules for their size, and lead clients past offsets without records.
+
+use std::time::Duration;
+
+use carnax_core::record::{Batch, Compression};
+use http::StatusCode;
+use kafka_protocol::messages::fetch_request::FetchPartition;
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use serde_json::json;
+
+use super::client::{KafkaClient, fetch, produce};
+use super::start;
+use crate::frontend::maintenance::worker;
+use crate::frontend::support::batch;
+
+const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
+
+/// The batches of each partition of the first topic.
+pub(super) fn batches(response: &FetchResponse) -> Vec<Vec<Batch>> {
+    let partitions = response.responses[0].partitions.iter();
+    let parse = |records| Batch::parse_all(records).unwrap();
+    partitions.map(|partition| parse(partition.records.clone().unwrap_or_default())).collect()
+}
+
+/// A fetch from the start of partitions of the topic `t`.
+pub(super) fn fetch_partitions(partitions: &[i32], partition_max_bytes: i32, max_bytes: i32) -> FetchRequest {
+    let partition = |index: &i32| {
+        FetchPartition::default().with_partition(*index).with_partition_max_bytes(partition_max_bytes)
+    };
+    let mut request = fetch("t", 0, max_bytes, 0);
+    request.topics[0].partitions = partitions.iter().map(partition).collect();
+    request
+}
+
+#[tokio::test]
+async fn only_the_first_batch_of_a_response_exceeds_the_limits() {
+    let frontend = start().await;
+    frontend.create_topic("t", 4).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for index in 0..4 {
+        let mut request = produce("t", batch(&[&"x".repeat(60_000)], Compression::None));
+        request.topic_data[0].partition_data[0].index = index;
+        assert_eq!(kafka.call(9, &request).await.responses[0].partition_responses[0].error_code, 0);
+    }
+    for (partition_max_bytes, max_bytes, expected) in [
+        (1 << 20, 1 << 20, [1, 1, 1, 1]),
+        (1 << 20, 200_000, [1, 1, 1, 0]),
+        (1 << 20, 1, [1, 0, 0, 0]),
+        (20_000, 1 << 20, [1, 0, 0, 0]),
+    ] {
+        let fetched = kafka.call(12, &fetch_partitions(&[2, 3, 0, 1], partition_max_bytes, max_bytes)).await;
+        let counts: Vec<usize> = batches(&fetched).iter().map(Vec::len).collect();
+        assert_eq!(counts, expected, "{partition_max_bytes} {max_bytes}");
+    }
+    frontend.stop().await;
+}
+
+#[tokio::test]
+async fn a_hole_at_the_end_of_a_response_ends_with_a_marker() {
+    let frontend = start().await;
+    let config = json!({"cleanup.policy": "compact", "delete.retention.ms": "60000"});
+    let topic = json!({"partitions": 1, "config": config}).to_string();
+    assert_eq!(frontend.call("PUT", "/v1/topics/t", &[], topic).await.status, StatusCode::CREATED);
+    for (key, value) in [("a", Some("1")), ("b", Some("1")), ("b", None)] {
+        frontend.post("/v1/topics/t/records", json!({"records": [{"key": key, "value": value}]})).await.ok();
+    }
+    // The second compaction removes the tombstone.
+    for _ in 0..2 {
+        assert_eq!(worker(&frontend).work().await.unwrap().compacted, 1);
+        frontend.metadata.advance(Duration::from_secs(3_600));
+    }
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    let (record, marker) = ((0, 1, false), (2, 1, true));
+    for (offset, expected) in [(0, vec![record, marker]), (1, vec![marker]), (2, vec![marker]), (3, vec![])] {
+        let fetched = batches(&kafka.call(12, &fetch("t", offset, 1 << 20, 0)).await).remove(0);
+        let summary = |batch: &Batch| {
+            batch.verify_stored().unwrap();
+            assert_eq!((batch.record_count(), batch.header().producer_id), (1, -1));
+            (batch.header().base_offset, batch.offset_count(), batch.header().attributes.is_control())
+        };
+        assert_eq!(fetched.iter().map(summary).collect::<Vec<_>>(), expected, "from {offset}");
+    }
+    frontend.stop().await;
+}
+
+#[tokio::test]
+async fn the_epoch_decides_whether_a_fetch_needs_a_session() {
+    let frontend = start().await;
+    frontend.create_topic("t", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for (id, epoch, error) in [(-1, -1, 0), (0, 0, 0), (7, 0, 0), (7, 1, FETCH_SESSION_ID_NOT_FOUND)] {
+        let request = fetch("t", 0, 1 << 20, 0).with_session_id(id).with_session_epoch(epoch);
+        let fetched = kafka.call(11, &request).await;
+        assert_eq!((fetched.error_code, fetched.session_id), (error, 0), "{id} {epoch}");
+        assert_eq!(fetched.responses.len(), usize::from(error == 0));
+    }
+    frontend.stop().await;
+}
