@@ -30,7 +30,7 @@ use crate::handle::Handle;
 
 /// How often a leader checks whether a flush is due.
 const PERIOD: Duration = Duration::from_secs(1);
-/// The time between two objects, which limits their number.
+/// The time after an object that took all inline slices, which limits the number of objects.
 const PAUSE: Duration = Duration::from_secs(10);
 /// Smaller plans are rewritten at once; larger ones on another thread, because that may take longer than a heartbeat
 /// interval.
@@ -41,6 +41,14 @@ pub(crate) struct Flush {
     pub(crate) handle: Handle,
     pub(crate) store: Arc<dyn ObjectStore>,
     pub(crate) entropy: Arc<dyn Entropy>,
+}
+
+/// What a flush has left.
+enum Backlog {
+    /// Nothing that another object could take at once.
+    Cleared,
+    /// Slices that did not fit into the object.
+    Remains,
 }
 
 /// Why a flush failed.
@@ -64,11 +72,11 @@ impl Flush {
             if !self.handle.raft().leadership().leads {
                 damaged.clear();
             } else if answer::is_flush_due(&self.handle.raft().state().state, self.handle.log_time()) {
-                pause = PAUSE;
                 let flushed = tokio::select! {
                     () = shutdown.cancelled() => return,
                     flushed = self.flush(&mut damaged) => flushed,
                 };
+                pause = if matches!(flushed, Ok(Backlog::Remains)) { Duration::ZERO } else { PAUSE };
                 let result = if flushed.is_ok() { "done" } else { "failed" };
                 self.handle.metrics().jobs.flushes.with_label_values(&[result]).inc();
                 if let Err(error) = flushed {
@@ -90,17 +98,17 @@ impl Flush {
     /// Writes one object.
     ///
     /// Cancellation: may leave an orphan.
-    async fn flush(&self, damaged: &mut BTreeSet<TopicPartition>) -> Result<(), FlushError> {
+    async fn flush(&self, damaged: &mut BTreeSet<TopicPartition>) -> Result<Backlog, FlushError> {
         let except = damaged.clone();
         let plan = self.handle.search(move |state: &State| answer::plan_flush(state, &except)).await?;
-        let incarnation = plan.incarnation;
+        let FlushPlan { incarnation, is_partial, .. } = plan;
         let written = rewrite(plan).await?;
         for (on, reason) in written.damaged {
             tracing::error!(topic = %on.topic, partition = %on.partition, reason, "failed to flush damaged slices");
             damaged.insert(on);
         }
         if written.parts.is_empty() {
-            return Ok(());
+            return Ok(Backlog::Cleared);
         }
         let segment = SegmentId::from_parts(self.handle.log_time(), self.entropy.next_u128());
         let key = SegmentKey::rewritten(incarnation, segment, written.parts.iter().map(|part| part.on));
@@ -111,7 +119,8 @@ impl Flush {
         let SlicesReplaced { replaced } = self.handle.propose_request(request).await?;
         let refused = replaced.iter().filter(|replaced| !**replaced).count();
         tracing::debug!(%key, bytes = size, refused, "inline segments flushed");
-        Ok(())
+        // Without progress, the next plan could be the same.
+        Ok(if is_partial && refused < replaced.len() { Backlog::Remains } else { Backlog::Cleared })
     }
 }
 

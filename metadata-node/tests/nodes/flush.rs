@@ -1,6 +1,6 @@
 //! Small appends are stored by the metadata nodes, and the leader moves them to the object store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -11,10 +11,10 @@ use carnax_core::metadata::{
     AlterSettings, CommitSegments, CreateTopic, FetchFrom, FetchPlan, OpenSession, PlanFetch, SegmentCommit,
     SegmentOutcome, SessionOpened, TopicRef, UnitCommit, UnitOutcome,
 };
-use carnax_core::object_key::{ArchiveKey, SnapshotKey};
+use carnax_core::object_key::{ArchiveKey, SegmentKey, SnapshotKey};
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord};
 use carnax_core::segment::{PartitionBatches, SegmentWriter};
-use carnax_object_store::{FaultRates, GetRange, ObjectStore};
+use carnax_object_store::{FaultRates, GetRange, ObjectStore, Payload};
 
 use crate::backup::{frequent_backup, keys, wait_archived};
 use crate::cluster::{TIMEOUT, TestCluster};
@@ -57,6 +57,10 @@ impl InlineWriter {
     }
 
     async fn try_append(&mut self, cluster: &TestCluster, value: &str) -> bool {
+        self.commit(cluster, value, false).await
+    }
+
+    async fn commit(&mut self, cluster: &TestCluster, value: &str, uploads: bool) -> bool {
         let part = |partition| {
             let mut batch = BatchBuilder::new(1_000);
             let record = NewRecord {
@@ -76,7 +80,12 @@ impl InlineWriter {
         let unit = UnitCommit { slices: sealed.units.remove(0), ..UnitCommit::default() };
         self.segments += 1;
         let segment = SegmentId::from_parts(self.session.log_time, self.segments);
-        let content = Some(Bytes::from(sealed.chunks.concat()));
+        let mut content = Some(Bytes::from(sealed.chunks.concat()));
+        if let Some(object) = content.take_if(|_| uploads) {
+            let key = SegmentKey::appended(self.session.incarnation, segment).to_string();
+            let payload = Payload::with_checksum(vec![object], sealed.crc32c);
+            cluster.store.inner().put_if_absent(&key, payload).await.unwrap();
+        }
         let commit = CommitSegments {
             incarnation: self.session.incarnation,
             session: self.session.session,
@@ -175,6 +184,24 @@ async fn small_appends_survive_the_loss_of_the_leader_and_are_moved_to_the_objec
         assert_eq!(plan(&cluster, partition).await.slices.len(), 1, "one object for all segments");
     }
     assert!(!writer.try_append(&cluster, "x").await, "inline.bytes is 0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_appends_between_uploaded_ones_are_moved_to_one_object() {
+    let cluster = start().await;
+    let mut writer = InlineWriter::open(&cluster).await;
+    let expected: Vec<_> = (0..20).map(|offset| (offset, format!("value {offset}"))).collect();
+    for pair in expected.chunks(2) {
+        writer.append(&cluster, &pair[0].1).await;
+        assert!(writer.commit(&cluster, &pair[1].1, true).await);
+    }
+    flush(&cluster).await;
+    for partition in 0..PARTITIONS {
+        assert_eq!(records(&cluster, partition).await, expected);
+        let slices = plan(&cluster, partition).await.slices;
+        let flushed: BTreeSet<_> = slices.iter().step_by(2).map(|slice| slice.segment).collect();
+        assert_eq!(flushed.len(), 1);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

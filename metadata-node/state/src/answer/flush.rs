@@ -14,7 +14,9 @@ use carnax_core::time::Timestamp;
 use super::planned;
 use super::timestamp_type::CommonTimestampType;
 use crate::State;
-use crate::partition::{Partition, Slice};
+use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::feature_level::FeatureLevel;
+use crate::partition::Slice;
 use crate::segment::SegmentNumber;
 use crate::topic::Topic;
 
@@ -23,10 +25,12 @@ use crate::topic::Topic;
 pub struct FlushPlan {
     /// The incarnation under which the object is written.
     pub incarnation: Incarnation,
-    /// One part per partition, in partition order; empty if nothing can be moved.
+    /// One part per run of adjacent slices, in order of partitions and offsets; empty if nothing can be moved.
     pub parts: Vec<MergePart>,
     /// The objects that contain the slices.
     pub objects: BTreeMap<SegmentNumber, Bytes>,
+    /// Whether further slices did not fit into this object.
+    pub is_partial: bool,
 }
 
 /// Whether inline segments should be moved to the object store: one of them is old, or they take half of `inline.bytes`.
@@ -37,67 +41,108 @@ pub fn is_flush_due(state: &State, now: Timestamp) -> bool {
     now.since(appended) >= limits::INLINE_AGE_MAX || inline.bytes() >= state.settings.typed.inline_bytes / 2
 }
 
-/// Plans the next object: the first run of adjacent inline slices of each partition, except for some partitions. Further
-/// runs and partitions follow in the next plan.
+/// Plans the next object: the runs of adjacent inline slices of all partitions except some, as far as one replacement
+/// can hold them. The partitions of the oldest segments have priority.
 ///
 /// The time depends on the inline segments and on the slices of their partitions.
 ///
 /// # Errors
 /// `unavailable` before the bootstrap.
 pub fn plan_flush(state: &State, except: &BTreeSet<TopicPartition>) -> Result<FlushPlan, Problem> {
-    let incarnation = state.cluster()?.incarnation;
-    let mut plan = FlushPlan { incarnation, parts: Vec::new(), objects: BTreeMap::new() };
-    let mut slices_left = limits::MERGE_SLICES_MAX;
-    let mut bytes_left = limits::MERGED_BYTES_TARGET;
-    let inline = state.segments.inline();
-    let partitions: BTreeSet<TopicPartition> =
-        inline.iter().flat_map(|(_, segment)| segment.partitions.iter().copied()).collect();
-    for on in partitions.difference(except) {
-        let Some(topic) = state.topics.get(on.topic) else { continue };
-        let Ok(partition) = topic.partition(on.partition) else { continue };
-        let Run { slices, stamp } = first_run(state, topic, partition, slices_left, bytes_left);
-        if slices.is_empty() {
-            continue;
-        }
-        slices_left -= slices.len();
-        bytes_left -= slices.iter().map(|slice| u64::from(slice.length)).sum::<u64>();
-        let object = |slice: &Slice| Some((slice.segment, inline.object(slice.segment)?.clone()));
-        plan.objects.extend(slices.iter().filter_map(object));
-        let source = |slice: &Slice| {
-            Some(SourceSlice { segment: slice.segment, slice: planned(state, topic, slice)? })
-        };
-        plan.parts.push(MergePart { on: *on, stamp, slices: slices.iter().filter_map(source).collect() });
-        if plan.parts.len() >= limits::MERGE_PARTS_MAX {
+    let cluster = state.cluster()?;
+    let falls_behind = deliberate_bugs::makes(DeliberateBug::FlushFallsBehind);
+    let mut planner = Planner {
+        state,
+        has_several_runs: cluster.level >= FeatureLevel::V0_3 && !falls_behind,
+        bytes_left: limits::MERGED_BYTES_TARGET,
+        slices_left: limits::MERGE_SLICES_MAX,
+        plan: FlushPlan {
+            incarnation: cluster.incarnation,
+            parts: Vec::new(),
+            objects: BTreeMap::new(),
+            is_partial: false,
+        },
+    };
+    let mut seen = except.clone();
+    let partitions = state.segments.inline().iter().flat_map(|(_, segment)| segment.partitions.iter());
+    for on in partitions.filter(|on| seen.insert(**on)) {
+        planner.add_partition(*on);
+        if planner.plan.is_partial && planner.is_full() {
             break;
         }
     }
+    let mut plan = planner.plan;
+    plan.parts.sort_by_key(|part| part.on);
+    plan.is_partial &= !falls_behind;
     Ok(plan)
 }
 
-#[derive(Default)]
-struct Run {
-    slices: Vec<Slice>,
-    /// Whether records get the timestamp of their append.
-    stamp: bool,
+struct Planner<'a> {
+    state: &'a State,
+    /// Whether a replacement may have several parts of one partition.
+    has_several_runs: bool,
+    bytes_left: u64,
+    slices_left: usize,
+    plan: FlushPlan,
 }
 
-/// The first adjacent inline slices whose records have the same timestamp type.
-fn first_run(state: &State, topic: &Topic, partition: &Partition, slices_max: usize, bytes_max: u64) -> Run {
-    let mut slices: Vec<Slice> = Vec::new();
-    let mut types = CommonTimestampType::default();
-    let mut bytes = 0;
-    let mut records = 0_u32;
-    partition.slices.visit_from(Offset::ZERO, &mut |slice| {
-        if !state.segments.inline().contains(slice.segment) {
-            return if slices.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
-        }
-        bytes += u64::from(slice.length);
-        let sum = records.checked_add(slice.records);
-        let fits = slices.len() < slices_max && bytes <= bytes_max && types.accepts(state, topic, slice);
-        let Some(sum) = sum.filter(|_| fits) else { return ControlFlow::Break(()) };
-        records = sum;
-        slices.push(*slice);
-        ControlFlow::Continue(())
-    });
-    Run { slices, stamp: types.stamps_append_time() }
+/// The last part of a plan, while slices can be added to it.
+#[derive(Default)]
+struct Run {
+    types: CommonTimestampType,
+    records: u32,
+}
+
+impl Planner<'_> {
+    fn is_full(&self) -> bool {
+        self.plan.parts.len() >= limits::MERGE_PARTS_MAX || self.slices_left == 0
+    }
+
+    /// Adds a part for each run of adjacent inline slices whose records have the same timestamp type.
+    fn add_partition(&mut self, on: TopicPartition) {
+        let state = self.state;
+        let Some(topic) = state.topics.get(on.topic) else { return };
+        let Ok(partition) = topic.partition(on.partition) else { return };
+        let mut open: Option<Run> = None;
+        partition.slices.visit_from(Offset::ZERO, &mut |slice| {
+            let Some(object) = state.segments.inline().object(slice.segment) else {
+                open = None;
+                return ControlFlow::Continue(());
+            };
+            let Some(planned) = planned(state, topic, slice) else { return ControlFlow::Break(()) };
+            let continues = open.as_mut().is_some_and(|run| run.add(state, topic, slice));
+            if !self.has_room(on, slice, continues) {
+                self.plan.is_partial = true;
+                return ControlFlow::Break(());
+            }
+            if !continues {
+                let run = open.insert(Run::default());
+                run.add(state, topic, slice);
+                let stamp = run.types.stamps_append_time();
+                self.plan.parts.push(MergePart { on, stamp, slices: Vec::new() });
+            }
+            let part = self.plan.parts.last_mut().expect("an open run has a part");
+            part.slices.push(SourceSlice { segment: slice.segment, slice: planned });
+            self.plan.objects.insert(slice.segment, object.clone());
+            self.slices_left -= 1;
+            self.bytes_left -= u64::from(slice.length);
+            ControlFlow::Continue(())
+        });
+    }
+
+    /// Whether a slice fits into the last part if it `continues` that, otherwise into a new one.
+    fn has_room(&self, on: TopicPartition, slice: &Slice, continues: bool) -> bool {
+        let is_first_run = self.plan.parts.last().is_none_or(|part| part.on != on);
+        let allows_part = !self.is_full() && (is_first_run || self.has_several_runs);
+        self.slices_left > 0 && u64::from(slice.length) <= self.bytes_left && (continues || allows_part)
+    }
+}
+
+impl Run {
+    /// Returns whether the slice can be part of the run. The first one always can.
+    fn add(&mut self, state: &State, topic: &Topic, slice: &Slice) -> bool {
+        let Some(records) = self.records.checked_add(slice.records) else { return false };
+        self.records = records;
+        self.types.accepts(state, topic, slice)
+    }
 }

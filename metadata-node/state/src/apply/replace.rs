@@ -15,6 +15,7 @@ use super::State;
 use super::commit::{check_size, stale_incarnation};
 use super::unit::{at_most, invalid};
 use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::feature_level::FeatureLevel;
 use crate::partition::{Partition, Slice};
 use crate::retention;
 use crate::segment::{Moment, Segment};
@@ -32,7 +33,7 @@ impl State {
         }
         self.check_id(at, *segment)?;
         let size = check_size(*size)?;
-        check_parts(parts, size)?;
+        check_parts(parts, size, at.level)?;
         let number = self.segments.next_number();
         let only = if let [part] = &parts[..] { Some(part.on) } else { None };
         let mut replaced = Vec::with_capacity(parts.len());
@@ -143,12 +144,18 @@ fn new_slice(partition: &Partition, part: &ReplacedPart, segment: SegmentNumber)
     })
 }
 
-fn check_parts(parts: &[ReplacedPart], size: u32) -> Result<(), Problem> {
+fn check_parts(parts: &[ReplacedPart], size: u32, level: FeatureLevel) -> Result<(), Problem> {
     at_most("parts of a replacement", parts.len(), limits::MERGE_PARTS_MAX)?;
     let sources = parts.iter().map(|part| part.sources.len()).fold(0_usize, usize::saturating_add);
     at_most("slices of a replacement", sources, limits::MERGE_SLICES_MAX)?;
-    if parts.is_empty() || !parts.is_sorted_by(|a, b| a.on < b.on) {
-        return Err(invalid("a replacement needs parts in order of topic and partition, one per partition"));
+    let in_order = |a: &ReplacedPart, b: &ReplacedPart| {
+        a.on < b.on || (level >= FeatureLevel::V0_3 && a.on == b.on && a.end_offset <= b.base_offset)
+    };
+    if parts.is_empty() || !parts.is_sorted_by(in_order) {
+        let rule = if level >= FeatureLevel::V0_3 { "without common offsets" } else { "one per partition" };
+        return Err(invalid(format_args!(
+            "a replacement needs parts in order of topic and partition, {rule}"
+        )));
     }
     let mut free_from = 0;
     for ReplacedPart { bytes, .. } in parts {

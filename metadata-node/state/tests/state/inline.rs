@@ -11,6 +11,7 @@ use carnax_core::metadata::{
 };
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use carnax_metadata_state::answer::FlushPlan;
 use carnax_metadata_state::{Command, FeatureLevel, InlineMark, answer, restore};
 
 use crate::segment_commits::{base_offset, units};
@@ -81,17 +82,46 @@ impl Fixture {
 
     /// Moves all inline segments to one object.
     fn flush(&mut self) {
-        let plan = answer::plan_flush(&self.cluster.state, &BTreeSet::new()).unwrap();
-        let bytes = plan.parts.iter().flat_map(|part| &part.slices).map(|source| source.slice.bytes.length);
-        let new = slice(self.topic, 0, 8, bytes.sum(), 1, 5);
-        let request = ReplaceSlices {
-            incarnation: plan.incarnation,
-            segment: self.cluster.segment(u128::from(self.cluster.index)),
-            size: 1_000_000,
-            parts: plan.parts.iter().map(|part| part.replaced_by(&new)).collect(),
-        };
-        self.cluster.apply(Command::ReplaceSlices(request)).unwrap();
+        assert!(!self.flush_next());
         assert_eq!(self.stored(), (0, 0));
+    }
+
+    /// Writes the next object; returns whether another one follows at once.
+    fn flush_next(&mut self) -> bool {
+        let plan = answer::plan_flush(&self.cluster.state, &BTreeSet::new()).unwrap();
+        self.cluster.apply(Command::ReplaceSlices(self.replacement(&plan))).unwrap();
+        plan.is_partial
+    }
+
+    fn replacement(&self, plan: &FlushPlan) -> ReplaceSlices {
+        let mut size = 8;
+        let mut parts = Vec::new();
+        for part in &plan.parts {
+            let length = part.slices.iter().map(|source| source.slice.bytes.length).sum();
+            parts.push(part.replaced_by(&slice(self.topic, 0, size, length, 1, 5)));
+            size += length;
+        }
+        let segment = self.cluster.segment(u128::from(self.cluster.index));
+        ReplaceSlices { incarnation: plan.incarnation, segment, size, parts }
+    }
+
+    fn raise_level(&mut self, to: FeatureLevel) {
+        self.cluster.apply(Command::RaiseLevel { to }).unwrap();
+        self.cluster.level = to;
+    }
+
+    /// Appends to partition 0 in turns: an inline segment, then an uploaded one.
+    fn alternate(&mut self, runs: u128) {
+        let mut segments = Vec::new();
+        for run in 0..runs {
+            let id = |kind: u128| self.cluster.segment(kind << 32 | run);
+            segments.push(SegmentCommit { segment: id(1), ..self.inline(300, vec![self.slice(0, 8, 1)]) });
+            segments.push(segment(id(2), vec![self.slice(0, 8, 1)]));
+        }
+        for segments in segments.chunks(limits::COMMIT_SEGMENTS_MAX) {
+            self.commit(segments.to_vec());
+        }
+        assert_eq!(u128::from(self.stored().0), runs);
     }
 
     /// Number and bytes of the inline segments.
@@ -341,4 +371,55 @@ fn old_segments_and_a_full_state_are_due_for_a_flush() {
     let except = plan.parts.iter().map(|part| part.on).collect();
     assert_eq!((plan.parts.len(), plan.parts[0].slices.len(), plan.objects.len()), (1, 2, 2));
     assert_eq!(answer::plan_flush(&fixture.cluster.state, &except).unwrap().parts, []);
+}
+
+#[test]
+fn one_object_takes_up_to_1000_runs_of_a_partition_and_the_next_follows_at_once() {
+    let mut fixture = Fixture::new();
+    fixture.raise_level(FeatureLevel::V0_3);
+    fixture.alternate(1_005);
+    let plan = answer::plan_flush(&fixture.cluster.state, &BTreeSet::new()).unwrap();
+    let mut repeated = fixture.replacement(&plan);
+    repeated.parts[1].base_offset = repeated.parts[0].base_offset;
+    assert_eq!(code(fixture.cluster.apply(Command::ReplaceSlices(repeated))), ErrorCode::InvalidValue);
+
+    assert!(fixture.flush_next());
+    assert_eq!(fixture.stored().0, 5);
+    fixture.flush();
+    let read = fixture.cluster.plan("q", 0, FetchFrom::Earliest).unwrap();
+    assert!(read.slices.iter().map(|slice| slice.base_offset.0).eq(0..1_000));
+    let bytes = snapshot_bytes(&fixture.cluster.state);
+    assert!(snapshot_bytes(&read_snapshot(&bytes).unwrap()) == bytes);
+}
+
+#[test]
+fn below_level_12_each_run_of_a_partition_needs_an_object() {
+    let mut fixture = Fixture::new();
+    fixture.raise_level(FeatureLevel(11));
+    fixture.alternate(3);
+    let mut upgraded = Cluster { state: fixture.cluster.state.clone(), ..fixture.cluster };
+    upgraded.apply(Command::RaiseLevel { to: FeatureLevel::V0_3 }).unwrap();
+    let all_runs = fixture.replacement(&answer::plan_flush(&upgraded.state, &BTreeSet::new()).unwrap());
+    assert_eq!(code(fixture.cluster.apply(Command::ReplaceSlices(all_runs))), ErrorCode::InvalidValue);
+
+    assert!(fixture.flush_next() && fixture.flush_next());
+    fixture.flush();
+}
+
+#[test]
+fn the_partitions_of_the_oldest_segments_are_flushed_first() {
+    let mut fixture = Fixture::new();
+    let grow = AlterTopic { topic: topic_ref("q"), partitions: Some(1_100), config: BTreeMap::new() };
+    fixture.cluster.apply(Command::AlterTopic(grow)).unwrap();
+    fixture.cluster.note_archived();
+    for hundred in (0..11).rev() {
+        let slices =
+            (0..100).map(|index| fixture.slice(hundred * 100 + index, 8 + u64::from(index) * 100, 1));
+        let segment = fixture.inline(10_008, slices.collect());
+        fixture.commit(vec![segment]);
+    }
+    let plan = answer::plan_flush(&fixture.cluster.state, &BTreeSet::new()).unwrap();
+    assert!(plan.parts.iter().map(|part| part.on.partition.0).eq(100..1_100));
+    assert!(fixture.flush_next());
+    fixture.flush();
 }
