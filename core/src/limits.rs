@@ -24,6 +24,12 @@ pub const BATCH_DECOMPRESSED_BYTES_MAX: usize = 64 * MIB;
 pub const BATCH_RECORDS_MAX: u32 = 1_000_000;
 /// Headers per record.
 pub const RECORD_HEADERS_MAX: usize = 1_000;
+/// Bytes of all record batches of an append after decompression.
+pub const REQUEST_DECOMPRESSED_BYTES_MAX: usize = 1024 * MIB;
+/// Bytes of a stored record that can be read. Versions before 0.3 stored compressed records of any size.
+pub const STORED_RECORD_BYTES_MAX: usize = 128 * MIB;
+/// Headers of a stored record that can be read. Versions before 0.3 stored any number.
+pub const STORED_RECORD_HEADERS_MAX: usize = 500_000;
 
 /// Bytes of an HTTP request body.
 pub const REQUEST_BODY_BYTES_MAX: usize = 16 * MIB;
