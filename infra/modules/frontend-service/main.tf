@@ -30,6 +30,7 @@ resource "aws_launch_template" "frontend" {
     })
     send_logs = local.send_logs
     unit      = file("${path.module}/templates/carnax-frontend.service")
+    watchdog  = file("${path.module}/templates/carnax-watchdog.service")
     environment = templatefile("${path.module}/templates/frontend.env.tftpl", {
       metadata     = join(",", var.metadata_addresses)
       object_store = var.object_store
@@ -67,11 +68,11 @@ resource "aws_autoscaling_group" "frontend" {
   min_size            = var.size_min
   max_size            = var.size_max
   vpc_zone_identifier = var.subnet_ids
-  target_group_arns   = [aws_lb_target_group.frontend.arn]
-  health_check_type   = "ELB"
-  # The time in which a new instance downloads and starts the frontend.
-  health_check_grace_period = 180
-  default_instance_warmup   = 120
+  target_group_arns   = [aws_lb_target_group.frontend.arn, aws_lb_target_group.kafka.arn]
+  # The load balancer checks readiness, which all frontends lose together with the quorum: new instances would not help. An instance whose
+  # frontend does not run powers itself off (carnax-watchdog.service), and is then replaced.
+  health_check_type       = "EC2"
+  default_instance_warmup = 120
 
   launch_template {
     id      = aws_launch_template.frontend.id
@@ -88,7 +89,11 @@ resource "aws_autoscaling_group" "frontend" {
   # After a change of the launch template, the instances are replaced one after the other.
   instance_refresh {
     strategy = "Rolling"
-    preferences { min_healthy_percentage = 90 }
+    preferences {
+      min_healthy_percentage = 90
+      # Longer than the watchdog waits, so that a version that does not start does not replace all frontends.
+      instance_warmup = 420
+    }
   }
 }
 
@@ -134,5 +139,35 @@ resource "aws_lb_listener" "frontend" {
   default_action {
     type             = "forward"
     target_group_arn = aws_lb_target_group.frontend.arn
+  }
+}
+
+# Kafka clients use the load balancer only to learn the addresses of the frontends, and then connect to these.
+resource "aws_lb_target_group" "kafka" {
+  name                 = "${var.name}-kafka"
+  port                 = 9092
+  protocol             = "TCP"
+  vpc_id               = var.vpc_id
+  deregistration_delay = 45
+
+  health_check {
+    protocol            = "HTTP"
+    port                = 8080
+    path                = "/readyz"
+    interval            = 10
+    healthy_threshold   = 2
+    unhealthy_threshold = 3
+  }
+}
+
+resource "aws_lb_listener" "kafka" {
+  load_balancer_arn = aws_lb.frontend.arn
+  port              = 9092
+  protocol          = "TCP"
+  # Clients keep idle connections for 9 minutes, and frontends for 10. By default, the load balancer drops them after 350 s without notice.
+  tcp_idle_timeout_seconds = 660
+  default_action {
+    type             = "forward"
+    target_group_arn = aws_lb_target_group.kafka.arn
   }
 }

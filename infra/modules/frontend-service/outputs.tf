@@ -3,6 +3,11 @@ output "endpoint" {
   value       = "http://${aws_lb.frontend.dns_name}:8080"
 }
 
+output "kafka_bootstrap_servers" {
+  description = "Value of bootstrap.servers for Kafka clients in the network."
+  value       = "${aws_lb.frontend.dns_name}:9092"
+}
+
 output "load_balancer" {
   description = "Dimensions of the load balancer metrics."
   value = {

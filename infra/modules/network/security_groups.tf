@@ -88,6 +88,16 @@ resource "aws_vpc_security_group_ingress_rule" "frontend_http" {
   ip_protocol       = "tcp"
 }
 
+resource "aws_vpc_security_group_ingress_rule" "frontend_kafka" {
+  for_each          = toset(var.client_cidrs)
+  description       = "Kafka clients"
+  security_group_id = aws_security_group.frontend.id
+  cidr_ipv4         = each.value
+  from_port         = 9092
+  to_port           = 9092
+  ip_protocol       = "tcp"
+}
+
 resource "aws_vpc_security_group_ingress_rule" "endpoint_https" {
   for_each                     = local.endpoint_callers
   description                  = "SQS and logs for ${each.key}"

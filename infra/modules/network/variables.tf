@@ -15,7 +15,7 @@ variable "bucket_arn" {
 }
 
 variable "client_cidrs" {
-  description = "Address ranges that may reach the frontends over HTTP. Must include the network itself, for health checks."
+  description = "Address ranges that may reach the frontends with HTTP and Kafka clients. Must include the network itself, for health checks."
   type        = list(string)
   default     = ["10.60.0.0/16"]
 }
