@@ -71,7 +71,10 @@ module "frontend_lambda" {
 
   maintenance_queue_arn = module.queues.maintenance_queue.arn
   maintenance_schedule  = local.sqs_endpoint ? null : "rate(5 minutes)"
-  public_url            = var.public_url
+
+  public_url             = var.public_url
+  public_url_invoke_mode = var.public_url_invoke_mode
+  cors_origins           = var.cors_origins
 
   vpc = {
     subnet_ids         = module.network.subnets[*].id
@@ -111,6 +114,7 @@ module "frontend_service" {
   artifact_objects_arn = module.storage.artifact_objects_arn
   artifacts            = local.artifacts
   log_group            = module.monitoring.machine_log_group
+  settings             = length(var.cors_origins) == 0 ? {} : { CARNAX_CORS_ORIGINS = join(",", var.cors_origins) }
 }
 
 module "queues" {

@@ -48,3 +48,8 @@ output "frontend_endpoint" {
   description = "Value of CARNAX_ENDPOINT for clients in the network. Null without the frontend service."
   value       = var.frontend_service ? module.frontend_service[0].endpoint : null
 }
+
+output "kafka_bootstrap_servers" {
+  description = "Value of bootstrap.servers for Kafka clients in the network. Null without the frontend service."
+  value       = var.frontend_service ? module.frontend_service[0].kafka_bootstrap_servers : null
+}

@@ -36,6 +36,18 @@ variable "public_url" {
   default     = false
 }
 
+variable "public_url_invoke_mode" {
+  description = "Response mode of the public URL: BUFFERED, or RESPONSE_STREAM, which delivers each event of a stream at once."
+  type        = string
+  default     = "BUFFERED"
+}
+
+variable "cors_origins" {
+  description = "Origins of web pages that may use the API from a browser, such as https://app.example.com."
+  type        = list(string)
+  default     = []
+}
+
 variable "cidr" {
   description = "Address range of the network, /16 to /20."
   type        = string

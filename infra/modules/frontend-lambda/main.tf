@@ -25,14 +25,19 @@ locals {
       CARNAX_ACCESS                     = coalesce(var.access, var.url_authorization == "AWS_IAM" ? "open-to-the-network" : "tokens")
     },
     var.object_store_endpoint == "" ? {} : { AWS_ENDPOINT_URL_S3 = var.object_store_endpoint },
+    length(var.cors_origins) == 0 ? {} : { CARNAX_CORS_ORIGINS = join(",", var.cors_origins) },
     var.settings,
   )
 
+  responses = { BUFFERED = "buffered", RESPONSE_STREAM = "streamed" }
+
   role_environment = {
-    http = {
-      CARNAX_LAMBDA_RESPONSES = var.url_invoke_mode == "RESPONSE_STREAM" ? "streamed" : "buffered"
+    http = { CARNAX_LAMBDA_RESPONSES = local.responses[var.url_invoke_mode] }
+    http-tokens = {
+      CARNAX_LAMBDA_ROLE      = "http"
+      CARNAX_ACCESS           = "tokens"
+      CARNAX_LAMBDA_RESPONSES = local.responses[var.public_url_invoke_mode]
     }
-    http-tokens = { CARNAX_LAMBDA_ROLE = "http", CARNAX_ACCESS = "tokens" }
     maintenance = {}
     monitor     = { CARNAX_LAMBDA_CLUSTER_NAME = var.name }
     sqs-ingest = {
@@ -96,6 +101,7 @@ resource "aws_lambda_function_url" "tokens" {
   count              = var.public_url ? 1 : 0
   function_name      = aws_lambda_function.function["http-tokens"].function_name
   authorization_type = "NONE"
+  invoke_mode        = var.public_url_invoke_mode
 }
 
 # With AWS_IAM, callers in this account need only their own IAM policy. Without authorization, Lambda requires these explicit

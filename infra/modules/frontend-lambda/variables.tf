@@ -103,6 +103,22 @@ variable "url_invoke_mode" {
   default     = "BUFFERED"
 }
 
+variable "public_url_invoke_mode" {
+  description = "Response mode of the public URL: BUFFERED, or RESPONSE_STREAM, which delivers each event of a stream at once."
+  type        = string
+  default     = "BUFFERED"
+  validation {
+    condition     = contains(["BUFFERED", "RESPONSE_STREAM"], var.public_url_invoke_mode)
+    error_message = "Expected BUFFERED or RESPONSE_STREAM."
+  }
+}
+
+variable "cors_origins" {
+  description = "Origins of web pages that may use the API from a browser, such as https://app.example.com."
+  type        = list(string)
+  default     = []
+}
+
 variable "ingest" {
   description = <<-TEXT
     Queues whose messages become records, with the topic and the source of the record key (`group`, `none`, `attribute:NAME` or
