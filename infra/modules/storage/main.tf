@@ -35,6 +35,15 @@ resource "aws_s3_bucket_lifecycle_configuration" "log" {
     filter { prefix = "" }
     abort_incomplete_multipart_upload { days_after_initiation = 1 }
   }
+
+  # If versioning is enabled later, erased records would stay in old versions, and be billed.
+  rule {
+    id     = "expire-old-versions"
+    status = "Enabled"
+    filter { prefix = "" }
+    noncurrent_version_expiration { noncurrent_days = var.noncurrent_days }
+    expiration { expired_object_delete_marker = true }
+  }
 }
 
 data "aws_iam_policy_document" "log" {

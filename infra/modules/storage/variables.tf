@@ -24,3 +24,9 @@ variable "tls_only" {
   type        = bool
   default     = true
 }
+
+variable "noncurrent_days" {
+  description = "Days for which deleted objects stay in the bucket, if versioning is enabled on it."
+  type        = number
+  default     = 30
+}
