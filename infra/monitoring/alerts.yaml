@@ -78,7 +78,7 @@ groups:
         expr: carnax_metadata_job_due_seconds{job!="merge", exported_job!="merge"} > 3600
         labels: { severity: warning }
         annotations:
-          summary: "Maintenance job {{ $labels.job }} does not run"
+          summary: "Maintenance job {{ or $labels.exported_job $labels.job }} does not run"
           description: "The job has been due for {{ $value | humanizeDuration }}. No worker runs, or it fails."
 
       - alert: CarnaxMergeBacklog

@@ -1,0 +1,23 @@
+# Run with `promtool test rules alerts_test.yaml`.
+rule_files: [alerts.yaml]
+tests:
+  - name: the alert names the maintenance job, with and without honor_labels
+    input_series:
+      - series: carnax_metadata_job_due_seconds{job="carnax-metadata", exported_job="compact_keys"}
+        values: 7200
+      - series: carnax_metadata_job_due_seconds{job="collect_dead"}
+        values: 7200
+      - series: carnax_metadata_job_due_seconds{job="carnax-metadata", exported_job="merge"}
+        values: 7200
+    alert_rule_test:
+      - alertname: CarnaxMaintenanceStopped
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: carnax-metadata, exported_job: compact_keys }
+            exp_annotations:
+              summary: Maintenance job compact_keys does not run
+              description: The job has been due for 2h 0m 0s. No worker runs, or it fails.
+          - exp_labels: { severity: warning, job: collect_dead }
+            exp_annotations:
+              summary: Maintenance job collect_dead does not run
+              description: The job has been due for 2h 0m 0s. No worker runs, or it fails.
