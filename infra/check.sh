@@ -35,9 +35,22 @@ validate() {
     return 1
   fi
   terraform -chdir="$scratch/environments/$root" validate -no-color
+  # Plans with a mocked provider, which needs no account.
+  [[ ! -d environments/$root/tests ]] || terraform -chdir="$scratch/environments/$root" test -no-color
+}
+
+# The certificates have the name of the folder, as in the manual, and keep it when the folder is renamed.
+check_cluster_name() {
+  local folder
+  for folder in prod renamed; do
+    [[ $folder == prod ]] || mv "$scratch/prod" "$scratch/$folder"
+    CARNAX_TLS_CLUSTER='' CARNAX_OBJECT_STORE=s3://carnax/prod scripts/configure-cluster.sh "$scratch/$folder" node-1 frontend-1 >/dev/null
+    openssl verify -CAfile "$scratch/$folder/ca.pem" -verify_hostname node.prod.carnax.internal "$scratch/$folder/node-1/node.pem" >/dev/null
+  done
 }
 
 python3 lint_policies.py
+check_cluster_name
 
 if has terraform; then
   configure_terraform
@@ -66,6 +79,7 @@ fi
 
 if has promtool; then
   promtool check rules monitoring/alerts.yaml
+  promtool test rules monitoring/alerts_test.yaml
 else
   skipped+=("promtool check rules (promtool is not installed)")
 fi

@@ -10,7 +10,8 @@
 #   carnax-configure-cluster prod node-1,node-2,node-3 frontend-1,frontend-2
 #
 # Hosts are names or IPv4 addresses, as all machines and clients see them. A host may be in both lists. Repeat the command to add hosts or to
-# renew the certificates, which are valid for a year: the CA and the administrator's token stay the same.
+# renew the certificates, which are valid for a year: the CA, the administrator's token and the name of the cluster stay the same. The name
+# in the certificates is that of the folder, or CARNAX_TLS_CLUSTER.
 set -euo pipefail
 umask 077
 
@@ -40,6 +41,19 @@ read_hosts() {
   for host in "${hosts[@]}"; do
     [[ $host =~ ^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$ ]] || fail "invalid host '$host': expected a name or an IPv4 address, without a port"
   done
+}
+
+# Running servers accept only certificates with the name of their cluster, so an existing folder keeps the name in its settings.
+cluster_name() {
+  local name
+  name=$(sed -n 's/^CARNAX_TLS_CLUSTER=//p' "$folder"/*/metadata-node.env 2>/dev/null | head -n 1) || true
+  if [[ -z $name && -e $folder/ca.pem ]]; then
+    name=$(openssl x509 -in "$folder/ca.pem" -noout -subject | sed -n 's/.*CN *= *carnax //p')
+  elif [[ -z $name ]]; then
+    name=$(basename "$folder" | tr '[:upper:]' '[:lower:]')
+  fi
+  [[ $name =~ ^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$ ]] || name=carnax
+  echo "$name"
 }
 
 # Creates an elliptic curve key, and a certificate or a request for one, with the arguments for `openssl req`.
@@ -98,12 +112,12 @@ SETTINGS
 }
 
 if [[ $# -ne 3 ]]; then
-  sed -n '2,14s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
+  sed -n '2,15s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
   exit 2
 fi
 [[ -n ${CARNAX_OBJECT_STORE:-} ]] || fail "CARNAX_OBJECT_STORE is not set: expected a URL such as s3://carnax/prod"
-cluster=${CARNAX_TLS_CLUSTER:-carnax}
 folder=$1
+cluster=${CARNAX_TLS_CLUSTER:-$(cluster_name)}
 read_hosts "$3"
 frontends=("${hosts[@]}")
 read_hosts "$2"
@@ -122,6 +136,7 @@ for host in "${frontends[@]}"; do configure_frontend "$host"; done
 
 endpoints=$(printf ',https://%s:8080' "${frontends[@]}")
 cat <<TEXT
+The certificates of the metadata nodes are valid for node.$cluster.carnax.internal.
 Copy each folder in $folder to /etc/carnax of its host. Keep $folder/ca.key offline. For the command line:
 
 export CARNAX_ENDPOINT=${endpoints:1}
