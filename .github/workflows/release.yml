@@ -21,18 +21,23 @@ jobs:
   packages:
     strategy:
       matrix:
-        # On later systems, the programs would need a later C library.
         include:
-          - { architecture: x86_64, runner: ubuntu-22.04 }
-          - { architecture: arm64, runner: ubuntu-22.04-arm, clients: skip }
+          - { architecture: x86_64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm, clients: skip }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     permissions: { contents: read }
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with: { persist-credentials: false }
+      # Programs that are built on the runner itself would need a later C library than the supported systems have.
+      - name: Build the programs on Debian 12
+        run: |
+          docker run --rm --volume "$PWD:/build" --workdir /build rust:1.95-bookworm cargo build --locked --profile production
+          sudo chown --recursive "$USER" target
       - run: infra/package/release.sh
         env:
+          PROGRAMS: target/production
           CLIENTS: ${{ matrix.clients }}
           TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
       - run: .ci/package.sh target/dist

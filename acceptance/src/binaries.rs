@@ -9,6 +9,17 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 
+/// A debug build selects the features of the tests, because most crates would otherwise be compiled again. A release
+/// build replaces the programs that users install, so these are built apart from the examples.
+const BUILD_COMMANDS: &[&str] = if cfg!(debug_assertions) {
+    &["cargo test --quiet --workspace --no-run"]
+} else {
+    &[
+        "cargo build --quiet --release",
+        "cargo build --quiet --release -p carnax -p carnax-woken-consumer --bins --examples",
+    ]
+};
+
 /// Whether the workspace was built by this process.
 static IS_BUILT: Mutex<bool> = Mutex::new(false);
 
@@ -84,27 +95,28 @@ fn build() -> Result<PathBuf> {
     let folder = if folder.ends_with("deps") { folder.parent().unwrap_or(folder) } else { folder };
     let mut is_built = IS_BUILT.lock().unwrap_or_else(PoisonError::into_inner);
     if !*is_built {
-        // `cargo build` would select other features than `cargo test`, and compile most crates again.
-        let arguments: &[&str] = if cfg!(debug_assertions) {
-            &["test", "--quiet", "--workspace", "--no-run"]
-        } else {
-            &["build", "--quiet", "--workspace", "--bins", "--examples", "--release"]
-        };
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let mut command = Command::new(cargo);
-        command.args(arguments).current_dir(env!("CARGO_MANIFEST_DIR"));
-        // Cargo describes the package of a running test in these variables. Build scripts would notice the difference,
-        // and most crates would be compiled again.
-        for (name, _) in std::env::vars_os() {
-            let is_package =
-                |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-            if name.to_str().is_some_and(is_package) {
-                command.env_remove(name);
-            }
+        for command in BUILD_COMMANDS {
+            run_cargo(command)?;
         }
-        let status = command.status().context("failed to run cargo")?;
-        ensure!(status.success(), "cargo {} failed: {status}", arguments.join(" "));
         *is_built = true;
     }
     Ok(folder.to_owned())
+}
+
+fn run_cargo(line: &str) -> Result<()> {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let mut command = Command::new(cargo);
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    command.args(line.split(' ').skip(1)).current_dir(root);
+    // Cargo describes the package of a running test in these variables. Build scripts would notice the difference, and
+    // most crates would be compiled again.
+    for (name, _) in std::env::vars_os() {
+        let is_package = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+        if name.to_str().is_some_and(is_package) {
+            command.env_remove(name);
+        }
+    }
+    let status = command.status().context("failed to run cargo")?;
+    ensure!(status.success(), "{line} failed: {status}");
+    Ok(())
 }

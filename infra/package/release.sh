@@ -8,7 +8,7 @@
 #
 #   infra/package/release.sh [FOLDER]          (default: target/dist)
 #
-# PROGRAMS=DIR packages programs that were built before. CLIENTS=skip leaves out the TypeScript client. TAG=v0.1.0 is compared with the
+# PROGRAMS=DIR packages programs that were built before. CLIENTS=skip leaves out the TypeScript client. TAG=v0.3.0 is compared with the
 # version in Cargo.toml.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -32,9 +32,8 @@ read_version() {
   [[ ${TAG:-v$version} == "v$version" ]] || fail "the tag is $TAG, expected v$version as in Cargo.toml"
 }
 
-# The packages are named explicitly: with the whole workspace, the programs would get features that only tests need.
 build_programs() {
-  cargo build --locked --profile production -p carnax-cli -p carnax-frontend -p carnax-metadata-node -p carnax-lambda --bins
+  cargo build --locked --profile production
   PROGRAMS=${CARGO_TARGET_DIR:-target}/production
 }
 
@@ -83,7 +82,8 @@ debian_package() {
   install -d "$root/DEBIAN"
   install -m 0755 "$PACKAGE_FILES"/debian/{postinst,prerm,postrm} "$root/DEBIAN/"
   install -m 0644 "$PACKAGE_FILES/debian/conffiles" "$root/DEBIAN/"
-  sed "s/@VERSION@/$version/; s/@ARCHITECTURE@/$debian_architecture/; s/@GLIBC@/$GLIBC_MAX/; s/@INSTALLED_SIZE@/$size/" \
+  # With a tilde, 0.3.0-dev is older than 0.3.0.
+  sed "s/@VERSION@/${version/-/\~}/; s/@ARCHITECTURE@/$debian_architecture/; s/@GLIBC@/$GLIBC_MAX/; s/@INSTALLED_SIZE@/$size/" \
     "$PACKAGE_FILES/debian/control" >"$root/DEBIAN/control"
   # Ubuntu 22.04 and Debian 11 can read xz.
   dpkg-deb --root-owner-group -Zxz --build "$root" "$folder/carnax_${version}_$debian_architecture.deb"

@@ -7,6 +7,8 @@
 #[cfg(test)]
 mod dependencies;
 #[cfg(test)]
+mod features;
+#[cfg(test)]
 mod generated;
 #[cfg(test)]
 mod manifest;
