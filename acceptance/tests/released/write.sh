@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Writes the test data of a release: `write.sh CARNAX DIR`, with the `carnax` binary of that release and a new folder.
 # `DIR/data.tar.gz` is the folder of `carnax dev`; `DIR/answers.ndjson` has requests with the responses of that release.
+# Needs the Python package confluent-kafka. The server is killed at the end.
 set -euo pipefail
 
 carnax=$(realpath "$1")
@@ -11,7 +12,7 @@ scratch=$(mktemp -d)
 export CARNAX_ADMIN_TOKEN=carnax_ops_0000000000000000000000000000000000000000
 export CARNAX_TOKEN=$CARNAX_ADMIN_TOKEN
 
-"$carnax" dev --dir "$scratch/data" --listen 127.0.0.1:0 >"$scratch/greeting" 2>"$scratch/log" &
+"$carnax" dev --dir "$scratch/data" --listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0 >"$scratch/greeting" 2>"$scratch/log" &
 dev=$!
 trap 'kill "$dev" 2>/dev/null || true; rm -rf "$scratch"' EXIT
 until grep -q CARNAX_ENDPOINT "$scratch/greeting"; do
@@ -80,25 +81,48 @@ change POST /v1/append "$unit" order-1
 "$carnax" group commit billing codecs/0=70 many/0=9 >/dev/null
 "$carnax" token create --description reader --grant 'read:topic/codecs' >/dev/null 2>&1
 
+change PUT /v1/topics/kafka '{"partitions":1,"config":{"retention.ms":"-1"}}'
+python3 - "$(sed -n 's/^Kafka clients: bootstrap.servers=//p' "$scratch/log")" <<'PYTHON'
+import os, sys
+from confluent_kafka import Consumer, Producer
+
+login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "token", "sasl.password": os.environ["CARNAX_TOKEN"]}
+settings = {"bootstrap.servers": sys.argv[1], **login}
+producer = Producer({**settings, "enable.idempotence": True})
+for number in range(10):
+    producer.produce("kafka", str(number), headers=[("h", "v")])
+assert producer.flush(60) == 0
+for protocol in ["classic", "consumer"]:
+    consumer = Consumer({**settings, "group.id": protocol, "group.protocol": protocol, "auto.offset.reset": "earliest"})
+    consumer.subscribe(["kafka"])
+    assert len(consumer.consume(7, 60)) == 7
+    consumer.close()
+PYTHON
+
 for job in merge compact_keys page_out collect_dead; do
   until has_finished "$job"; do sleep 0.2; done
 done
 
-for topic in codecs bytes table many; do
+change PUT /v1/topics/small '{"partitions":1,"config":{"retention.ms":"-1","append.durability":"quorum"}}'
+change POST /v1/topics/small/records '{"records":[{"value":"small"}]}'
+
+for topic in codecs bytes table many kafka small; do
   record GET "/v1/topics/$topic"
 done
-for partition in codecs/partitions/0 bytes/partitions/0 table/partitions/0 table/partitions/1 many/partitions/0; do
+for partition in codecs/partitions/0 bytes/partitions/0 table/partitions/0 table/partitions/1 many/partitions/0 {kafka,small}/partitions/0; do
   record GET "/v1/topics/$partition/records?at=earliest&max_records=1000&encoding=base64"
 done
 record GET /v1/topics/bytes/partitions/0/fencing-token
 record GET /v1/groups/billing
 record GET '/v1/groups/billing/offsets?limit=100'
+record GET /v1/groups/classic/offsets
+record GET /v1/groups/consumer/offsets
 record GET /v1/producers/writer-zstd
 record GET /v1/tokens
 record GET /v1/cluster/settings
 # A duplicate: the response must have the first offsets.
 record POST /v1/append "$unit" order-1
 
-kill "$dev"
-wait "$dev"
+kill -KILL "$dev"
+wait "$dev" 2>/dev/null || true
 tar --create --gzip --file "$out/data.tar.gz" --directory "$scratch" --owner 0 --group 0 --sort name data
