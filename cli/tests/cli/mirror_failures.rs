@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use carnax::{Offset, PartitionIndex};
+use serde_json::json;
 
 use super::lines;
 use super::records::Server;
@@ -144,6 +145,28 @@ fn records_that_the_configuration_no_longer_accepts_are_copied() {
     let error = source.fail(&mirror(&destination, &["t"]), b"");
     assert!(error.contains("record without a key"), "{error}");
     assert_eq!(config(&destination)["cleanup.policy"], "compact");
+}
+
+#[test]
+fn the_next_mirror_restores_the_configuration_that_a_killed_one_has_replaced() {
+    let [source, destination] = servers();
+    create(&source, "t", 1);
+    source.succeed(&mirror(&destination, &["t"]), b"");
+    let copy = || destination.admin(async |admin| admin.describe_topic("t").await);
+    let (id, empty) = (copy().topic_id, json!({ "start": 0, "end": 0 }));
+    let stored = json!({
+        "topic": "t", "source_topic": id, "destination_topic": id, "partition": 0, "source": empty, "destination": empty,
+        "replaced_config": { "cleanup.policy": "compact" },
+    });
+    let record = format!("{id}/{id}/0/0={stored}");
+    destination.succeed(&["produce", "__mirror_progress", "--key-separator", "="], record.as_bytes());
+    source.succeed(&mirror(&destination, &["t"]), b"");
+    assert_eq!(copy().config["cleanup.policy"], "compact");
+
+    // It is restored only once.
+    destination.succeed(&["topic", "alter", "t", "--config", "cleanup.policy=delete"], b"");
+    source.succeed(&mirror(&destination, &["t"]), b"");
+    assert_eq!(copy().config["cleanup.policy"], "delete");
 }
 
 #[test]
