@@ -1,22 +1,52 @@
 //! The feeds of segment commits: frontends and the tasks of this node are notified of the entries that this node
 //! applies.
 //!
-//! A notice only names the partitions that have grown. A feed is only as current as this node: a node that is
-//! partitioned from the others, or was removed from the cluster, reports nothing.
+//! A notice only names the partitions that have grown. A feed is only as current as this node. So a node that is
+//! partitioned from the others, or was removed from the cluster, ends the feeds of frontends and refuses new ones.
 
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
 use carnax_core::metadata::{CommitNotice, PartitionNotice, WatchPartitions, WatchedSubjects};
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::AppliedEntry;
 use carnax_metadata_state::answer;
 use carnax_platform::rpc::RequestStream;
-use futures::stream::{self, Stream, StreamExt};
+use futures::stream::{self, BoxStream, Stream, StreamExt};
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::handle::Handle;
 
+/// How often a feed checks that this node still has a leader.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
 impl Handle {
+    /// Ends a feed when this node no longer has a working leader, so that the frontend subscribes at another node.
+    ///
+    /// # Errors
+    /// `no_quorum` if it has none now.
+    pub(crate) fn while_current<T>(
+        &self,
+        feed: impl Stream<Item = T> + Send + 'static,
+    ) -> Result<BoxStream<'static, T>, Problem> {
+        self.check_live_leader()?;
+        let handle = self.clone();
+        let leader_lost = async move {
+            while handle.check_live_leader().is_ok() {
+                tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+            }
+        };
+        Ok(feed.take_until(leader_lost).boxed())
+    }
+
+    /// Checks that this node hears a leader, or leads and hears most voters.
+    pub(crate) fn check_live_leader(&self) -> Result<(), Problem> {
+        let leader = self.raft().status().live_leader;
+        leader.map(drop).map_err(|reason| Problem::new(ErrorCode::NoQuorum, reason))
+    }
+
     /// All segment commits from now on, as this node applies them. The first notice has no partitions and contains the
     /// position at which the stream starts. Ends when the node stops.
     pub(crate) fn watch_commits(&self) -> impl Stream<Item = Result<CommitNotice, Problem>> + Send + 'static {

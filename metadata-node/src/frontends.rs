@@ -1,31 +1,40 @@
-//! The frontends that serve Kafka clients: soft state at the leader. Nothing depends on the list but the addresses that
-//! clients learn, so it is neither replicated nor confirmed by a quorum.
+//! The frontends that serve Kafka clients, and those that work: soft state at the leader. Nothing depends on it but where
+//! clients are sent, so it is neither replicated nor confirmed by a quorum.
 
 mod table;
+mod working;
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use carnax_core::metadata::{AnnounceFrontend, LiveFrontends};
+use carnax_core::metadata::{AnnounceFrontend, HealthReported, LiveFrontends, ReportHealth};
 use carnax_core::problem::Problem;
 use carnax_platform::clock::Clock;
 
 use self::table::FrontendTable;
+use self::working::WorkingFrontends;
 
 /// The frontends that have announced themselves. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct Frontends {
     table: Arc<Mutex<FrontendTable>>,
+    working: Arc<Mutex<WorkingFrontends>>,
     clock: Arc<dyn Clock>,
 }
 
 impl Frontends {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { table: Arc::default(), clock }
+        Self { table: Arc::default(), working: Arc::default(), clock }
     }
 
     /// Records an announcement in a term of this leader; returns all frontends.
     pub(crate) fn announce(&self, term: u64, request: AnnounceFrontend) -> Result<LiveFrontends, Problem> {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         table.announce(term, request, self.clock.monotonic())
+    }
+
+    /// Records a report in a term of this leader; returns whether another frontend works.
+    pub(crate) fn report(&self, term: u64, report: &ReportHealth) -> HealthReported {
+        let mut working = self.working.lock().unwrap_or_else(PoisonError::into_inner);
+        working.report(term, report, self.clock.monotonic())
     }
 }

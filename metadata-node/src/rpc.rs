@@ -8,9 +8,9 @@ use carnax_core::metadata::{
     ForgetDead, Heartbeat, HeartbeatClassicGroup, JoinClassicGroup, JoinGroup, LeaveGroup, ListDead,
     ListGroups, ListManifests, ListPages, ListTokens, ListTopics, ListWakeups, OpenKafkaProducer,
     OpenSession, PlanCompaction, PlanFetch, PlanFetches, PlanMerge, PlanPage, PutWakeup, RaiseProducerEpoch,
-    RemoveNode, ReplaceByPage, ReplaceSlices, ReportJob, ReportUsage, RevokeToken, SetFencingToken,
-    SyncClassicGroup, TakeJob, TouchToken, TransferLeadership, TrimPartition, UpgradeCluster, WatchCommits,
-    WatchPartitions,
+    RemoveNode, ReplaceByPage, ReplaceSlices, ReportHealth, ReportJob, ReportUsage, RevokeToken,
+    SetFencingToken, SyncClassicGroup, TakeJob, TouchToken, TransferLeadership, TrimPartition,
+    UpgradeCluster, WatchCommits, WatchPartitions,
 };
 use carnax_platform::rpc::Router;
 use futures::stream::StreamExt;
@@ -94,14 +94,14 @@ fn feeds(router: Router, handle: &Handle, shutdown: &CancellationToken) -> Route
     let feeds = handle.clone();
     let stop = shutdown.clone();
     let router = router.server_stream(move |_: WatchCommits| {
-        let notices = feeds.watch_commits().take_until(stop.clone().cancelled_owned()).boxed();
-        async move { Ok(notices) }
+        let notices = feeds.watch_commits().take_until(stop.clone().cancelled_owned());
+        std::future::ready(feeds.while_current(notices))
     });
     let feeds = handle.clone();
     let stop = shutdown.clone();
     router.bidirectional::<WatchPartitions, _, _>(move |changes| {
-        let notices = feeds.watch_partitions(changes).take_until(stop.clone().cancelled_owned()).boxed();
-        async move { Ok(notices) }
+        let notices = feeds.watch_partitions(changes).take_until(stop.clone().cancelled_owned());
+        std::future::ready(feeds.while_current(notices))
     })
 }
 
@@ -113,6 +113,7 @@ fn groups(router: Router, handle: &Handle) -> Router {
     let router = unary!(router, handle, SyncClassicGroup, sync_classic_group);
     let router = unary!(router, handle, HeartbeatClassicGroup, heartbeat_classic_group);
     let router = unary!(router, handle, AnnounceFrontend, announce_frontend);
+    let router = unary!(router, handle, ReportHealth, report_health);
     let router = unary!(router, handle, FetchOffsets, fetch_offsets);
     let router = unary!(router, handle, DescribeGroup, describe_group);
     unary!(router, handle, ListGroups, list_groups)

@@ -1,6 +1,6 @@
-//! The frontends that serve Kafka clients.
+//! The frontends that serve Kafka clients, and those that work.
 
-use carnax_core::metadata::{AnnounceFrontend, LiveFrontends};
+use carnax_core::metadata::{AnnounceFrontend, HealthReported, LiveFrontends, ReportHealth};
 use carnax_core::problem::Problem;
 
 use super::Handle;
@@ -11,7 +11,20 @@ impl Handle {
         &self,
         request: AnnounceFrontend,
     ) -> Result<LiveFrontends, Problem> {
-        let term = self.counted(self.raft().leading_term().ok_or_else(|| self.not_leading()))?;
+        let term = self.counted(self.live_term())?;
         self.counted(self.0.parts.frontends.announce(term, request))
+    }
+
+    /// Records whether a frontend works, and returns whether another one does.
+    pub(crate) async fn report_health(&self, request: ReportHealth) -> Result<HealthReported, Problem> {
+        let term = self.counted(self.live_term())?;
+        Ok(self.0.parts.frontends.report(term, &request))
+    }
+
+    /// The term in which this node leads. An isolated leader does not count: the frontends that still reach it cannot
+    /// work, and the others report to its successor.
+    fn live_term(&self) -> Result<u64, Problem> {
+        let term = self.raft().leading_term().ok_or_else(|| self.not_leading())?;
+        self.check_live_leader().map(|()| term)
     }
 }

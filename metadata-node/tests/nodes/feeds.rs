@@ -1,9 +1,10 @@
-//! Goal: a frontend is notified only of the partitions that it subscribes to.
-//! Method: compares both kinds of feeds of one node.
+//! Goal: a frontend is notified only of the partitions that it subscribes to, and only by a node that is current.
+//! Method: compares both kinds of feeds of one node; stops the other nodes of a cluster.
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::metadata::{
-    AlterTopic, CommitNotice, TopicRef, WatchCommits, WatchPartitions, WatchedSubject,
+    AlterTopic, CommitNotice, ReportHealth, TopicRef, WatchCommits, WatchPartitions, WatchedSubject,
 };
 use carnax_core::offset::Offset;
 use futures::{Stream, StreamExt};
@@ -72,4 +73,22 @@ async fn a_feed_reports_only_the_watched_partition() {
         None,
         "the feed ends with the subscriptions"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_isolated_node_ends_its_feeds_and_accepts_no_reports_of_frontends() {
+    let mut cluster = TestCluster::start(3).await;
+    let report = |process| ReportHealth { process, works: true, serves_kafka: true };
+    cluster.call(report(1)).await.unwrap();
+    assert_eq!(cluster.call(report(2)).await.unwrap().others_work, Some(true));
+
+    let leader = cluster.leader().await;
+    let node = cluster.channel(leader);
+    let mut feed = node.stream(WatchCommits {}, TIMEOUT).await.unwrap().map(Result::unwrap);
+    next(&mut feed).await;
+    (0..3).filter(|other| *other != leader).for_each(|other| cluster.kill_node(other));
+    assert_eq!(tokio::time::timeout(TIMEOUT, feed.next()).await.unwrap(), None);
+    let refused = node.bidirectional::<WatchPartitions>(futures::stream::pending(), TIMEOUT).await;
+    assert_eq!(refused.err().map(|error| error.code()), Some(ErrorCode::NoQuorum));
+    assert_eq!(node.call(report(1), TIMEOUT).await.unwrap_err().code(), ErrorCode::NoQuorum);
 }
