@@ -7,6 +7,7 @@ use carnax_core::metadata::DescribeCluster;
 use carnax_core::problem::Problem;
 use carnax_platform::clock::Clock;
 use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
 
 use crate::metadata_client::MetadataClient;
 
@@ -18,6 +19,8 @@ pub(super) const CONSUMER_PROTOCOL: u32 = 9;
 const LOW_LEVEL_TTL: Duration = Duration::from_secs(5);
 /// Delay after a query without an answer. Until then, requests do not wait for another one.
 const UNKNOWN_LEVEL_TTL: Duration = Duration::from_millis(500);
+/// Time between two queries while the cluster starts.
+const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What Kafka connections know about the cluster. Its id never changes, and its level never decreases.
 #[derive(Debug, Default)]
@@ -59,10 +62,26 @@ impl Known {
         };
         Err(Problem::new(code, detail))
     }
+
+    /// Updates the facts; returns whether a node has answered.
+    async fn query(&mut self, client: &MetadataClient) -> bool {
+        let status = match client.query(DescribeCluster {}).await {
+            Ok(status) => status,
+            Err(problem) => {
+                tracing::debug!(%problem, "failed to query the feature level");
+                return false;
+            }
+        };
+        self.id = status.cluster.map(|id| id.to_string());
+        // A node with an empty state does not know the level. Versions without levels report no maximum either.
+        let has_no_levels = status.feature_level_max.is_none();
+        self.level = self.level.max(status.feature_level.or(has_no_levels.then_some(0)));
+        true
+    }
 }
 
 impl Cluster {
-    /// The known facts, or the result of a new query.
+    /// The known facts, or the result of a new query. While the cluster starts, waits for its level.
     pub(super) async fn get(&self, client: &MetadataClient, clock: &dyn Clock) -> Known {
         let mut known = self.known.lock().await;
         let now = clock.monotonic();
@@ -72,14 +91,9 @@ impl Cluster {
         if is_complete || is_recent {
             return known.clone();
         }
-        match client.query(DescribeCluster {}).await {
-            Ok(status) => {
-                known.id = status.cluster.map(|id| id.to_string());
-                // A node with an empty state does not know the level. Versions without levels report no maximum either.
-                let has_no_levels = status.feature_level_max.is_none();
-                known.level = known.level.max(status.feature_level.or(has_no_levels.then_some(0)));
-            }
-            Err(problem) => tracing::debug!(%problem, "failed to query the feature level"),
+        let end = Instant::now() + client.deadline();
+        while known.query(client).await && known.level.is_none() && Instant::now() < end {
+            sleep(START_POLL_INTERVAL).await;
         }
         known.queried = Some(clock.monotonic());
         known.clone()
