@@ -3,7 +3,7 @@
 //! Requests contain an access token in the `Authorization` header. The frontend queries the token from the metadata
 //! cluster and caches it for [`CACHE_TTL`], or for a few seconds longer while no metadata node answers. A revoked token
 //! is therefore rejected everywhere within ten seconds, also by open streams. If a token cannot be verified, the
-//! request is rejected.
+//! request is rejected, unless it asks for the [metrics or the status](Access::authenticate_for_diagnosis) of an outage.
 //!
 //! The table in [`http::routes`](crate::http) contains the permission for each route. Handlers check the permissions
 //! for resources in the body with the [`Caller`].
@@ -24,9 +24,10 @@ use carnax_core::quota::Quotas;
 use carnax_platform::clock::Clock;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::config::TokenRequirement;
+use crate::health::{Health, Status};
 use crate::metadata_client::MetadataClient;
 use crate::metrics::Metrics;
 use crate::quota::QuotaLimiter;
@@ -38,6 +39,8 @@ pub(crate) use token_cache::CACHE_TTL;
 
 /// Timeout for recording that a token was used. A failure has no effect on the request.
 const TOUCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a request for metrics or the status waits for its token while no metadata leader is reachable.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Authentication schemes are case-insensitive (RFC 9110, section 11.1).
 const SCHEME: &str = "bearer";
 
@@ -78,6 +81,41 @@ impl Access {
     /// verified.
     pub(crate) async fn authenticate(&self, headers: &HeaderMap) -> Result<Caller, Problem> {
         self.authenticate_token(bearer_token(headers)?, self.requirement).await
+    }
+
+    /// Authenticates a request for metrics or the status of the cluster. They are needed most while no metadata leader is
+    /// reachable, so the last known state of the tokens applies then.
+    ///
+    /// # Errors
+    /// As [`authenticate`](Self::authenticate).
+    pub(crate) async fn authenticate_for_diagnosis(
+        &self,
+        headers: &HeaderMap,
+        health: &Health,
+    ) -> Result<Caller, Problem> {
+        let outage = async {
+            let problem = health.when(Status::leader_lost).await;
+            sleep(DIAGNOSIS_TIMEOUT).await;
+            problem
+        };
+        let problem = tokio::select! {
+            biased;
+            result = self.authenticate(headers) => match result {
+                Err(problem) if problem.code == ErrorCode::NoQuorum => problem,
+                decided => return decided,
+            },
+            problem = outage => problem,
+        };
+        match bearer_token(headers)?.map(Credentials::Token) {
+            None if self.requirement == TokenRequirement::IfAnyExist && !self.tokens.has_seen_tokens() => {
+                Ok(Caller(None))
+            }
+            Some(credentials) if health.get(Status::leader_lost).is_some() => {
+                let cached = self.tokens.last_known(credentials.token()).ok_or(problem)?;
+                self.verify_with(credentials, &cached).await
+            }
+            _ => Err(problem),
+        }
     }
 
     /// Authenticates a client by its token, if it has one.
@@ -139,8 +177,12 @@ impl Access {
     }
 
     async fn verify(&self, credentials: Credentials) -> Result<Caller, Problem> {
+        let cached = self.tokens.get(Some(credentials.token())).await?;
+        self.verify_with(credentials, &cached).await
+    }
+
+    async fn verify_with(&self, credentials: Credentials, cached: &CachedToken) -> Result<Caller, Problem> {
         let id = credentials.token();
-        let cached = self.tokens.get(Some(id)).await?;
         if cached.token.is_none() {
             self.quotas.set_token_quotas(id, &Quotas::default());
         }
@@ -152,7 +194,7 @@ impl Access {
         }
         credentials.check_expiry(cached.log_time)?;
         self.quotas.set_token_quotas(id, &known.description.quotas);
-        self.touch(&cached, known).await;
+        self.touch(cached, known).await;
         let grants = credentials.grants(&known.description.grants);
         Ok(Caller(Some(Arc::new(ValidToken { credentials, grants }))))
     }

@@ -13,7 +13,7 @@
 //! - A fetch is answered only from a plan that was requested after the fetch arrived.
 //! - There is no global state: several frontends can run in one process, each with its own components, limits and
 //!   metrics.
-//! - Without appends and reads, the frontend sends no requests to the object store.
+//! - Without appends and reads, the frontend sends no requests to the object store, except for probes in an outage.
 //!
 //! The feature `deliberate-bugs` (off by default, for the simulation only) enables the bugs in [`deliberate_bugs`].
 
@@ -24,6 +24,7 @@ mod console;
 mod cpu_bound;
 pub mod deliberate_bugs;
 mod fetch;
+mod health;
 mod http;
 pub mod ingest;
 mod json_body;

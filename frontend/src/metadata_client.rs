@@ -2,7 +2,7 @@
 //!
 //! Any node answers queries: the client uses one node until it fails, then the next. Commands are sent to the leader,
 //! if it is known. Each attempt has a shorter timeout than the whole call, so that an unresponsive node does not use up
-//! the deadline.
+//! the deadline. The commit feed uses the same node as the queries.
 //!
 //! This module never decides what an error means for an append; `append::commit` does.
 
@@ -14,14 +14,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::metadata::{BidirectionalCall, Call, StreamCall};
+use carnax_core::metadata::{Call, DescribeCluster};
 use carnax_core::problem::Problem;
 use carnax_platform::network::Network;
-use carnax_platform::rpc::{CallError, Channel, ChannelSettings, ReplyStream};
-use futures::stream::Stream;
+use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::config::CallSettings;
+use crate::health::{Health, Status};
 
 /// Maximum number of nodes that are not configured but were reported by other nodes.
 const DISCOVERED_MAX: usize = 64;
@@ -43,6 +44,7 @@ pub(crate) enum CommandError {
 pub(crate) struct MetadataClient {
     network: Arc<dyn Network>,
     settings: CallSettings,
+    health: Health,
     nodes: Mutex<Nodes>,
 }
 
@@ -52,8 +54,10 @@ struct Nodes {
     /// Nodes that are not configured, by address.
     discovered: BTreeMap<String, Channel>,
     /// Index of the configured node for queries, and for commands if the leader is unknown.
-    current: usize,
+    current: watch::Sender<usize>,
     leader: Option<Channel>,
+    /// The node that has answered the last command.
+    responsive: Option<Channel>,
 }
 
 impl MetadataClient {
@@ -65,6 +69,7 @@ impl MetadataClient {
         network: Arc<dyn Network>,
         addresses: &[String],
         settings: CallSettings,
+        health: Health,
     ) -> std::io::Result<Self> {
         if addresses.is_empty() {
             return Err(std::io::Error::new(
@@ -74,11 +79,18 @@ impl MetadataClient {
         }
         let connect = |address: &String| channel(&network, address);
         let configured = addresses.iter().map(connect).collect::<Result<_, _>>()?;
-        let nodes = Nodes { configured, discovered: BTreeMap::new(), current: 0, leader: None };
-        Ok(Self { network, settings, nodes: Mutex::new(nodes) })
+        let current = watch::Sender::new(0);
+        let nodes =
+            Nodes { configured, discovered: BTreeMap::new(), current, leader: None, responsive: None };
+        Ok(Self { network, settings, health, nodes: Mutex::new(nodes) })
     }
 
-    /// Sends a query, with retries until the deadline.
+    /// The time for a call, including its retries.
+    pub(crate) fn deadline(&self) -> Duration {
+        self.settings.deadline
+    }
+
+    /// Sends a query, with retries until the deadline, or until the frontend withdraws because no node answers.
     ///
     /// # Errors
     /// The error of the query itself, or `no_quorum` if no node answered in time.
@@ -86,6 +98,9 @@ impl MetadataClient {
         let end = Instant::now() + self.settings.deadline;
         let mut backoff = Backoff::new(self.nodes().configured.len());
         loop {
+            if let Some(problem) = self.health.get(Status::cut_off_from_nodes) {
+                return Err(problem);
+            }
             let (index, node) = self.current();
             // The call needs several KiB, which would otherwise be part of every request that might miss a cache.
             let error = match Box::pin(node.call(query.clone(), self.try_timeout(end))).await {
@@ -112,7 +127,7 @@ impl MetadataClient {
         let end = Instant::now() + self.settings.deadline;
         let mut backoff = Backoff::new(self.nodes().configured.len());
         loop {
-            let error = match self.try_command(command.clone(), end.duration_since(Instant::now())).await {
+            let error = match Box::pin(self.try_at_responsive_node(command.clone(), end)).await {
                 Ok(reply) => return Ok(reply),
                 Err(CallError::Refused(problem)) if problem.code.side_effects() == SideEffects::Possible => {
                     return Err(CommandError::Unknown(problem));
@@ -129,6 +144,20 @@ impl MetadataClient {
                 return Err(CommandError::NotDone(no_quorum(C::NAME, &error)));
             }
         }
+    }
+
+    /// Sends a command once, to a node that has answered before. A node that is starting or paused accepts connections
+    /// but does not answer, which would leave the outcome unknown.
+    async fn try_at_responsive_node<C: Call>(&self, command: C, end: Instant) -> Result<C::Reply, CallError> {
+        let (index, node) = self.command_node();
+        let is_responsive = self.nodes().responsive.as_ref().map(Channel::address) == Some(node.address());
+        if !is_responsive
+            && let Err(CallError::NotSent { address, reason } | CallError::NoAnswer { address, reason, .. }) =
+                self.send(index, &node, DescribeCluster {}, self.try_timeout(end)).await
+        {
+            return Err(CallError::NotSent { address, reason });
+        }
+        self.send(index, &node, command, end.duration_since(Instant::now())).await
     }
 
     /// Sends an idempotent command, with retries until the deadline. It is also retried after an attempt without a
@@ -185,9 +214,20 @@ impl MetadataClient {
         command: C,
         timeout: Duration,
     ) -> Result<C::Reply, CallError> {
-        let (index, current) = self.current();
-        let node = self.nodes().leader.clone().unwrap_or(current);
-        let result = Box::pin(node.call(command, timeout)).await;
+        let (index, node) = self.command_node();
+        self.send(index, &node, command, timeout).await
+    }
+
+    /// Makes a call at the [`command_node`](Self::command_node) and learns from the result where to send the next one.
+    async fn send<C: Call>(
+        &self,
+        index: usize,
+        node: &Channel,
+        call: C,
+        timeout: Duration,
+    ) -> Result<C::Reply, CallError> {
+        let result = Box::pin(node.call(call, timeout)).await;
+        self.nodes().responsive = matches!(result, Ok(_) | Err(CallError::Refused(_))).then(|| node.clone());
         match &result {
             Err(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {
                 self.update_leader(problem.facts.leader_address.as_deref(), node.address(), index);
@@ -195,36 +235,6 @@ impl MetadataClient {
             Err(CallError::Refused(problem)) if !is_node_error(problem.code) => {}
             Err(_) => self.update_leader(None, node.address(), index),
             Ok(_) => {}
-        }
-        result
-    }
-
-    /// Opens a reply stream from the current node. After a failure, the next call uses another node.
-    ///
-    /// # Errors
-    /// See [`CallError`].
-    pub(crate) async fn stream<C: StreamCall>(&self, request: C) -> Result<ReplyStream<C::Item>, CallError> {
-        let (index, node) = self.current();
-        let result = node.stream(request, self.settings.try_timeout).await;
-        if result.is_err() {
-            self.switch_from(index);
-        }
-        result
-    }
-
-    /// Opens a bidirectional stream to the current node. After a failure, the next call uses another node, unless this
-    /// node does not support the call.
-    ///
-    /// # Errors
-    /// See [`CallError`].
-    pub(crate) async fn bidirectional<C: BidirectionalCall>(
-        &self,
-        requests: impl Stream<Item = C::Request> + Send + 'static,
-    ) -> Result<ReplyStream<C::Reply>, CallError> {
-        let (index, node) = self.current();
-        let result = node.bidirectional::<C>(requests, self.settings.try_timeout).await;
-        if result.as_ref().is_err_and(|error| error.code() != ErrorCode::RouteNotFound) {
-            self.switch_from(index);
         }
         result
     }
@@ -244,7 +254,21 @@ impl MetadataClient {
 
     fn current(&self) -> (usize, Channel) {
         let nodes = self.nodes();
-        (nodes.current, nodes.configured[nodes.current].clone())
+        let index = *nodes.current.borrow();
+        (index, nodes.configured[index].clone())
+    }
+
+    /// The index of the current node, and the node for commands.
+    fn command_node(&self) -> (usize, Channel) {
+        let (index, current) = self.current();
+        (index, self.nodes().leader.clone().unwrap_or(current))
+    }
+
+    /// Waits until another node than this one is the current one.
+    async fn switched_from(&self, index: usize) {
+        let mut current = self.nodes().current.subscribe();
+        // The channel never closes, because `self` holds the sender.
+        let _ = current.wait_for(|current| *current != index).await.map(drop);
     }
 
     /// Makes the next node the current one, unless another call already did.
@@ -265,6 +289,10 @@ impl MetadataClient {
             .and_then(|address| self.channel_to(&mut nodes, address));
         if nodes.leader.is_none() {
             nodes.switch_from(index);
+            // The former leader may be the next node.
+            if let Some(failed) = nodes.configured.iter().position(|node| node.address() == failed) {
+                nodes.switch_from(failed);
+            }
         }
     }
 
@@ -293,9 +321,9 @@ impl MetadataClient {
 }
 
 impl Nodes {
-    fn switch_from(&mut self, index: usize) {
-        if self.current == index {
-            self.current = (index + 1) % self.configured.len();
+    fn switch_from(&self, index: usize) {
+        if *self.current.borrow() == index {
+            self.current.send_replace((index + 1) % self.configured.len());
         }
     }
 }

@@ -42,6 +42,7 @@ pub(crate) struct Metrics {
     pub(crate) cache_misses: IntCounter,
     pub(crate) cache_bytes: IntGauge,
     pub(crate) connections: IntGauge,
+    pub(crate) health: HealthMetrics,
     pub(crate) problems: IntCounterVec,
     pub(crate) access: AccessMetrics,
     pub(crate) kafka: KafkaMetrics,
@@ -56,6 +57,12 @@ pub(crate) struct Metrics {
 pub(crate) struct InlineMetrics {
     pub(crate) bytes: IntCounter,
     pub(crate) refused: IntCounter,
+}
+
+#[derive(Debug)]
+pub(crate) struct HealthMetrics {
+    pub(crate) leader_unreachable: IntGauge,
+    pub(crate) store_unreachable: IntGauge,
 }
 
 #[derive(Debug)]
@@ -178,6 +185,7 @@ impl Metrics {
             cache_misses: counter("carnax_frontend_cache_misses_total", "Ranges read from the object store"),
             cache_bytes: gauge("carnax_frontend_cache_bytes", "Bytes in the read cache"),
             connections: gauge("carnax_frontend_connections", "Open connections"),
+            health: HealthMetrics::new(&registry),
             problems: register(
                 &registry,
                 IntCounterVec::new(
@@ -220,6 +228,22 @@ impl Metrics {
             tracing::warn!(%error, "failed to render metrics");
         }
         String::from_utf8(text).unwrap_or_default()
+    }
+}
+
+impl HealthMetrics {
+    fn new(registry: &Registry) -> Self {
+        let gauge = |name: &str, help: &str| register(registry, IntGauge::new(name, help));
+        Self {
+            leader_unreachable: gauge(
+                "carnax_frontend_metadata_leader_unreachable",
+                "1 while this frontend reaches no metadata leader",
+            ),
+            store_unreachable: gauge(
+                "carnax_frontend_object_store_unreachable",
+                "1 while the object store does not answer this frontend",
+            ),
+        }
     }
 }
 

@@ -28,6 +28,7 @@ use crate::fetch::Fetch;
 use crate::fetch::memory::FetchMemory;
 use crate::fetch::pages::PageCache;
 use crate::fetch::read_ahead::ReadAhead;
+use crate::health::{Health, Monitor, ObservedStore};
 use crate::http::admission::RequestLimiter;
 use crate::http::body::DOCUMENT_MEMORY_BYTES;
 use crate::http::server::Server;
@@ -120,6 +121,9 @@ async fn run_until(
     let frontend = Frontend::new(&settings, components, &address.to_string())?;
     let kafka = kafka_listener.map(|listener| frontend.serve_kafka(listener)).transpose()?;
     tracing::info!(%address, object_store = %settings.object_store, "frontend started");
+    let (api, store) = (Arc::clone(&frontend.api), Arc::clone(&frontend.store));
+    let monitor = Monitor { api, store, serves_kafka: kafka.is_some() };
+    let monitor = tokio::spawn(frontend.closing.clone().run_until_cancelled_owned(monitor.run()));
     let server = tokio::spawn(frontend.server().serve(frontend.tls.listener(listener)));
     let worker = tokio::spawn(frontend.maintain());
     let reporter = tokio::spawn(Arc::clone(&frontend.api.usage).run(frontend.closing.clone()));
@@ -139,6 +143,7 @@ async fn run_until(
     log_task_failure("server", server.await);
     log_task_failure("maintenance", worker.await);
     log_task_failure("usage", reporter.await);
+    log_task_failure("health monitor", monitor.await.map(drop));
     frontend.drain().await;
     tracing::info!(%address, "frontend stopped");
     Ok(())
@@ -167,7 +172,8 @@ fn validate(settings: &Settings) -> Result<TokenRequirement, RunError> {
 /// Dropping it stops its background tasks. Requests in progress then have an unknown outcome.
 pub struct Frontend {
     name: String,
-    components: Components,
+    queues: Arc<dyn Queues>,
+    store: Arc<ObservedStore>,
     api: Arc<Api>,
     commits: Arc<CommitFeed>,
     connections: TaskTracker,
@@ -197,9 +203,12 @@ impl Frontend {
     /// `AppendMemory`, `OpenAccess`, `Tls`, `Metadata`.
     pub fn new(settings: &Settings, components: Components, name: &str) -> Result<Self, RunError> {
         let token_requirement = validate(settings)?;
-        let Components { clock, entropy, network, object_store, .. } = components.clone();
+        let Components { clock, entropy, network, object_store, queues } = components;
+        let health = Health::default();
+        let store = Arc::new(ObservedStore::new(object_store, health.clone()));
+        let object_store: Arc<dyn ObjectStore> = Arc::<ObservedStore>::clone(&store);
         let tls = Tls::open(settings, &clock)?;
-        let client = metadata_client(settings, tls.network(network))?;
+        let client = metadata_client(settings, tls.network(network), health.clone())?;
         let metrics = Arc::new(Metrics::new());
         let usage = Arc::new(Usage::new(
             Arc::clone(&client),
@@ -239,24 +248,21 @@ impl Frontend {
             in_progress: appends.clone(),
             draining: draining.clone(),
         });
-        let feed = Arc::new(CommitFeed::default());
+        let feed = Arc::new(CommitFeed::new(settings.deliberate_bugs));
         let fetch = fetch(settings, &context, Arc::clone(&topics), Arc::clone(&feed), cache);
         let (submissions, receiver) = submissions();
         let accept = Accept { context: Arc::clone(&context), topics: Arc::clone(&topics), submissions };
         let pipeline = AbortOnDropHandle::new(tokio::spawn(run_pipeline(context, receiver)));
         let commits = Arc::clone(&feed);
-        let feed = tokio::spawn(follow_commits(
-            settings.watch_commits_on_demand,
-            Arc::clone(&client),
-            feed,
-            abort.clone(),
-        ));
+        let on_demand = settings.watch_commits_on_demand;
+        let feed = tokio::spawn(follow_commits(on_demand, Arc::clone(&client), feed, abort.clone()));
         let api = Arc::new(Api {
             settings: settings.clone(),
             access: access(token_requirement, &accept.context),
             accept,
             fetch: Arc::new(fetch),
             client,
+            health,
             topics,
             requests: RequestLimiter::new(settings.http.requests_max, metrics.access.requests.clone()),
             metrics,
@@ -271,7 +277,8 @@ impl Frontend {
         let _guards = [&draining, &closing, &abort].map(|token| token.clone().drop_guard());
         Ok(Self {
             name: name.to_owned(),
-            components,
+            queues,
+            store,
             api,
             commits,
             connections,
@@ -294,14 +301,14 @@ impl Frontend {
 
     /// Appends queue messages to topics according to the rules.
     pub fn ingest(&self, rules: IngestRules) -> Ingest {
-        Ingest::new(Arc::clone(&self.api), rules, Arc::clone(&self.components.queues))
+        Ingest::new(Arc::clone(&self.api), rules, Arc::clone(&self.queues))
     }
 
     /// Runs maintenance jobs, regardless of the configured roles.
     pub fn maintenance(&self) -> Maintenance {
         Maintenance {
             client: Arc::clone(&self.api.client),
-            object_store: Arc::clone(&self.components.object_store),
+            object_store: Arc::<ObservedStore>::clone(&self.store),
             cache: Arc::clone(&self.api.accept.context.cache),
             metrics: Arc::clone(&self.api.metrics),
             entropy: Arc::clone(&self.api.entropy),
@@ -328,7 +335,7 @@ impl Frontend {
             maintenance: self.maintenance(),
             entropy: Arc::clone(&self.api.entropy),
             queue: self.api.settings.maintenance_queue.clone(),
-            queues: Arc::clone(&self.components.queues),
+            queues: Arc::clone(&self.queues),
         });
         let stop = self.draining.clone();
         async move {
@@ -400,8 +407,12 @@ impl Frontend {
     }
 }
 
-fn metadata_client(settings: &Settings, network: Arc<dyn Network>) -> Result<Arc<MetadataClient>, RunError> {
-    let client = MetadataClient::new(network, &settings.metadata, settings.calls.clone());
+fn metadata_client(
+    settings: &Settings,
+    network: Arc<dyn Network>,
+    health: Health,
+) -> Result<Arc<MetadataClient>, RunError> {
+    let client = MetadataClient::new(network, &settings.metadata, settings.calls.clone(), health);
     client.map(Arc::new).map_err(RunError::Metadata)
 }
 

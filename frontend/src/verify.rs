@@ -36,6 +36,7 @@ use tokio::sync::Semaphore;
 use self::compare::{KnownObjects, Verdict};
 use self::report::wrong_size;
 use crate::config::CallSettings;
+use crate::health::Health;
 use crate::metadata_client::MetadataClient;
 
 pub use report::{Checked, Depth, ObjectTotals, Problem, ProblemKind, Records, Report, Unreferenced};
@@ -141,7 +142,8 @@ pub async fn verify(
     on_progress: &(dyn Fn(Progress) + Send + Sync),
 ) -> Result<Report, VerifyError> {
     let calls = CallSettings { deadline: CALL_TIMEOUT, try_timeout: TRY_TIMEOUT, topic_cache: CALL_TIMEOUT };
-    let client = MetadataClient::new(network, &settings.metadata, calls).map_err(VerifyError::Addresses)?;
+    let client = MetadataClient::new(network, &settings.metadata, calls, Health::default())
+        .map_err(VerifyError::Addresses)?;
     let first = manifests(&client, SegmentNumber(0), false).await?;
     let mut verification = Verification {
         client,

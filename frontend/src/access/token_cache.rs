@@ -1,7 +1,7 @@
 //! A cache of access tokens.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::access::TokenId;
@@ -30,6 +30,9 @@ const ENTRIES_MAX: usize = limits::TOKENS_MAX * 2;
 const UNKNOWN_QUERIES_MAX: usize = 64;
 /// Timeout of a query for a cached token, which is used if there is no answer.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long after its last use a token is still [known](TokenCache::last_known) in an outage: longer than the interval of
+/// metric scrapes.
+const LAST_KNOWN_TTL: Duration = Duration::from_secs(10 * 60);
 
 // A revoked token is rejected everywhere within ten seconds.
 const _: () = assert!(CACHE_TTL.as_secs() < CACHE_TTL_OFFLINE.as_secs() && CACHE_TTL_OFFLINE.as_secs() < 10);
@@ -55,6 +58,16 @@ pub(super) struct TokenCache {
     entries: Mutex<BTreeMap<Option<TokenId>, Arc<AsyncMutex<Entry>>>>,
     /// Limits queries for unknown ids, so that clients with invalid tokens cannot overload the metadata nodes.
     unknown_queries: Semaphore,
+    /// Apart from the entries, which are locked during a query.
+    last_known: Mutex<LastKnown>,
+}
+
+#[derive(Debug, Default)]
+struct LastKnown {
+    /// The number of tokens in the cluster.
+    count: u64,
+    /// The tokens that existed, with the time of their last use by the monotonic clock.
+    tokens: BTreeMap<TokenId, (Answer, Duration)>,
 }
 
 #[derive(Debug, Default)]
@@ -63,7 +76,7 @@ struct Entry {
     failure: Option<Failure>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Answer {
     /// When the query was sent, by the monotonic clock. The answer may be outdated from then on.
     queried: Duration,
@@ -89,7 +102,14 @@ impl CachedToken {
 impl TokenCache {
     pub(super) fn new(client: Arc<MetadataClient>, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> Self {
         let unknown_queries = Semaphore::new(UNKNOWN_QUERIES_MAX);
-        Self { client, clock, metrics, entries: Mutex::default(), unknown_queries }
+        Self {
+            client,
+            clock,
+            metrics,
+            entries: Mutex::default(),
+            unknown_queries,
+            last_known: Mutex::default(),
+        }
     }
 
     /// Looks up a token, or without an id, only the number of tokens.
@@ -118,15 +138,51 @@ impl TokenCache {
             Ok(found) => {
                 let answer = Answer::new(now, found);
                 let cached = answer.at_age(answered.saturating_sub(now), true);
+                self.remember(id, &answer);
                 *entry = Entry { answer: Some(answer), failure: None };
                 Ok(cached)
             }
             Err(problem) => {
-                tracing::warn!(%problem, "failed to look up access token");
+                tracing::debug!(%problem, "failed to look up access token");
                 entry.failure = Some(Failure { at: answered, problem: problem.clone() });
                 entry.offline(answered).ok_or(problem)
             }
         }
+    }
+
+    /// Whether the last answer said that the cluster has tokens.
+    pub(super) fn has_seen_tokens(&self) -> bool {
+        self.lock_last_known().count > 0
+    }
+
+    /// The last answer for a token that is in use, however old it is.
+    pub(super) fn last_known(&self, id: &TokenId) -> Option<CachedToken> {
+        let now = self.clock.monotonic();
+        let mut known = self.lock_last_known();
+        let (answer, used) = known.tokens.get_mut(id)?;
+        if now.saturating_sub(*used) >= LAST_KNOWN_TTL {
+            return None;
+        }
+        *used = now;
+        Some(answer.at_age(now.saturating_sub(answer.queried), false))
+    }
+
+    fn remember(&self, id: Option<&TokenId>, answer: &Answer) {
+        let mut known = self.lock_last_known();
+        known.count = answer.count;
+        let Some(id) = id else { return };
+        if known.tokens.len() >= ENTRIES_MAX {
+            known.tokens.clear();
+        }
+        if answer.token.is_some() {
+            known.tokens.insert(id.clone(), (answer.clone(), answer.queried));
+        } else {
+            known.tokens.remove(id);
+        }
+    }
+
+    fn lock_last_known(&self) -> MutexGuard<'_, LastKnown> {
+        self.last_known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn query(&self, id: Option<&TokenId>, is_known: bool) -> Result<TokenFound, Problem> {

@@ -12,6 +12,7 @@ use crate::access::Access;
 use crate::append::Accept;
 use crate::config::Settings;
 use crate::fetch::Fetch;
+use crate::health::Health;
 use crate::metadata_client::MetadataClient;
 use crate::metadata_client::topics::Topics;
 use crate::metrics::Metrics;
@@ -30,6 +31,7 @@ pub(crate) struct Api {
     pub(crate) accept: Accept,
     pub(crate) fetch: Arc<Fetch>,
     pub(crate) client: Arc<MetadataClient>,
+    pub(crate) health: Health,
     pub(crate) topics: Arc<Topics>,
     pub(crate) requests: RequestLimiter,
     pub(crate) metrics: Arc<Metrics>,

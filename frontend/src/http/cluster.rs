@@ -20,6 +20,7 @@ use carnax_core::metadata::{
 };
 use carnax_core::problem::Problem;
 use carnax_core::topic::ConfigEntries;
+use carnax_platform::rpc::CallError;
 use futures::stream::{FuturesUnordered, StreamExt};
 use http::{HeaderMap, Uri};
 use serde::Deserialize;
@@ -27,6 +28,7 @@ use serde::Deserialize;
 use super::api::Api;
 use super::parameters;
 use super::problem::Failure;
+use crate::health::Status;
 use crate::metadata_client::{CommandError, MetadataClient};
 
 #[derive(Debug, Default, Deserialize)]
@@ -46,9 +48,14 @@ pub(super) async fn describe(
     uri: Uri,
 ) -> Result<Json<ClusterResponse>, Failure> {
     let ClusterQuery { checksums } = parameters::query(&uri)?;
-    let ClusterView { metadata, leader_unreachable } = view(&api.client).await?;
+    if let Some(problem) = api.health.get(Status::nodes_lost) {
+        return Err(Failure(problem));
+    }
+    let ClusterView { metadata, findings } = view(&api.client).await?;
     let mut reasons = metadata.concerns();
-    reasons.extend(leader_unreachable);
+    reasons.extend(findings);
+    let store_lost = api.health.get(Status::store_lost);
+    reasons.extend(store_lost.map(|problem| format!("from this frontend, {}", problem.detail)));
     let states = if checksums { Some(states::compare(&api.client, &metadata.nodes).await?) } else { None };
     reasons.extend(states.as_ref().and_then(StateComparison::concern));
     Ok(Json(ClusterResponse {
@@ -65,8 +72,8 @@ pub(super) async fn describe(
 /// The cluster status of the leader if it is reachable, otherwise of another metadata node.
 pub(super) struct ClusterView {
     pub(super) metadata: ClusterStatus,
-    /// Set if this frontend cannot reach the leader, although another node can.
-    pub(super) leader_unreachable: Option<String>,
+    /// Why the status is not that of the leader: what each node says, or that only this frontend cannot reach it.
+    pub(super) findings: Vec<String>,
 }
 
 /// Queries the leader, because only the leader knows which nodes are unreachable and whether it has a quorum.
@@ -74,41 +81,57 @@ pub(super) struct ClusterView {
 /// Without a leader, returns the status of the node that answered first.
 pub(super) async fn view(client: &MetadataClient) -> Result<ClusterView, Problem> {
     let mut metadata = client.query(DescribeCluster {}).await?;
-    if metadata.leader.is_none()
-        && let Some(with_leader) = query_other_nodes(client, &metadata).await
-    {
-        metadata = with_leader;
+    if metadata.leader.is_none() {
+        match query_other_nodes(client, &metadata).await {
+            Ok(with_leader) => metadata = with_leader,
+            Err(findings) => return Ok(ClusterView { metadata, findings }),
+        }
     }
     let leader = metadata.nodes.iter().find(|node| metadata.leader == Some(node.node));
     let Some(leader) = leader.filter(|leader| metadata.answered_by != Some(leader.node)) else {
-        return Ok(ClusterView { metadata, leader_unreachable: None });
+        return Ok(ClusterView { metadata, findings: Vec::new() });
     };
     match client.query_node(&leader.address, DescribeCluster {}).await {
-        Ok(metadata) => Ok(ClusterView { metadata, leader_unreachable: None }),
+        Ok(metadata) => Ok(ClusterView { metadata, findings: Vec::new() }),
         Err(error) => {
-            let reason = format!(
+            let finding = format!(
                 "leader unreachable from this frontend: metadata node {} at {}: {error}",
                 leader.node, leader.address
             );
-            Ok(ClusterView { metadata, leader_unreachable: Some(reason) })
+            Ok(ClusterView { metadata, findings: vec![finding] })
         }
     }
 }
 
 /// Returns the status of the first other node that has a leader: the first node may be partitioned or removed.
-async fn query_other_nodes(client: &MetadataClient, first: &ClusterStatus) -> Option<ClusterStatus> {
-    let others = first.nodes.iter().filter(|node| first.answered_by != Some(node.node));
-    let queries = others.map(|node| client.query_node(&node.address, DescribeCluster {}));
-    let mut answers = queries.collect::<FuturesUnordered<_>>();
-    while let Some(answer) = answers.next().await {
-        if let Ok(status) = answer
-            && status.leader.is_some()
-            && status.cluster == first.cluster
-        {
-            return Some(status);
+///
+/// # Errors
+/// No node has a leader. The error has a line for each node, in order of their ids.
+async fn query_other_nodes(
+    client: &MetadataClient,
+    first: &ClusterStatus,
+) -> Result<ClusterStatus, Vec<String>> {
+    let queries = first.nodes.iter().map(|node| async move {
+        if first.answered_by == Some(node.node) {
+            return (node, Ok(first.clone()));
         }
+        (node, client.query_node(&node.address, DescribeCluster {}).await)
+    });
+    let mut answers = queries.collect::<FuturesUnordered<_>>();
+    let mut findings = BTreeMap::new();
+    while let Some((node, answer)) = answers.next().await {
+        let finding = match answer {
+            Ok(status) if status.cluster != first.cluster => "belongs to another cluster".to_owned(),
+            Ok(status) if status.leader.is_some() => return Ok(status),
+            Ok(status) => format!("runs without a leader (term {}, applied {})", status.term, status.applied),
+            Err(CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. }) => {
+                format!("does not answer: {reason}")
+            }
+            Err(CallError::Refused(problem)) => format!("refuses: {problem}"),
+        };
+        findings.insert(node.node, format!("metadata node {} at {} {finding}", node.node, node.address));
     }
-    None
+    Err(findings.into_values().collect())
 }
 
 /// Promotes a metadata node from learner to voter.

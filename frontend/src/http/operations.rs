@@ -14,6 +14,7 @@ use super::api::Api;
 use super::cluster;
 use super::problem::Failure;
 use crate::append::draining;
+use crate::health::Status;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Health {
@@ -27,6 +28,8 @@ pub(super) async fn health() -> Json<Health> {
 }
 
 /// Reports whether the frontend can serve requests, or the reason why not.
+///
+/// A frontend that cannot reach the object store is not ready, unless no other one can. Its status is then `degraded`.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "readiness", tag = "operations",
     responses((status = 200, description = "The frontend is ready", body = Health), (status = 503, description = "The reason why not", body = carnax_core::problem::ProblemDocument))
@@ -35,16 +38,24 @@ pub(super) async fn readiness(State(api): State<Arc<Api>>) -> Result<Json<Health
     if api.draining.is_cancelled() {
         return Err(draining().into());
     }
-    // The object store is not checked: readiness probes must not cause S3 requests.
-    let status = cluster::view(&api.client).await?.metadata;
-    if status.cluster.is_none() {
+    // The object store is not asked: readiness probes must not cause S3 requests.
+    if let Some(problem) = api.health.get(Status::nodes_lost).or_else(|| api.health.get(Status::cut_off)) {
+        return Err(Failure(problem));
+    }
+    let view = cluster::view(&api.client).await?;
+    if view.metadata.cluster.is_none() {
         let detail = "metadata cluster not initialized";
         return Err(Failure(Problem::new(ErrorCode::Unavailable, detail)));
     }
-    if status.leader.is_none() {
-        return Err(Failure(Problem::new(ErrorCode::NoQuorum, "metadata cluster has no leader")));
+    if view.metadata.leader.is_none() {
+        let detail = ["metadata cluster has no leader".to_owned()].into_iter().chain(view.findings);
+        return Err(Failure(Problem::new(ErrorCode::NoQuorum, detail.collect::<Vec<_>>().join("; "))));
     }
-    Ok(Json(Health { status: "ready" }))
+    if let Some(problem) = api.health.get(Status::leader_lost) {
+        return Err(Failure(problem));
+    }
+    let is_degraded = api.health.get(Status::store_lost).is_some();
+    Ok(Json(Health { status: if is_degraded { "degraded" } else { "ready" } }))
 }
 
 /// Returns metrics in the Prometheus text format.

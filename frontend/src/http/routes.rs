@@ -17,6 +17,7 @@ use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
 use carnax_core::problem::Problem;
+use futures::StreamExt;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderMap, Uri};
@@ -35,6 +36,10 @@ use super::{
 use crate::access::{Access, CACHE_TTL, Caller, SignedRead};
 use crate::config::Role;
 use crate::console;
+use crate::health::Status;
+
+/// The routes that explain an outage of the metadata nodes, and therefore answer during one.
+const DIAGNOSIS_PATHS: [&str; 2] = ["/metrics", "/v1/cluster"];
 
 /// The permission that a route requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -182,7 +187,7 @@ async fn guard(
         Ok(permit) => permit,
         Err(problem) => return Failure(problem).into_response(),
     };
-    let caller = match authorize(&api.access, request.uri(), request.headers(), permission, &path).await {
+    let caller = match admit(api, request.uri(), request.headers(), permission, &path).await {
         Ok(caller) => caller,
         Err(problem) => return Failure(problem).into_response(),
     };
@@ -201,10 +206,12 @@ async fn guard(
     {
         return Failure(problem).into_response();
     }
-    if is_stream(&response) {
-        keep_checking(response, Arc::clone(api), caller, permit, permission, path)
-    } else {
-        response
+    if !is_stream(&response) {
+        return response;
+    }
+    match api.health.get(Status::cut_off) {
+        Some(problem) => Failure(problem).into_response(),
+        None => keep_checking(response, Arc::clone(api), caller, permit, permission, path),
     }
 }
 
@@ -225,16 +232,22 @@ impl Path {
     }
 }
 
-async fn authorize(
-    access: &Access,
+/// Returns the caller of a request, if it has the permission and the frontend can serve it.
+async fn admit(
+    Api { access, health, .. }: &Api,
     uri: &Uri,
     headers: &HeaderMap,
     permission: Permission,
     path: &Path,
 ) -> Result<Caller, Problem> {
+    let is_diagnosis = DIAGNOSIS_PATHS.contains(&uri.path());
+    if !is_diagnosis && let Some(problem) = health.get(Status::cut_off_from_nodes) {
+        return Err(problem);
+    }
     let signed = if permission == ReadUrl { signed_read(uri, path)? } else { None };
     let caller = match signed {
         Some(read) => access.authenticate_url(read).await?,
+        None if is_diagnosis => access.authenticate_for_diagnosis(headers, health).await?,
         None => access.authenticate(headers).await?,
     };
     check(&caller, permission, path)?;
@@ -277,7 +290,8 @@ fn is_stream(response: &Response) -> bool {
     kind.is_some_and(|kind| kind.as_bytes().starts_with(content_type::EVENT_STREAM.as_bytes()))
 }
 
-/// Checks the permission of the caller of a stream until the stream ends.
+/// Checks the permission of the caller of a stream until the stream ends. Ends it when the frontend is cut off, so that
+/// the client reconnects to another one.
 fn keep_checking(
     response: Response,
     api: Arc<Api>,
@@ -288,6 +302,7 @@ fn keep_checking(
 ) -> Response {
     let (parts, body) = response.into_parts();
     let shutdown = api.draining.clone();
+    let health = api.health.clone();
     let checks = futures::stream::unfold((api, caller, path, permit), move |stream| async move {
         tokio::time::sleep(CACHE_TTL).await;
         let (api, caller, path, _) = &stream;
@@ -295,6 +310,7 @@ fn keep_checking(
         Some((checked, stream))
     });
     let chunks = while_permitted(body.into_data_stream(), checks, shutdown);
+    let chunks = chunks.take_until(async move { health.when(Status::cut_off).await });
     Response::from_parts(parts, Body::from_stream(chunks))
 }
 

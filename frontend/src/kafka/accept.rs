@@ -62,10 +62,11 @@ async fn accept(server: &Arc<KafkaServer>, mut listener: Box<dyn Listener>, conn
         connections.spawn(async move {
             let gauge = server.api.metrics.kafka.connections.clone();
             gauge.inc();
-            let abort = server.shutdown.abort.clone();
             tokio::select! {
-                () = connection::serve(server, stream, peer.ip()) => {}
-                () = abort.cancelled() => {}
+                biased;
+                () = server.brokers.dismissed() => {}
+                () = server.shutdown.abort.cancelled() => {}
+                () = connection::serve(Arc::clone(&server), stream, peer.ip()) => {}
             }
             gauge.dec();
             drop(permit);

@@ -12,12 +12,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::broker::AdvertisedAddress;
 use super::broker_list::{BrokerList, KnownFrontends};
+use crate::health::{Health, Status};
 use crate::metadata_client::{CommandError, MetadataClient};
 
 /// Timeout of an announcement.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time until all frontends have learned that another one leaves.
 const LEAVE_WAIT: Duration = ANNOUNCE_INTERVAL.saturating_add(Duration::from_secs(1));
+/// How long a connection lasts while the frontend is withdrawn because of the object store. Meanwhile, the client can ask
+/// for the other brokers, and they learn of the withdrawal.
+const WITHDRAWN_CONNECTION_TIME: Duration = ANNOUNCE_INTERVAL;
 
 /// The brokers as this frontend describes them.
 #[derive(Debug)]
@@ -26,6 +30,7 @@ pub(super) struct Brokers {
     node_id: i32,
     /// A random number for the process.
     process: u64,
+    health: Health,
     known: Mutex<KnownFrontends>,
     /// `None` until the first announcement has succeeded or failed.
     list: watch::Sender<Option<Arc<BrokerList>>>,
@@ -33,12 +38,18 @@ pub(super) struct Brokers {
 
 impl Brokers {
     /// An empty zone is none: deployments take it from labels that may be missing.
-    pub(super) fn new(address: &AdvertisedAddress, zone: Option<String>, process: u64) -> Self {
+    pub(super) fn new(
+        address: &AdvertisedAddress,
+        zone: Option<String>,
+        process: u64,
+        health: Health,
+    ) -> Self {
         let zone = zone.filter(|zone| !zone.is_empty());
         Self {
             own: LiveFrontend { address: address.to_string(), zone },
             node_id: address.node_id(),
             process,
+            health,
             known: Mutex::default(),
             list: watch::Sender::new(None),
         }
@@ -60,12 +71,27 @@ impl Brokers {
         self.node_id
     }
 
+    /// Waits until a connection must be closed, so that its client moves to another frontend. An error code would not
+    /// move a client that reaches this frontend through a load balancer.
+    pub(super) async fn dismissed(&self) {
+        loop {
+            self.health.when(Status::withdrawn).await;
+            // Without a metadata leader, the frontend can describe neither topics nor the current brokers.
+            let _ = timeout(WITHDRAWN_CONNECTION_TIME, self.health.when(Status::leader_lost)).await;
+            if self.health.get(Status::withdrawn).is_some() {
+                return;
+            }
+        }
+    }
+
     /// Repeats the announcement until `leaving` is cancelled. Then tells the other frontends, so that clients that ask
-    /// them no longer learn this one, and waits until they know.
+    /// them no longer learn this one, and waits until they know. A withdrawn frontend is not listed either.
     pub(super) async fn run(&self, client: &MetadataClient, leaving: &CancellationToken) {
         while !leaving.is_cancelled() {
-            self.announce(client, false).await;
+            let mut health = self.health.changes();
+            self.announce(client, self.health.get(Status::withdrawn).is_some()).await;
             tokio::select! {
+                _ = health.changed() => {}
                 () = sleep(ANNOUNCE_INTERVAL) => {}
                 () = leaving.cancelled() => {}
             }
@@ -105,7 +131,9 @@ mod tests {
     #[test]
     fn an_empty_zone_is_none() {
         let address = "frontend-1:9092".parse().unwrap();
-        let zone = |name: &str| Brokers::new(&address, Some(name.to_owned()), 1).zone().map(str::to_owned);
+        let zone = |name: &str| {
+            Brokers::new(&address, Some(name.to_owned()), 1, Health::default()).zone().map(str::to_owned)
+        };
         assert_eq!(zone(""), None);
         assert_eq!(zone("a"), Some("a".to_owned()));
     }

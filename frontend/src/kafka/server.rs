@@ -51,7 +51,8 @@ impl KafkaServer {
         token_requirement: TokenRequirement,
         shutdown: Shutdown,
     ) -> Self {
-        let brokers = Brokers::new(address, api.settings.kafka.zone.clone(), api.entropy.next_u64());
+        let zone = api.settings.kafka.zone.clone();
+        let brokers = Brokers::new(address, zone, api.entropy.next_u64(), api.health.clone());
         let request_memory = Arc::new(Semaphore::new(REQUEST_MEMORY_BYTES));
         Self { api, brokers, token_requirement, request_memory, cluster: Cluster::default(), shutdown }
     }

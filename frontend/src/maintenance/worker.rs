@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use carnax_core::error_code::ErrorCode;
 use carnax_platform::entropy::Entropy;
 use carnax_queue::{Queues, RECEIVE_WAIT_MAX, Receive};
 use tokio_util::sync::CancellationToken;
@@ -33,7 +34,7 @@ impl Worker {
         let mut failures: u32 = 0;
         loop {
             let result = match &self.queue {
-                None => self.run_jobs(&stop).await,
+                None => self.run_jobs(&stop).await.map_err(Into::into),
                 Some(url) => self.run_jobs_on_message(url, &stop).await,
             };
             let pause = match result {
@@ -44,7 +45,11 @@ impl Worker {
                 Err(error) => {
                     let pause = RETRY_DELAY_MIN.saturating_mul(1 << failures.min(10)).min(RETRY_DELAY_MAX);
                     failures = failures.saturating_add(1);
-                    tracing::warn!(error, ?pause, "maintenance failed, retrying");
+                    match error.downcast_ref() {
+                        // The health monitor logs this outage once.
+                        Some(MaintenanceError::Metadata(problem)) if problem.code == ErrorCode::NoQuorum => {}
+                        _ => tracing::warn!(%error, ?pause, "maintenance failed, retrying"),
+                    }
                     pause
                 }
             };
@@ -58,7 +63,7 @@ impl Worker {
         }
     }
 
-    async fn run_jobs(&self, stop: &CancellationToken) -> Result<Duration, String> {
+    async fn run_jobs(&self, stop: &CancellationToken) -> Result<Duration, MaintenanceError> {
         match self.maintenance.run_due_jobs_until(stop).await {
             Ok(totals) => Ok(totals.next_poll_after.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)),
             Err(error @ MaintenanceError::OtherIncarnation { .. }) => {
@@ -66,22 +71,21 @@ impl Worker {
                 stop.cancelled().await;
                 Ok(Duration::ZERO)
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error),
         }
     }
 
     /// Waits for a message, and deletes it after all due jobs are finished.
-    async fn run_jobs_on_message(&self, url: &str, stop: &CancellationToken) -> Result<Duration, String> {
-        let text = |error: carnax_queue::QueueError| error.to_string();
-        let queue = self.queues.open(url).await.map_err(text)?;
+    async fn run_jobs_on_message(&self, url: &str, stop: &CancellationToken) -> anyhow::Result<Duration> {
+        let queue = self.queues.open(url).await?;
         let request = Receive { messages_max: 1, wait: RECEIVE_WAIT_MAX, visibility: VISIBILITY };
         let received = tokio::select! {
             () = stop.cancelled() => return Ok(Duration::ZERO),
-            received = queue.receive(request) => received.map_err(text)?,
+            received = queue.receive(request) => received?,
         };
         let Some(message) = received.first() else { return Ok(Duration::ZERO) };
         self.run_jobs(stop).await?;
-        queue.delete(std::slice::from_ref(&message.receipt)).await.map_err(text)?;
+        queue.delete(std::slice::from_ref(&message.receipt)).await?;
         Ok(Duration::ZERO)
     }
 }

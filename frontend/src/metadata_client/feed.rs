@@ -6,6 +6,9 @@
 //! A node reports only the subscribed partitions ([`subscription`]). A request registers and plans at once, without
 //! waiting for the subscription. It is woken when the node confirms the partition, because earlier commits may have
 //! been missed. Nodes of earlier versions do not support subscriptions and report every commit.
+//!
+//! The feed moves with the queries: a node that cannot answer them may be partitioned from the others, and then has
+//! nothing to report.
 
 mod subscription;
 
@@ -16,17 +19,18 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::metadata::{CommitNotice, WatchCommits, WatchPartitions, WatchedSubject};
-use carnax_platform::rpc::{CallError, ReplyStream};
+use carnax_platform::rpc::{CallError, Channel, ReplyStream};
 use futures::StreamExt;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::MetadataClient;
+use crate::deliberate_bugs::{DeliberateBug, DeliberateBugs};
 use subscription::Subscription;
 
 const RECONNECT_MIN: Duration = Duration::from_millis(50);
-const RECONNECT_MAX: Duration = Duration::from_secs(2);
+const RECONNECT_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of changed partitions tracked per waiter; beyond it, all partitions count as changed.
 const CHANGED_MAX: usize = 1_000;
 /// A partition stays subscribed for one to two of these periods after the last request that waited for it.
@@ -44,6 +48,7 @@ pub(crate) struct CommitFeed {
     open: watch::Sender<bool>,
     /// Notified when a subject must be added to the subscription.
     subscribe: Notify,
+    bugs: DeliberateBugs,
 }
 
 #[derive(Debug, Default)]
@@ -80,6 +85,15 @@ pub(crate) struct Registration {
 }
 
 impl CommitFeed {
+    pub(crate) fn new(bugs: DeliberateBugs) -> Self {
+        Self { bugs, ..Self::default() }
+    }
+
+    /// Makes all waiting requests query again.
+    pub(crate) fn wake_all(&self) {
+        self.waiters().wake_all();
+    }
+
     /// Registers for one partition or all partitions of a topic.
     ///
     /// The registration reports every commit that is missing in a plan queried after this call.
@@ -137,32 +151,40 @@ impl CommitFeed {
         let _ = self.open.subscribe().wait_for(|open| !open).await.map(drop);
     }
 
-    /// Opens the feed and reconnects with backoff.
+    /// Opens the feed at the current node of the client, and at the next one whenever it ends, with backoff.
     async fn stay_open(&self, client: &MetadataClient) {
+        let stays = self.bugs.makes(DeliberateBug::FeedStaysOnIsolatedNode);
         let mut delay = RECONNECT_MIN;
+        let (mut index, mut node) = client.current();
         loop {
-            let result = match self.open(client).await {
-                Ok(feed) => {
-                    delay = RECONNECT_MIN;
-                    match feed {
-                        Feed::Subscribed(notices, changes) => {
-                            self.follow_subscription(notices, &changes).await
-                        }
-                        Feed::AllCommits(notices) => self.follow_all_commits(notices).await,
-                    }
+            let follow = async {
+                let feed = self.open(&node, client.settings.try_timeout).await?;
+                delay = RECONNECT_MIN;
+                match feed {
+                    Feed::Subscribed(notices, changes) => self.follow_subscription(notices, &changes).await,
+                    Feed::AllCommits(notices) => self.follow_all_commits(notices).await,
                 }
-                Err(error) => Err(error),
             };
-            if let Err(error) = result {
-                tracing::debug!(%error, "commit feed interrupted, reconnecting");
+            let result = tokio::select! {
+                biased;
+                () = client.switched_from(index), if !stays => Ok(()),
+                result = follow => result,
+            };
+            tracing::debug!(?result, "commit feed ended, reconnecting");
+            let keeps_node = stays && matches!(result, Ok(()) | Err(CallError::Refused(_)));
+            if !keeps_node {
+                client.switch_from(index);
             }
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(RECONNECT_MAX);
+            if !keeps_node {
+                (index, node) = client.current();
+            }
         }
     }
 
     /// Opens a feed of the subscribed partitions, or of all commits if the node has an earlier version.
-    async fn open(&self, client: &MetadataClient) -> Result<Feed, CallError> {
+    async fn open(&self, node: &Channel, timeout: Duration) -> Result<Feed, CallError> {
         // Only one change is in flight at a time, so the channel is never full.
         let (changes, requests) = mpsc::channel(1);
         let _ = changes.try_send(self.waiters().resubscribe());
@@ -170,10 +192,10 @@ impl CommitFeed {
             let change = requests.recv().await?;
             Some((change, requests))
         });
-        match client.bidirectional::<WatchPartitions>(requests).await {
+        match node.bidirectional::<WatchPartitions>(requests, timeout).await {
             Ok(notices) => Ok(Feed::Subscribed(notices, changes)),
             Err(error) if error.code() == ErrorCode::RouteNotFound => {
-                Ok(Feed::AllCommits(client.stream(WatchCommits {}).await?))
+                Ok(Feed::AllCommits(node.stream(WatchCommits {}, timeout).await?))
             }
             Err(error) => Err(error),
         }

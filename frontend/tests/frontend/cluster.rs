@@ -112,7 +112,18 @@ async fn the_status_of_the_leader_counts_not_that_of_a_disconnected_node() {
     assert!(cluster["reasons"][0].as_str().unwrap().starts_with("no metadata leader"), "{cluster}");
     frontend.get("/readyz").await.problem("no_quorum");
 
+    // Without any leader, the reasons say what each node reports.
     let address = start_closing_server().await;
+    let third = statuses.0.lock().unwrap()[&1].nodes[2].address.clone();
+    statuses.change(1, |status| (status.leader, status.nodes[2].address) = (None, address.clone()));
+    let reasons = frontend.get("/v1/cluster").await.json()["reasons"].to_string();
+    let not_ready = frontend.get("/readyz").await.problem("no_quorum")["detail"].to_string();
+    for text in [reasons, not_ready] {
+        assert_eq!(text.matches("runs without a leader (term 1, applied 40)").count(), 2, "{text}");
+        assert!(text.contains(&format!("metadata node 3 at {address} does not answer")), "{text}");
+    }
+    statuses.change(1, |status| (status.leader, status.nodes[2].address) = (Some(NodeId(2)), third));
+
     statuses.change(1, |status| status.nodes[1].address = address);
     let cluster = frontend.get("/v1/cluster").await.json();
     assert!(

@@ -1,11 +1,11 @@
-//! The frontends that serve Kafka clients. Until a test enables the list, the node answers like an earlier version.
+//! The frontends that serve Kafka clients, and those that work. Until a test enables them, the node answers like an earlier version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{AnnounceFrontend, LiveFrontend, LiveFrontends};
+use carnax_core::metadata::{AnnounceFrontend, HealthReported, LiveFrontend, LiveFrontends, ReportHealth};
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::Router;
 
@@ -15,6 +15,7 @@ use super::{FakeMetadata, Inner};
 pub(super) struct Frontends {
     is_enabled: AtomicBool,
     live: Mutex<BTreeMap<u64, LiveFrontend>>,
+    working: Mutex<BTreeSet<u64>>,
 }
 
 impl FakeMetadata {
@@ -24,10 +25,21 @@ impl FakeMetadata {
 }
 
 impl Frontends {
+    fn check_enabled(&self) -> Result<(), Problem> {
+        let is_enabled = self.is_enabled.load(Ordering::SeqCst);
+        is_enabled.then_some(()).ok_or_else(|| Problem::new(ErrorCode::RouteNotFound, "unknown call"))
+    }
+
+    fn report(&self, report: &ReportHealth) -> HealthReported {
+        let mut working = self.working.lock().unwrap();
+        working.remove(&report.process);
+        let others_work = Some(!working.is_empty());
+        working.extend(report.works.then_some(report.process));
+        HealthReported { others_work }
+    }
+
     fn announce(&self, request: AnnounceFrontend) -> Result<LiveFrontends, Problem> {
-        if !self.is_enabled.load(Ordering::SeqCst) {
-            return Err(Problem::new(ErrorCode::RouteNotFound, "unknown call"));
-        }
+        self.check_enabled()?;
         let AnnounceFrontend { process, address, zone, leaving } = request;
         let mut live = self.live.lock().unwrap();
         if leaving {
@@ -42,6 +54,11 @@ impl Frontends {
 }
 
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
+    let router = router.unary(super::handler(inner, |inner: &Inner, report: &ReportHealth| {
+        inner.frontends.check_enabled()?;
+        inner.check_quorum()?;
+        Ok(inner.frontends.report(report))
+    }));
     let inner = Arc::clone(inner);
     router.unary(move |request: AnnounceFrontend| {
         let inner = Arc::clone(&inner);

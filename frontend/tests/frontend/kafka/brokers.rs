@@ -1,4 +1,7 @@
-//! Goal: several frontends are the brokers of a cluster, and one can stop without an error for its clients.
+//! Goal: several frontends are the brokers of a cluster, and one can stop without an error for its clients. A
+//! frontend that cannot work sends its clients to the others.
+
+mod withdrawal;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
