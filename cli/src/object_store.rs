@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use carnax_object_store::{ObjectStore, ObjectStoreError, ObjectStoreSettings, ObjectStoreUrl};
+use carnax_object_store::{
+    ObjectStore, ObjectStoreError, ObjectStoreSettings, ObjectStoreUrl, S3Settings, S3Store,
+};
 use clap::Args;
 
 #[derive(Debug, Clone, Copy, Args)]
@@ -19,5 +21,11 @@ impl S3Options {
             &ObjectStoreSettings { s3_path_style: self.s3_path_style, s3_hedging: false },
         )
         .await
+    }
+
+    pub(crate) async fn open_bucket(self, bucket: &str, prefix: &str) -> S3Store {
+        let mut settings = S3Settings::default();
+        settings.path_style = self.s3_path_style;
+        S3Store::open(bucket, prefix, settings).await
     }
 }

@@ -4,6 +4,8 @@
 mod connections;
 #[path = "cli/dev.rs"]
 mod dev;
+#[path = "cli/doctor.rs"]
+mod doctor;
 #[path = "cli/mirror.rs"]
 mod mirror;
 #[path = "cli/mirror_failures.rs"]

@@ -53,4 +53,4 @@ pub use store::{
 };
 pub use url::{InvalidObjectStoreUrl, ObjectStoreUrl};
 pub use verb::Verb;
-pub use version::Version;
+pub use version::{NoncurrentVersions, Version};

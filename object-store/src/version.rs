@@ -27,3 +27,14 @@ impl fmt::Debug for Version {
         write!(f, "Version({})", self.0)
     }
 }
+
+/// How long a bucket keeps deleted objects as noncurrent versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoncurrentVersions {
+    /// Versioning was never enabled.
+    None,
+    /// A lifecycle rule deletes them after this many days.
+    ExpireAfterDays(i32),
+    /// No lifecycle rule applies to all objects of the store.
+    KeptForever,
+}

@@ -17,7 +17,8 @@ use crate::parse;
 
 /// Long enough for the election of a leader. After that, an answer is more useful than a retry.
 const STATUS_TIMEOUT_MAX: Duration = Duration::from_secs(5);
-const READY_TIMEOUT_MAX: Duration = Duration::from_secs(1);
+/// Long enough for a frontend to wait for metadata nodes that do not answer.
+const READY_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Cluster {
@@ -135,8 +136,8 @@ impl Cluster {
     }
 }
 
-/// Describes the cluster. Without a quorum, frontends cannot verify the access token, but they report the cause without
-/// one.
+/// Describes the cluster. Without a quorum, frontends cannot verify an access token that was not in use, but they report
+/// the cause and the state of each node without one.
 async fn status(global: &GlobalOptions) -> anyhow::Result<ClusterResponse> {
     let error = match global.with_timeout_max(STATUS_TIMEOUT_MAX).client()?.admin().cluster().await {
         Err(error) if error.retryable() => error,

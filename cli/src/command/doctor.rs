@@ -1,28 +1,34 @@
 //! `carnax doctor`: checks all parts that a record passes through, and states what to do about each failure.
 
+mod findings;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
-use carnax::{Client, ClusterResponse, Record, Start, Timestamp};
+use carnax::{Client, ClusterResponse, Record, RequestError, Start, Timestamp};
 use carnax_core::cluster_document;
+use carnax_core::error_code::ErrorCode;
 use carnax_core::metadata::NodeRole;
 use carnax_core::object_key::BOOTSTRAP;
 use carnax_object_store::{
-    GetRange, ObjectStore, ObjectStoreError, ObjectStoreUrl, check_conditional_writes,
+    GetRange, NoncurrentVersions, ObjectStore, ObjectStoreError, ObjectStoreUrl, check_conditional_writes,
 };
 use carnax_platform::entropy::{Entropy, SystemEntropy};
 use clap::Args;
-use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::clock::now;
 use crate::object_store::S3Options;
 use crate::options::GlobalOptions;
 use crate::output::Output;
+use findings::Findings;
 
 const PROBE: &str = "carnax doctor was here";
+const READ_ONLY: &str = "requires writes, and --read-only is set";
+const START_NODES: &str = "start the missing metadata nodes; a majority of the voters must run and reach each other, \
+    and the frontends must reach them";
 /// For each check of an unreachable frontend. A deployment is expected to run.
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 const READY_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -47,103 +53,45 @@ pub(crate) struct Doctor {
     read_only: bool,
 }
 
-#[derive(Debug, Serialize)]
-struct Finding {
-    check: String,
-    ok: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    skipped: bool,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    detail: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    advice: Option<&'static str>,
-}
-
-/// Prints each finding at once and counts the failures.
-struct Findings<'a> {
-    out: &'a mut Output,
-    failures: usize,
-    /// Determines the exit code.
-    first_failure: Option<anyhow::Error>,
-}
-
-impl Findings<'_> {
-    fn add(
-        &mut self,
-        check: &str,
-        result: anyhow::Result<String>,
-        advice: &'static str,
-    ) -> anyhow::Result<()> {
-        let check = check.to_owned();
-        match result {
-            Ok(detail) => self.print(&Finding { check, ok: true, skipped: false, detail, advice: None }),
-            Err(error) => {
-                let detail = format!("{error:#}");
-                self.failures += 1;
-                self.first_failure.get_or_insert(error);
-                self.print(&Finding { check, ok: false, skipped: false, detail, advice: Some(advice) })
-            }
-        }
-    }
-
-    /// Reports a check that `--read-only` omits.
-    fn skip(&mut self, check: &str) -> anyhow::Result<()> {
-        let detail = "requires writes, and --read-only is set".to_owned();
-        self.print(&Finding { check: check.to_owned(), ok: true, skipped: true, detail, advice: None })
-    }
-
-    fn print(&mut self, finding: &Finding) -> anyhow::Result<()> {
-        self.out.document(finding, description)?;
-        self.out.flush()?;
-        Ok(())
-    }
-}
-
-fn description(finding: &Finding) -> String {
-    let state = match finding {
-        Finding { skipped: true, .. } => "skip",
-        Finding { ok: true, .. } => "ok  ",
-        Finding { ok: false, .. } => "FAIL",
-    };
-    let advice = finding.advice.map(|advice| format!("\n         to do: {advice}")).unwrap_or_default();
-    format!("{state}  {}: {}{advice}\n", finding.check, finding.detail)
-}
-
 impl Doctor {
     pub(crate) async fn run(self, global: &GlobalOptions, out: &mut Output) -> anyhow::Result<()> {
         let connect_timeout = global.connect_timeout.min(CONNECT_TIMEOUT_MAX);
         let global = &GlobalOptions { connect_timeout, ..global.clone() };
         wait_for_formation(global).await;
-        let mut findings = Findings { out, failures: 0, first_failure: None };
+        let mut findings = Findings::new(out);
         for endpoint in &global.endpoint {
-            let advice =
-                "start a frontend at this address, correct --endpoint, or check the log of the frontend";
-            findings.add(&format!("endpoint {endpoint}"), check_ready(global, endpoint).await, advice)?;
+            let ready = check_ready(global, endpoint).await;
+            let advice = advice_for(ready.as_ref().err().and_then(anyhow::Error::downcast_ref));
+            findings.add(&format!("endpoint {endpoint}"), ready, advice)?;
         }
         let cluster = global.with_timeout_max(READY_TIMEOUT_MAX).client()?.admin().cluster().await;
         let quorum = cluster.as_ref().map_err(|error| error.clone().into()).and_then(check_quorum);
-        let advice =
-            "start the missing metadata nodes; a majority of the voters must run and reach each other";
+        let advice = cluster.as_ref().map_or_else(|error| advice_for(Some(error)), |_| START_NODES);
         findings.add("metadata quorum", quorum, advice)?;
+        if let Ok(cluster) = &cluster
+            && cluster.metadata.leader.is_some()
+            && !cluster.reasons.is_empty()
+        {
+            findings.warn("cluster", &cluster.reasons.join("; "), "see docs/troubleshooting.md")?;
+        }
         if let Some(url) = &self.object_store {
             self.check_store(url, &mut findings).await?;
-            let same = cluster.map_err(Into::into).and_then(|cluster| check_same_store(&cluster, url));
+            self.check_versions(url, &mut findings).await?;
             let advice = "use the same object store for the frontends and this command";
+            let advice = cluster.as_ref().map_or_else(|error| advice_for(Some(error)), |_| advice);
+            let same = cluster.map_err(Into::into).and_then(|cluster| check_same_store(&cluster, url));
             findings.add("object store of the frontends", same, advice)?;
         }
         if self.read_only {
-            findings.skip("append and fetch")?;
-            findings.skip("clock")?;
+            findings.skip("append and fetch", READ_ONLY)?;
+            findings.skip("clock", READ_ONLY)?;
         } else {
             // After a failure, the append is expected to fail too, and should not delay the report.
-            let timeout_max = if findings.failures > 0 { READY_TIMEOUT_MAX } else { global.timeout };
+            let timeout_max = if findings.has_failures() { READY_TIMEOUT_MAX } else { global.timeout };
             let client = global.with_timeout_max(timeout_max).client()?;
             check_append_and_fetch(&client, &mut findings).await?;
         }
-        match findings.first_failure {
-            None => Ok(()),
-            Some(error) => Err(error.context(format!("{} checks failed, first failure", findings.failures))),
-        }
+        findings.finish()
     }
 
     async fn check_store(&self, url: &ObjectStoreUrl, findings: &mut Findings<'_>) -> anyhow::Result<()> {
@@ -157,7 +105,7 @@ impl Doctor {
         };
         if self.read_only {
             findings.add(STORE_CHECK, read_probe(&*store, url).await, advice)?;
-            return findings.skip(CONDITIONAL_CHECK);
+            return findings.skip(CONDITIONAL_CHECK, READ_ONLY);
         }
         let written = write_probe(&*store, url).await;
         let writable = written.is_ok();
@@ -172,12 +120,48 @@ impl Doctor {
         findings.add(CONDITIONAL_CHECK, result.map(detail).map_err(Into::into), advice)
     }
 
+    /// Checks that a bucket does not keep deleted objects for ever.
+    async fn check_versions(&self, url: &ObjectStoreUrl, findings: &mut Findings<'_>) -> anyhow::Result<()> {
+        const CHECK: &str = "deleted objects";
+        let ObjectStoreUrl::S3 { bucket, prefix } = url else { return Ok(()) };
+        let store = self.s3.open_bucket(bucket, prefix).await;
+        match tokio::time::timeout(READY_TIMEOUT_MAX, store.noncurrent_versions()).await {
+            Ok(Ok(NoncurrentVersions::None)) => findings.pass(CHECK, "are not kept: the bucket has no versioning"),
+            Ok(Ok(NoncurrentVersions::ExpireAfterDays(days))) => {
+                findings.pass(CHECK, &format!("are kept as noncurrent versions for {days} days"))
+            }
+            Ok(Ok(NoncurrentVersions::KeptForever)) => findings.warn(
+                CHECK,
+                "stay readable and are billed for ever: the bucket has versioning, but noncurrent versions do not expire",
+                "add a lifecycle rule that expires all noncurrent versions (docs/deployment.md, \"Object store\")",
+            ),
+            Ok(Err(_)) | Err(_) => {
+                findings.skip(CHECK, "versioning and lifecycle rules are not readable, which Carnax does not need")
+            }
+        }
+    }
+
     async fn open_store(&self, url: &ObjectStoreUrl) -> anyhow::Result<Arc<dyn ObjectStore>> {
         // Opening a folder creates it.
         if let (true, ObjectStoreUrl::Folder(path)) = (self.read_only, url) {
             ensure!(path.is_dir(), "folder not found: {}", path.display());
         }
         Ok(self.s3.open(url).await?)
+    }
+}
+
+/// What to do about a failed request. A frontend that answers with a problem is running.
+fn advice_for(error: Option<&RequestError>) -> &'static str {
+    match error.filter(|error| error.problem().is_some()) {
+        None => "start a frontend at this address, correct --endpoint, or check the log of the frontend",
+        Some(error) if error.is(ErrorCode::NoQuorum) => START_NODES,
+        Some(error) if error.is(ErrorCode::ObjectStoreUnavailable) => {
+            "check the network, credentials and permissions with which this frontend reaches the object store"
+        }
+        Some(error) if error.is(ErrorCode::Unauthenticated) || error.is(ErrorCode::Forbidden) => {
+            "set CARNAX_TOKEN to a token that may describe the cluster"
+        }
+        Some(_) => "the frontend is running: check its log",
     }
 }
 
@@ -248,7 +232,9 @@ async fn check_ready(global: &GlobalOptions, endpoint: &str) -> anyhow::Result<S
 
 fn check_quorum(cluster: &ClusterResponse) -> anyhow::Result<String> {
     let voters = voters(cluster);
-    let Some(leader) = cluster.metadata.leader else { bail!("no leader among {voters} voters") };
+    let Some(leader) = cluster.metadata.leader else {
+        bail!("no leader among {voters} voters: {}", cluster.reasons.join("; "))
+    };
     let expected = expected_voters(cluster);
     ensure!(expected > 0, "the cluster is forming");
     ensure!(

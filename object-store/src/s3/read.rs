@@ -1,5 +1,7 @@
 //! Reads, heads and lists objects.
 
+mod versions;
+
 use aws_sdk_s3::operation::get_object::GetObjectOutput;
 use aws_sdk_s3::types::ChecksumMode;
 use bytes::Bytes;

@@ -1,0 +1,109 @@
+//! Goal: `carnax doctor` gives advice that fits the cause, and finds buckets that keep deleted objects for ever.
+//! Method: servers on loopback with fixed responses, in place of a frontend and of S3.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+/// Starts a server that chooses the status and the body of each response by the request line.
+fn serve(respond: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("free port");
+    let endpoint = format!("http://{}", listener.local_addr().expect("address"));
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let (status, body) = respond(head.first().map_or("", String::as_str));
+            let kind = if body.starts_with('{') { "application/problem+json" } else { "application/xml" };
+            let length = body.len();
+            let headers = format!("connection: close\r\ncontent-type: {kind}\r\ncontent-length: {length}");
+            let _ = write!(&stream, "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}");
+        }
+    });
+    endpoint
+}
+
+/// A frontend that is ready or not, and wants a token for everything else.
+fn frontend(not_ready: &'static str) -> String {
+    serve(move |request| {
+        let (status, code) =
+            if request.contains("/readyz") { (503, not_ready) } else { (401, "unauthenticated") };
+        let problem = json!({
+            "type": "about:blank", "title": code, "status": status, "code": code, "detail": "test",
+            "retryable": false, "side_effects": "none",
+        });
+        (status, problem.to_string())
+    })
+}
+
+/// Runs a read-only doctor and returns the finding of the check whose name begins with `check`.
+fn finding(frontend: &str, s3: Option<&str>, check: &str) -> Value {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_carnax"));
+    command.env_clear().args(["--endpoint", frontend, "--output", "json", "doctor", "--read-only"]);
+    if let Some(s3) = s3 {
+        command.args(["--object-store", "s3://bucket/logs/prod", "--s3-path-style"]).envs([
+            ("AWS_ENDPOINT_URL", s3),
+            ("AWS_REGION", "us-east-1"),
+            ("AWS_ACCESS_KEY_ID", "test"),
+            ("AWS_SECRET_ACCESS_KEY", "test"),
+            ("AWS_EC2_METADATA_DISABLED", "true"),
+        ]);
+    }
+    let stdout = super::text(&command.output().expect("program starts").stdout);
+    let mut findings = stdout.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    findings
+        .find(|finding| finding["check"].as_str().is_some_and(|name| name.starts_with(check)))
+        .expect(&stdout)
+}
+
+#[test]
+fn the_advice_for_a_running_frontend_names_what_it_lacks() {
+    for (code, check, advice) in [
+        ("no_quorum", "endpoint", "start the missing metadata nodes"),
+        ("object_store_unavailable", "endpoint", "reaches the object store"),
+        ("no_quorum", "metadata quorum", "CARNAX_TOKEN"),
+    ] {
+        let finding = finding(&frontend(code), None, check);
+        assert!(finding["advice"].to_string().contains(advice), "{finding}");
+    }
+}
+
+#[test]
+fn a_versioned_bucket_needs_a_rule_that_expires_all_noncurrent_versions() {
+    const WEEK: &str = "<NoncurrentDays>7</NoncurrentDays>";
+    let frontend = frontend("no_quorum");
+    let error = |status: u16, code: &str| (status, format!("<Error><Code>{code}</Code></Error>"));
+    let rule = |status: &str, filter: &str, expiry: &str| {
+        let expiry = format!("<NoncurrentVersionExpiration>{expiry}</NoncurrentVersionExpiration>");
+        let rule = format!("<Rule><Status>{status}</Status><Filter>{filter}</Filter>{expiry}</Rule>");
+        (200, format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>"))
+    };
+    let versioned = "<Status>Enabled</Status>";
+    let keeps_one = format!("{WEEK}<NewerNoncurrentVersions>1</NewerNoncurrentVersions>");
+    for (versioning, lifecycle, expected) in [
+        ("", error(403, "AccessDenied"), "ok"),
+        (versioned, rule("Enabled", "", WEEK), "ok"),
+        (versioned, rule("Enabled", "<Prefix>logs/</Prefix>", WEEK), "ok"),
+        (versioned, error(403, "AccessDenied"), "skipped"),
+        (versioned, error(404, "NoSuchLifecycleConfiguration"), "warning"),
+        (versioned, rule("Disabled", "", WEEK), "warning"),
+        (versioned, rule("Enabled", "<Prefix>logs/prod/1/</Prefix>", WEEK), "warning"),
+        (versioned, rule("Enabled", "<Tag><Key>a</Key><Value>b</Value></Tag>", WEEK), "warning"),
+        (versioned, rule("Enabled", "", &keeps_one), "warning"),
+    ] {
+        let case = format!("{versioning} {lifecycle:?}");
+        let s3 = serve(move |request| match request {
+            _ if request.contains("?versioning") => {
+                (200, format!("<VersioningConfiguration>{versioning}</VersioningConfiguration>"))
+            }
+            _ if request.contains("?lifecycle") => lifecycle.clone(),
+            _ => error(404, "NoSuchKey"),
+        });
+        let finding = finding(&frontend, Some(&s3), "deleted objects");
+        let state = ["warning", "skipped", "ok"].into_iter().find(|state| finding[state] == true);
+        assert_eq!(state, Some(expected), "{case}: {finding}");
+        assert_eq!(finding["advice"].is_string(), expected == "warning", "{case}: {finding}");
+    }
+}
