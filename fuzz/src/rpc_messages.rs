@@ -32,7 +32,7 @@ messages! {
     ListPages, PageList, DescribeMaintenance, MaintenanceDescription, PutWakeup, DeleteWakeup,
     DeletedWakeup, ListWakeups, WakeupList, WakeupDescription, JoinClassicGroup, ClassicJoin,
     SyncClassicGroup, ClassicSync, HeartbeatClassicGroup, ClassicHeartbeat, OpenKafkaProducer,
-    KafkaProducerOpened, AnnounceFrontend, LiveFrontends,
+    KafkaProducerOpened, AnnounceFrontend, LiveFrontends, ReportHealth, HealthReported,
 }
 
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(data: &[u8]) {

@@ -186,4 +186,6 @@ fn producer_and_frontend_calls_match_their_golden_files() {
     check("AnnounceFrontend", &announce);
     let frontend = LiveFrontend { address: announce.address, zone: announce.zone };
     check("LiveFrontends", &LiveFrontends { frontends: vec![frontend], complete: true });
+    check("ReportHealth", &ReportHealth { process: u64::MAX, works: true, serves_kafka: false });
+    check("HealthReported", &HealthReported { others_work: Some(true) });
 }
