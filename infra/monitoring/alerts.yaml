@@ -18,6 +18,14 @@ groups:
           summary: "{{ $labels.instance }} is down"
           description: "Prometheus has received no metrics from {{ $labels.instance }} ({{ $labels.job }}) for one minute."
 
+      - alert: CarnaxObjectStoreUnreachable
+        expr: carnax_frontend_object_store_unreachable == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the object store"
+          description: Its appends and fetches fail, and its clients use other frontends if these work. Its log has the reason.
+
       - alert: CarnaxDiskFull
         expr: carnax_metadata_disk_full == 1
         labels: { severity: critical }
