@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# The short versions of the tests in .ci/faults/, which use real processes and Kafka clients. Each file describes its long version.
+#
+# Needs a debug build and the Python package confluent-kafka. Tests whose programs or privileges are missing are reported and left out.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+programs=${CARGO_TARGET_DIR:-target}/debug
+export PYTHONDONTWRITEBYTECODE=1
+trap wait EXIT
+
+if command -v prometheus >/dev/null; then
+  # Mostly waits for a minute without a quorum.
+  python3 .ci/faults/alerts.py "$programs" --short &
+  alerts=$!
+else
+  echo "left out: the alerts (there is no prometheus)"
+fi
+if unshare --net sh -c 'ip link add test type bridge && nft add table ip test' 2>/dev/null; then
+  python3 .ci/faults/outages.py "$programs" --short
+else
+  echo "left out: the outages (they need root, ip and nft)"
+fi
+[[ -z ${alerts:-} ]] || wait "$alerts"

@@ -1,0 +1,21 @@
+"""Waits for conditions, with a deadline."""
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+DEADLINE_SECONDS = 150.0
+Result = TypeVar("Result")
+
+
+def wait_for(what: str, condition: Callable[[], Result | None], seconds: float = DEADLINE_SECONDS) -> Result:
+    """Returns the first result that is true. A server that cannot be reached counts as false."""
+    end, last = time.monotonic() + seconds, ""
+    while time.monotonic() < end:
+        try:
+            if result := condition():
+                return result
+        except OSError as error:
+            last = f" ({error})"
+        time.sleep(0.1)
+    raise AssertionError(f"{what}: not within {seconds:.0f} s{last}")
