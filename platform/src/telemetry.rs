@@ -10,6 +10,7 @@
 //! Other OpenTelemetry variables (`OTEL_SERVICE_NAME`, `OTEL_TRACES_SAMPLER`, `OTEL_RESOURCE_ATTRIBUTES` etc.) have
 //! their standard meaning.
 
+mod repeated;
 #[cfg(feature = "opentelemetry")]
 mod spans;
 
@@ -21,6 +22,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
+
+pub use repeated::RepeatedLine;
 
 const FILTER_VARIABLE: &str = "CARNAX_LOG";
 
@@ -62,7 +65,8 @@ pub struct Telemetry {
 }
 
 impl LogSettings {
-    /// Starts logging without spans. `filter` is the default of `CARNAX_LOG`.
+    /// Starts logging without spans. `filter` is the default of `CARNAX_LOG`. A target that it turns off stays off
+    /// unless the variable names it.
     ///
     /// # Errors
     /// See [`TelemetryError`].
@@ -109,8 +113,12 @@ impl LogSettings {
 
 fn filter(value: Option<String>, default: &str) -> Result<EnvFilter, TelemetryError> {
     let value = value.filter(|value| !value.is_empty()).unwrap_or_else(|| default.to_owned());
+    // Of two directives for the same target, the later one counts.
+    let mut directives: Vec<&str> =
+        default.split(',').filter(|directive| directive.ends_with("=off")).collect();
+    directives.push(&value);
     EnvFilter::builder()
-        .parse(&value)
+        .parse(directives.join(","))
         .map_err(|error| TelemetryError::Filter { reason: error.to_string(), value })
 }
 
@@ -152,5 +160,13 @@ mod tests {
         assert_eq!(filter(Some("debug".to_owned()), "warn").unwrap().to_string(), "debug");
         let error = filter(Some("carnax=loud".to_owned()), "warn").unwrap_err().to_string();
         assert!(error.contains("carnax=loud"), "{error}");
+    }
+
+    #[test]
+    fn a_target_that_is_off_by_default_stays_off_unless_it_is_named() {
+        let filter = |value: &str| filter(Some(value.to_owned()), "info,noisy=off").unwrap().to_string();
+        assert_eq!(filter(""), "noisy=off,info");
+        assert_eq!(filter("debug"), "noisy=off,debug");
+        assert_eq!(filter("info,noisy=warn"), "noisy=warn,info");
     }
 }

@@ -174,7 +174,7 @@ pub async fn serve_within(
         let accepted = listener.accept().await.map(|(connection, _)| connection);
         if let Err(error) = &accepted {
             // Usually caused by a lack of file descriptors. Waits for connections to close.
-            tracing::warn!(%error, "failed to accept connection");
+            crate::log_repeated!(warn, %error, "failed to accept connection");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         Some((accepted, listener))
