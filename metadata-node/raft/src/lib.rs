@@ -14,6 +14,7 @@
 
 mod applied_log;
 mod checkpoint;
+mod format;
 mod log_limit;
 mod log_store;
 mod membership;

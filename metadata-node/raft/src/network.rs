@@ -18,6 +18,7 @@ mod messages;
 mod read_index;
 mod server;
 mod snapshot;
+mod wire;
 
 pub(crate) use append::PurgeFloor;
 pub(crate) use client::Connections;

@@ -212,6 +212,14 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
+        // openraft can apply later entries while the installation is still queued. Readers must never see the state go
+        // back, so the node stops. It has these entries in its log.
+        if meta.last_log_id < self.applied {
+            let (end, applied) = (index_of(meta.last_log_id), index_of(self.applied));
+            return Err(invalid_data(format!(
+                "snapshot out of order: it ends at entry {end}, applied {applied}"
+            )));
+        }
         let (state, data) = self.store.install(meta.clone(), data).await?;
         check_level(&state, self.level_max)?;
         self.state = state;
@@ -292,5 +300,36 @@ impl NewestSnapshot {
     fn get(&self) -> Option<Snapshot> {
         let newest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         newest.clone().map(|(meta, snapshot)| Snapshot { meta, snapshot })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::entry::RaftEntry as _;
+
+    use super::*;
+    use crate::log_store::MemoryDisk;
+    use crate::types::{LeaderId, RaftEntry};
+
+    async fn machine_at(index: u64) -> StateMachine {
+        let store = SnapshotStore::Memory(MemoryDisk::new());
+        let (mut machine, _) = StateMachine::open(store, 0, FeatureLevel::CURRENT).unwrap();
+        let entry = |index| RaftEntry::new_blank(LogId::new(LeaderId { term: 1, node_id: 1 }, index));
+        machine
+            .apply(futures::stream::iter((1..=index).map(|index| Ok((entry(index), None)))))
+            .await
+            .unwrap();
+        machine
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_never_replaces_a_newer_state() {
+        let snapshot = machine_at(6).await.get_snapshot_builder().await.build_snapshot().await.unwrap();
+        for (applied, is_installed) in [(4, true), (6, true), (8, false)] {
+            let mut machine = machine_at(applied).await;
+            let installed = machine.install_snapshot(&snapshot.meta, snapshot.snapshot.clone()).await;
+            assert_eq!(installed.is_ok(), is_installed, "after entry {applied}: {installed:?}");
+            assert_eq!(machine.view.borrow().applied, LogIndex(applied.max(6)));
+        }
     }
 }

@@ -32,6 +32,7 @@ pub(crate) type LeaderId = alias::LeaderIdOf<Types>;
 pub(crate) type Vote = alias::VoteOf<Types>;
 pub(crate) type RaftEntry = alias::EntryOf<Types>;
 pub(crate) type RaftPayload = alias::PayloadOf<Types>;
+pub(crate) type Membership = openraft::Membership<u64, Peer>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 

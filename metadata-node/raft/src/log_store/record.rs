@@ -17,6 +17,7 @@ use openraft::EntryPayload;
 use raft_log::codeq::{Decode, Encode};
 
 use super::flushes::FlushCallback;
+use crate::format::Membership;
 use crate::types::{EncodedEntry, LeaderId, LogId, RaftPayload, Vote, invalid_data};
 
 const VERSION: u8 = 1;
@@ -137,7 +138,7 @@ impl Encode for WalPayload {
             EntryPayload::Blank => (BLANK, &[]),
             EntryPayload::Normal(entry) => (ENTRY, &entry.0),
             EntryPayload::Membership(members) => {
-                membership = rmp_serde::to_vec_named(members).map_err(invalid_data)?;
+                membership = rmp_serde::to_vec_named(&Membership(members.clone())).map_err(invalid_data)?;
                 (MEMBERSHIP, &membership)
             }
         };
@@ -175,7 +176,8 @@ impl Decode for WalPayload {
             BLANK => Ok(Self(EntryPayload::Blank)),
             ENTRY => Ok(Self(EntryPayload::Normal(EncodedEntry(Bytes::from(body))))),
             MEMBERSHIP => {
-                rmp_serde::from_slice(&body).map(|m| Self(EntryPayload::Membership(m))).map_err(invalid_data)
+                let Membership(members) = rmp_serde::from_slice(&body).map_err(invalid_data)?;
+                Ok(Self(EntryPayload::Membership(members)))
             }
             other => Err(invalid_data(format!("unknown kind of log record: {other}"))),
         }

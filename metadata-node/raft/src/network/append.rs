@@ -24,6 +24,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
 use super::messages::Append;
+use super::wire::{AppendReply, AppendRequest};
 use crate::types::Types;
 
 /// The maximum number of requests without a reply.
@@ -113,8 +114,8 @@ struct Pipeline<S> {
     target: NodeId,
     requests: S,
     /// None once all requests are sent.
-    sender: Option<mpsc::Sender<Envelope<Request>>>,
-    replies: ReplyStream<Envelope<StreamAppendResult<Types>>>,
+    sender: Option<mpsc::Sender<Envelope<AppendRequest>>>,
+    replies: ReplyStream<Envelope<AppendReply>>,
     /// The requests without a reply, in order.
     waiting: VecDeque<Sent>,
     idle_max: Duration,
@@ -147,7 +148,7 @@ impl<S: Stream<Item = Request> + Unpin> Pipeline<S> {
     fn send(&mut self, request: Option<Request>) {
         let first = request.as_ref().and_then(first_entry);
         let sent = request.is_some_and(|request| {
-            let envelope = self.envelopes.seal(self.target, request);
+            let envelope = self.envelopes.seal(self.target, AppendRequest::from(request));
             // The channel is not full, because its capacity is the limit of requests without a reply. If the transport
             // has failed, the stream of replies reports it.
             self.sender.as_ref().is_some_and(|sender| sender.try_send(envelope).is_ok())
@@ -161,7 +162,7 @@ impl<S: Stream<Item = Request> + Unpin> Pipeline<S> {
 
     fn replied(
         &mut self,
-        reply: Option<Result<Envelope<StreamAppendResult<Types>>, carnax_platform::rpc::CallError>>,
+        reply: Option<Result<Envelope<AppendReply>, carnax_platform::rpc::CallError>>,
     ) -> Reply {
         let Some(reply) = reply else { return Err(broken("the follower closed the stream".to_owned())) };
         let (_, result) = self
@@ -171,7 +172,7 @@ impl<S: Stream<Item = Request> + Unpin> Pipeline<S> {
         if self.waiting.pop_front().is_none() {
             return Err(broken("a reply without a request".to_owned()));
         }
-        Ok(result)
+        Ok(result.into())
     }
 }
 

@@ -163,7 +163,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.ask(Heartbeat(self.seal(rpc)), &option).await
+        self.ask(Heartbeat(self.seal(rpc.into())), &option).await.map(Into::into)
     }
 
     fn stream_append<'s, S>(
@@ -194,7 +194,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask(RequestVote(self.seal(rpc)), &option).await
+        self.ask(RequestVote(self.seal(rpc.into())), &option).await.map(Into::into)
     }
 
     async fn pre_vote(
@@ -202,7 +202,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask(RequestPreVote(self.seal(rpc)), &option).await
+        self.ask(RequestPreVote(self.seal(rpc.into())), &option).await.map(Into::into)
     }
 
     async fn full_snapshot(
@@ -233,6 +233,6 @@ impl RaftNetworkV2<Types> for PeerClient {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        self.ask(TransferLeader(self.seal(request)), &option).await
+        self.ask(TransferLeader(self.seal(request.into())), &option).await.map(Into::into)
     }
 }

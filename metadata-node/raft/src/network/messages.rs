@@ -1,17 +1,15 @@
 //! The calls between nodes.
 
-use bytes::Bytes;
 use carnax_core::id::LogIndex;
 use carnax_core::metadata::{Call, Callers};
 use carnax_platform::rpc::BidirectionalCall;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
-};
 use serde::{Deserialize, Serialize};
 
 use super::envelope::Envelope;
-use crate::types::{SnapshotMeta, Types, Vote};
+use super::wire::{
+    AppendReply, AppendRequest, HeartbeatReply, SnapshotPart, SnapshotReply, TransferReply, TransferRequest,
+    VoteReply, VoteRequest,
+};
 
 macro_rules! calls {
     ($($(#[$meta:meta])* $name:ident($request:ty) => $reply:ty;)*) => {
@@ -30,13 +28,13 @@ macro_rules! calls {
 
 calls! {
     /// A heartbeat.
-    Heartbeat(AppendEntriesRequest<Types>) => AppendEntriesResponse<Types>;
+    Heartbeat(AppendRequest) => HeartbeatReply;
     /// Requests a vote.
-    RequestVote(VoteRequest<Types>) => VoteResponse<Types>;
+    RequestVote(VoteRequest) => VoteReply;
     /// Asks whether the node would vote for the sender.
-    RequestPreVote(VoteRequest<Types>) => VoteResponse<Types>;
+    RequestPreVote(VoteRequest) => VoteReply;
     /// Asks a node to take over leadership.
-    TransferLeader(TransferLeaderRequest<Types>) => TransferLeaderResponse<Types>;
+    TransferLeader(TransferRequest) => TransferReply;
     /// Requests the index that a read starting now must include.
     ReadIndex(()) => LogIndex;
 }
@@ -48,8 +46,8 @@ pub(super) struct Append;
 impl BidirectionalCall for Append {
     const NAME: &'static str = "RaftAppend";
     const CALLERS: Callers = Callers::Nodes;
-    type Request = Envelope<AppendEntriesRequest<Types>>;
-    type Reply = Envelope<StreamAppendResult<Types>>;
+    type Request = Envelope<AppendRequest>;
+    type Reply = Envelope<AppendReply>;
 }
 
 /// A snapshot: its head, then its chunks in order. There is one reply after the last chunk.
@@ -60,14 +58,5 @@ impl BidirectionalCall for SendSnapshot {
     const NAME: &'static str = "RaftSnapshot";
     const CALLERS: Callers = Callers::Nodes;
     type Request = Envelope<SnapshotPart>;
-    type Reply = Envelope<SnapshotResponse<Types>>;
-}
-
-/// A piece of a snapshot.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum SnapshotPart {
-    /// The first part.
-    Head { vote: Vote, meta: SnapshotMeta, bytes: u64 },
-    /// The next bytes of the snapshot.
-    Chunk(Bytes),
+    type Reply = Envelope<SnapshotReply>;
 }

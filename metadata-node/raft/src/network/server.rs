@@ -1,5 +1,6 @@
 //! Answers the messages of other nodes.
 
+use std::fmt::Display;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +10,7 @@ use carnax_core::metadata::Call;
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::{RequestStream, Router};
 use futures::stream::{self, BoxStream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::AppendEntriesRequest;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -19,6 +20,7 @@ use super::messages::{
 };
 use super::read_index::leader_read_index;
 use super::snapshot;
+use super::wire::{AppendReply, AppendRequest, TransferRequest, VoteRequest};
 use crate::problems::stopped_by;
 use crate::snapshot_store::SnapshotStore;
 use crate::state_machine::Raft;
@@ -39,23 +41,24 @@ pub(crate) fn router(
     Router::new()
         .unary(calls.handle(
             |call: Heartbeat| call.0,
-            move |raft, rpc| {
-                heartbeats.record_leader(NodeId(rpc.vote.leader_id.node_id));
-                async move { raft.append_entries(rpc).await.map_err(|error| stopped_by(&error)) }
+            move |raft, request: AppendRequest| {
+                let request = AppendEntriesRequest::<Types>::from(request);
+                heartbeats.record_leader(NodeId(request.vote.leader_id.node_id));
+                async move { reply(raft.append_entries(request).await) }
             },
         ))
         .unary(calls.handle(
             |call: RequestVote| call.0,
-            |raft, rpc| async move { raft.vote(rpc).await.map_err(|error| stopped_by(&error)) },
+            |raft, request: VoteRequest| async move { reply(raft.vote(request.into()).await) },
         ))
         .unary(calls.handle(
             |call: RequestPreVote| call.0,
-            |raft, rpc| async move { raft.pre_vote(rpc).await.map_err(|error| stopped_by(&error)) },
+            |raft, request: VoteRequest| async move { reply(raft.pre_vote(request.into()).await) },
         ))
         .unary(calls.handle(
             |call: TransferLeader| call.0,
-            |raft, request| async move {
-                raft.handle_transfer_leader(request).await.map_err(|error| stopped_by(&error))
+            |raft, request: TransferRequest| async move {
+                reply(raft.handle_transfer_leader(request.into()).await)
             },
         ))
         .unary(calls.handle(
@@ -72,6 +75,11 @@ pub(crate) fn router(
             let answer = stream::once(answer).take_until(calls.stop.cancelled_owned());
             async move { Ok(answer.boxed()) }
         })
+}
+
+/// Converts a response of openraft, which only fails after it has stopped.
+fn reply<T, R: From<T>>(response: Result<T, impl Display>) -> Result<R, Problem> {
+    response.map(R::from).map_err(|error| stopped_by(&error))
 }
 
 #[derive(Clone)]
@@ -114,8 +122,8 @@ impl Calls {
     /// node, or when the node stops.
     fn append(
         self,
-        requests: RequestStream<Envelope<AppendEntriesRequest<Types>>>,
-    ) -> BoxStream<'static, Result<Envelope<StreamAppendResult<Types>>, Problem>> {
+        requests: RequestStream<Envelope<AppendRequest>>,
+    ) -> BoxStream<'static, Result<Envelope<AppendReply>, Problem>> {
         let (refused, refusal) = oneshot::channel();
         let leader = Arc::new(AtomicU64::new(0));
         let input = Input {
@@ -127,7 +135,7 @@ impl Calls {
         let opened = stream::unfold(input, |mut input| async move { Some((input.next().await?, input)) });
         let envelopes = self.envelopes;
         let replies = self.raft.stream_append(opened).map(move |result| {
-            let result = result.map_err(|error| stopped_by(&error))?;
+            let result: AppendReply = reply(result)?;
             Ok(envelopes.seal(NodeId(leader.load(Ordering::Relaxed)), result))
         });
         // The reason for a refusal follows the replies to all accepted requests.
@@ -138,7 +146,7 @@ impl Calls {
 
 /// The append requests of one leader.
 struct Input {
-    requests: RequestStream<Envelope<AppendEntriesRequest<Types>>>,
+    requests: RequestStream<Envelope<AppendRequest>>,
     refused: Option<oneshot::Sender<Problem>>,
     envelopes: Envelopes,
     /// The id of the leader, after its first request.
@@ -152,7 +160,7 @@ impl Input {
             Ok((leader, request)) => {
                 self.leader.store(leader.0, Ordering::Relaxed);
                 self.envelopes.record_leader(leader);
-                Some(request)
+                Some(request.into())
             }
             Err(problem) => {
                 // Fails if the leader has closed the stream.

@@ -13,7 +13,8 @@ use openraft::raft::SnapshotResponse;
 
 use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
-use super::messages::{SendSnapshot, SnapshotPart};
+use super::messages::SendSnapshot;
+use super::wire::{SnapshotPart, SnapshotReply};
 use crate::problems::stopped_by;
 use crate::snapshot_store::{Snapshot, SnapshotData, SnapshotStore};
 use crate::state_machine::Raft;
@@ -32,7 +33,7 @@ pub(super) async fn send(
 ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
     let unreadable = |error: &std::io::Error| StreamingError::from(RPCError::from(NetworkError::new(error)));
     let bytes = snapshot.snapshot.len().map_err(|error| unreadable(&error))?;
-    let head = SnapshotPart::Head { vote, meta: snapshot.meta, bytes };
+    let head = SnapshotPart::Head { vote: vote.into(), meta: snapshot.meta.into(), bytes };
     let parts = stream::once(std::future::ready(head)).chain(chunks(snapshot.snapshot, bytes));
     let sealed = {
         let envelopes = envelopes.clone();
@@ -47,7 +48,7 @@ pub(super) async fn send(
             || NetworkError::from_string("the follower closed the stream without a reply to the snapshot");
         let reply = replies.next().await.ok_or_else(ended)?.map_err(|error| rpc_error(&error))?;
         let (_, response) = envelopes.open(reply).map_err(|problem| rpc_error(&problem.into()))?;
-        Ok::<_, RPCError<Types>>(response)
+        Ok::<_, RPCError<Types>>(SnapshotResponse::<Types>::from(response))
     };
     let late =
         |_| RPCError::from(NetworkError::from_string(format!("snapshot not installed within {deadline:?}")));
@@ -80,7 +81,7 @@ pub(super) async fn receive(
     envelopes: Envelopes,
     store: SnapshotStore,
     mut parts: RequestStream<Envelope<SnapshotPart>>,
-) -> Result<Envelope<SnapshotResponse<Types>>, Problem> {
+) -> Result<Envelope<SnapshotReply>, Problem> {
     let malformed = |detail: String| Problem::new(ErrorCode::Malformed, detail);
     let failed = |error: &std::io::Error| {
         Problem::new(ErrorCode::Unavailable, format!("failed to store snapshot: {error}"))
@@ -105,7 +106,7 @@ pub(super) async fn receive(
         return Err(malformed(format!("snapshot incomplete: expected {bytes} bytes, received {received}")));
     }
     let snapshot = incoming.finish().await.map_err(|error| failed(&error))?;
-    let response = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
+    let response = raft.install_full_snapshot(vote.into(), Snapshot { meta: meta.into(), snapshot }).await;
     let response = response.map_err(|fatal| stopped_by(&fatal))?;
-    Ok(envelopes.seal(leader, response))
+    Ok(envelopes.seal(leader, response.into()))
 }

@@ -6,6 +6,7 @@ use carnax_core::checksum;
 use carnax_metadata_state::State;
 use carnax_metadata_state::snapshot::{self, Limits};
 
+use crate::format;
 use crate::types::{SnapshotMeta, invalid_data};
 
 const MAGIC: [u8; 8] = *b"CNXSNAP1";
@@ -13,7 +14,7 @@ const META_BYTES_MAX: u32 = 1024 * 1024;
 const STATE_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
 pub(super) fn write(mut to: impl Write, meta: &SnapshotMeta, state: &State) -> io::Result<()> {
-    let meta = rmp_serde::to_vec_named(meta).map_err(invalid_data)?;
+    let meta = rmp_serde::to_vec_named(&format::SnapshotMeta::from(meta.clone())).map_err(invalid_data)?;
     to.write_all(&MAGIC)?;
     to.write_all(&u32::try_from(meta.len()).map_err(invalid_data)?.to_le_bytes())?;
     to.write_all(&checksum::crc32c(&meta).to_le_bytes())?;
@@ -39,9 +40,9 @@ pub(super) fn read(mut from: impl Read) -> io::Result<(SnapshotMeta, State)> {
     if checksum::crc32c(&meta) != crc {
         return Err(invalid_data("damaged snapshot: checksum mismatch in its metadata"));
     }
-    let meta = rmp_serde::from_slice(&meta).map_err(invalid_data)?;
+    let meta: format::SnapshotMeta = rmp_serde::from_slice(&meta).map_err(invalid_data)?;
     let state = snapshot::read(&mut from, Limits { bytes_max: STATE_BYTES_MAX }).map_err(invalid_data)?;
-    Ok((meta, state))
+    Ok((meta.into(), state))
 }
 
 fn read_bytes<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {
