@@ -18,6 +18,7 @@ mod format;
 mod log_limit;
 mod log_store;
 mod membership;
+mod monitor;
 mod network;
 mod node;
 mod problems;

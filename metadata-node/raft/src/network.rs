@@ -22,7 +22,7 @@ mod wire;
 
 pub(crate) use append::PurgeFloor;
 pub(crate) use client::Connections;
+pub(crate) use envelope::Envelopes;
 pub use envelope::PeerClock;
-pub(crate) use envelope::{Envelopes, LastHeard};
 pub(crate) use read_index::leader_read_index;
 pub(crate) use server::router;

@@ -30,9 +30,9 @@ use crate::runtime::blocking;
 use crate::settings::{Components, RaftSettings, Storage};
 use crate::snapshot_store::SnapshotStore;
 use crate::state_machine::{AppliedEntry, Raft, StateMachine, StateView, Watches};
-use crate::status::{self, Leadership, Observed, RaftStatus};
+use crate::status::{self, Leadership, Observer, RaftStatus};
 use crate::types::Peer;
-use crate::{membership, proposer, tasks};
+use crate::{membership, monitor, proposer, tasks};
 
 /// The reason why a node cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -62,8 +62,7 @@ struct Inner {
     envelopes: Envelopes,
     store: SnapshotStore,
     watches: Watches,
-    flushes: Flushes,
-    started: Instant,
+    observer: Observer,
     log_size: LogSize,
     proposer: Proposer,
     reader: Reader,
@@ -135,12 +134,18 @@ impl RaftNode {
             Reader::new(raft.clone(), connections.clone(), watches.view.clone(), stop.clone());
         let leadership = watch::Sender::default();
         let fatal = watch::Sender::default();
+        let observer = Observer {
+            raft: raft.clone(),
+            envelopes: envelopes.clone(),
+            flushes: flushes.clone(),
+            leadership: leadership.subscribe(),
+            started: Instant::now(),
+        };
         let node = Inner {
             node: settings.node,
             envelopes,
             store,
-            flushes: flushes.clone(),
-            started: Instant::now(),
+            observer: observer.clone(),
             log_size: log_size.clone(),
             proposer,
             reader,
@@ -152,7 +157,9 @@ impl RaftNode {
             raft: raft.clone(),
             watches: watches.clone(),
         };
-        let until_stopped = |stop: &CancellationToken| stop.clone().cancelled_owned();
+        let until_stopped = |work: BoxFuture<'static, ()>| stop.clone().run_until_cancelled_owned(work);
+        tasks.spawn(until_stopped(Box::pin(tasks::heartbeats(raft.clone(), settings.heartbeat))));
+        tasks.spawn(until_stopped(Box::pin(monitor::run(observer, connections.clone()))));
         tasks.spawn(tasks::vital("proposer", propose, fatal.clone()));
         tasks.spawn(tasks::vital("reader", read, fatal.clone()));
         let snapshot_ends = watch::Sender::default();
@@ -167,11 +174,11 @@ impl RaftNode {
             stop.clone(),
         ));
         let checkpoints = watches.checkpoints.clone().run();
-        tasks.spawn(futures::future::select(Box::pin(checkpoints), Box::pin(until_stopped(&stop))));
+        tasks.spawn(until_stopped(Box::pin(checkpoints)));
         let snapshots = tasks::snapshots(raft.clone(), watches.log_bytes, settings.snapshot_log_bytes);
         let disk = tasks::watch_disk(raft, flushes, settings.fsync_age_max, fatal);
-        tasks.spawn(futures::future::select(Box::pin(snapshots), Box::pin(until_stopped(&stop))));
-        tasks.spawn(futures::future::select(Box::pin(disk), Box::pin(until_stopped(&stop))));
+        tasks.spawn(until_stopped(Box::pin(snapshots)));
+        tasks.spawn(until_stopped(Box::pin(disk)));
         Ok(Self(Arc::new(node)))
     }
 
@@ -287,14 +294,7 @@ impl RaftNode {
 
     /// The status of the node and its cluster.
     pub fn status(&self) -> RaftStatus {
-        let observed = Observed {
-            oldest_fsync: self.0.flushes.oldest(),
-            last_heard: self.0.envelopes.last_heard(),
-            leads_for: self.0.leadership.borrow().led_since.map(|since| since.elapsed()),
-            uptime: self.0.started.elapsed(),
-        };
-        let metrics = self.0.raft.metrics();
-        status::status(&metrics.borrow_watched(), &observed)
+        self.0.observer.status()
     }
 
     /// The size of the log on disk.
@@ -380,12 +380,15 @@ impl RaftNode {
         proposer::write_bare(&self.0.raft, commands).await
     }
 
-    /// Resolves with the reason when the node has failed and its process must be restarted. Never resolves after a
+    /// Logs and returns the reason when the node has failed and its process must be restarted. Never resolves after a
     /// shutdown.
     pub async fn fatal(&self) -> String {
         let mut fatal = self.0.fatal.clone();
         match fatal.wait_for(Option::is_some).await.map(|reason| reason.clone()) {
-            Ok(Some(reason)) => reason,
+            Ok(Some(reason)) => {
+                tracing::error!(reason, "Raft has failed");
+                reason
+            }
             Ok(None) | Err(_) => std::future::pending().await,
         }
     }

@@ -33,7 +33,8 @@ pub struct RaftSettings {
     pub node: NodeId,
     /// The interval between heartbeats of the leader.
     pub heartbeat: Duration,
-    /// The minimum election timeout; at least four heartbeats.
+    /// The minimum election timeout; at least four heartbeats. Replies to heartbeats and votes may take three quarters of
+    /// it.
     pub election_min: Duration,
     /// The maximum election timeout.
     pub election_max: Duration,
@@ -77,7 +78,10 @@ impl RaftSettings {
     pub(crate) fn config(&self) -> Result<Config, openraft::ConfigError> {
         Config {
             cluster_name: self.cluster.to_string(),
-            heartbeat_interval: millis(self.heartbeat),
+            // openraft also uses this interval as the timeout of a heartbeat. So it is as long as openraft allows, and
+            // `tasks::heartbeats` sends the heartbeats instead.
+            heartbeat_interval: millis(self.election_min).saturating_sub(1),
+            enable_heartbeat: false,
             election_timeout_min: millis(self.election_min),
             election_timeout_max: millis(self.election_max),
             enable_pre_vote: Some(true),

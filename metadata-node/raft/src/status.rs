@@ -5,9 +5,13 @@ use std::time::Duration;
 
 use carnax_core::id::{LogIndex, NodeId};
 use carnax_core::metadata::ClusterStatus;
+use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, RaftMetrics, ServerState};
+use tokio::sync::watch;
 
-use crate::network::LastHeard;
+use crate::log_store::Flushes;
+use crate::network::Envelopes;
+use crate::state_machine::Raft;
 use crate::types::{LogId, Types};
 
 /// After this time without a message, another node counts as unreachable.
@@ -37,8 +41,8 @@ pub struct Member {
     pub voter: bool,
     /// The last entry that is known to be on its disk. Only set on the leader.
     pub matched: Option<LogIndex>,
-    /// The time since its last message; none without a message since this process started. Only set on the leader, and
-    /// zero for the leader itself.
+    /// The age of the last request that it has acknowledged in this term, if any. Only set on the leader, and zero for
+    /// the leader itself.
     pub last_heard: Option<Duration>,
 }
 
@@ -48,7 +52,7 @@ pub enum NoLeader {
     /// Raft has no leader.
     #[error("no node leads: most voters are down or unreachable")]
     Unknown,
-    /// The leader sends no messages: it is down, or this node is not in its membership.
+    /// The leader is down or has no quorum, or this node is not in its membership.
     #[error(
         "no message from a leader for {} s: most voters are down, or this node is partitioned or was \
          removed from the cluster",
@@ -104,6 +108,13 @@ pub struct RaftStatus {
     pub members: Vec<Member>,
 }
 
+impl RaftStatus {
+    /// Whether this node leads, and a majority of the voters answers it.
+    pub fn leads_with_quorum(&self) -> bool {
+        self.leadership.leads && self.live_leader.is_ok()
+    }
+}
+
 pub(crate) fn leadership(metrics: &RaftMetrics<Types>) -> Leadership {
     let address = |node| metrics.membership_config.get_node(&node).map(|peer| peer.address.clone());
     Leadership {
@@ -124,20 +135,52 @@ pub(crate) fn leadership_after(before: &Leadership, metrics: &RaftMetrics<Types>
     now
 }
 
-/// The observations of a node in addition to the Raft metrics.
+/// The sources of the status of a node. Clones share them.
 #[derive(Debug, Clone)]
-pub(crate) struct Observed {
-    /// The age of the oldest pending fsync.
-    pub(crate) oldest_fsync: Option<Duration>,
-    /// The time since the last messages of the peers.
-    pub(crate) last_heard: BTreeMap<NodeId, LastHeard>,
-    /// How long this node has led.
-    pub(crate) leads_for: Option<Duration>,
-    /// How long this process has run.
-    pub(crate) uptime: Duration,
+pub(crate) struct Observer {
+    pub(crate) raft: Raft,
+    pub(crate) envelopes: Envelopes,
+    pub(crate) flushes: Flushes,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) started: tokio::time::Instant,
 }
 
-pub(crate) fn status(metrics: &RaftMetrics<Types>, observed: &Observed) -> RaftStatus {
+impl Observer {
+    pub(crate) fn status(&self) -> RaftStatus {
+        let leads_for = self.leadership.borrow().led_since.map(|since| since.elapsed());
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let acknowledged = metrics.heartbeat.iter().flatten();
+        let observed = Observed {
+            oldest_fsync: self.flushes.oldest(),
+            leaders_heard: self.envelopes.leaders_heard(),
+            followers_heard: acknowledged
+                .filter_map(|(node, sent)| Some((NodeId(*node), sent.as_ref()?.elapsed())))
+                .collect(),
+            leads_for,
+            uptime: self.started.elapsed(),
+        };
+        status(&metrics, &observed)
+    }
+}
+
+/// The observations of a node, as times before now.
+#[derive(Debug, Clone)]
+struct Observed {
+    /// The age of the oldest pending fsync.
+    oldest_fsync: Option<Duration>,
+    /// The time since the last messages of leaders.
+    leaders_heard: BTreeMap<NodeId, Duration>,
+    /// On a leader, the age of the last request that each node has acknowledged. Other messages do not count: a node
+    /// that receives nothing still asks for votes.
+    followers_heard: BTreeMap<NodeId, Duration>,
+    /// How long this node has led.
+    leads_for: Option<Duration>,
+    /// How long this process has run.
+    uptime: Duration,
+}
+
+fn status(metrics: &RaftMetrics<Types>, observed: &Observed) -> RaftStatus {
     let index = |id: &Option<LogId>| id.map(|id| LogIndex(id.index));
     let leadership = leadership(metrics);
     let voters = metrics.membership_config.get_joint_config();
@@ -160,7 +203,7 @@ pub(crate) fn status(metrics: &RaftMetrics<Types>, observed: &Observed) -> RaftS
         last_quorum_ack: metrics.last_quorum_acked.map(|at| at.elapsed()),
         oldest_fsync: observed.oldest_fsync,
         membership_changes: metrics.membership_config.get_joint_config().len() > 1,
-        members: members(metrics, &observed.last_heard),
+        members: members(metrics, &observed.followers_heard),
     }
 }
 
@@ -174,23 +217,23 @@ fn live_leader(
 ) -> Result<NodeId, NoLeader> {
     let Some((leader, _)) = leadership.leader else { return Err(NoLeader::Unknown) };
     if !leadership.leads {
-        let last = observed.last_heard.get(&leader).and_then(|heard| heard.as_leader);
+        let last = observed.leaders_heard.get(&leader).copied();
         return match last {
             Some(ago) if ago <= SILENCE_MAX => Ok(leader),
             _ => Err(NoLeader::Silent(last.unwrap_or(observed.uptime))),
         };
     }
-    // A majority has just elected it, and may have had no reason to send messages since.
+    // A majority has just elected it, and may not have answered a request yet.
     let is_new = observed.leads_for.is_none_or(|leads_for| leads_for <= SILENCE_MAX);
     let is_reachable = |node: &&u64| {
-        let last = observed.last_heard.get(&NodeId(**node));
-        **node == this.0 || last.is_some_and(|heard| heard.message <= SILENCE_MAX)
+        let last = observed.followers_heard.get(&NodeId(**node));
+        **node == this.0 || last.is_some_and(|ago| *ago <= SILENCE_MAX)
     };
     let has_majority = |set: &BTreeSet<u64>| set.iter().filter(is_reachable).count() > set.len() / 2;
     if is_new || voters.iter().all(has_majority) { Ok(leader) } else { Err(NoLeader::NoMajority) }
 }
 
-fn members(metrics: &RaftMetrics<Types>, heard: &BTreeMap<NodeId, LastHeard>) -> Vec<Member> {
+fn members(metrics: &RaftMetrics<Types>, heard: &BTreeMap<NodeId, Duration>) -> Vec<Member> {
     // During a change, both sets of voters decide, so only nodes in both sets count as voters. If a cluster reports
     // three voters, it must survive the loss of any one of them.
     let configs = metrics.membership_config.get_joint_config();
@@ -198,7 +241,7 @@ fn members(metrics: &RaftMetrics<Types>, heard: &BTreeMap<NodeId, LastHeard>) ->
     let leads = leadership(metrics).leads;
     let last_heard = |node: &u64| match *node == metrics.id {
         true => leads.then_some(Duration::ZERO),
-        false => heard.get(&NodeId(*node)).filter(|_| leads).map(|heard| heard.message),
+        false => heard.get(&NodeId(*node)).filter(|_| leads).copied(),
     };
     let member = |(node, peer): (&u64, &crate::types::Peer)| Member {
         node: NodeId(*node),
@@ -223,10 +266,21 @@ mod tests {
     const RECENT: Duration = Duration::from_millis(100);
     const LONG_AGO: Duration = Duration::from_secs(6);
 
-    fn observed(leader: Option<u64>, heard: &[(u64, LastHeard)], leads_for: Option<Duration>) -> Observed {
-        assert!(leader == Some(1) || leads_for.is_none(), "the local node is node 1");
-        let last_heard = heard.iter().map(|(node, heard)| (NodeId(*node), *heard)).collect();
-        Observed { oldest_fsync: None, last_heard, leads_for, uptime: LONG_AGO * 2 }
+    /// The local node is node 1.
+    fn observed(
+        leaders: &[(u64, Duration)],
+        followers: &[(u64, Duration)],
+        leads_for: Option<Duration>,
+    ) -> Observed {
+        let by_node =
+            |heard: &[(u64, Duration)]| heard.iter().map(|(node, ago)| (NodeId(*node), *ago)).collect();
+        Observed {
+            oldest_fsync: None,
+            leaders_heard: by_node(leaders),
+            followers_heard: by_node(followers),
+            leads_for,
+            uptime: LONG_AGO * 2,
+        }
     }
 
     fn live_leader_of(
@@ -242,37 +296,30 @@ mod tests {
 
     #[test]
     fn a_follower_names_a_leader_only_while_it_receives_its_messages() {
-        let heard = |message, as_leader| [(2, LastHeard { message, as_leader })];
-        let follow = |heard: &[(u64, LastHeard)]| {
-            live_leader_of(Some(2), &[&[1, 2, 3]], &observed(Some(2), heard, None))
-        };
-        assert_eq!(follow(&heard(RECENT, Some(RECENT))), Ok(NodeId(2)));
-        assert_eq!(
-            follow(&heard(RECENT, Some(LONG_AGO))),
-            Err(NoLeader::Silent(LONG_AGO)),
-            "it only sends replies"
-        );
-        assert_eq!(follow(&heard(RECENT, None)), Err(NoLeader::Silent(LONG_AGO * 2)));
+        let follow =
+            |heard: &[(u64, Duration)]| live_leader_of(Some(2), &[&[1, 2, 3]], &observed(heard, &[], None));
+        assert_eq!(follow(&[(2, RECENT)]), Ok(NodeId(2)));
+        assert_eq!(follow(&[(2, LONG_AGO)]), Err(NoLeader::Silent(LONG_AGO)));
+        assert_eq!(follow(&[(3, RECENT)]), Err(NoLeader::Silent(LONG_AGO * 2)), "a former leader");
         assert_eq!(
             follow(&[]),
             Err(NoLeader::Silent(LONG_AGO * 2)),
             "Raft knows the leader from the stored vote"
         );
-        assert_eq!(live_leader_of(None, &[&[1, 2, 3]], &observed(None, &[], None)), Err(NoLeader::Unknown));
+        assert_eq!(live_leader_of(None, &[&[1, 2, 3]], &observed(&[], &[], None)), Err(NoLeader::Unknown));
     }
 
     #[test]
     fn a_leader_names_itself_only_while_most_voters_are_reachable() {
-        let heard = |node, message| (node, LastHeard { message, as_leader: None });
-        let lead = |voters: &[&[u64]], heard: &[(u64, LastHeard)], leads_for| {
-            live_leader_of(Some(1), voters, &observed(Some(1), heard, Some(leads_for))).is_ok()
+        let lead = |voters: &[&[u64]], heard: &[(u64, Duration)], leads_for| {
+            live_leader_of(Some(1), voters, &observed(&[], heard, Some(leads_for))).is_ok()
         };
         assert!(lead(&[&[1]], &[], LONG_AGO), "a single voter");
         assert!(lead(&[&[1, 2, 3]], &[], RECENT), "just elected");
-        assert!(!lead(&[&[1, 2, 3]], &[heard(2, LONG_AGO)], LONG_AGO));
-        assert!(lead(&[&[1, 2, 3]], &[heard(2, RECENT)], LONG_AGO));
-        assert!(!lead(&[&[1, 2]], &[heard(3, RECENT)], LONG_AGO), "a learner does not count");
-        assert!(!lead(&[&[1, 2, 3], &[1, 4, 5]], &[heard(2, RECENT)], LONG_AGO), "both sets need a majority");
-        assert!(lead(&[&[1, 2, 3], &[1, 4, 5]], &[heard(2, RECENT), heard(4, RECENT)], LONG_AGO));
+        assert!(!lead(&[&[1, 2, 3]], &[(2, LONG_AGO)], LONG_AGO));
+        assert!(lead(&[&[1, 2, 3]], &[(2, RECENT)], LONG_AGO));
+        assert!(!lead(&[&[1, 2]], &[(3, RECENT)], LONG_AGO), "a learner does not count");
+        assert!(!lead(&[&[1, 2, 3], &[1, 4, 5]], &[(2, RECENT)], LONG_AGO), "both sets need a majority");
+        assert!(lead(&[&[1, 2, 3], &[1, 4, 5]], &[(2, RECENT), (4, RECENT)], LONG_AGO));
     }
 }

@@ -1,4 +1,4 @@
-//! Background tasks of a node: snapshots after a certain amount of log, and monitoring of leadership and disk.
+//! Background tasks of a node: heartbeats, snapshots after a certain amount of log, and monitoring of leadership and disk.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -18,6 +18,13 @@ use crate::status::{self, Leadership};
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(1);
 /// How long a leader whose disk hangs tries to transfer leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Sends a heartbeat at each `interval` while this node leads.
+pub(crate) async fn heartbeats(raft: Raft, interval: Duration) {
+    while raft.trigger().heartbeat().await.is_ok() {
+        tokio::time::sleep(interval).await;
+    }
+}
 
 /// Requests a snapshot each time `bytes_max` bytes of log were applied.
 pub(crate) async fn snapshots(raft: Raft, mut log_bytes: watch::Receiver<u64>, bytes_max: u64) {

@@ -5,4 +5,5 @@
 mod changes;
 mod cluster;
 mod log_size;
+mod reachability;
 mod stories;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use carnax_core::id::{LogIndex, NodeId};
 use carnax_core::metadata::Call;
+use carnax_platform::log_repeated;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use futures::Stream;
@@ -44,6 +45,8 @@ pub(crate) struct Connections {
     channels: Arc<Mutex<BTreeMap<(NodeId, Kind), Channel>>>,
     /// The current membership: openraft keeps the client of a peer when the address of the peer changes.
     members: Arc<Mutex<Arc<StoredMembership>>>,
+    /// Why the last heartbeat or vote for a peer has failed, if it has.
+    failures: Arc<Mutex<BTreeMap<NodeId, String>>>,
     /// The timeout for the reply to an append, after which its connection counts as broken.
     append_idle_max: Duration,
     /// Entries below this index are sent as a snapshot.
@@ -57,6 +60,7 @@ impl Connections {
             network,
             channels: Arc::default(),
             members: Arc::default(),
+            failures: Arc::default(),
             append_idle_max,
             purge_floor: PurgeFloor::default(),
         }
@@ -79,6 +83,19 @@ impl Connections {
     /// Sets the membership with the addresses for the next calls.
     pub(crate) fn set_members(&self, members: &Arc<StoredMembership>) {
         *self.members.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(members);
+    }
+
+    /// Why the last heartbeat or vote for a peer has failed; none if it was answered.
+    pub(crate) fn failure(&self, peer: NodeId) -> Option<String> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner).get(&peer).cloned()
+    }
+
+    fn set_failure(&self, peer: NodeId, failure: Option<&CallError>) {
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        match failure {
+            Some(failure) => failures.insert(peer, failure.to_string()),
+            None => failures.remove(&peer),
+        };
     }
 
     fn members(&self) -> Arc<StoredMembership> {
@@ -134,20 +151,15 @@ impl PeerClient {
         self.connections.channel(self.target, address, kind).map_err(|error| Unreachable::new(&error).into())
     }
 
+    /// Makes an urgent call, and records whether the peer has answered it.
     async fn ask<C, R>(&self, call: C, option: &RPCOption) -> Result<R, RPCError<Types>>
     where
         C: Call<Reply = Envelope<R>>,
     {
-        let reply = self
-            .channel(Kind::Urgent)?
-            .call(call, option.soft_ttl())
-            .await
-            .map_err(|error| rpc_error(&error))?;
-        self.connections
-            .envelopes
-            .open(reply)
-            .map(|(_, body)| body)
-            .map_err(|problem| rpc_error(&problem.into()))
+        let reply = self.channel(Kind::Urgent)?.call(call, option.soft_ttl()).await;
+        let opened = reply.and_then(|reply| Ok(self.connections.envelopes.open(reply)?.1));
+        self.connections.set_failure(self.target, opened.as_ref().err());
+        opened.map_err(|error| rpc_error(&error))
     }
 
     fn seal<T>(&self, body: T) -> Envelope<T> {
@@ -221,11 +233,19 @@ impl RaftNetworkV2<Types> for PeerClient {
             snapshot,
             option.soft_ttl(),
         );
-        tokio::select! {
+        let sent = tokio::select! {
             biased;
-            closed = cancel => Err(closed.into()),
+            closed = cancel => return Err(closed.into()),
             sent = send => sent,
+        };
+        let node = self.target;
+        match &sent {
+            Ok(_) => tracing::info!(%node, "snapshot sent"),
+            // The node is reported as unreachable.
+            Err(_) if self.connections.failure(node).is_some() => {}
+            Err(error) => log_repeated!(warn, %node, %error, "failed to send snapshot, retrying"),
         }
+        sent
     }
 
     async fn transfer_leader(

@@ -1,6 +1,7 @@
 //! The envelope of every message: its sender, its target, and the sender's wall clock.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -33,6 +34,9 @@ pub(super) struct Envelope<T> {
     /// The disk of the sender; none in messages of older versions, and before its first measurement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     disk: Option<DiskUsage>,
+    /// Whether the sender leads, but most voters do not answer it; never set by older versions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    lacks_quorum: bool,
     body: T,
 }
 
@@ -50,21 +54,12 @@ pub struct PeerClock {
     pub disk: Option<DiskUsage>,
 }
 
-/// The time since the last messages of a peer.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct LastHeard {
-    /// Since its last message of any kind, including replies.
-    pub(crate) message: Duration,
-    /// Since its last message as the leader of this node. A removed node still receives replies, but no messages of a
-    /// leader.
-    pub(crate) as_leader: Option<Duration>,
-}
-
 /// The last messages of a peer, with times of this node's monotonic clock.
 #[derive(Debug, Clone, Copy)]
 struct Heard {
     clock: PeerClock,
     at: Duration,
+    lacks_quorum: bool,
     led_at: Option<Duration>,
 }
 
@@ -77,19 +72,44 @@ pub(crate) struct Envelopes {
     clock: Arc<dyn Clock>,
     peers: Arc<Mutex<BTreeMap<NodeId, Heard>>>,
     disk: Arc<Mutex<Option<DiskUsage>>>,
+    lacks_quorum: Arc<AtomicBool>,
 }
 
 impl Envelopes {
     pub(crate) fn new(settings: &RaftSettings, clock: Arc<dyn Clock>) -> Self {
         let RaftSettings { cluster, node, level_max, .. } = *settings;
-        Self { cluster, node, level_max, clock, peers: Arc::default(), disk: Arc::default() }
+        Self {
+            cluster,
+            node,
+            level_max,
+            clock,
+            peers: Arc::default(),
+            disk: Arc::default(),
+            lacks_quorum: Arc::default(),
+        }
     }
 
     pub(super) fn seal<T>(&self, to: NodeId, body: T) -> Envelope<T> {
         let wall = self.clock.wall();
         let level_max = Some(self.level_max);
         let Self { cluster, node: from, .. } = *self;
-        Envelope { protocol: PROTOCOL, cluster, from, to, wall, level_max, disk: self.disk(), body }
+        let lacks_quorum = self.lacks_quorum.load(Ordering::Relaxed);
+        Envelope {
+            protocol: PROTOCOL,
+            cluster,
+            from,
+            to,
+            wall,
+            level_max,
+            disk: self.disk(),
+            lacks_quorum,
+            body,
+        }
+    }
+
+    /// Sets whether this node leads without a quorum. Its remaining followers cannot tell by themselves.
+    pub(crate) fn set_lacks_quorum(&self, lacks_quorum: bool) {
+        self.lacks_quorum.store(lacks_quorum, Ordering::Relaxed);
     }
 
     /// Sets the disk usage that this node reports to its peers.
@@ -127,14 +147,14 @@ impl Envelopes {
         let at = self.clock.monotonic();
         let mut peers = self.peers();
         let led_at = peers.get(&envelope.from).and_then(|before| before.led_at);
-        peers.insert(envelope.from, Heard { clock, at, led_at });
+        peers.insert(envelope.from, Heard { clock, at, lacks_quorum: envelope.lacks_quorum, led_at });
         drop(peers);
         Ok((envelope.from, envelope.body))
     }
 
     /// Records that the last opened message of this node is one that only a leader sends.
     pub(super) fn record_leader(&self, leader: NodeId) {
-        if let Some(heard) = self.peers().get_mut(&leader) {
+        if let Some(heard) = self.peers().get_mut(&leader).filter(|heard| !heard.lacks_quorum) {
             heard.led_at = Some(heard.at);
         }
     }
@@ -144,14 +164,12 @@ impl Envelopes {
         self.peers().iter().map(|(node, heard)| (*node, heard.clock)).collect()
     }
 
-    /// The time since the last messages of all peers that were heard since this process started.
-    pub(crate) fn last_heard(&self) -> BTreeMap<NodeId, LastHeard> {
+    /// The time since the last message of each peer as the leader of this node, with a quorum. A removed node still
+    /// receives replies, but no messages of a leader.
+    pub(crate) fn leaders_heard(&self) -> BTreeMap<NodeId, Duration> {
         let now = self.clock.monotonic();
-        let ago = |heard: &Heard| LastHeard {
-            message: now.saturating_sub(heard.at),
-            as_leader: heard.led_at.map(|at| now.saturating_sub(at)),
-        };
-        self.peers().iter().map(|(node, heard)| (*node, ago(heard))).collect()
+        let peers = self.peers();
+        peers.iter().filter_map(|(node, heard)| Some((*node, now.saturating_sub(heard.led_at?)))).collect()
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Heard>> {

@@ -18,7 +18,7 @@ use carnax_platform::rpc::serve;
 use futures::future::BoxFuture;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -150,7 +150,17 @@ impl TestNode {
 
     /// Limits each connection of the node to this rate in each direction; 0 removes the limit.
     pub(super) fn slow_down(&self, bytes_per_second: u64) {
-        self.network.bytes_per_second.store(bytes_per_second, Ordering::Relaxed);
+        self.network.link.bytes_per_second.store(bytes_per_second, Ordering::Relaxed);
+    }
+
+    /// Delays everything that the node sends and receives.
+    pub(super) fn delay(&self, delay: Duration) {
+        *self.network.link.delay.lock().unwrap() = delay;
+    }
+
+    /// Refuses the connections of other nodes. The node can still connect to them.
+    pub(super) fn stop_serving(&self) {
+        self.network.stop_serving.cancel();
     }
 
     /// Closes all connections of the node and prevents new ones.
@@ -226,13 +236,26 @@ pub(super) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
 #[derive(Debug, Clone)]
 struct TestNetwork {
     connected: watch::Sender<bool>,
-    /// The maximum rate per connection and direction; 0 for no limit.
-    bytes_per_second: Arc<AtomicU64>,
+    /// Closes the accepted connections, also future ones.
+    stop_serving: CancellationToken,
+    link: Arc<Link>,
+}
+
+/// The properties of each connection of a node, in each direction.
+#[derive(Debug, Default)]
+struct Link {
+    /// 0 for no limit.
+    bytes_per_second: AtomicU64,
+    delay: Mutex<Duration>,
 }
 
 impl Default for TestNetwork {
     fn default() -> Self {
-        Self { connected: watch::Sender::new(true), bytes_per_second: Arc::default() }
+        Self {
+            connected: watch::Sender::new(true),
+            stop_serving: CancellationToken::new(),
+            link: Arc::default(),
+        }
     }
 }
 
@@ -245,20 +268,21 @@ impl TestNetwork {
         self.connected.send_replace(true);
     }
 
-    /// Wraps a connection so that it is closed by [`disconnect`](Self::disconnect).
-    fn wrap(&self, outside: Connection) -> Connection {
+    /// Wraps a connection so that it is closed by [`disconnect`](Self::disconnect), and by `close`.
+    fn wrap(&self, outside: Connection, close: CancellationToken) -> Connection {
         let (inside, ours) = tokio::io::duplex(1024 * 1024);
         let mut connected = self.connected.subscribe();
-        let rate = Arc::clone(&self.bytes_per_second);
+        let link = Arc::clone(&self.link);
         tokio::spawn(async move {
             let (from_inside, to_inside) = tokio::io::split(inside);
             let (from_outside, to_outside) = tokio::io::split(outside);
             let copied = futures::future::try_join(
-                copy(from_inside, to_outside, &rate),
-                copy(from_outside, to_inside, &rate),
+                copy(from_inside, to_outside, &link),
+                copy(from_outside, to_inside, &link),
             );
             tokio::select! {
                 _ = connected.wait_for(|connected| !connected) => {}
+                () = close.cancelled() => {}
                 _ = copied => {}
             }
         });
@@ -266,24 +290,37 @@ impl TestNetwork {
     }
 }
 
-/// Copies data at no more than the given number of bytes per second; 0 for no limit.
+/// Copies data with the rate and the delay of the link.
 async fn copy(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    rate: &AtomicU64,
+    link: &Link,
 ) -> io::Result<()> {
-    let mut buffer = vec![0; 64 * 1024];
-    loop {
-        let read = from.read(&mut buffer).await?;
-        if read == 0 {
-            return to.shutdown().await;
+    let (sent, mut in_transit) = mpsc::channel::<(Instant, Vec<u8>)>(64);
+    let send = async move {
+        let mut buffer = vec![0; 64 * 1024];
+        loop {
+            let read = from.read(&mut buffer).await?;
+            let arrival = Instant::now() + *link.delay.lock().unwrap();
+            if read == 0 || sent.send((arrival, buffer[..read].to_vec())).await.is_err() {
+                return io::Result::Ok(());
+            }
+            let rate = link.bytes_per_second.load(Ordering::Relaxed);
+            if rate > 0 {
+                tokio::time::sleep(Duration::from_secs(1).mul_f64(read as f64 / rate as f64)).await;
+            }
         }
-        to.write_all(&buffer[..read]).await?;
-        let rate = rate.load(Ordering::Relaxed);
-        if rate > 0 {
-            tokio::time::sleep(Duration::from_secs(1).mul_f64(read as f64 / rate as f64)).await;
+    };
+    let deliver = async move {
+        while let Some((arrival, bytes)) = in_transit.recv().await {
+            if arrival > Instant::now() {
+                tokio::time::sleep_until(arrival).await;
+            }
+            to.write_all(&bytes).await?;
         }
-    }
+        to.shutdown().await
+    };
+    futures::future::try_join(send, deliver).await.map(drop)
 }
 
 impl Network for TestNetwork {
@@ -292,7 +329,7 @@ impl Network for TestNetwork {
             if !*self.connected.borrow() {
                 return Err(io::ErrorKind::NetworkUnreachable.into());
             }
-            Ok(self.wrap(TcpNetwork.connect(address).await?))
+            Ok(self.wrap(TcpNetwork.connect(address).await?, CancellationToken::new()))
         })
     }
 
@@ -315,7 +352,7 @@ impl Listener for TestListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(Connection, SocketAddr)>> {
         Box::pin(async move {
             let (connection, peer) = self.inner.accept().await?;
-            Ok((self.network.wrap(connection), peer))
+            Ok((self.network.wrap(connection, self.network.stop_serving.clone()), peer))
         })
     }
 
