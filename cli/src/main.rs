@@ -23,7 +23,7 @@ use command::Arguments;
 
 /// The Raft logs of an embedded node do not help a user of the command line, and `wait_notice` reports requests that are
 /// repeated.
-const LOG_FILTER: &str = "warn,openraft=error,carnax::retry=error,carnax::command::dev=info";
+const LOG_FILTER: &str = "warn,openraft=off,carnax::retry=error,carnax::command::dev=info";
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();

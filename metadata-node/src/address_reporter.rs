@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::metadata::{AddNode, DescribeCluster};
+use carnax_core::metadata::{AddNode, ClusterStatus, DescribeCluster};
 use carnax_metadata_raft::RaftStatus;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{Channel, ChannelSettings};
@@ -31,6 +31,13 @@ pub(crate) struct AddressReporter {
     pub(crate) bootstrap: Vec<String>,
 }
 
+/// Why the address was not reported.
+enum Failure {
+    NoLeader(String),
+    /// There is a leader, or a node of another cluster: the operator has to act.
+    CutOff(String),
+}
+
 impl AddressReporter {
     /// Runs until `shutdown`.
     pub(crate) async fn run(self, shutdown: CancellationToken) {
@@ -46,59 +53,71 @@ impl AddressReporter {
             tokio::time::sleep(PERIOD).await;
             let status = self.handle.raft().status();
             if !is_cut_off(&status) {
+                last_reason.clear();
                 continue;
             }
             match self.report(&status).await {
                 Ok(()) => tracing::info!(address = %self.advertised, "reported the new address of this node"),
-                Err(reason) if reason != last_reason => {
+                // The Raft node reports a lost quorum.
+                Err(Failure::NoLeader(reason)) => tracing::debug!(reason, "failed to find the leader"),
+                // The first message of a new leader may have arrived meanwhile.
+                Err(Failure::CutOff(reason))
+                    if reason != last_reason && is_cut_off(&self.handle.raft().status()) =>
+                {
                     tracing::warn!(%reason, "no leader reaches this node");
                     last_reason = reason;
                 }
-                Err(_) => {}
+                Err(Failure::CutOff(_)) => {}
             }
         }
     }
 
     /// Reports the address if the leader has another one. Asks all known nodes for the leader until one of them is the leader.
-    /// Returns the last failure if none is.
-    async fn report(&self, status: &RaftStatus) -> Result<(), String> {
+    /// Returns the most relevant failure if none is.
+    async fn report(&self, status: &RaftStatus) -> Result<(), Failure> {
         let others = status.members.iter().filter(|member| member.node != status.node);
         let mut addresses = self.bootstrap.clone();
         addresses.extend(others.map(|member| member.address.clone()));
         let mut asked = vec![self.advertised.clone()];
-        let mut reason = "no other node of the cluster is known".to_owned();
+        let mut failure = Failure::NoLeader("no other node of the cluster is known".to_owned());
         while let Some(address) = addresses.pop() {
             if asked.contains(&address) {
                 continue;
             }
             match self.report_to(&address).await {
                 Ok(None) => return Ok(()),
-                Ok(Some(leader)) => {
-                    reason = format!("{address} names {leader} as the leader, which does not lead");
-                    addresses.push(leader);
+                Ok(Some(leader)) => addresses.push(leader),
+                Err(Failure::CutOff(reason)) => failure = Failure::CutOff(format!("{address}: {reason}")),
+                Err(Failure::NoLeader(reason)) => {
+                    if let Failure::NoLeader(last) = &mut failure {
+                        *last = format!("{address}: {reason}");
+                    }
                 }
-                Err(failure) => reason = format!("{address}: {failure}"),
             }
             asked.push(address);
         }
-        Err(reason)
+        Err(failure)
     }
 
     /// Reports the address to a node if it leads; otherwise returns the address of the leader.
-    async fn report_to(&self, address: &str) -> Result<Option<String>, String> {
+    async fn report_to(&self, address: &str) -> Result<Option<String>, Failure> {
         let channel = Channel::new(Arc::clone(&self.network), address, &ChannelSettings::default())
-            .map_err(|error| error.to_string())?;
-        let found =
-            channel.call(DescribeCluster {}, QUERY_TIMEOUT).await.map_err(|error| error.to_string())?;
+            .map_err(|error| Failure::NoLeader(error.to_string()))?;
+        let found = channel.call(DescribeCluster {}, QUERY_TIMEOUT).await;
+        let found = found.map_err(|error| Failure::NoLeader(error.to_string()))?;
         // A node of another cluster may run at a former address.
         if found.cluster != Some(self.handle.cluster()) {
-            return Err("the node belongs to another cluster".to_owned());
+            return Err(Failure::CutOff("the node belongs to another cluster".to_owned()));
         }
         let leader = found.nodes.iter().find(|node| Some(node.node) == found.leader);
-        let leader = leader.ok_or("the node knows no leader")?;
+        let leader = leader.ok_or_else(|| Failure::NoLeader("the node knows no leader".to_owned()))?;
         if found.answered_by != Some(leader.node) {
             return Ok(Some(leader.address.clone()));
         }
+        self.report_to_leader(&channel, &found).await.map(|()| None).map_err(Failure::CutOff)
+    }
+
+    async fn report_to_leader(&self, channel: &Channel, found: &ClusterStatus) -> Result<(), String> {
         // The disk of a removed node would be added as a new node.
         let own = found.nodes.iter().find(|node| node.node == self.handle.raft().id());
         let own = own.ok_or("this node was removed from the cluster")?;
@@ -116,7 +135,7 @@ impl AddressReporter {
             promote: false,
             level_max: Some(self.handle.level_max().0),
         };
-        channel.call(request, REPORT_TIMEOUT).await.map(|_| None).map_err(|error| error.to_string())
+        channel.call(request, REPORT_TIMEOUT).await.map(drop).map_err(|error| error.to_string())
     }
 }
 

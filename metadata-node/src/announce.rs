@@ -20,6 +20,7 @@ use carnax_core::metadata::CommitEvent;
 use carnax_core::name::WakeupName;
 use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::{self, Announcement};
+use carnax_platform::log_repeated;
 use carnax_queue::{OutgoingMessage, Queues, send_one};
 use futures::StreamExt;
 use tokio::sync::Semaphore;
@@ -167,7 +168,7 @@ impl Sender {
             backoff = sent.err().map(|error| {
                 let pause = backoff.map_or(BACKOFF_MIN, |last: Duration| (last * 2).min(BACKOFF_MAX));
                 let queue = &announcement.queue;
-                tracing::warn!(
+                log_repeated!(warn,
                     error,
                     wakeup = %name,
                     %topic,

@@ -30,6 +30,7 @@ use carnax_core::problem::Problem;
 use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_metadata_state::{Command, InlineMark, answer};
 use carnax_platform::entropy::Entropy;
+use carnax_platform::log_repeated;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -143,7 +144,8 @@ impl Backup {
                         self.handle.metrics().backup.failures.inc();
                         let pause = self.settings.interval().max(RETRY_PAUSE_MIN);
                         let error = anyhow::Error::from(error);
-                        tracing::warn!(
+                        log_repeated!(
+                            warn,
                             error = format!("{error:#}"),
                             ?pause,
                             "failed to write backup, retrying"
@@ -226,7 +228,7 @@ impl Backup {
         if mark.is_some()
             && let Err(problem) = self.handle.propose(Command::NoteArchived { inline: mark }).await
         {
-            tracing::info!(%problem, "failed to note the archive, small appends may be uploaded");
+            log_repeated!(info, %problem, "failed to note the archive, small appends may be uploaded");
         }
     }
 

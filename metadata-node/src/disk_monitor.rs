@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use carnax_core::metadata::{DescribeCluster, DiskUsage};
 use carnax_metadata_raft::Member;
+use carnax_platform::log_repeated;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{Channel, ChannelSettings};
 use tokio_util::sync::CancellationToken;
@@ -57,7 +58,7 @@ impl DiskMonitor {
             Ok(Some(space)) => space,
             Ok(None) => return,
             Err(error) => {
-                tracing::warn!(%error, "failed to read free disk space");
+                log_repeated!(warn, %error, "failed to read free disk space");
                 return;
             }
         };
@@ -96,7 +97,7 @@ impl DiskMonitor {
                     return;
                 }
                 Err(problem) => {
-                    tracing::info!(%problem, node = %member.node, "failed to transfer leadership");
+                    log_repeated!(info, %problem, node = %member.node, "failed to transfer leadership");
                 }
             }
         }

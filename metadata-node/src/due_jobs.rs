@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use carnax_core::metadata::{JobAnnouncement, JobKind};
 use carnax_metadata_state::answer::{self, DueJob, DueWork};
+use carnax_platform::log_repeated;
 use carnax_queue::{OutgoingMessage, Queues, send_one};
+use prometheus::IntGaugeVec;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +35,14 @@ pub(crate) async fn run(
 ) {
     let mut next_announcements: BTreeMap<JobKind, Instant> = BTreeMap::new();
     loop {
-        let due = if handle.raft().leadership().leads { scan(&handle).await } else { Vec::new() };
+        let due = if handle.raft().leadership().leads {
+            scan(&handle).await
+        } else {
+            // The last values of a former leader would keep alerts firing.
+            let metrics = &handle.metrics().jobs;
+            [&metrics.age, &metrics.due, &metrics.backlog].into_iter().for_each(IntGaugeVec::reset);
+            Vec::new()
+        };
         // A job that is no longer due, or has enough workers, is announced immediately the next time it is due.
         next_announcements.retain(|kind, _| due.iter().any(|job| job.kind == *kind));
         if let Some(url) = &queue {
@@ -87,6 +96,6 @@ async fn announce(handle: &Handle, queues: &dyn Queues, url: &str, job: DueJob) 
     let result = if sent.is_ok() { "sent" } else { "failed" };
     handle.metrics().jobs.announcements.with_label_values(&[result]).inc();
     let Err(error) = sent else { return REPEAT_AFTER };
-    tracing::warn!(error, queue = url, job = job.kind.as_str(), "failed to announce job, retrying");
+    log_repeated!(warn, error, queue = url, job = job.kind.as_str(), "failed to announce job, retrying");
     RETRY_AFTER
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::access::{Grant, Token};
-use carnax_core::id::LogIndex;
 use carnax_core::limits;
 use carnax_core::metadata::{AddNode, CreateToken};
 use carnax_core::problem::Problem;
@@ -16,6 +15,7 @@ use carnax_metadata_raft::RaftStatus;
 use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_metadata_state::{Command, FeatureLevel, answer, due, is_time_known};
 use carnax_platform::clock::Clock;
+use carnax_platform::log_repeated;
 use tokio_util::sync::CancellationToken;
 
 use crate::bootstrap::BootstrapDocument;
@@ -53,7 +53,7 @@ impl Duties {
             let leads = leadership.borrow_and_update().leads;
             if leads {
                 if let Err(problem) = self.lead().await {
-                    tracing::info!(%problem, "leader task failed, retrying");
+                    log_repeated!(info, %problem, "leader task failed, retrying");
                 }
             } else {
                 self.stamper.follow();
@@ -61,7 +61,6 @@ impl Duties {
             if deliberate_bugs::makes(DeliberateBug::CollectorJudgesByAnotherClock) {
                 deliberate_bugs::latest(self.clock.wall());
             }
-            self.export();
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 changed = leadership.changed() => if changed.is_err() { return },
@@ -88,7 +87,7 @@ impl Duties {
         }
         self.finish_bootstrap().await?;
         if let Err(problem) = self.create_admin_token().await {
-            tracing::info!(%problem, "failed to create the configured administrator token, retrying");
+            log_repeated!(info, %problem, "failed to create the configured administrator token, retrying");
             // The node serves requests all the same if the token can never be created.
             if !problem.code.retryable() {
                 self.handle.finish_admin_token();
@@ -195,42 +194,13 @@ impl Duties {
         self.handle.metrics().clock_offset.set(metrics::millis(offset));
         let is_off = offset > limits::CLOCK_AHEAD_MAX;
         if is_off {
-            tracing::error!(
+            log_repeated!(
+                error,
                 offset_seconds = offset.as_secs(),
                 "clock of this node differs from the majority, giving up leadership: synchronize the clock"
             );
         }
         is_off
-    }
-
-    fn export(&self) {
-        let view = self.handle.raft().state();
-        let status = self.handle.raft().status();
-        let counts = answer::status(&view.state);
-        let metrics = self.handle.metrics();
-        let index = |at: Option<LogIndex>| at.map_or(0, |at| at.0);
-        metrics.leading.set(i64::from(status.leadership.leads));
-        metrics.term.set(metrics::signed(status.leadership.term));
-        metrics.applied.set(metrics::signed(view.applied.0));
-        metrics.log_entries.set(metrics::signed(index(status.last_log).saturating_sub(index(status.purged))));
-        metrics.disk.log.set(metrics::signed(self.handle.raft().log_bytes()));
-        metrics.unfinished_fsync_age.set(metrics::millis(status.oldest_fsync.unwrap_or_default()));
-        metrics.state.topics.set(metrics::signed(counts.topics));
-        metrics.state.partitions.set(metrics::signed(counts.partitions));
-        metrics.state.slices.set(metrics::signed(counts.slices));
-        metrics.state.slices_max.set(metrics::signed(counts.slices_max));
-        metrics.state.pages.set(metrics::signed(counts.pages));
-        metrics.state.segments.set(metrics::signed(counts.segments));
-        metrics.state.inline_bytes.set(metrics::signed(counts.inline_bytes));
-        metrics.state.inline_unarchived.set(metrics::signed(counts.inline_unarchived));
-        metrics.jobs.dead_segments.set(metrics::signed(counts.dead_segments));
-        metrics.state.sessions.set(metrics::signed(counts.sessions));
-        metrics.state.producers.set(metrics::signed(counts.producers));
-        metrics.state.idempotency_keys.set(metrics::signed(counts.idempotency_keys));
-        metrics.state.remembered_slices.set(metrics::signed(counts.remembered_slices));
-        metrics.state.groups.set(metrics::signed(counts.groups));
-        metrics.state.group_members.set(metrics::signed(counts.group_members));
-        metrics.session_tick_age.set(metrics::millis(self.handle.sessions().tick_age().unwrap_or_default()));
     }
 }
 

@@ -23,6 +23,7 @@ use carnax_metadata_state::answer::FlushPlan;
 use carnax_metadata_state::{State, answer};
 use carnax_object_store::{ObjectStore, ObjectStoreError, Payload};
 use carnax_platform::entropy::Entropy;
+use carnax_platform::log_repeated;
 use tokio_util::sync::CancellationToken;
 
 use self::object::FlushedObject;
@@ -81,7 +82,8 @@ impl Flush {
                 self.handle.metrics().jobs.flushes.with_label_values(&[result]).inc();
                 if let Err(error) = flushed {
                     let error = anyhow::Error::from(error);
-                    tracing::warn!(
+                    log_repeated!(
+                        warn,
                         error = format!("{error:#}"),
                         ?pause,
                         "failed to flush inline segments, retrying"

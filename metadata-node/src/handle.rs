@@ -11,6 +11,7 @@ mod guarantees;
 mod jobs;
 mod kafka;
 mod manifests;
+mod scrape;
 mod tokens;
 mod topics;
 mod upgrade;

@@ -14,6 +14,7 @@ use axum::routing::get;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
 use carnax_core::problem::{Problem, ProblemDocument};
+use carnax_platform::log_repeated;
 use carnax_platform::network::{Connection, Listener};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -56,7 +57,7 @@ pub(crate) async fn serve(mut listener: Box<dyn Listener>, joined: Joined, shutd
         let (connection, permit) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "failed to accept connection");
+                log_repeated!(warn, %error, "failed to accept connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
@@ -136,9 +137,7 @@ async fn metrics(State(joined): State<Joined>) -> Response {
     let Some(handle) = joined.get() else {
         return problem(&Problem::new(ErrorCode::Unavailable, NOT_JOINED));
     };
-    let mut families = handle.metrics().registry.gather();
-    families.extend(handle.group_lag().await);
-    match TextEncoder::new().encode_to_string(&families) {
+    match TextEncoder::new().encode_to_string(&handle.scrape().await) {
         Ok(text) => ([("content-type", prometheus::TEXT_FORMAT)], text).into_response(),
         Err(error) => {
             problem(&Problem::new(ErrorCode::Internal, format!("failed to encode metrics: {error}")))

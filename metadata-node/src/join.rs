@@ -7,6 +7,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, NodeId};
 use carnax_core::metadata::{AddNode, MembershipChanged};
 use carnax_metadata_state::FeatureLevel;
+use carnax_platform::log_repeated;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 
 use crate::bootstrap::{self, BootstrapDocument, BootstrapError, Claim};
@@ -66,7 +67,7 @@ impl NewNode<'_> {
             match bootstrap::write_incarnation(&*self.components.object_store, &document).await {
                 Ok(()) => break,
                 Err(BootstrapError::ObjectStore(error)) if error.is_transient() => {
-                    tracing::info!(%error, "failed to write incarnation, retrying");
+                    log_repeated!(info, %error, "failed to write incarnation, retrying");
                     tokio::time::sleep(bootstrap::RETRY).await;
                 }
                 Err(error) => return Err(error),

@@ -19,7 +19,8 @@ use tokio_util::sync::CancellationToken;
 
 const RESTORE: &str = "restore";
 const SERVICE: &str = "carnax-metadata-node";
-const LOG_FILTER: &str = "info,openraft=warn";
+/// openraft logs every failed message. The node reports changes of the cluster and fatal errors itself.
+const LOG_FILTER: &str = "info,openraft=off";
 const RUN_EXAMPLE: &str = "Example:
   carnax-metadata-node --dir /var/lib/carnax --node-listen 10.0.0.1:7001 \\
     --bootstrap 10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001 --object-store s3://bucket/prefix";

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_metadata_state::{Command, Reply, State, answer};
+use carnax_platform::log_repeated;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -51,7 +52,7 @@ async fn retain(handle: &Handle) -> bool {
             }
             Ok(_) => return false,
             Err(problem) => {
-                tracing::info!(%problem, "failed to apply retention, retrying");
+                log_repeated!(info, %problem, "failed to apply retention, retrying");
                 return false;
             }
         }

@@ -4,6 +4,8 @@
 //! Method: each test starts its own cluster of the built binaries on loopback and runs a scenario at a small size. The
 //! binary `carnax-acceptance` runs the same scenarios, and some others, at full size.
 
+mod quorum;
+
 use std::sync::Arc;
 
 use anyhow::Result;

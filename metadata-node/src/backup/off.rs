@@ -7,6 +7,7 @@
 use carnax_core::object_key::BackupOffKey;
 use carnax_metadata_state::{Command, answer};
 use carnax_object_store::ObjectStoreError;
+use carnax_platform::log_repeated;
 use tokio_util::sync::CancellationToken;
 
 use super::settings::{POLL_INTERVAL, RETRY_PAUSE_MIN};
@@ -31,7 +32,7 @@ impl BackupOff {
                     Ok(true) => marked_term = term,
                     Ok(false) => {}
                     Err(error) => {
-                        tracing::warn!(%error, "failed to write backup mark, deleting no objects");
+                        log_repeated!(warn, %error, "failed to write backup mark, deleting no objects");
                         pause = RETRY_PAUSE_MIN;
                     }
                 }
@@ -50,7 +51,7 @@ impl BackupOff {
             && self.handle.raft().leadership().leads
             && let Err(problem) = self.handle.propose(Command::NoteArchived { inline: None }).await
         {
-            tracing::info!(%problem, "failed to end inline appends, retrying");
+            log_repeated!(info, %problem, "failed to end inline appends, retrying");
         }
     }
 

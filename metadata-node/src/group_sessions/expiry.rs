@@ -5,6 +5,7 @@ use std::time::Duration;
 use carnax_core::error_code::SideEffects;
 use carnax_core::id::LogIndex;
 use carnax_metadata_state::{Command, Reply, answer};
+use carnax_platform::log_repeated;
 use tokio_util::sync::CancellationToken;
 
 use super::CONFIRM_TIMEOUT;
@@ -106,7 +107,7 @@ async fn remove_expired(handle: &Handle) {
             }
             Ok(_) => RemovalOutcome::Applied,
             Err(problem) => {
-                tracing::info!(%problem, count = expired.len(), "failed to remove expired group members");
+                log_repeated!(info, %problem, count = expired.len(), "failed to remove expired group members");
                 match problem.code.side_effects() {
                     SideEffects::None => RemovalOutcome::Refused,
                     SideEffects::Possible => RemovalOutcome::Unknown,

@@ -5,6 +5,7 @@ use carnax_core::metadata::ClassicPhase;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_metadata_state::answer::{GroupPhaseTimeout, PendingRelease};
 use carnax_metadata_state::{Command, Reply, answer};
+use carnax_platform::log_repeated;
 use futures::future::join_all;
 
 use super::timers::Timers;
@@ -51,7 +52,7 @@ async fn end_phases(handle: &Handle, timers: &mut Timers<Phase>) {
                 }
                 Ok(_) => {}
                 Err(problem) => {
-                    tracing::info!(%problem, %group, "failed to end phase of classic group, retrying");
+                    log_repeated!(info, %problem, %group, "failed to end phase of classic group, retrying");
                 }
             }
         }
@@ -74,6 +75,6 @@ async fn expire_releases(handle: &Handle, timers: &mut Timers<Release>) {
             handle.metrics().members_expelled.inc_by(count);
         }
         Ok(_) => {}
-        Err(problem) => tracing::info!(%problem, "failed to remove group members, retrying"),
+        Err(problem) => log_repeated!(info, %problem, "failed to remove group members, retrying"),
     }
 }
