@@ -8,7 +8,10 @@ pub(super) mod last_commits;
 pub(super) mod membership;
 pub(super) mod offered_members;
 pub(super) mod offsets;
+mod response_size;
 mod topic_regex;
+
+use std::collections::BTreeSet;
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::name::GroupName;
@@ -23,4 +26,11 @@ fn check_group(caller: &Caller, operation: Operation, group: &str) -> Result<Gro
         true => Ok(name),
         false => Err(KafkaError::GroupAuthorizationFailed),
     }
+}
+
+/// Each name once, in the order of the request.
+fn distinct(mut names: Vec<String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(name.clone()));
+    names
 }

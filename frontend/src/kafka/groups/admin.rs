@@ -1,5 +1,7 @@
 //! DescribeGroups, ListGroups and DeleteGroups, for groups of Kafka clients and of other clients.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
@@ -16,7 +18,8 @@ use carnax_kafka::message::group_admin::{
 
 use super::super::error;
 use super::super::server::{KafkaServer, report};
-use super::{check_group, consumer_describe};
+use super::response_size::{NO_ROOM, ResponseSize};
+use super::{check_group, consumer_describe, distinct};
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
@@ -31,9 +34,12 @@ pub(in crate::kafka) async fn describe(
     caller: &Caller,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
-    let mut groups = Vec::with_capacity(request.groups.len());
-    for group_id in request.groups {
-        let described = match check_group(caller, Operation::Describe, &group_id) {
+    let mut size = ResponseSize::default();
+    let mut groups = Vec::new();
+    for group_id in distinct(request.groups) {
+        let allowed =
+            if size.is_full() { Err(NO_ROOM) } else { check_group(caller, Operation::Describe, &group_id) };
+        let described = match allowed {
             Ok(group) => server.api.client.query(DescribeGroup { group }).await.map_err(|problem| {
                 report(server, "DescribeGroups", &problem);
                 problem.code
@@ -43,11 +49,17 @@ pub(in crate::kafka) async fn describe(
                 continue;
             }
         };
-        groups.push(match described {
+        let group = match described {
             Ok(group) => describe_group(group_id, group),
             Err(ErrorCode::GroupNotFound) => without_members(group_id, KafkaError::None, "Dead"),
             Err(code) => without_members(group_id, error::group(code), ""),
-        });
+        };
+        for member in &group.members {
+            let texts = [&member.member_id, &member.client_id, &member.client_host];
+            texts.into_iter().chain(&member.group_instance_id).for_each(|text| size.add(text.len()));
+            size.add(member.member_metadata.len() + member.member_assignment.len());
+        }
+        groups.push(group);
     }
     DescribeGroupsResponse { groups }
 }
@@ -136,8 +148,10 @@ pub(in crate::kafka) async fn list(
     caller: &Caller,
     request: &ListGroupsRequest,
 ) -> ListGroupsResponse {
-    let is_wanted = |filter: &[String], value: &str| {
-        filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
+    let [states, types]: [BTreeSet<String>; 2] = [&request.states_filter, &request.types_filter]
+        .map(|filter| filter.iter().map(|wanted| wanted.to_ascii_lowercase()).collect());
+    let is_wanted = |filter: &BTreeSet<String>, value: &str| {
+        filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
     // Clients ask all brokers, and add up the groups. So each group is listed by one of them.
     let brokers = server.brokers.get().await;
@@ -170,10 +184,11 @@ pub(in crate::kafka) async fn list(
                 group_type: if is_native { CONSUMER } else { CLASSIC }.to_owned(),
             }
         });
-        groups.extend(listed.filter(|group| {
-            is_wanted(&request.states_filter, &group.group_state)
-                && is_wanted(&request.types_filter, &group.group_type)
-        }));
+        groups.extend(
+            listed.filter(|group| {
+                is_wanted(&states, &group.group_state) && is_wanted(&types, &group.group_type)
+            }),
+        );
         if !page.more {
             return ListGroupsResponse { error: KafkaError::None, groups };
         }
@@ -185,8 +200,8 @@ pub(in crate::kafka) async fn delete(
     caller: &Caller,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
-    let mut results = Vec::with_capacity(request.groups_names.len());
-    for name in request.groups_names {
+    let mut results = Vec::new();
+    for name in distinct(request.groups_names) {
         let error = match check_group(caller, Operation::Group, &name) {
             Ok(group) => {
                 let deleted = server.api.client.command(DeleteGroup { group }).await;

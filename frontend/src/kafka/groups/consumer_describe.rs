@@ -12,8 +12,9 @@ use carnax_kafka::message::consumer_group::{
 
 use super::super::error;
 use super::super::server::{KafkaServer, report};
-use super::check_group;
 use super::consumer::{RANGE, UNIFORM, indexes};
+use super::response_size::{NO_ROOM, ResponseSize};
+use super::{check_group, distinct};
 use crate::access::Caller;
 
 pub(in crate::kafka) async fn describe(
@@ -21,23 +22,38 @@ pub(in crate::kafka) async fn describe(
     caller: &Caller,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let mut groups = Vec::with_capacity(request.group_ids.len());
-    for group_id in request.group_ids {
+    let mut size = ResponseSize::default();
+    let mut groups = Vec::new();
+    for group_id in distinct(request.group_ids) {
         let described = match check_group(caller, Operation::Describe, &group_id) {
+            Ok(_) if size.is_full() => Err(NO_ROOM),
             Ok(group) => server.api.client.query(DescribeGroup { group }).await.map_err(|problem| {
                 report(server, "ConsumerGroupDescribe", &problem);
                 error::group(problem.code)
             }),
             Err(error) => Err(error),
         };
-        groups.push(match described {
+        let group = match described {
             Ok(group) if !group.members.is_empty() => describe_group(group_id, group),
             // For groups without such members, clients send DescribeGroups after this error.
             Ok(_) => without_members(group_id, KafkaError::GroupIdNotFound),
             Err(error) => without_members(group_id, error),
-        });
+        };
+        group.members.iter().for_each(|member| count(member, &mut size));
+        groups.push(group);
     }
     ConsumerGroupDescribeResponse { groups }
+}
+
+fn count(member: &ConsumerGroupMember, size: &mut ResponseSize) {
+    let texts =
+        [&member.member_id, &member.client_id, &member.client_host].into_iter().chain(&member.instance_id);
+    for text in texts.chain(&member.subscribed_topic_names).chain(&member.subscribed_topic_regex) {
+        size.add(text.len());
+    }
+    for topic in member.assignment.iter().chain(&member.target_assignment) {
+        size.add(topic.topic_name.len() + size_of_val(topic.partitions.as_slice()));
+    }
 }
 
 fn without_members(group_id: String, error: KafkaError) -> DescribedConsumerGroup {

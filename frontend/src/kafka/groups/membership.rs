@@ -278,6 +278,10 @@ pub(in crate::kafka) async fn leave(
         Ok(group) => group,
         Err(error) => return LeaveGroupResponse { error, members: Vec::new() },
     };
+    // Each member costs a command.
+    if request.members.len() > limits::GROUP_MEMBERS_MAX {
+        return LeaveGroupResponse { error: KafkaError::InvalidRequest, members: Vec::new() };
+    }
     let mut members = Vec::with_capacity(request.members.len());
     for member in request.members {
         let leaving = leave_one(server, &group, &member);

@@ -1,20 +1,20 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete.
 
+mod fetch;
+
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::id::{PartitionIndex, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CommitOffsets, CommittedNow, CommittedOffset, DescribeGroup, FetchOffsets, OffsetCommit,
-};
-use carnax_core::name::GroupName;
+use carnax_core::metadata::{CommitOffsets, CommittedNow, DescribeGroup, OffsetCommit};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::group_offsets::{
-    self, CommitPartition, CommitTopic, FetchedGroupOffsets, OffsetCommitRequest, OffsetCommitResponse,
-    OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchGroup, OffsetFetchRequest, OffsetFetchResponse,
+    CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
+    OffsetDeleteResponse,
 };
 
 use super::super::error;
@@ -23,16 +23,13 @@ use super::super::server::{KafkaServer, report};
 use super::check_group;
 use super::membership::{Client, Member};
 use crate::access::Caller;
+use crate::metadata_client::topics::Topic;
 use crate::offset_commit::{self, Request};
-
-/// Offsets per page of a query.
-const PAGE_OFFSETS: u32 = 10_000;
+pub(in crate::kafka) use fetch::fetch;
 
 /// Stands for no committed offset.
 const NO_OFFSET: i64 = -1;
 
-/// The committed offsets of a group, by topic name and partition.
-type Committed = BTreeMap<String, BTreeMap<i32, CommittedOffset>>;
 /// The partitions of a topic with the result of each.
 type TopicResults = (String, Vec<(i32, KafkaError)>);
 
@@ -145,17 +142,19 @@ async fn commit_all(
     let mut positions: BTreeMap<TopicPartition, Vec<(usize, usize)>> = BTreeMap::new();
     let mut topics: Vec<TopicResults> = Vec::with_capacity(requested.len());
     for CommitTopic { name, partitions } in requested {
+        let topic = topic(server, caller, &name, &partitions).await;
         let mut results = Vec::with_capacity(partitions.len());
         for partition in partitions {
             let index = partition.partition_index;
-            let error = match offset(server, caller, &name, partition).await {
-                Ok(offset) => {
-                    positions.entry(offset.on).or_default().push((topics.len(), results.len()));
-                    offsets.insert(offset.on, offset);
-                    KafkaError::None
-                }
-                Err(error) => error,
-            };
+            let error =
+                match topic.as_ref().map_err(|error| *error).and_then(|topic| offset(topic, partition)) {
+                    Ok(offset) => {
+                        positions.entry(offset.on).or_default().push((topics.len(), results.len()));
+                        offsets.insert(offset.on, offset);
+                        KafkaError::None
+                    }
+                    Err(error) => error,
+                };
             results.push((index, error));
         }
         topics.push((name, results));
@@ -184,108 +183,43 @@ async fn commit_all(
     topics
 }
 
-async fn offset(
+/// Finds a topic. It is queried again if the cache lacks one of the partitions.
+async fn topic(
     server: &KafkaServer,
     caller: &Caller,
-    topic: &str,
-    partition: CommitPartition,
-) -> Result<OffsetCommit, KafkaError> {
-    let CommitPartition { partition_index, committed_offset, committed_metadata } = partition;
-    if !caller.may(Operation::Read, Resource::Topic(topic)) {
+    name: &str,
+    partitions: &[CommitPartition],
+) -> Result<Arc<Topic>, KafkaError> {
+    if !caller.may(Operation::Read, Resource::Topic(name)) {
         return Err(KafkaError::TopicAuthorizationFailed);
     }
-    let metadata = committed_metadata.unwrap_or_default();
+    let name = name.parse().map_err(|_| KafkaError::UnknownTopicOrPartition)?;
+    let failed = |problem: Problem| error::offset_commit(problem.code);
+    let topic = server.api.topics.get(&name).await.map_err(failed)?;
+    if partitions.iter().all(|partition| index(&topic, partition).is_some()) {
+        return Ok(topic);
+    }
+    server.api.topics.refresh(&name).await.map_err(failed)
+}
+
+fn index(topic: &Topic, partition: &CommitPartition) -> Option<PartitionIndex> {
+    u32::try_from(partition.partition_index)
+        .ok()
+        .filter(|index| *index < topic.partition_count)
+        .map(PartitionIndex)
+}
+
+fn offset(topic: &Topic, partition: CommitPartition) -> Result<OffsetCommit, KafkaError> {
+    let index = index(topic, &partition).ok_or(KafkaError::UnknownTopicOrPartition)?;
+    let metadata = partition.committed_metadata.unwrap_or_default();
     if metadata.len() > limits::OFFSET_METADATA_BYTES_MAX {
         return Err(KafkaError::OffsetMetadataTooLarge);
     }
-    let name = topic.parse().map_err(|_| KafkaError::UnknownTopicOrPartition)?;
-    let failed = |problem: Problem| error::offset_commit(problem.code);
-    let partition = PartitionIndex(u32::try_from(partition_index).unwrap_or(u32::MAX));
-    let mut topic = server.api.topics.get(&name).await.map_err(failed)?;
-    if topic.check_partition(partition).is_err() {
-        topic = server.api.topics.refresh(&name).await.map_err(failed)?;
-    }
-    topic.check_partition(partition).map_err(failed)?;
     Ok(OffsetCommit {
-        on: TopicPartition { topic: topic.id, partition },
+        on: TopicPartition { topic: topic.id, partition: index },
         // A negative offset removes the committed one.
-        offset: u64::try_from(committed_offset).ok().map(Offset),
+        offset: u64::try_from(partition.committed_offset).ok().map(Offset),
         from: CommittedNow::Any,
         metadata,
     })
-}
-
-pub(in crate::kafka) async fn fetch(
-    server: &KafkaServer,
-    caller: &Caller,
-    request: OffsetFetchRequest,
-) -> OffsetFetchResponse {
-    let mut groups = Vec::with_capacity(request.groups.len());
-    for OffsetFetchGroup { group_id, topics } in request.groups {
-        let committed = match check_group(caller, Operation::Describe, &group_id)
-            .or_else(|_| check_group(caller, Operation::Group, &group_id))
-        {
-            Ok(group) => committed(server, group).await,
-            Err(error) => Err(error),
-        };
-        let (committed, error) = match committed {
-            Ok(committed) => (committed, KafkaError::None),
-            Err(error) => (Committed::new(), error),
-        };
-        let topics = topics.unwrap_or_else(|| {
-            let topic = |(name, partitions): (&String, &BTreeMap<i32, _>)| {
-                (name.clone(), partitions.keys().copied().collect())
-            };
-            committed.iter().map(topic).collect()
-        });
-        let topics = topics.into_iter().map(|(name, partitions)| {
-            let offsets = topic_offsets(caller, &committed, &name, &partitions, error);
-            (name, offsets)
-        });
-        groups.push(FetchedGroupOffsets { group_id, error, topics: topics.collect() });
-    }
-    OffsetFetchResponse { groups }
-}
-
-/// The offset of each partition. Without a committed offset, it is −1, which is not an error.
-fn topic_offsets(
-    caller: &Caller,
-    committed: &Committed,
-    topic: &str,
-    partitions: &[i32],
-    group_error: KafkaError,
-) -> Vec<group_offsets::CommittedOffset> {
-    let resource = Resource::Topic(topic);
-    let is_visible = caller.may(Operation::Describe, resource) || caller.may(Operation::Read, resource);
-    let error = if is_visible { group_error } else { KafkaError::TopicAuthorizationFailed };
-    let offset = |partition: &i32| {
-        let found = committed.get(topic).and_then(|partitions| partitions.get(partition));
-        let found = found.filter(|_| is_visible);
-        group_offsets::CommittedOffset {
-            partition_index: *partition,
-            committed_offset: found.and_then(|found| found.offset).map_or(-1, Offset::as_i64),
-            metadata: Some(found.map_or_else(String::new, |found| found.metadata.clone())),
-            error,
-        }
-    };
-    partitions.iter().map(offset).collect()
-}
-
-async fn committed(server: &KafkaServer, group: GroupName) -> Result<Committed, KafkaError> {
-    let mut query = FetchOffsets { group, topics: Vec::new(), after: None, limit: PAGE_OFFSETS };
-    let mut committed = Committed::new();
-    loop {
-        let page = server.api.client.query(query.clone()).await.map_err(|problem| {
-            report(server, "OffsetFetch", &problem);
-            error::group(problem.code)
-        })?;
-        query.after = page.offsets.last().map(|offset| offset.on);
-        for offset in page.offsets {
-            let partition = i32::try_from(offset.on.partition.0).unwrap_or(i32::MAX);
-            committed.entry(offset.topic.to_string()).or_default().insert(partition, offset);
-        }
-        if !page.more {
-            return Ok(committed);
-        }
-    }
 }

@@ -1,5 +1,7 @@
 //! Goal: Kafka clients with `group.protocol=consumer` share a group with HTTP clients, and learn why they are refused.
 
+mod sizes;
+
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId,
