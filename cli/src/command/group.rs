@@ -133,12 +133,16 @@ fn offset_entry(text: &str) -> anyhow::Result<OffsetEntry> {
 
 fn description(group: &GroupResponse) -> String {
     let summary = format!(
-        "{}: {}, {} members, epoch {}, {} offsets\n",
+        "{}: {}, {} members, epoch {}, {} offsets{}\n",
         group.group,
         phase(group.phase),
         group.members.len(),
         group.epoch,
         group.offsets,
+        group
+            .classic_assignor
+            .as_ref()
+            .map_or_else(String::new, |name| format!(", assignor {}", name.escape_debug())),
     );
     if group.members.is_empty() {
         return summary;

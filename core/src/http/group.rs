@@ -173,8 +173,12 @@ pub struct GroupResponse {
     pub group: GroupName,
     /// The state of the group.
     pub phase: GroupPhase,
-    /// The assignment strategy.
+    /// The strategy with which the server assigns partitions. With `protocol`, see `classic_assignor`.
     pub assignor: Assignor,
+    /// The strategy that members with `protocol` have chosen, such as `cooperative-sticky`. Absent until their first
+    /// rebalance is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub classic_assignor: Option<String>,
     /// The protocol type if the members use the Kafka protocol, such as `consumer` or `connect`. They choose their own
     /// assignment strategy.
     #[serde(default, skip_serializing_if = "Option::is_none")]

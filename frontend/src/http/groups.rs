@@ -19,8 +19,8 @@ use carnax_core::http::{
 };
 use carnax_core::limits;
 use carnax_core::metadata::{
-    DeleteGroup, DescribeGroup, GroupDescription, GroupSummary, Heartbeat, JoinGroup, LeaveGroup, ListGroups,
-    MemberAssignment, MemberDescription, TopicRef,
+    Assignor, DeleteGroup, DescribeGroup, GroupDescription, GroupSummary, Heartbeat, JoinGroup, LeaveGroup,
+    ListGroups, MemberAssignment, MemberDescription, TopicRef,
 };
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
@@ -219,6 +219,10 @@ pub(super) async fn describe(
     let mut response = response(description);
     if let Some(classic) = classic {
         response.protocol = Some(classic.protocol_type.clone());
+        response.classic_assignor.clone_from(&classic.protocol);
+        // Clients of earlier versions know only the strategies of the server.
+        response.assignor =
+            if classic.protocol.as_deref() == Some("range") { Assignor::Range } else { Assignor::Sticky };
         response.members = classic::members(&api, classic, response.epoch).await;
     }
     Ok(Json(response))
@@ -306,6 +310,7 @@ fn response(group: GroupDescription) -> GroupResponse {
         group: group.group,
         phase: group.phase,
         assignor: group.assignor,
+        classic_assignor: None,
         protocol: None,
         epoch: group.epoch,
         members: group.members.into_iter().map(member).collect(),

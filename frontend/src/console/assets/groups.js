@@ -63,7 +63,7 @@ export async function group({ main, name, signal }) {
       ["Lag", h("strong", { id: "lag" }, lag)],
       ["State", phase(group.phase)],
       ["Members", count(group.members.length)],
-      ["Assignor", group.assignor],
+      ["Assignor", group.protocol ? (group.classic_assignor ?? "–") : group.assignor],
       ["Epoch", count(group.epoch)],
       ["Last active", time(group.last_active)],
     ]);

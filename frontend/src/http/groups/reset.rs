@@ -85,7 +85,7 @@ async fn check_group(api: &Api, group: &GroupName, must_exist: bool) -> Result<(
     match api.client.query(DescribeGroup { group: group.clone() }).await {
         Ok(described) if described.phase == GroupPhase::Empty => Ok(()),
         Ok(described) => {
-            let count = described.members.len();
+            let count = described.classic.map_or(described.members.len(), |classic| classic.members.len());
             let detail = format!("group {group} has {count} members: stop them before resetting its offsets");
             Err(Problem::new(ErrorCode::GroupNotEmpty, detail))
         }

@@ -11,6 +11,7 @@ use carnax_core::metadata::{
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
 
+use super::offsets::Readers;
 use super::{lag, page_limit};
 use crate::State;
 use crate::group::{KafkaMember, MEMBER_EPOCH, Member, by_topic, must_confirm as frees_partitions};
@@ -124,7 +125,7 @@ pub fn describe_group(state: &State, request: &DescribeGroup) -> Result<GroupDes
     })
 }
 
-/// Lists groups in order of names. The time depends on the page only.
+/// Lists groups in order of names. Without a topic, the time depends on the page only.
 ///
 /// # Errors
 /// `invalid_value` for a limit outside 1 to 1,000; `topic_not_found`, `topic_recreated`.
@@ -140,8 +141,10 @@ pub fn list_groups(state: &State, request: &ListGroups) -> Result<GroupPage, Pro
     };
     let groups = state.groups.by_name.range::<_, str>((from, Bound::Unbounded));
     let groups = groups.take_while(|(name, _)| name.as_str().starts_with(prefix));
-    let mut groups =
-        groups.filter(|(name, _)| readers.as_ref().is_none_or(|readers| readers.contains(*name)));
+    let mut groups = groups.filter(|(name, group)| {
+        readers.as_ref().is_none_or(|readers| readers.contains(*name))
+            || topic.is_some_and(|topic| Readers::of(state, group).has_classic_reader(topic))
+    });
     let mut listed = Vec::new();
     let mut partitions = 0;
     while listed.len() < limit && partitions < PAGE_LAG_PARTITIONS {

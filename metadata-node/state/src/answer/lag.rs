@@ -8,9 +8,9 @@ use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::name::GroupName;
 use carnax_core::topic::TopicName;
 
-use super::offsets::{committed_or_owned, partitions_after};
+use super::offsets::{Progress, Readers, partitions_after};
 use crate::State;
-use crate::group::{Committed, Group};
+use crate::group::Group;
 
 /// The lag of a group in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,13 +31,13 @@ pub struct LargestLags {
     pub omitted: u64,
 }
 
-/// The lags of all groups in the partitions with a committed offset or an owner; with more than `max`, those with the
+/// The lags of all groups in the partitions with a committed offset or a reader; with more than `max`, those with the
 /// largest lags. The time depends on the number of all committed offsets.
 pub fn largest_lags(state: &State, max: usize) -> LargestLags {
     let groups = state.groups.by_name.iter();
     let lags = groups.flat_map(|(name, group)| {
-        let rows = committed_or_owned(group, None);
-        rows.filter_map(move |(on, committed)| Some((records(state, on, committed)?, name, on)))
+        let rows = Readers::of(state, group).after(None);
+        rows.filter_map(move |progress| Some((records(state, progress)?, name, progress.on)))
     });
     let mut omitted = 0;
     let mut largest = BinaryHeap::new();
@@ -70,20 +70,18 @@ pub(super) fn sum(state: &State, group: &Group, topic: Option<TopicId>) -> LagSu
         partitions: sum.partitions + 1,
         records: sum.records.saturating_add(lag),
     };
+    let readers = Readers::of(state, group);
     let Some(topic) = topic else {
-        let rows = committed_or_owned(group, None);
-        let lags = rows.filter_map(|(on, committed)| records(state, on, committed));
-        return lags.fold(LagSum::default(), add);
+        return readers
+            .after(None)
+            .filter_map(|progress| records(state, progress))
+            .fold(LagSum::default(), add);
     };
-    let lags = partitions_after(state, topic, None).filter_map(|on| {
-        let committed = group.offsets.get(on);
-        let is_read = committed.is_some() || group.owners.contains_key(&on);
-        is_read.then(|| records(state, on, committed)).flatten()
-    });
+    let lags = partitions_after(state, topic, None).filter_map(|on| records(state, readers.progress(on)?));
     lags.fold(LagSum::default(), add)
 }
 
-fn records(state: &State, on: TopicPartition, committed: Option<&Committed>) -> Option<u64> {
+fn records(state: &State, Progress { on, committed, .. }: Progress<'_>) -> Option<u64> {
     let partition = state.topics.get(on.topic)?.partition(on.partition).ok()?;
     let next = committed.map_or(partition.log_start, |committed| committed.offset.max(partition.log_start));
     Some(partition.high_watermark.since(next))

@@ -1,7 +1,8 @@
 //! The progress of consumer groups in partitions.
 
+mod readers;
+
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::metadata::{CommittedOffset, FetchOffsets, OffsetPage};
@@ -9,7 +10,7 @@ use carnax_core::problem::Problem;
 
 use super::page_limit;
 use crate::State;
-use crate::group::{Committed, Group};
+pub(super) use readers::{Progress, Readers};
 
 /// Maximum number of offsets on one page of [`fetch_offsets`].
 const PAGE_OFFSETS_MAX: u32 = 10_000;
@@ -17,7 +18,7 @@ const PAGE_OFFSETS_MAX: u32 = 10_000;
 const PAGE_METADATA_BYTES: usize = 8 * 1024 * 1024;
 
 /// Returns the progress of a group: all partitions of the named topics, or, without names, those with a committed
-/// offset or an owner. The time depends on the page only.
+/// offset or a reader. The time depends on the page, and on the assignments of a classic group.
 ///
 /// # Errors
 /// `topic_not_found`, `topic_recreated` for a named topic; `invalid_value` for a limit outside 1 to 10,000.
@@ -27,31 +28,17 @@ pub fn fetch_offsets(state: &State, request: &FetchOffsets) -> Result<OffsetPage
     for topic in &request.topics {
         named.insert(state.topics.resolve(topic)?.0);
     }
-    let group = state.groups.by_name.get(&request.group).map(|group| &**group);
-    let row = |on: TopicPartition, committed: Option<&Committed>| offset_row(state, group, on, committed);
+    let readers = state.groups.by_name.get(&request.group).map(|group| Readers::of(state, group));
     if named.is_empty() {
-        let known = group.into_iter().flat_map(|group| committed_or_owned(group, request.after));
-        return Ok(filled(known.filter_map(|(on, committed)| row(on, committed)), limit));
+        let known = readers.into_iter().flat_map(|readers| readers.after(request.after));
+        return Ok(filled(known.filter_map(|progress| offset_row(state, progress)), limit));
     }
     let partitions = named.into_iter().flat_map(|topic| partitions_after(state, topic, request.after));
-    let committed = |on| group.and_then(|group| group.offsets.get(on));
-    Ok(filled(partitions.filter_map(|on| row(on, committed(on))), limit))
-}
-
-/// The partitions after `after` that have a committed offset or an owner, in order.
-pub(super) fn committed_or_owned(
-    group: &Group,
-    after: Option<TopicPartition>,
-) -> impl Iterator<Item = (TopicPartition, Option<&Committed>)> {
-    let following = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-    let mut owned = group.owners.range(following).map(|(on, _)| *on).peekable();
-    let mut committed = group.offsets.after(after).peekable();
-    std::iter::from_fn(move || {
-        let firsts = [owned.peek().copied(), committed.peek().map(|(on, _)| *on)];
-        let on = firsts.into_iter().flatten().min()?;
-        owned.next_if_eq(&on);
-        Some((on, committed.next_if(|(next, _)| *next == on).map(|(_, committed)| committed)))
-    })
+    let progress = |on| {
+        let known = readers.as_ref().and_then(|readers| readers.progress(on));
+        known.unwrap_or(Progress { on, committed: None, owner: None })
+    };
+    Ok(filled(partitions.filter_map(|on| offset_row(state, progress(on))), limit))
 }
 
 /// Takes rows until the page is full, by count or by bytes of metadata.
@@ -81,12 +68,8 @@ pub(super) fn partitions_after(
     (first..count).map(move |partition| TopicPartition { topic, partition: PartitionIndex(partition) })
 }
 
-fn offset_row(
-    state: &State,
-    group: Option<&Group>,
-    on: TopicPartition,
-    committed: Option<&Committed>,
-) -> Option<CommittedOffset> {
+fn offset_row(state: &State, progress: Progress<'_>) -> Option<CommittedOffset> {
+    let Progress { on, committed, owner } = progress;
     let topic = state.topics.get(on.topic)?;
     let partition = topic.partition(on.partition).ok()?;
     let metadata = committed.and_then(|committed| committed.metadata.as_deref());
@@ -98,6 +81,6 @@ fn offset_row(
         committed: committed.map(|committed| committed.at),
         log_start: partition.log_start,
         high_watermark: partition.high_watermark,
-        owner: group.and_then(|group| group.owners.get(&on)).map(|owner| owner.member.clone()),
+        owner: owner.cloned(),
     })
 }

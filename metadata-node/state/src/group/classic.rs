@@ -9,6 +9,7 @@
 //! assignment is stored once; joining ends as soon as all members have joined, except for the first members of an empty
 //! group, which wait for others.
 
+mod consumer;
 mod membership;
 mod protocol;
 

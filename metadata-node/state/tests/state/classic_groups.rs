@@ -16,6 +16,7 @@ use carnax_metadata_state::{Command, Reply};
 
 use crate::support::{Cluster, code, read_snapshot, snapshot_bytes, topic_id};
 
+mod lag;
 mod model;
 
 const GROUP: &str = "readers";
