@@ -336,7 +336,7 @@ impl State {
 
     fn open_kafka_producer(&mut self, at: Moment) -> Result<KafkaProducerOpened, Problem> {
         let incarnation = self.cluster()?.incarnation;
-        let producer = self.kafka_producers.open(incarnation, &self.settings.typed, at.time)?;
+        let producer = self.kafka_producers.open(incarnation, &self.settings.typed, at)?;
         Ok(KafkaProducerOpened { producer })
     }
 

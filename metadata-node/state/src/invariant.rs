@@ -368,11 +368,13 @@ fn kafka_producers_are_valid(state: &State) -> bool {
     let window = state.settings.typed.kafka_producer_window;
     let is_current = |seen| seen <= state.log_time && state.log_time.since(seen) < window;
     let by_topic: BTreeSet<_> = producers.partitions().map(|((id, on), _)| (on.topic, *id)).collect();
+    let used: BTreeSet<_> = by_topic.iter().map(|(_, id)| *id).collect();
     let is_watched = |(at, id): &(Timestamp, _)| known.get(id).is_some_and(|known| *at <= known.last_seen);
     known.values().all(|producer| producer.opened <= producer.last_seen && is_current(producer.last_seen))
         && producers.watch().len() == known.len()
         && producers.watch().iter().all(is_watched)
         && by_topic.iter().eq(producers.by_topic())
+        && known.keys().filter(|id| !used.contains(*id)).eq(producers.unused())
         && producers.partitions().all(|((id, on), sequences)| {
             let partition = state.topics.get(on.topic).and_then(|topic| topic.partition(on.partition).ok());
             let newest = sequences.batches.last().map(|batch| batch.base_offset);

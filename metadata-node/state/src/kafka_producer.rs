@@ -18,6 +18,8 @@
 //! The first batch of a known producer in a partition has the sequence 0. Otherwise, a later batch could be stored before
 //! it, and the first one would be a gap. Only producers that are older than the last deletion of a topic may begin with
 //! any sequence in a newer topic: they may continue the sequence of the deleted one.
+//!
+//! In a full table, a new producer takes the place of the oldest one without batches, which is unknown from then on.
 
 use std::time::Duration;
 
@@ -33,6 +35,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
 use crate::remembered::full;
+use crate::segment::Moment;
 
 /// The number of ids of one incarnation.
 const IDS: i64 = 1 << 40;
@@ -41,12 +44,20 @@ const SEQUENCES: u32 = 1 << 31;
 /// Half of the sequence numbers: those before the next one are the past, the others the future.
 const PAST_MAX: u32 = SEQUENCES / 2;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct KafkaProducer {
     /// Log time at which it got its id; the earliest time for a producer that was unknown when it sent a batch.
     pub(crate) opened: Timestamp,
     /// Log time of its last accepted batch.
     pub(crate) last_seen: Timestamp,
+    /// The time of its entry in `watch`.
+    watched: Timestamp,
+}
+
+impl KafkaProducer {
+    pub(crate) fn new(opened: Timestamp, last_seen: Timestamp) -> Self {
+        Self { opened, last_seen, watched: last_seen }
+    }
 }
 
 /// The batches of a producer in a partition.
@@ -86,6 +97,8 @@ pub(crate) struct KafkaProducers {
     partitions: OrdMap<PartitionKey, Sequences>,
     /// The producers with batches in each topic.
     by_topic: OrdSet<(TopicId, KafkaProducerId)>,
+    /// The producers without batches in any topic.
+    unused: OrdSet<KafkaProducerId>,
     /// When to check each producer for expiry: one entry per producer, at or before its `last_seen`. Its content depends
     /// on when a node has read a snapshot, and must not influence replies.
     watch: OrdSet<(Timestamp, KafkaProducerId)>,
@@ -101,6 +114,7 @@ impl Default for KafkaProducers {
             by_id: OrdMap::new(),
             partitions: OrdMap::new(),
             by_topic: OrdSet::new(),
+            unused: OrdSet::new(),
             watch: OrdSet::new(),
             last_id: KafkaProducerId(0),
             last_id_at_deletion: KafkaProducerId(0),
@@ -125,6 +139,10 @@ impl KafkaProducers {
         &self.by_topic
     }
 
+    pub(crate) fn unused(&self) -> &OrdSet<KafkaProducerId> {
+        &self.unused
+    }
+
     pub(crate) fn watch(&self) -> &OrdSet<(Timestamp, KafkaProducerId)> {
         &self.watch
     }
@@ -142,9 +160,9 @@ impl KafkaProducers {
         &mut self,
         incarnation: Incarnation,
         settings: &ClusterSettings,
-        now: Timestamp,
+        at: Moment,
     ) -> Result<KafkaProducerId, Problem> {
-        self.check_room_for_producer(settings)?;
+        self.check_room_for_producer(settings, at.level)?;
         let first = i64::try_from(incarnation.0).ok().and_then(|incarnation| incarnation.checked_mul(IDS));
         let id = first.map(|first| first.max(self.last_id.0.saturating_add(1)));
         let id = id.filter(|id| first.is_some_and(|first| id - first < IDS));
@@ -152,14 +170,10 @@ impl KafkaProducers {
             Problem::new(ErrorCode::Conflict, "this incarnation of the cluster has no more producer ids")
         })?;
         self.last_id = id;
-        let producer = KafkaProducer { opened: now, last_seen: now };
-        if self.by_id.contains_key(&id) {
-            // A client has used the id before it was assigned.
-            self.remove_partitions(id);
-            self.by_id.insert(id, producer);
-        } else {
-            self.insert(id, producer);
-        }
+        // A client may have used the id before it was assigned.
+        self.remove(id);
+        self.make_room(settings);
+        self.insert(id, KafkaProducer::new(at.time, at.time));
         Ok(id)
     }
 
@@ -219,7 +233,7 @@ impl KafkaProducers {
             }));
         }
         if !self.by_id.contains_key(&stamp.producer) {
-            self.check_room_for_producer(settings)?;
+            self.check_room_for_producer(settings, level)?;
         }
         let max = settings.kafka_partitions_max;
         if known.is_some() || (self.partitions.len() as u64) < max {
@@ -244,13 +258,18 @@ impl KafkaProducers {
         stamp: &BatchStamp,
         slice: &UnitSlice,
         base_offset: Offset,
+        settings: &ClusterSettings,
         now: Timestamp,
     ) {
         let id = stamp.producer;
         match self.by_id.get_mut(&id) {
             Some(producer) => producer.last_seen = now,
-            None => self.insert(id, KafkaProducer { opened: Timestamp::MIN, last_seen: now }),
+            None => {
+                self.make_room(settings);
+                self.insert(id, KafkaProducer::new(Timestamp::MIN, now));
+            }
         }
+        self.unused.remove(&id);
         let batch = StoredBatch {
             first: stamp.sequence.unsigned_abs(),
             records: slice.records,
@@ -279,6 +298,9 @@ impl KafkaProducers {
             for key in keys {
                 self.partitions.remove(&key);
             }
+            if self.keys_of(producer).next().is_none() {
+                self.unused.insert(producer);
+            }
         }
     }
 
@@ -293,12 +315,12 @@ impl KafkaProducers {
     pub(crate) fn expire(&mut self, window: Duration, now: Timestamp) {
         while self.due(window, now) {
             let Some((_, id)) = self.watch.remove_min() else { return };
-            let Some(producer) = self.by_id.get(&id) else { continue };
+            let Some(producer) = self.by_id.get_mut(&id) else { continue };
             if now.since(producer.last_seen) < window {
-                self.watch.insert((producer.last_seen, id));
+                producer.watched = producer.last_seen;
+                self.watch.insert((producer.watched, id));
             } else {
-                self.by_id.remove(&id);
-                self.remove_partitions(id);
+                self.remove(id);
             }
         }
     }
@@ -335,6 +357,7 @@ impl KafkaProducers {
         let in_order = self.partitions.get_max().is_none_or(|(last, _)| *last < key);
         let is_valid = in_order && self.by_id.contains_key(&key.0) && sequences.is_valid();
         if is_valid {
+            self.unused.remove(&key.0);
             self.by_topic.insert((key.1.topic, key.0));
             self.partitions.insert(key, sequences);
         }
@@ -342,23 +365,42 @@ impl KafkaProducers {
     }
 
     fn insert(&mut self, id: KafkaProducerId, producer: KafkaProducer) {
-        self.watch.insert((producer.last_seen, id));
+        self.watch.insert((producer.watched, id));
+        self.unused.insert(id);
         self.by_id.insert(id, producer);
     }
 
-    fn remove_partitions(&mut self, id: KafkaProducerId) {
-        let first = TopicPartition { topic: TopicId::from_bytes([0; 16]), partition: PartitionIndex(0) };
-        let from = self.partitions.range((id, first)..).map(|(key, _)| *key);
-        let keys: Vec<PartitionKey> = from.take_while(|(of, _)| *of == id).collect();
-        for key in keys {
+    fn remove(&mut self, id: KafkaProducerId) {
+        let Some(producer) = self.by_id.remove(&id) else { return };
+        self.watch.remove(&(producer.watched, id));
+        self.unused.remove(&id);
+        for key in self.keys_of(id).collect::<Vec<_>>() {
             self.by_topic.remove(&(key.1.topic, id));
             self.partitions.remove(&key);
         }
     }
 
-    fn check_room_for_producer(&self, settings: &ClusterSettings) -> Result<(), Problem> {
+    fn keys_of(&self, id: KafkaProducerId) -> impl Iterator<Item = PartitionKey> {
+        let first = TopicPartition { topic: TopicId::from_bytes([0; 16]), partition: PartitionIndex(0) };
+        self.partitions.range((id, first)..).map(|(key, _)| *key).take_while(move |(of, _)| *of == id)
+    }
+
+    /// Removes the oldest producer without batches from a full table, after a check that allowed it.
+    fn make_room(&mut self, settings: &ClusterSettings) {
+        let is_full = self.by_id.len() as u64 >= settings.kafka_partitions_max;
+        if let Some(oldest) = self.unused.get_min().copied().filter(|_| is_full) {
+            self.remove(oldest);
+        }
+    }
+
+    fn check_room_for_producer(
+        &self,
+        settings: &ClusterSettings,
+        level: FeatureLevel,
+    ) -> Result<(), Problem> {
         let max = settings.kafka_partitions_max;
-        if (self.by_id.len() as u64) < max {
+        let can_make_room = level >= FeatureLevel::V0_3 && max > 0 && !self.unused.is_empty();
+        if (self.by_id.len() as u64) < max || can_make_room {
             return Ok(());
         }
         Err(full("too many Kafka producers are stored", max, Some(settings.kafka_producer_window)))

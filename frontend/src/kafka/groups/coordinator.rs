@@ -1,5 +1,7 @@
 //! FindCoordinator and InitProducerId.
 
+use std::time::Duration;
+
 use carnax_core::access::Operation;
 use carnax_core::metadata::OpenKafkaProducer;
 use carnax_kafka::KafkaError;
@@ -8,11 +10,13 @@ use carnax_kafka::message::metadata::Broker;
 use carnax_kafka::message::producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
 use super::super::server::{KafkaServer, report};
-use super::super::{client_zone, error};
+use super::super::{client_zone, error, throttle};
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
 const NO_TRANSACTIONS: &str = "transactions are not supported";
+/// How long a new producer waits for its quota. Then its client asks again.
+const QUOTA_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Any frontend serves any group, so the client can usually stay here.
 pub(in crate::kafka) async fn find(
@@ -40,7 +44,7 @@ pub(in crate::kafka) async fn find(
     FindCoordinatorResponse { coordinators: request.keys.into_iter().map(coordinator).collect() }
 }
 
-/// Opens a new producer. Clients raise the epoch by themselves.
+/// Opens a new producer. Clients raise the epoch by themselves. It counts as an append request of the caller's token.
 pub(in crate::kafka) async fn open_producer(
     server: &KafkaServer,
     caller: &Caller,
@@ -53,6 +57,11 @@ pub(in crate::kafka) async fn open_producer(
     if let Err(problem) = caller.check_some_topic(Operation::Write) {
         report(server, "InitProducerId", &problem);
         return failed(KafkaError::ClusterAuthorizationFailed);
+    }
+    let charge = || server.api.accept.context.quotas.charge_append(caller.token(), std::iter::empty());
+    if let Err(problem) = throttle::wait(QUOTA_WAIT_MAX, charge).await {
+        report(server, "InitProducerId", &problem);
+        return failed(error::group(problem.code));
     }
     // An id that was assigned to an attempt without a reply remains unused.
     match server.api.client.idempotent_command(OpenKafkaProducer {}).await {

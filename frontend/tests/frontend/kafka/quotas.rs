@@ -1,10 +1,13 @@
 //! Goal: a Kafka client that exceeds its quota waits without an effect on other clients.
 
+use carnax_core::quota::Quotas;
 use carnax_core::record::Compression;
 use http::StatusCode;
+use kafka_protocol::messages::{InitProducerIdRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 
-use super::client::{KafkaClient, produce};
+use super::client::{KafkaClient, produce, text};
 use super::{on_any_port, start_with};
+use crate::frontend::access::{Tokens, on_all_topics};
 use crate::frontend::support::{batch, wait_until};
 
 #[tokio::test]
@@ -31,4 +34,17 @@ async fn appends_that_wait_for_a_quota_occupy_no_memory() {
         frontend.append("other", &value).await.unwrap();
     }
     waiting.abort();
+}
+
+#[tokio::test]
+async fn a_new_producer_counts_as_an_append_request() {
+    let frontend = start_with(on_any_port).await;
+    let quotas = Quotas { produce_requests_per_second: Some(0), ..Quotas::default() };
+    let token = Tokens::new(&frontend).await.create_with_quotas(vec![on_all_topics()], quotas).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    kafka.call(1, &SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))).await;
+    let login = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0user\0{token}").into());
+    assert_eq!(kafka.call(2, &login).await.error_code, 0);
+    let opened = kafka.call(4, &InitProducerIdRequest::default().with_transactional_id(None)).await;
+    assert_eq!(opened.error_code, 15, "clients ask again");
 }

@@ -40,7 +40,7 @@ pub(super) fn add_producer(state: &mut State, row: KafkaProducerRow) -> Checked 
     let window = state.settings.typed.kafka_producer_window;
     let is_current = last_seen <= state.log_time && state.log_time.since(last_seen) < window;
     require(is_current && opened <= last_seen, "a Kafka producer outside its window")?;
-    let added = state.kafka_producers.restore(id, KafkaProducer { opened, last_seen });
+    let added = state.kafka_producers.restore(id, KafkaProducer::new(opened, last_seen));
     require(added, "Kafka producers out of order")
 }
 

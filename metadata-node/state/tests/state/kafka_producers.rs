@@ -5,9 +5,9 @@ use carnax_core::id::{Incarnation, KafkaProducerId, TopicId};
 use carnax_core::metadata::{BatchStamp, OpenKafkaProducer, UnitCommit, UnitOutcome};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::restore::{NewCluster, begin};
-use carnax_metadata_state::{Command, Reply};
+use carnax_metadata_state::{Command, FeatureLevel, Reply};
 
-use crate::support::{code, delete, read_snapshot, slice, snapshot_bytes, topic_id, unit};
+use crate::support::{Cluster, code, delete, read_snapshot, slice, snapshot_bytes, topic_id, unit};
 use crate::writer::{Writer, offsets};
 
 mod model;
@@ -137,6 +137,32 @@ fn a_full_table_refuses_new_entries_only() {
     assert_eq!((refused.code, refused.facts.limit), (ErrorCode::TooManyRequests, Some(1)));
     assert_eq!(writer.send(KafkaProducerId(9), 0, 0, 1), "too_many_requests");
     assert_eq!(writer.send(first, 0, 1, 1), "accepted 1");
+}
+
+#[test]
+fn producers_without_batches_make_room_for_new_ones() {
+    let mut writer = writer();
+    writer.alter_settings(&[("kafka.producer.partitions.max", Some("3"))]).unwrap();
+    let active = writer.open_kafka_producer().unwrap();
+    writer.send(active, 0, 0, 1);
+    let idle: Vec<_> = (0..10).map(|_| writer.open_kafka_producer().unwrap()).collect();
+    writer.cluster.state = read_snapshot(&snapshot_bytes(&writer.cluster.state)).unwrap();
+    assert_eq!(writer.send(active, 0, 0, 1), "duplicate 0", "producers with batches stay");
+    assert_eq!(writer.send(idle[0], 0, 0, 1), "accepted 1", "a removed producer takes the place of another");
+    assert_eq!(writer.send(idle[9], 0, 5, 1), "sequence_gap", "the newest is still known");
+    assert_eq!(writer.send(idle[9], 0, 0, 1), "accepted 2");
+    assert_eq!(code(writer.open_kafka_producer()), ErrorCode::TooManyRequests);
+    writer.cluster.apply(delete("t")).unwrap();
+    writer.open_kafka_producer().unwrap();
+}
+
+#[test]
+fn at_level_11_no_producer_makes_room() {
+    let mut cluster = Cluster::of_level(FeatureLevel(11));
+    let mut writer = Writer { session: cluster.open_session(), cluster, number: 0 };
+    writer.alter_settings(&[("kafka.producer.partitions.max", Some("1"))]).unwrap();
+    writer.open_kafka_producer().unwrap();
+    assert_eq!(code(writer.open_kafka_producer()), ErrorCode::TooManyRequests);
 }
 
 #[test]
