@@ -9,15 +9,16 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{Frontend, RunError, log_task_failure};
-use crate::config::{Settings, TokenRequirement};
+use crate::config::{Role, Settings, TokenRequirement};
 use crate::kafka::{self, AdvertisedAddress, KafkaServer, Shutdown};
 
-/// Opens the listener for Kafka clients, if it is configured.
+/// Opens the listener for Kafka clients, if it is configured and the frontend serves clients.
 pub(super) async fn listen(
     settings: &Settings,
     network: &dyn Network,
 ) -> Result<Option<Box<dyn Listener>>, RunError> {
-    let Some(address) = &settings.kafka.kafka_listen else { return Ok(None) };
+    let address = settings.kafka.kafka_listen.as_ref().filter(|_| settings.roles.contains(&Role::Serve));
+    let Some(address) = address else { return Ok(None) };
     match network.listen(address).await {
         Ok(listener) => Ok(Some(listener)),
         Err(error) if settings.kafka.kafka_is_optional && error.kind() == io::ErrorKind::AddrInUse => {

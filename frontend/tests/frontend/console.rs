@@ -156,8 +156,13 @@ async fn unknown_console_paths_and_methods_are_rejected() {
 }
 
 #[tokio::test]
-async fn a_frontend_without_the_serve_role_has_no_console() {
-    let frontend = start_with(|settings| settings.roles = vec![carnax_frontend::Role::Maintain]).await;
+async fn a_frontend_without_the_serve_role_has_no_console_and_no_kafka_port() {
+    let frontend = start_with(|settings| {
+        settings.roles = vec![carnax_frontend::Role::Maintain];
+        settings.kafka.kafka_listen = Some("127.0.0.1:0".to_owned());
+    })
+    .await;
+    assert_eq!(frontend.kafka, None);
     frontend.get("/console").await.problem("route_not_found");
     frontend.stop().await;
 }
