@@ -1,5 +1,9 @@
 //! Topic names and topic configuration.
 
+mod ignored;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
@@ -8,6 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::ignored::{IgnoredEntry, IgnoredValues};
 use crate::limits;
 use crate::quota::Quotas;
 
@@ -70,6 +75,10 @@ impl fmt::Display for TopicName {
 
 /// The name of the configuration entry that limits record timestamps in the future.
 pub const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
+/// The name of the configuration entry that limits record timestamps in the past.
+pub const TIMESTAMP_BEFORE_MAX: &str = "message.timestamp.before.max.ms";
+/// The name of the configuration entry that limits how long records wait for key compaction.
+pub const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
 
 /// Explicitly set topic configuration entries by Kafka's names; absent entries have their default.
 pub type ConfigEntries = BTreeMap<String, String>;
@@ -110,17 +119,24 @@ pub struct TopicConfig {
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
     /// `message.timestamp.after.max.ms`: how far a record timestamp can be ahead of the append; `None` is unlimited
-    /// (−1). New topics are created with [`TIMESTAMP_AFTER_MAX`](limits::TIMESTAMP_AFTER_MAX).
+    /// (−1). Creating a topic and resetting the entry store [`TIMESTAMP_AFTER_MAX`](limits::TIMESTAMP_AFTER_MAX).
     pub timestamp_after_max: Option<Duration>,
+    /// `message.timestamp.before.max.ms`: how far a record timestamp can be behind the append; `None` is unlimited
+    /// (−1).
+    pub timestamp_before_max: Option<Duration>,
     /// `delete.retention.ms`: how long tombstones are kept in a compacted topic.
     pub delete_retention: Duration,
     /// `min.compaction.lag.ms`: minimum age of a record before key compaction can remove it.
     pub min_compaction_lag: Duration,
+    /// `max.compaction.lag.ms`: age of a new record that triggers a key compaction; `None` is unlimited (−1).
+    pub max_compaction_lag: Option<Duration>,
     /// `min.cleanable.dirty.ratio`: share of new data, within the data that can be compacted, that triggers a key
     /// compaction.
     pub min_cleanable_ratio: Ratio,
     /// `quota.*`: limits per second for all clients of one frontend together; `None` is unlimited (−1).
     pub quotas: Quotas,
+    /// The [ignored entries](IgnoredEntry) that were set.
+    pub ignored: ConfigEntries,
 }
 
 /// A ratio from 0 to 1, in ten-thousandths.
@@ -193,22 +209,27 @@ impl Default for TopicConfig {
             max_message_bytes: u32::try_from(limits::BATCH_BYTES_DEFAULT).expect("the default fits 32 bits"),
             timestamp_type: TimestampType::CreateTime,
             timestamp_after_max: None,
+            timestamp_before_max: None,
             delete_retention: DAY,
             min_compaction_lag: Duration::ZERO,
+            max_compaction_lag: None,
             min_cleanable_ratio: Ratio(Ratio::ONE / 2),
             quotas: Quotas::default(),
+            ignored: ConfigEntries::new(),
         }
     }
 }
 
 impl TopicConfig {
-    /// The names of all entries, as in Kafka if it has them.
-    pub const NAMES: [&str; 14] = [
+    /// The names of all entries that have an effect, as in Kafka if it has them.
+    pub const NAMES: [&str; 16] = [
         "append.durability",
         "cleanup.policy",
         "delete.retention.ms",
+        MAX_COMPACTION_LAG,
         "max.message.bytes",
         TIMESTAMP_AFTER_MAX,
+        TIMESTAMP_BEFORE_MAX,
         "message.timestamp.type",
         "min.cleanable.dirty.ratio",
         "min.compaction.lag.ms",
@@ -223,12 +244,13 @@ impl TopicConfig {
     /// The feature level that introduced an entry; `None` if it does not exist.
     pub fn level_of(name: &str) -> Option<u32> {
         let level = || match name {
+            MAX_COMPACTION_LAG | TIMESTAMP_BEFORE_MAX => 12,
             "append.durability" => 10,
             TIMESTAMP_AFTER_MAX => 7,
             _ if name.starts_with("quota.") => 6,
             _ => 1,
         };
-        Self::NAMES.contains(&name).then(level)
+        Self::NAMES.contains(&name).then(level).or_else(|| IgnoredEntry::find(name).map(|_| 12))
     }
 
     /// Applies entries to the defaults.
@@ -240,10 +262,23 @@ impl TopicConfig {
         for (name, value) in entries {
             config.set(name, value)?;
         }
+        if let Some(max) = config.max_compaction_lag.filter(|max| *max < config.min_compaction_lag) {
+            let value = max.as_millis().to_string();
+            return Err(invalid(MAX_COMPACTION_LAG, "at least min.compaction.lag.ms", &value));
+        }
         Ok(config)
     }
 
-    /// All entries with their effective values, including defaults.
+    /// Applies entries that a cluster has stored to the defaults. Names and values of a later version are skipped.
+    pub fn from_known_entries(entries: &ConfigEntries) -> Self {
+        let mut config = Self::default();
+        for (name, value) in entries {
+            let _unknown = config.set(name, value);
+        }
+        config
+    }
+
+    /// All entries that have an effect, including defaults, and the ignored entries that were set.
     pub fn to_entries(&self) -> ConfigEntries {
         let policy = match (self.cleanup_compact, self.cleanup_delete) {
             (true, true) => "compact,delete",
@@ -260,13 +295,16 @@ impl TopicConfig {
         };
         let or_minus_one =
             |value: Option<u128>| value.map_or_else(|| "-1".to_owned(), |value| value.to_string());
+        let millis = |duration: Option<Duration>| or_minus_one(duration.map(|limit| limit.as_millis()));
         let quota = |quota: Option<u64>| or_minus_one(quota.map(u128::from));
         [
             ("append.durability", append_durability.to_owned()),
             ("cleanup.policy", policy.to_owned()),
             ("delete.retention.ms", self.delete_retention.as_millis().to_string()),
+            (MAX_COMPACTION_LAG, millis(self.max_compaction_lag)),
             ("max.message.bytes", self.max_message_bytes.to_string()),
-            (TIMESTAMP_AFTER_MAX, or_minus_one(self.timestamp_after_max.map(|max| max.as_millis()))),
+            (TIMESTAMP_AFTER_MAX, millis(self.timestamp_after_max)),
+            (TIMESTAMP_BEFORE_MAX, millis(self.timestamp_before_max)),
             ("message.timestamp.type", timestamp_type.to_owned()),
             ("min.cleanable.dirty.ratio", self.min_cleanable_ratio.to_string()),
             ("min.compaction.lag.ms", self.min_compaction_lag.as_millis().to_string()),
@@ -275,13 +313,19 @@ impl TopicConfig {
             ("quota.produce.bytes.per.second", quota(self.quotas.produce_bytes_per_second)),
             ("quota.produce.requests.per.second", quota(self.quotas.produce_requests_per_second)),
             ("retention.bytes", or_minus_one(self.retention_bytes.map(u128::from))),
-            ("retention.ms", or_minus_one(self.retention.map(|retention| retention.as_millis()))),
+            ("retention.ms", millis(self.retention)),
         ]
+        .into_iter()
         .map(|(name, value)| (name.to_owned(), value))
-        .into()
+        .chain(self.ignored.clone())
+        .collect()
     }
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), InvalidConfig> {
+        if let Some(entry) = IgnoredEntry::find(name) {
+            self.ignored.insert(name.to_owned(), entry.parse(value)?);
+            return Ok(());
+        }
         match name {
             "append.durability" => {
                 self.append_durability = match value {
@@ -298,10 +342,15 @@ impl TopicConfig {
                 _ => return Err(invalid("cleanup.policy", "delete, compact, or compact,delete", value)),
             },
             "delete.retention.ms" => self.delete_retention = parse_millis("delete.retention.ms", value)?,
+            MAX_COMPACTION_LAG => self.max_compaction_lag = parse_max_lag(value)?,
             "max.message.bytes" => self.max_message_bytes = parse_message_bytes(value)?,
             TIMESTAMP_AFTER_MAX => {
                 self.timestamp_after_max =
                     parse_or_unlimited(TIMESTAMP_AFTER_MAX, value)?.map(Duration::from_millis);
+            }
+            TIMESTAMP_BEFORE_MAX => {
+                self.timestamp_before_max =
+                    parse_or_unlimited(TIMESTAMP_BEFORE_MAX, value)?.map(Duration::from_millis);
             }
             "message.timestamp.type" => self.timestamp_type = parse_timestamp_type(value)?,
             "min.cleanable.dirty.ratio" => {
@@ -369,6 +418,15 @@ fn parse_or_unlimited(name: &'static str, value: &str) -> Result<Option<u64>, In
         .ok_or_else(|| invalid(name, "a number of at least 0, or -1 for no limit", value))
 }
 
+fn parse_max_lag(value: &str) -> Result<Option<Duration>, InvalidConfig> {
+    match parse_or_unlimited(MAX_COMPACTION_LAG, value) {
+        Ok(Some(0)) | Err(_) => {
+            Err(invalid(MAX_COMPACTION_LAG, "a number of at least 1, or -1 for no limit", value))
+        }
+        Ok(millis) => Ok(millis.map(Duration::from_millis)),
+    }
+}
+
 fn parse_message_bytes(value: &str) -> Result<u32, InvalidConfig> {
     let allowed = |bytes: &u32| {
         (1_024..=limits::BATCH_BYTES_MAX).contains(&usize::try_from(*bytes).unwrap_or(usize::MAX))
@@ -378,59 +436,4 @@ fn parse_message_bytes(value: &str) -> Result<u32, InvalidConfig> {
         .ok()
         .filter(allowed)
         .ok_or_else(|| invalid("max.message.bytes", "1024 to 8388608 bytes", value))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn topic_names_follow_kafkas_rules() {
-        for name in ["a", "flights", "A.b_c-9", "...", &"x".repeat(249)] {
-            assert_eq!(name.parse::<TopicName>().unwrap().as_str(), name);
-        }
-        for name in ["", ".", "..", "a/b", "ü", "a b", &"x".repeat(250)] {
-            assert!(name.parse::<TopicName>().is_err(), "{name:?}");
-        }
-    }
-
-    #[test]
-    fn entries_round_trip_and_invalid_ones_are_rejected() {
-        assert_eq!(
-            TopicConfig::from_entries(&TopicConfig::default().to_entries()),
-            Ok(TopicConfig::default())
-        );
-        let names: Vec<String> = TopicConfig::default().to_entries().into_keys().collect();
-        assert_eq!(names, TopicConfig::NAMES);
-        let read = |name: &str, value: &str| {
-            TopicConfig::from_entries(&[(name.to_owned(), value.to_owned())].into())
-        };
-        assert_eq!(read("retention.ms", "-1").unwrap().retention, None);
-        for (number, name) in (1..).zip(TopicConfig::NAMES.iter().filter(|name| name.starts_with("quota."))) {
-            let config = read(name, &number.to_string()).unwrap();
-            assert_eq!(config.to_entries()[*name], number.to_string());
-            assert_ne!(config.quotas, Quotas::default(), "{name}");
-        }
-        for (text, spelled) in [("0", "0"), ("1.0", "1"), ("0.25", "0.25"), ("0.0001", "0.0001")] {
-            let config = read("min.cleanable.dirty.ratio", text).unwrap();
-            assert_eq!(config.to_entries()["min.cleanable.dirty.ratio"], spelled);
-        }
-        assert_eq!(read("retention.ms", "0").unwrap().retention, Some(Duration::ZERO));
-        for (name, value) in [
-            ("retention.ms", "-2"),
-            ("retention.ms", ""),
-            ("retention.bytes", "1e3"),
-            ("max.message.bytes", "0"),
-            ("max.message.bytes", "8388609"),
-            ("cleanup.policy", "compact,compact"),
-            ("min.cleanable.dirty.ratio", "1.0001"),
-            ("min.cleanable.dirty.ratio", ".5"),
-            ("min.cleanable.dirty.ratio", "-0.5"),
-            ("retention.minutes", "1"),
-            ("quota.produce.bytes.per.second", "-2"),
-            ("quota.produce.bytes.per.hour", "1"),
-        ] {
-            assert!(read(name, value).is_err(), "{name}={value}");
-        }
-    }
 }

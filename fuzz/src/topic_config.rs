@@ -19,7 +19,7 @@ pub(crate) fn fuzz(data: &[u8]) {
 
 fn check(entries: &ConfigEntries) {
     if let Ok(config) = TopicConfig::from_entries(entries) {
-        assert!(entries.keys().all(|name| TopicConfig::NAMES.contains(&name.as_str())));
+        assert!(entries.keys().all(|name| TopicConfig::level_of(name).is_some()));
         assert_eq!(
             TopicConfig::from_entries(&config.to_entries()),
             Ok(config),

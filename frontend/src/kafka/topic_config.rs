@@ -6,7 +6,7 @@ use carnax_kafka::message::topics::TopicConfigEntry;
 
 /// Settings for the disks and replicas of brokers. Tools such as Kafka Connect set some of them, so they are accepted
 /// and have no effect.
-const WITHOUT_EFFECT: [&str; 22] = [
+const WITHOUT_EFFECT: [&str; 20] = [
     "compression.gzip.level",
     "compression.lz4.level",
     "compression.type",
@@ -19,10 +19,8 @@ const WITHOUT_EFFECT: [&str; 22] = [
     "leader.replication.throttled.replicas",
     "local.retention.bytes",
     "local.retention.ms",
-    "max.compaction.lag.ms",
     "message.downconversion.enable",
     "message.format.version",
-    "message.timestamp.before.max.ms",
     "min.insync.replicas",
     "preallocate",
     "remote.storage.enable",

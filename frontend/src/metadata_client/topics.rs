@@ -31,6 +31,8 @@ pub(crate) struct Topic {
     pub(crate) log_append_time: bool,
     /// How far timestamps may be in the future; `None` if unlimited or if the server sets them.
     pub(crate) timestamp_after_max: Option<Duration>,
+    /// How far timestamps may be in the past; `None` if unlimited or if the server sets them.
+    pub(crate) timestamp_before_max: Option<Duration>,
     /// Whether the topic is compacted by key, so that every record needs a key.
     pub(crate) compacted: bool,
     /// Whether small appends may be stored by the metadata nodes (`append.durability=quorum`).
@@ -124,6 +126,7 @@ impl Topic {
             message_bytes_max: limits::BATCH_BYTES_MAX,
             log_append_time: false,
             timestamp_after_max: None,
+            timestamp_before_max: None,
             compacted: false,
             quorum: false,
             quotas: Quotas::default(),
@@ -152,8 +155,7 @@ impl Topic {
     }
 
     fn from_description(description: &TopicDescription) -> Self {
-        // The state machine has validated the entries. Parsing fails only for entries of a later version.
-        let config = TopicConfig::from_entries(&description.config).unwrap_or_default();
+        let config = TopicConfig::from_known_entries(&description.config);
         let log_append_time = config.timestamp_type == TimestampType::LogAppendTime;
         Self {
             id: description.topic_id,
@@ -162,6 +164,7 @@ impl Topic {
             message_bytes_max: usize::try_from(config.max_message_bytes).unwrap_or(usize::MAX),
             log_append_time,
             timestamp_after_max: config.timestamp_after_max.filter(|_| !log_append_time),
+            timestamp_before_max: config.timestamp_before_max.filter(|_| !log_append_time),
             compacted: config.cleanup_compact,
             quorum: config.append_durability == AppendDurability::Quorum,
             quotas: config.quotas,

@@ -1,6 +1,6 @@
-//! Goal: a record whose timestamp is too far in the future is rejected in every request format, and the error
-//! identifies the record.
-//! Method: records with timestamps close to the limit and from the year 2500.
+//! Goal: a record whose timestamp is too far in the future or in the past is rejected in every request format, and
+//! the error identifies the record.
+//! Method: records with timestamps close to the limits, from the year 2500, and in seconds.
 
 use bytes::{Bytes, BytesMut};
 use carnax_core::http::{AppendHead, AppendPart, PartitionFrame, write_envelope, write_frame};
@@ -119,5 +119,52 @@ async fn a_record_from_the_far_future_is_rejected_in_every_request_format() {
         assert_eq!(response.status, StatusCode::OK, "{subject}: {response:?}");
     }
     other.stop().await;
+    frontend.stop().await;
+}
+
+#[tokio::test]
+async fn a_topic_can_reject_records_from_the_past() {
+    let frontend = start().await;
+    frontend.create_topic("flights", 2).await;
+    frontend.append("flights", "the response contains the log time").await.unwrap();
+    let name = "message.timestamp.before.max.ms";
+    assert_eq!(frontend.get("/v1/topics/flights").await.json()["config"].get(name), None);
+    alter(&frontend, json!({name: "3600000"})).await;
+    assert_eq!(frontend.get("/v1/topics/flights").await.json()["config"][name], "3600000");
+    let append = async |timestamp: i64| {
+        frontend.post(RECORDS, json!({"records": [{"value": "v", "timestamp": timestamp}]})).await
+    };
+    append(START - 3_000_000).await.ok();
+    append(-1).await.ok();
+    let problem = append(START - 4_000_000).await.problem("invalid_value");
+    assert_eq!((&problem["limit"], &problem["topic"]), (&json!(3_600_000), &json!("flights")));
+
+    // Only the first record of this batch is old.
+    let append_batch =
+        async || post(&frontend, PARTITION, "application/vnd.carnax.batches", batch(SOON)).await;
+    let detail = "timestamp of batch 0 of partition 1 too far in the past: 1970-01-01T00:00:00Z, 53 years ago; \
+                  limit 3600000 ms (message.timestamp.before.max.ms of topic flights)";
+    assert_eq!(append_batch().await.problem("invalid_value")["detail"], detail);
+    alter(&frontend, json!({"message.timestamp.type": "LogAppendTime"})).await;
+    append_batch().await.ok();
+    frontend.stop().await;
+}
+
+#[tokio::test]
+async fn timestamps_in_seconds_are_rejected_in_json_but_not_in_batches() {
+    let frontend = start().await;
+    frontend.create_topic("flights", 2).await;
+    let seconds = 1_700_000_000;
+    let plain = json!({"records": [{"value": "v", "timestamp": seconds}]});
+    let atomic = json!({"records": [{"topic": "flights", "value": "v", "timestamp": seconds}]});
+    for (path, body) in [(RECORDS, &plain), ("/v1/append", &atomic)] {
+        let problem = frontend.post(path, body.clone()).await.problem("invalid_value");
+        let detail = "timestamp of record 0 is in seconds: 1700000000 means 1970-01-20T16:13:20Z; \
+                      send milliseconds since 1970";
+        assert_eq!(problem["detail"], detail);
+    }
+    post(&frontend, PARTITION, "application/vnd.carnax.batches", batch(seconds)).await.ok();
+    alter(&frontend, json!({"message.timestamp.type": "LogAppendTime"})).await;
+    frontend.post(RECORDS, plain).await.ok();
     frontend.stop().await;
 }

@@ -155,8 +155,7 @@ impl Topics {
         }
         self.check_room(u64::from(*partitions))?;
         if at.level >= FeatureLevel::TIMES && !entries.contains_key(TIMESTAMP_AFTER_MAX) {
-            let default = limits::TIMESTAMP_AFTER_MAX.as_millis().to_string();
-            config.entries.insert(TIMESTAMP_AFTER_MAX.to_owned(), default);
+            set_default_timestamp_limit(&mut config.entries);
             config = Config::read(&config.entries)?;
         }
         let topic = Topic {
@@ -185,7 +184,10 @@ impl Topics {
                 Some(value) => {
                     entries.insert(name.clone(), value.clone());
                 }
-                None if TopicConfig::NAMES.contains(&name.as_str()) => {
+                None if name == TIMESTAMP_AFTER_MAX && at.level >= FeatureLevel::V0_3 => {
+                    set_default_timestamp_limit(&mut entries);
+                }
+                None if TopicConfig::level_of(name).is_some() => {
                     entries.remove(name);
                 }
                 // Reading the unknown name returns the same error as setting it.
@@ -400,6 +402,11 @@ impl Config {
         all.retain(|name, _| entries.contains_key(name));
         Ok(Self { typed, entries: all })
     }
+}
+
+/// This default is stored, because an absent entry means no limit: topics from before level 7 have none.
+fn set_default_timestamp_limit(entries: &mut ConfigEntries) {
+    entries.insert(TIMESTAMP_AFTER_MAX.to_owned(), limits::TIMESTAMP_AFTER_MAX.as_millis().to_string());
 }
 
 fn check_partition_count(partitions: u32) -> Result<(), Problem> {

@@ -7,7 +7,7 @@ use carnax::{
     FencingToken, PartitionIndex, TopicId, TopicName, TopicResponse,
 };
 use carnax_core::limits;
-use carnax_core::topic::ConfigEntries;
+use carnax_core::topic::{ConfigEntries, IgnoredEntry};
 
 use super::meter::Meter;
 use super::origins::FENCED_PARTITION;
@@ -98,8 +98,9 @@ pub(super) async fn ensure_topic(
                 TIMESTAMP_TYPE => (TIMESTAMP_TYPE, CREATE_TIME),
                 name => (name, value.as_str()),
             });
-            // A default that clusters of a lower feature level refuse.
-            let config: Vec<_> = config.filter(|entry| *entry != ("append.durability", "bucket")).collect();
+            // Clusters of a lower feature level refuse these, although they change nothing.
+            let config = config.filter(|entry| *entry != ("append.durability", "bucket"));
+            let config: Vec<_> = config.filter(|(name, _)| IgnoredEntry::find(name).is_none()).collect();
             let created = admin.create_topic(name, source.partitions, &config).await;
             created.with_context(|| format!("cannot create topic {name} in the destination"))?
         }

@@ -1,16 +1,22 @@
-//! Rejects timestamps that are too far in the future (`message.timestamp.after.max.ms`).
+//! Rejects timestamps that are too far in the future (`message.timestamp.after.max.ms`), too far in the past
+//! (`message.timestamp.before.max.ms`), or in seconds.
 
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_core::record::Batch;
+use carnax_core::record::{Batch, BatchError};
 use carnax_core::time::{Timestamp, Utc};
-use carnax_core::topic::TIMESTAMP_AFTER_MAX;
+use carnax_core::topic::{TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX};
 
+use crate::cpu_bound::with_records;
 use crate::metadata_client::topics::Topic;
 
+/// Numbers with ten digits: the years 2001 to 2286 in seconds, but January to April 1970 in milliseconds.
+const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+const NO_TIMESTAMP: Timestamp = Timestamp::from_millis(-1);
 const DAY: u64 = 24 * 60 * 60;
 /// The mean year of the Gregorian calendar.
 const YEAR: u64 = 31_556_952;
@@ -24,8 +30,47 @@ pub(super) struct RequestTime {
     pub(super) log_time: Timestamp,
 }
 
-/// Checks a timestamp set by the client; `subject` identifies the record or batch in the error message.
+/// Checks the timestamp of a JSON record; `subject` identifies the record in the error message.
 pub(super) fn check_timestamp(
+    topic: &Topic,
+    subject: fmt::Arguments<'_>,
+    timestamp: Timestamp,
+    log_time: Timestamp,
+) -> Result<(), Problem> {
+    if SECONDS.contains(&timestamp.millis()) && !topic.log_append_time {
+        let detail = format!(
+            "timestamp of {subject} is in seconds: {timestamp} means {}; send milliseconds since 1970",
+            Utc(timestamp)
+        );
+        return Err(Problem::new(ErrorCode::InvalidValue, detail));
+    }
+    check_not_ahead(topic, subject, timestamp, log_time)?;
+    check_not_behind(topic, subject, timestamp, log_time)
+}
+
+/// Checks the timestamps of a batch that a client has encoded. Batches may be copies of another topic, so only the limits of
+/// the topic apply.
+pub(super) fn check_batch_timestamps(
+    topic: &Topic,
+    subject: fmt::Arguments<'_>,
+    batch: &Batch,
+    log_time: Timestamp,
+) -> Result<(), Problem> {
+    check_not_ahead(topic, subject, batch.max_timestamp(), log_time)?;
+    if topic.timestamp_before_max.is_none() {
+        return Ok(());
+    }
+    // The header does not contain the smallest timestamp.
+    let invalid_batch = |error: BatchError| Problem::new(error.code(), error);
+    with_records(|budget| {
+        for record in budget.records(batch).map_err(invalid_batch)? {
+            check_not_behind(topic, subject, record.map_err(invalid_batch)?.timestamp, log_time)?;
+        }
+        Ok(())
+    })
+}
+
+fn check_not_ahead(
     topic: &Topic,
     subject: fmt::Arguments<'_>,
     timestamp: Timestamp,
@@ -33,34 +78,37 @@ pub(super) fn check_timestamp(
 ) -> Result<(), Problem> {
     let ahead = timestamp.since(log_time);
     let Some(max) = topic.timestamp_after_max.filter(|max| ahead > *max) else { return Ok(()) };
-    let max = max.as_millis();
-    let detail = format!(
-        "timestamp of {subject} too far in the future: {}, {} ahead; limit {max} ms \
-         ({TIMESTAMP_AFTER_MAX} of topic {})",
-        Utc(timestamp),
-        Ahead(ahead),
-        topic.name,
-    );
-    Err(Problem::new(ErrorCode::InvalidValue, detail).with(|facts| {
-        facts.topic = Some(topic.name.to_string());
-        facts.limit = u64::try_from(max).ok();
-    }))
+    let what = format!("{subject} too far in the future: {}, {} ahead", Utc(timestamp), Distance(ahead));
+    Err(out_of_range(topic, &what, TIMESTAMP_AFTER_MAX, max))
 }
 
-/// Checks the timestamps of a batch that a client has encoded.
-pub(super) fn check_batch_timestamps(
+/// As in Kafka, a record without a timestamp passes.
+fn check_not_behind(
     topic: &Topic,
     subject: fmt::Arguments<'_>,
-    batch: &Batch,
+    timestamp: Timestamp,
     log_time: Timestamp,
 ) -> Result<(), Problem> {
-    check_timestamp(topic, subject, batch.max_timestamp(), log_time)
+    let behind = log_time.since(timestamp);
+    let exceeded = topic.timestamp_before_max.filter(|max| behind > *max && timestamp != NO_TIMESTAMP);
+    let Some(max) = exceeded else { return Ok(()) };
+    let what = format!("{subject} too far in the past: {}, {} ago", Utc(timestamp), Distance(behind));
+    Err(out_of_range(topic, &what, TIMESTAMP_BEFORE_MAX, max))
+}
+
+fn out_of_range(topic: &Topic, what: &str, entry: &str, max: Duration) -> Problem {
+    let max = max.as_millis();
+    let detail = format!("timestamp of {what}; limit {max} ms ({entry} of topic {})", topic.name);
+    Problem::new(ErrorCode::InvalidValue, detail).with(|facts| {
+        facts.topic = Some(topic.name.to_string());
+        facts.limit = u64::try_from(max).ok();
+    })
 }
 
 /// Formats a long duration in years or days, and a short one in milliseconds, the unit of the limit.
-struct Ahead(Duration);
+struct Distance(Duration);
 
-impl fmt::Display for Ahead {
+impl fmt::Display for Distance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.as_secs() {
             seconds if seconds >= 2 * YEAR => write!(f, "{} years", seconds / YEAR),
@@ -76,7 +124,7 @@ mod tests {
 
     #[test]
     fn long_durations_are_rounded_to_days_or_years() {
-        let format = |seconds| Ahead(Duration::from_secs(seconds)).to_string();
+        let format = |seconds| Distance(Duration::from_secs(seconds)).to_string();
         assert_eq!(format(3_601), "3601000 ms");
         assert_eq!(format(2 * DAY), "2 days");
         assert_eq!(format(2 * YEAR - 1), "730 days");
