@@ -38,6 +38,7 @@ mod frontend {
     mod stalled;
     mod streams;
     mod timestamps;
+    mod unset_timestamps;
     mod usage;
     mod verifying;
     mod wakeups;

@@ -13,6 +13,7 @@ use carnax_object_store::{GetRange, ObjectStore};
 use tokio::sync::OnceCell;
 
 use super::failure::ReadFailure;
+use super::resolve::max_timestamp;
 use crate::read_cache::ReadError;
 
 /// Maximum number of slices in all cached pages; beyond it, the cache is cleared.
@@ -55,7 +56,7 @@ impl PageCache {
         let page = self.read(planned).await?;
         let is_after_start = |slice: &&PlannedSlice| slice.end_offset > plan.start;
         let reaches_time = |slice: &PlannedSlice| match from {
-            FetchFrom::Timestamp(time) => slice.max_timestamp >= time,
+            FetchFrom::Timestamp(time) => max_timestamp(slice) >= time,
             _ => true,
         };
         let slices: Vec<&PlannedSlice> = page.slices().iter().filter(is_after_start).collect();

@@ -18,6 +18,7 @@ use futures::StreamExt;
 use super::batch::StoredBatch;
 use super::failure::ReadFailure;
 use super::read_ahead::Reader;
+use super::resolve::may_reach;
 use super::{Fetch, FetchRequest, FetchedBatch};
 use crate::read_cache::{BLOCK_BYTES, Buffers, CachedObject, ReadError, ReaderKind};
 
@@ -300,7 +301,8 @@ fn locate(
     let mut located: Vec<LocatedBatch> = Vec::new();
     let mut bytes = 0;
     for batch in view.batches() {
-        let matches = batch.end_offset() > from && time.is_none_or(|time| batch.max_timestamp >= time);
+        let matches =
+            batch.end_offset() > from && time.is_none_or(|time| may_reach(batch.max_timestamp, time));
         if located.is_empty() && !matches {
             continue;
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{FetchFrom, FetchPlan};
+use carnax_core::metadata::{FetchFrom, FetchPlan, PlannedSlice};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::BatchError;
@@ -26,6 +26,8 @@ use crate::read_cache::ReaderKind;
 const CONCURRENT_LOOKUPS: usize = 8;
 /// Maximum number of plans per timestamp lookup; each covers up to a thousand slices.
 const LOOKUP_PLANS_MAX: usize = 100;
+/// Bytes per read in a lookup that has to examine several batches of a slice.
+const SCAN_BYTES: u64 = 256 * 1024;
 
 /// An offset, with the timestamp of its record if there is one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,7 +157,7 @@ impl Fetch {
     ) -> Result<Option<Position>, ReadFailure> {
         let reader = Reader::random(ReaderKind::of(plan, u64::MAX));
         for slice in &plan.slices {
-            let latest = append_time(slice, topic.log_append_time).unwrap_or(slice.max_timestamp);
+            let latest = append_time(slice, topic.log_append_time).unwrap_or_else(|| max_timestamp(slice));
             if latest < time {
                 continue;
             }
@@ -183,10 +185,13 @@ impl Fetch {
         if let Some(append_time) = append_time(slice, topic.log_append_time) {
             return Ok((from < slice.end_offset).then_some((from, append_time)));
         }
+        // Usually, the first batch that is read has the record.
+        let mut max_bytes = 1;
         while from < slice.end_offset {
-            let read = self.read_slice(source, on, from, 1, Some(time), reader).await?;
+            let read = self.read_slice(source, on, from, max_bytes, Some(time), reader).await?;
+            max_bytes = SCAN_BYTES;
             for fetched in &read.batches {
-                if fetched.batch.max_timestamp() < time {
+                if !may_reach(fetched.batch.max_timestamp(), time) {
                     continue;
                 }
                 let damaged = |error: BatchError| damaged_records(on, fetched, &error);
@@ -215,4 +220,19 @@ impl Fetch {
         }
         Ok(None)
     }
+}
+
+/// Whether a batch with this largest timestamp can contain a record of a time or a later one. Some Kafka clients leave it
+/// unset (negative) although their records have timestamps, and frontends before version 0.3 stored such batches unchanged.
+pub(super) fn may_reach(max_timestamp: Timestamp, time: Timestamp) -> bool {
+    max_timestamp >= time || max_timestamp < Timestamp::EPOCH
+}
+
+/// The largest timestamp of a slice; if it is unset, the time at which the slice was written.
+pub(super) fn max_timestamp(slice: &PlannedSlice) -> Timestamp {
+    if slice.max_timestamp >= Timestamp::EPOCH {
+        return slice.max_timestamp;
+    }
+    // Manifest pages have no append times.
+    slice.append_time.max(slice.segment.segment.time())
 }
