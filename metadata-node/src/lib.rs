@@ -8,6 +8,7 @@
 //!  announce ──────────┤ (leader only: notifies queues of segment commits)
 //!  due jobs ──────────┤ (leader only: wakes maintenance workers)
 //!  retention ─────────┤ (leader only: moves log start offsets)
+//!  page in ───────────┤ (leader only: loads manifest pages for key compaction)
 //!  backup ────────────┤ (leader only: archive and snapshots in the bucket)
 //!  address reporter ──┤ (followers only: reports a changed address to the leader)
 //!  incarnation check ─┘ (nodes that answer reads: whether the bucket still belongs to this cluster)
@@ -39,6 +40,7 @@ mod join;
 mod log_clock;
 mod membership;
 mod metrics;
+mod page_in;
 mod read_activity;
 mod restore;
 mod retention;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::{OpenError, RaftNode, RaftSettings};
+use carnax_object_store::ObjectStore;
 use carnax_platform::network::{Listener, Network};
 use carnax_platform::rpc;
 use carnax_platform::tls::TlsError;
@@ -35,7 +36,7 @@ use crate::incarnation_check::IncarnationCheck;
 use crate::join::NewNode;
 use crate::stamper::Stamper;
 use crate::tls::Tls;
-use crate::{announce, due_jobs, retention, usage_reporter};
+use crate::{announce, due_jobs, page_in, retention, usage_reporter};
 
 /// How long calls in progress may take when the node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -171,6 +172,7 @@ struct Node {
     backup: Result<Backup, BackupOff>,
     incarnation_check: IncarnationCheck,
     flush: Flush,
+    store: Arc<dyn ObjectStore>,
 }
 
 /// Gets an identity, opens Raft, and initializes the cluster if this node creates it.
@@ -249,6 +251,7 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
             store: Arc::clone(store),
             entropy: Arc::clone(&components.entropy),
         },
+        store: Arc::clone(store),
         handle,
     })
 }
@@ -327,6 +330,7 @@ async fn serve(node: Node, listener: Box<dyn Listener>, shutdown: CancellationTo
     ));
     tasks.spawn(usage_reporter::run(handle.clone(), node.network, stop.clone()));
     tasks.spawn(retention::run(handle.clone(), stop.clone()));
+    tasks.spawn(page_in::run(handle.clone(), node.store, stop.clone()));
     tasks.spawn(node.flush.run(stop.clone()));
     tasks.spawn(announce::run(handle.clone(), node.queues, stop.clone()));
     let backup = match node.backup {

@@ -29,6 +29,7 @@ mod offsets;
 mod page;
 mod partitions;
 mod producer;
+mod time_search;
 mod timestamp_type;
 mod token;
 mod usage;
@@ -52,7 +53,7 @@ pub use lag::{LargestLags, PartitionLag, largest_lags};
 pub use manifest::{list_dead, list_manifests, list_pages};
 pub use merge::{due_retention, plan_merge};
 pub use offsets::fetch_offsets;
-pub use page::plan_page;
+pub use page::{pages_to_page_in, plan_page};
 pub use producer::{describe_fencing_token, describe_producer, describe_settings};
 pub use token::{find_token, has_admin, list_tokens};
 pub use usage::{describe_usage, has_usage_report};
@@ -84,7 +85,7 @@ pub fn plan_fetch(state: &State, request: &PlanFetch) -> Result<FetchPlan, Probl
         );
         return Err(Problem::new(ErrorCode::InvalidValue, detail));
     }
-    let start = start_of(partition, request.from)?;
+    let start = start_of(state, partition, request.from)?;
     let on = TopicPartition { topic: topic_id, partition: request.partition };
     let page = partition.pages.first_ending_after(start).map(|page| page.planned(on));
     let mut slices = Vec::new();
@@ -290,7 +291,7 @@ fn first_name(prefix: &str) -> Option<Bound<TopicName>> {
     name.ok().map(Bound::Included)
 }
 
-fn start_of(partition: &Partition, from: FetchFrom) -> Result<Offset, Problem> {
+fn start_of(state: &State, partition: &Partition, from: FetchFrom) -> Result<Offset, Problem> {
     let Partition { log_start, high_watermark, .. } = *partition;
     let refuse = |code, detail| {
         Problem::new(code, detail).with(|facts| {
@@ -311,8 +312,7 @@ fn start_of(partition: &Partition, from: FetchFrom) -> Result<Offset, Problem> {
         FetchFrom::Earliest => Ok(log_start),
         FetchFrom::Latest => Ok(high_watermark),
         FetchFrom::Timestamp(timestamp) => {
-            let page = partition.pages.first_reaching(timestamp).map(|page| page.base);
-            let found = page.or_else(|| Some(partition.slices.first_reaching(timestamp)?.base));
+            let found = time_search::first_reaching(partition, &state.segments, timestamp);
             Ok(found.map_or(high_watermark, |base| base.max(log_start)))
         }
         FetchFrom::Last(records) => Ok(Offset(high_watermark.0.saturating_sub(records)).max(log_start)),

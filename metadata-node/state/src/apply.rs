@@ -6,6 +6,7 @@
 mod commit;
 mod inline;
 mod page;
+mod page_in;
 mod replace;
 mod slice_limit;
 mod topic;
@@ -153,6 +154,7 @@ impl State {
         self.cluster.as_ref()?.node_of_disk(disk)
     }
 
+    #[expect(clippy::too_many_lines, reason = "an exhaustive match with one arm per command")]
     fn decide(&mut self, at: Moment, command: &Command) -> Outcome {
         check_level(command, at.level)?;
         if !matches!(command, Command::Bootstrap { .. }) {
@@ -238,6 +240,7 @@ impl State {
             Command::ReportJob(report) => self.jobs.report(at, report).map(Reply::JobReported),
             Command::ReplaceSlices(request) => self.replace_slices(at, request).map(Reply::SlicesReplaced),
             Command::ReplaceByPage(request) => self.replace_by_page(at, request).map(Reply::PageReplaced),
+            Command::PageIn { page, content } => self.page_in(at, *page, content),
             Command::Retain { partitions } => Ok(Reply::Retained { moved: self.retain(at, partitions)? }),
             Command::ForgetDead(request) => self.forget_dead(request).map(Reply::DeadForgotten),
             Command::FinishCompaction(request) => {

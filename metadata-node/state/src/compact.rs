@@ -11,8 +11,8 @@
 //! since which everything below it has been clean. When the tombstones below the mark are removed, the next mark is set
 //! at the current end of the clean part.
 //!
-//! A topic that had no key compaction before may have manifest pages. These are not compacted, and tombstones are kept
-//! as long as pages exist, since these may contain older records of their keys.
+//! A topic that had no key compaction before may have manifest pages. Tombstones are kept as long as pages exist, since
+//! these may contain older records of their keys. The leader pages them in, after which the whole partition counts as new.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ use crate::topic::Topics;
 /// The progress of key compaction in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Compaction {
-    /// Log index and time at which the last round finished.
+    /// Log index and time at which the last round finished. Paging in changes the index, too.
     pub(crate) finished: (LogIndex, Timestamp),
     /// Below this offset, each key has one record.
     pub(crate) clean_until: Offset,
@@ -94,6 +94,13 @@ impl Compactions {
         let mark = (tombstones_left && !has_pages).then(|| mark.unwrap_or((clean_until, at.time)));
         self.0.insert(on, Compaction { finished: (at.index, at.time), clean_until, mark });
         Ok(true)
+    }
+
+    /// Makes the whole partition new, after older records were added to its slices. Rounds that were planned without them
+    /// cannot finish.
+    pub(crate) fn start_over(&mut self, on: TopicPartition, at: Moment) {
+        let finished = (at.index, self.get(on).finished.1);
+        self.0.insert(on, Compaction { finished, ..Compaction::default() });
     }
 
     pub(crate) fn topic_deleted(&mut self, topic: TopicId) {

@@ -64,6 +64,7 @@ pub fn check(state: &State) -> Vec<String> {
         jobs_are_valid,
         segments_are_in_order_of_commit,
         rewritten_segments_match_their_partition,
+        late_segments_have_one_partition,
         inline_segments_are_valid,
         compactions_are_committed,
         tokens_are_valid,
@@ -266,7 +267,7 @@ fn usage_is_valid(state: &State) -> bool {
         && usage.reporters().all(|(_, reporter)| reporter.at <= state.log_time)
 }
 
-/// A round ends at or below the high watermark. A mark is set at the end of the clean part, which never shrinks.
+/// A round ends at or below the high watermark. A mark is set at the end of the clean part, and removed when that shrinks.
 fn compactions_are_committed(state: &State) -> bool {
     state.compactions.iter().all(|(on, compaction)| {
         let known = state.topics.get(on.topic).and_then(|topic| topic.partition(on.partition).ok());
@@ -294,6 +295,15 @@ fn rewritten_segments_match_their_partition(state: &State) -> bool {
             let only = |slice: &Slice| segments.rewritten().get(&slice.segment).copied().flatten();
             slices_of(partition).iter().all(|slice| only(slice).is_none_or(|only| only == on))
         })
+}
+
+/// A segment is committed within the deadline of its id, or returns from a manifest page, which lists only objects of one
+/// partition. The search for orphans finds the first kind by its time and the second one by its partition.
+fn late_segments_have_one_partition(state: &State) -> bool {
+    state.segments.iter().all(|(number, segment)| {
+        segment.append_time.since(segment.id.time()) <= limits::COMMIT_DEADLINE
+            || state.segments.rewritten().get(&number).is_some_and(Option::is_some)
+    })
 }
 
 /// An inline segment is stored with all partitions of its slices and removed with the last slice. A replacement never

@@ -2,6 +2,9 @@
 //!
 //! A page is live while one of its offsets is readable. Then the whole page dies, with all objects that its slices lie
 //! in. These are listed only in the page itself, so a collector reads the page before it deletes them.
+//!
+//! Key compaction needs the slices in the state, so the pages of a compacted topic are *paged in*: their slices return, and
+//! the page dies without them.
 
 use std::sync::Arc;
 
@@ -47,8 +50,8 @@ pub(crate) struct DeadPage {
     pub(crate) on: TopicPartition,
     /// Log time at which it died; the log index is in the key.
     pub(crate) died: Timestamp,
-    /// Whether its slices die with it. False for a page that was refused: its slices are still part of the log, or of
-    /// another page.
+    /// Whether its slices die with it. False for a page that was refused or paged in: its slices are still part of the
+    /// log, or of another page.
     pub(crate) owns_slices: bool,
 }
 
@@ -71,7 +74,12 @@ impl Page {
         if level < FeatureLevel::PAGE_TIMESTAMPS {
             return self.max_timestamp;
         }
-        self.max_timestamp.min(self.segments.1.time())
+        self.max_timestamp.min(self.written())
+    }
+
+    /// When its newest segment was written.
+    pub(crate) fn written(&self) -> Timestamp {
+        self.segments.1.time()
     }
 
     /// Whether the page may contain a segment with an id in this range.
@@ -91,6 +99,12 @@ impl Pages {
 
     pub(crate) fn push(&mut self, page: Page) {
         Arc::make_mut(self.0.get_or_insert_default()).push(page);
+    }
+
+    /// Removes the last page.
+    pub(crate) fn pop(&mut self) {
+        let others = self.all().split_last().map(|(_, others)| others).filter(|others| !others.is_empty());
+        self.0 = others.map(|others| Arc::new(others.to_vec()));
     }
 
     pub(crate) fn first_ending_after(&self, offset: Offset) -> Option<&Page> {

@@ -1,12 +1,14 @@
 //! A partition: its bounds and its slices.
 
+mod slice;
 mod slices;
 
 use carnax_core::name::FencingToken;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 
-pub(crate) use slices::{Slice, Slices, Summary};
+pub(crate) use slice::Slice;
+pub(crate) use slices::{Slices, Summary};
 
 use crate::page::{Page, Pages};
 use crate::segment::SegmentNumber;

@@ -6,8 +6,8 @@ use carnax_core::id::{
 };
 use carnax_core::manifest_page::ManifestPage;
 use carnax_core::metadata::{
-    AlterSettings, FetchFrom, FetchPlan, FindDead, ForgetDead, PlanFetch, PlannedSlice, ReplaceByPage,
-    ReplaceSlices, ReplacedPart, TopicRef, TrimPartition,
+    AlterSettings, AlterTopic, FetchFrom, FetchPlan, FindDead, ForgetDead, PlanFetch, PlannedSlice,
+    ReplaceByPage, ReplaceSlices, ReplacedPart, TopicRef, TrimPartition,
 };
 use carnax_core::object_key::{BackupOffKey, PageKey, SegmentKey};
 use carnax_core::offset::{ByteRange, Offset};
@@ -304,5 +304,29 @@ async fn a_period_without_backup_is_reported_until_there_is_a_newer_snapshot() {
             assert!(restored.last_archived_index <= mark.applied, "{restored}");
             assert!(restored.to_string().contains("backup gap"), "{restored}");
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_pages_in_for_key_compaction_and_a_restore_keeps_the_objects() {
+    let mut former = FormerCluster::start().await;
+    assert!(former.plan(0).await.page.is_some());
+    let topic = TopicRef { name: "t".parse().unwrap(), id: None };
+    let config = [("cleanup.policy".to_owned(), Some("compact".to_owned()))].into();
+    former.cluster.call(AlterTopic { topic, partitions: None, config }).await.unwrap();
+    let paged_in = async {
+        while former.plan(0).await.page.is_some() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, paged_in).await.expect("timeout while waiting for the slices");
+    let slices = former.plan(0).await.slices;
+    assert_eq!(slices.iter().take(4).map(|slice| slice.segment).collect::<Vec<_>>(), former.merged);
+
+    former.delete(former.page).await;
+    let restored = former.restore(|settings| settings.discard_tail = true).await;
+    assert_eq!((restored.missing_objects.count, restored.unusable_pages.count), (0, 0), "{restored}");
+    for key in &former.merged {
+        assert!(former.has(key).await, "{key} is kept");
     }
 }

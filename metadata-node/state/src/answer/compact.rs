@@ -15,8 +15,9 @@ use super::planned;
 use super::timestamp_type::CommonTimestampType;
 use crate::State;
 use crate::compact::Compaction;
+use crate::feature_level::FeatureLevel;
 use crate::partition::{Partition, Slice};
-use crate::topic::PartitionRef;
+use crate::topic::{PartitionRef, Topic};
 
 /// A partition that needs a round of key compaction.
 pub(super) struct CompactionCandidate {
@@ -55,7 +56,7 @@ pub(super) fn compaction_candidate(
         return None;
     }
     let known = state.compactions.get(on);
-    let (due_since, until) = range_to_compact(state, config, partition, &known, now)?;
+    let (due_since, until) = range_to_compact(state, topic, partition, &known, now)?;
     let removable = known.removable_tombstones(partition, config.delete_retention, now);
     let tombstones_until = removable.map_or(Offset::ZERO, |(until, _)| until);
     Some(CompactionCandidate { on, due_since, known, tombstones_until, until })
@@ -63,15 +64,17 @@ pub(super) fn compaction_candidate(
 
 /// Since when a partition needs a round, and the offset at which that round ends; none if it needs no round.
 ///
-/// A round is due when `min.cleanable.dirty.ratio` of the compactable bytes are new, or when tombstones can be removed.
-/// It waits for `compact.interval.ms` after the last round, unless many new bytes have arrived.
+/// A round is due when `min.cleanable.dirty.ratio` of the compactable bytes are new, when a new record is older than
+/// `max.compaction.lag.ms`, or when tombstones can be removed. It waits for `compact.interval.ms` after the last round, or
+/// for that lag if it is shorter, unless many new bytes have arrived.
 fn range_to_compact(
     state: &State,
-    config: &TopicConfig,
+    topic: &Topic,
     partition: &Partition,
     known: &Compaction,
     now: Timestamp,
 ) -> Option<(Timestamp, Offset)> {
+    let config = &topic.typed;
     let slices = &partition.slices;
     // Also if everything below the mark was trimmed: the round sets the next mark.
     let removable = known
@@ -81,7 +84,9 @@ fn range_to_compact(
     if all_new == 0 && removable.is_none() {
         return None;
     }
-    let next_round = known.finished.1.saturating_add(state.settings.typed.compact_interval);
+    let interval = state.settings.typed.compact_interval;
+    let pause = config.max_compaction_lag.map_or(interval, |lag| lag.min(interval));
+    let next_round = known.finished.1.saturating_add(pause);
     if next_round > now && all_new < limits::COMPACT_BYTES_ENOUGH {
         return None;
     }
@@ -89,8 +94,12 @@ fn range_to_compact(
         return None;
     }
     let clean_bytes = slices.summary().bytes.saturating_sub(all_new);
-    let enough =
-        |new: u64| new > 0 && config.min_cleanable_ratio.is_reached(new, clean_bytes.saturating_add(new));
+    let is_overdue = config.max_compaction_lag.is_some_and(|lag| {
+        oldest_new_record(state, topic, partition, known).is_some_and(|oldest| now.since(oldest) >= lag)
+    });
+    let enough = |new: u64| {
+        new > 0 && (is_overdue || config.min_cleanable_ratio.is_reached(new, clean_bytes.saturating_add(new)))
+    };
     let mut since = removable.map(|(_, since)| since);
     let mut new_bytes = 0_u64;
     let mut until = known.clean_until;
@@ -110,6 +119,23 @@ fn range_to_compact(
         since = since.or(first.filter(|_| enough(new_bytes)).map(|first| first.max(next_round)));
     }
     Some((since?.min(now), until))
+}
+
+/// The time of the first record that is not compacted yet, or an earlier one.
+fn oldest_new_record(
+    state: &State,
+    topic: &Topic,
+    partition: &Partition,
+    known: &Compaction,
+) -> Option<Timestamp> {
+    let first = partition.slices.some_from(known.clean_until, 1).pop()?;
+    let latest = first.latest(state.segments.get(first.segment)?.append_time, FeatureLevel::CURRENT);
+    if !state.segments.rewritten().contains_key(&first.segment) {
+        return Some(latest);
+    }
+    // A merge keeps only the time of the newest record. The oldest one may have just missed the last round.
+    let missed = known.finished.1.saturating_sub(topic.typed.min_compaction_lag);
+    Some(latest.min(missed.max(topic.created)))
 }
 
 /// Whether one plan reaches beyond the part that is already clean.

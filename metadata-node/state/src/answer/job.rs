@@ -15,6 +15,7 @@ use carnax_core::time::Timestamp;
 use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::page::{self, Page};
+use crate::partition::Partition;
 use crate::segment::{DeadSegment, SegmentNumber};
 
 /// Maximum number of dead manifest pages in one answer; each may stand for thousands of objects.
@@ -23,8 +24,8 @@ const DEAD_PAGES_MAX: usize = 16;
 /// Finds the orphans among the candidates: objects that no manifest refers to and that are too old to be committed. The
 /// caller has to read the returned manifest pages, which may refer to them as well.
 ///
-/// The time depends on the segments that were committed while the candidates were created, and on the pages of the
-/// partition.
+/// The time depends on the segments that were committed while the candidates were created, and on the pages and slices of
+/// the partition.
 ///
 /// # Errors
 /// `invalid_value` for too many candidates.
@@ -51,6 +52,14 @@ pub fn find_orphans(state: &State, request: &FindOrphans) -> Result<Orphans, Pro
     let to = last.time().saturating_add(limits::COMMIT_DEADLINE);
     for committed in state.segments.committed_between(from, to) {
         orphans.remove(&committed);
+    }
+    // Except for those that were paged in, which contain only one partition.
+    if let Some(partition) = on.and_then(|on| partition_of(state, on)) {
+        partition.slices.visit(&mut |slice| {
+            if let Some(segment) = state.segments.get(slice.segment) {
+                orphans.remove(&{ segment.id });
+            }
+        });
     }
     for dead in state.segments.dead().values().filter(|dead| ids.contains(&dead.id)) {
         orphans.remove(&dead.id);
@@ -79,8 +88,11 @@ fn covering(state: &State, on: TopicPartition, first: SegmentId, last: SegmentId
 }
 
 fn pages_of(state: &State, on: TopicPartition) -> impl Iterator<Item = &Page> {
-    let partition = state.topics.get(on.topic).and_then(|topic| topic.partition(on.partition).ok());
-    partition.into_iter().flat_map(|partition| partition.pages.all())
+    partition_of(state, on).into_iter().flat_map(|partition| partition.pages.all())
+}
+
+fn partition_of(state: &State, on: TopicPartition) -> Option<&Partition> {
+    state.topics.get(on.topic)?.partition(on.partition).ok()
 }
 
 /// Finds dead objects that can be deleted.

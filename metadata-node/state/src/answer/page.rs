@@ -1,7 +1,7 @@
-//! Plans of manifest pages.
+//! Plans of manifest pages: which slices move into one, and which pages return to the state.
 
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{PagePart, PagePlan, PlanPage, SourceSlice};
+use carnax_core::metadata::{PagePart, PagePlan, PlanPage, PlannedPage, SourceSlice};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -9,6 +9,7 @@ use carnax_core::time::Timestamp;
 use super::partitions::partitions_from;
 use super::planned;
 use crate::State;
+use crate::feature_level::FeatureLevel;
 use crate::merge::Policy;
 use crate::partition::{Partition, Slice};
 use crate::topic::{PartitionRef, Topic};
@@ -33,8 +34,20 @@ pub fn plan_page(state: &State, request: &PlanPage, now: Timestamp) -> Result<Pa
     Ok(PagePlan { log_time: now, incarnation: cluster.incarnation, part })
 }
 
+/// The manifest pages that must be paged in next: the last one of each partition with key compaction. There are none while
+/// memory is scarce.
+pub fn pages_to_page_in(state: &State) -> Vec<PlannedPage> {
+    let is_possible = state.feature_level() >= Some(FeatureLevel::V0_3) && state.merges_can_wait();
+    if !is_possible || state.topics.page_count == 0 {
+        return Vec::new();
+    }
+    let compacted = state.topics.by_id.iter().filter(|(_, topic)| topic.typed.cleanup_compact);
+    let partitions = compacted.flat_map(|(id, topic)| topic.partition_refs(*id));
+    partitions.filter_map(|found| Some(found.partition.pages.last()?.planned(found.on))).collect()
+}
+
 /// The oldest slices of a partition, as many as fit into a page, if there are at least twice as many: the newer ones may
-/// still be merged. Partitions with key compaction have no pages.
+/// still be merged. Partitions with key compaction get no pages.
 pub(super) fn oldest_if_many(state: &State, topic: &Topic, partition: &Partition) -> Option<Vec<Slice>> {
     let wanted = state.settings.typed.page_slices;
     let many = !topic.typed.cleanup_compact && partition.slices.summary().slices / 2 >= wanted;

@@ -10,6 +10,7 @@ use carnax_core::metadata::{
     SlicesReplaced,
 };
 use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 
 use super::State;
 use super::commit::{check_size, stale_incarnation};
@@ -18,7 +19,7 @@ use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
 use crate::partition::{Partition, Slice};
 use crate::retention;
-use crate::segment::{Moment, Segment};
+use crate::segment::{Moment, Segment, Segments};
 
 impl State {
     pub(super) fn replace_slices(
@@ -39,7 +40,7 @@ impl State {
         let mut replaced = Vec::with_capacity(parts.len());
         let mut sources = Vec::new();
         for part in parts {
-            replaced.push(self.replace_part(part, number, &mut sources));
+            replaced.push(self.replace_part(at, part, number, &mut sources));
         }
         let live = u32::try_from(replaced.iter().filter(|replaced| **replaced).count()).unwrap_or(u32::MAX);
         self.segments.remember(*segment, at.time, self.settings.typed.commit_deadline);
@@ -58,12 +59,14 @@ impl State {
     /// Replaces the slices of a part if they are unchanged; adds their segments to `sources`.
     fn replace_part(
         &mut self,
+        at: Moment,
         part: &ReplacedPart,
         number: SegmentNumber,
         sources: &mut Vec<SegmentNumber>,
     ) -> bool {
         let known = self.topics.get(part.on.topic).and_then(|topic| topic.partition(part.on.partition).ok());
-        let Some(new) = known.and_then(|partition| new_slice(partition, part, number)) else { return false };
+        let new = known.and_then(|partition| new_slice(partition, &self.segments, at, part, number));
+        let Some(new) = new else { return false };
         let partition = self.topics.get_mut(part.on.topic);
         let partition = partition.and_then(|topic| topic.partition_mut(part.on.partition));
         partition.expect("the partition was found above").slices.replace(new);
@@ -122,7 +125,13 @@ impl State {
 }
 
 /// The replacement for the sources of a part, if they are unchanged.
-fn new_slice(partition: &Partition, part: &ReplacedPart, segment: SegmentNumber) -> Option<Slice> {
+fn new_slice(
+    partition: &Partition,
+    segments: &Segments,
+    at: Moment,
+    part: &ReplacedPart,
+    segment: SegmentNumber,
+) -> Option<Slice> {
     let ReplacedPart { base_offset, end_offset, sources, bytes, max_timestamp, .. } = part;
     let found = partition.slices.some_from(*base_offset, sources.len());
     let first = found.first()?;
@@ -133,15 +142,31 @@ fn new_slice(partition: &Partition, part: &ReplacedPart, segment: SegmentNumber)
     if !careless && (!same_segments || first.base != *base_offset || last.end() != *end_offset) {
         return None;
     }
-    let latest = found.iter().map(|slice| slice.max_timestamp).max()?;
     Some(Slice {
         base: first.base,
         segment,
-        max_timestamp: latest.min(*max_timestamp),
+        max_timestamp: new_timestamp(&found, segments, at, *max_timestamp)?,
         start: u32::try_from(bytes.start).ok()?,
         length: u32::try_from(bytes.length).ok()?,
         records: u32::try_from(last.end().since(first.base)).ok()?,
     })
+}
+
+/// The largest timestamp of a replacement, which retention and searches rely on.
+///
+/// The value that a worker reports comes from the headers of batches, where it may be unset, so it can be too low.
+fn new_timestamp(
+    sources: &[Slice],
+    segments: &Segments,
+    at: Moment,
+    reported: Timestamp,
+) -> Option<Timestamp> {
+    if at.level < FeatureLevel::V0_3 {
+        return sources.iter().map(|slice| slice.max_timestamp.min(reported)).max();
+    }
+    let append_time =
+        |slice: &Slice| segments.get(slice.segment).map_or(at.time, |segment| segment.append_time);
+    sources.iter().map(|slice| slice.max_timestamp_or(append_time(slice))).max()
 }
 
 fn check_parts(parts: &[ReplacedPart], size: u32, level: FeatureLevel) -> Result<(), Problem> {

@@ -6,15 +6,13 @@
 //! the leaves completely: a slice takes little more than its own 40 bytes. Clones share all nodes; a change copies the
 //! path to the changed leaf.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use carnax_core::limits;
-use carnax_core::offset::{ByteRange, Offset};
+use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 
-use crate::feature_level::FeatureLevel;
-use crate::segment::SegmentNumber;
+use super::Slice;
 
 #[cfg(test)]
 mod tests;
@@ -22,27 +20,17 @@ mod tests;
 /// Maximum number of slices in a leaf and of branches in an inner node.
 const FANOUT: usize = 64;
 
-/// The contiguous bytes of one segment with the records at the offsets `base .. base + records` of one partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Slice {
-    pub(crate) base: Offset,
-    pub(crate) segment: SegmentNumber,
-    pub(crate) max_timestamp: Timestamp,
-    /// First byte in the object. 32 bits are enough, since an object has at most 256 MiB.
-    pub(crate) start: u32,
-    pub(crate) length: u32,
-    pub(crate) records: u32,
-}
-
 /// Totals over the slices below a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Summary {
     /// One past the last offset.
     pub(crate) end: Offset,
     pub(crate) max_timestamp: Timestamp,
+    /// Whether the largest timestamp of a slice is unset.
+    pub(crate) has_unset_timestamp: bool,
     pub(crate) bytes: u64,
     pub(crate) slices: u64,
-    /// Number of slices that can be merged: smaller than [`limits::MERGED_BYTES_ENOUGH`].
+    /// Number of slices that can be merged: smaller than `MERGED_BYTES_ENOUGH`.
     pub(crate) small: u64,
 }
 
@@ -193,45 +181,21 @@ impl Slices {
     }
 }
 
-impl Slice {
-    /// One past the last offset.
-    pub(crate) fn end(&self) -> Offset {
-        Offset(self.base.0.saturating_add(u64::from(self.records)))
-    }
-
-    /// The time of its newest record for retention. A record never counts as newer than its append, regardless of its
-    /// timestamp, and a record without a timestamp has the time of its append.
-    pub(crate) fn latest(&self, append_time: Timestamp, level: FeatureLevel) -> Timestamp {
-        if self.max_timestamp < Timestamp::EPOCH {
-            return append_time;
-        }
-        if level >= FeatureLevel::TIMES { self.max_timestamp.min(append_time) } else { self.max_timestamp }
-    }
-
-    /// Whether it can be merged.
-    pub(crate) fn is_small(&self) -> bool {
-        u64::from(self.length) < limits::MERGED_BYTES_ENOUGH
-    }
-
-    /// Its bytes as a range of an object in memory.
-    pub(crate) fn range(&self) -> Range<usize> {
-        let start = self.start as usize;
-        start..start.saturating_add(self.length as usize)
-    }
-
-    pub(crate) fn bytes(&self) -> ByteRange {
-        ByteRange { start: u64::from(self.start), length: u64::from(self.length) }
-    }
-}
-
 impl Summary {
-    const EMPTY: Self =
-        Self { end: Offset::ZERO, max_timestamp: Timestamp::MIN, bytes: 0, slices: 0, small: 0 };
+    const EMPTY: Self = Self {
+        end: Offset::ZERO,
+        max_timestamp: Timestamp::MIN,
+        has_unset_timestamp: false,
+        bytes: 0,
+        slices: 0,
+        small: 0,
+    };
 
     fn plus(self, next: Self) -> Self {
         Self {
             end: self.end.max(next.end),
             max_timestamp: self.max_timestamp.max(next.max_timestamp),
+            has_unset_timestamp: self.has_unset_timestamp || next.has_unset_timestamp,
             bytes: self.bytes.saturating_add(next.bytes),
             slices: self.slices.saturating_add(next.slices),
             small: self.small.saturating_add(next.small),
@@ -242,6 +206,7 @@ impl Summary {
         Self {
             end: slice.end(),
             max_timestamp: slice.max_timestamp,
+            has_unset_timestamp: slice.max_timestamp < Timestamp::EPOCH,
             bytes: u64::from(slice.length),
             slices: 1,
             small: u64::from(slice.is_small()),

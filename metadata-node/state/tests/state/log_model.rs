@@ -256,7 +256,12 @@ impl Model {
                     let first = first.map_or(end, |position| position + log_start) as u64;
                     assert!(plan.start.0 <= first, "the plan skips a record");
                     let first_slice = plan.slices.first();
-                    let has_record = first_slice.is_none_or(|slice| slice.max_timestamp.millis() >= time);
+                    // A negative timestamp is unset, and the time of the append stands in for it.
+                    let latest = |slice: &PlannedSlice| match slice.max_timestamp.millis() {
+                        ..0 => slice.append_time.millis(),
+                        set => set,
+                    };
+                    let has_record = first_slice.is_none_or(|slice| latest(slice) >= time);
                     assert!(has_record, "the plan starts too early");
                 }
             }

@@ -9,19 +9,20 @@ mod simulation;
 mod steps;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use carnax_core::id::LogIndex;
 use carnax_core::metadata::{AlterTopic, FetchFrom, FindDead, PlannedSlice};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::{Command, answer};
+use carnax_metadata_state::{Command, FeatureLevel, answer};
 use proptest::prelude::ProptestConfig;
 use proptest::test_runner::TestRunner;
 
 use self::coverage::{Coverage, Event};
-use self::simulation::{LogSimulation, RETENTION, topic_partition};
+use self::simulation::{COMPACTED, LogSimulation, RETENTION, topic_partition};
 use self::steps::{Append, Step, steps};
-use crate::bucket::GRACE;
+use crate::bucket::{GRACE, Record};
 use crate::support::topic_ref;
 use crate::writer::alter_settings;
 
@@ -33,8 +34,9 @@ fn records_stay_unchanged_until_they_expire() {
     let config =
         ProptestConfig { cases: SIMULATIONS, failure_persistence: None, ..ProptestConfig::default() };
     let coverage = RefCell::new(Coverage::default());
-    let result = TestRunner::new(config).run(&steps(), |steps| {
-        let mut simulation = LogSimulation::new();
+    let levels = proptest::sample::select(vec![FeatureLevel::INLINE, FeatureLevel::CURRENT]);
+    let result = TestRunner::new(config).run(&(levels, steps()), |(level, steps)| {
+        let mut simulation = LogSimulation::of_level(level);
         for step in &steps {
             simulation.step(step);
             simulation.check();
@@ -182,6 +184,38 @@ fn a_slice_that_shares_its_object_is_rewritten_before_it_moves_to_a_page() {
     simulation.step(&Step::WritePage);
     assert_eq!(simulation.count(Event::PageWritten), 1);
     simulation.check();
+    simulation.settle();
+}
+
+#[test]
+fn a_topic_that_is_changed_to_key_compaction_compacts_its_pages() {
+    let mut simulation = LogSimulation::new();
+    simulation.step(&Step::PageCompactedTopic);
+    // Too late for a merge with the earlier slices.
+    simulation.cluster.now += RETENTION / 7;
+    simulation.step(&Step::PageCompactedTopic);
+    let pages = simulation.count(Event::PageWritten);
+    assert_eq!(pages, 2);
+    simulation.step(&Step::Trim { partition: COMPACTED, percent: 15 });
+    let before = simulation.compact_all();
+    assert!(before.len() >= 36, "the records in pages stay, and so do all tombstones: {before:?}");
+
+    simulation.cluster.now += 24 * 60 * 60 * 1_000;
+    for _ in 0..pages {
+        simulation.step(&Step::PageIn);
+        simulation.step(&Step::Restart);
+        simulation.check();
+    }
+    assert_eq!(answer::status(&simulation.cluster.state).pages, 0);
+    simulation.check_orphans();
+    simulation.settle();
+
+    let appended = simulation.appended[COMPACTED as usize].iter();
+    let newest: BTreeMap<u8, Record> = appended.map(|record| (record.key, *record)).collect();
+    let mut expected: Vec<Record> = newest.into_values().filter(|record| record.value.is_some()).collect();
+    expected.sort_unstable_by_key(|record| record.offset);
+    assert_eq!(expected.len(), 2, "the third key ends with a tombstone");
+    assert_eq!(simulation.compact_all(), expected);
     simulation.settle();
 }
 

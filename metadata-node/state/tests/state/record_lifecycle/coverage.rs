@@ -12,6 +12,7 @@ pub(super) enum Event {
     CompactionRefused,
     MergedSliceCompacted,
     PageWritten,
+    PagedIn,
     PageDeleted,
     ObjectDeleted,
     /// Retention moved a log start.
@@ -30,12 +31,13 @@ pub(super) enum Event {
     FlushRefused,
 }
 
-const ALL: [Event; 15] = [
+const ALL: [Event; 16] = [
     Event::MergeRefused,
     Event::CompactionFinished,
     Event::CompactionRefused,
     Event::MergedSliceCompacted,
     Event::PageWritten,
+    Event::PagedIn,
     Event::PageDeleted,
     Event::ObjectDeleted,
     Event::LogStartMoved,

@@ -2,21 +2,22 @@
 
 mod deletion;
 mod inline;
+mod pages;
 
 use std::collections::BTreeMap;
 
-use carnax_core::id::{PageId, PartitionIndex, SegmentId, SessionId, TopicPartition};
+use carnax_core::id::{PartitionIndex, SegmentId, SessionId, TopicPartition};
 use carnax_core::manifest_page::ManifestPage;
 use carnax_core::metadata::{
-    AlterTopic, FetchFrom, FetchPlan, MergePlan, PagePlan, PageReplaced, PlanMerge, PlanPage, PlannedSlice,
-    ReplaceByPage, SegmentOutcome, UnitOutcome, UnitSlice,
+    AlterTopic, FetchFrom, FetchPlan, MergePlan, PagePlan, PlanMerge, PlannedSlice, SegmentOutcome,
+    UnitOutcome, UnitSlice,
 };
 use carnax_core::object_key::{PageKey, SegmentKey};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::FlushPlan;
-use carnax_metadata_state::{Command, InlineMark, Reply, answer};
+use carnax_metadata_state::{Command, FeatureLevel, InlineMark, Reply, answer};
 
 use super::coverage::{Coverage, Event};
 use super::steps::{Append, Step};
@@ -82,7 +83,13 @@ pub(super) fn topic_partition(partition: u32) -> TopicPartition {
 
 impl LogSimulation {
     pub(super) fn new() -> Self {
+        Self::of_level(FeatureLevel::CURRENT)
+    }
+
+    pub(super) fn of_level(level: FeatureLevel) -> Self {
         let mut cluster = Cluster::with_inline();
+        cluster.apply(Command::RaiseLevel { to: level }).unwrap();
+        cluster.level = level;
         let settings = [
             ("merge.slices", Some("12")),
             ("page.slices", Some("2")),
@@ -134,17 +141,9 @@ impl LogSimulation {
             Step::PlanFlush => self.plan_flush(),
             Step::Flush => self.flush(),
             Step::Archive => self.archive(),
-            Step::WriteMergedSlices { partition } => {
-                let merges = std::mem::take(&mut self.merges);
-                for _ in 0..4 {
-                    self.append_mergeable(*partition);
-                    self.plan_merge();
-                    self.merge(true);
-                    self.merges.clear();
-                }
-                self.merges = merges;
-                self.plan_page();
-            }
+            Step::WriteMergedSlices { partition } => self.write_merged_slices(*partition),
+            Step::PageCompactedTopic => self.page_compacted_topic(),
+            Step::PageIn => self.page_in(),
             Step::RaceMerges { partition } => {
                 self.append_mergeable(*partition);
                 self.plan_merge();
@@ -298,40 +297,6 @@ impl LogSimulation {
         let accepted = self.bucket.replace(&mut self.cluster, &replacements);
         let refused = accepted.iter().filter(|accepted| !**accepted).count();
         self.coverage.record(Event::MergeRefused, refused);
-    }
-
-    fn plan_page(&mut self) {
-        let plan = answer::plan_page(&self.cluster.state, &PlanPage { after: None }, self.now()).unwrap();
-        if plan.part.is_some() {
-            self.page_plans.push(plan);
-        }
-    }
-
-    fn write_page(&mut self) {
-        if self.page_plans.is_empty() {
-            return;
-        }
-        let part = self.page_plans.remove(0).part.unwrap();
-        let page = PageId::from_bytes(self.bucket.new_id(&self.cluster).to_bytes());
-        let key = PageKey { incarnation: INCARNATION, on: part.on, page };
-        let slices = part.slices.iter().map(|source| source.slice).collect();
-        let bytes = ManifestPage::new(part.on, slices).unwrap().encode();
-        self.pages.insert(key, ManifestPage::decode(&bytes).unwrap());
-        let request = ReplaceByPage {
-            incarnation: INCARNATION,
-            page,
-            size: bytes.len() as u64,
-            on: part.on,
-            base_offset: part.slices.first().unwrap().slice.base_offset,
-            end_offset: part.slices.last().unwrap().slice.end_offset,
-            sources: part.slices.iter().map(|source| source.segment).collect(),
-        };
-        match self.cluster.apply(Command::ReplaceByPage(request)) {
-            Ok(Reply::PageReplaced(PageReplaced { replaced })) => {
-                self.coverage.record(Event::PageWritten, usize::from(replaced));
-            }
-            other => panic!("{other:?}"),
-        }
     }
 
     fn retain(&mut self) {

@@ -38,6 +38,10 @@ pub(super) enum Step {
     PlanPage,
     /// Writes the oldest planned manifest page.
     WritePage,
+    /// Turns key compaction off, writes a manifest page of the topic if possible, and turns it on again.
+    PageCompactedTopic,
+    /// Returns the slices of the last page of the compacted topic to the state.
+    PageIn,
     PlanCompaction {
         slices_per_object: usize,
     },
@@ -89,6 +93,8 @@ pub(super) fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => any::<bool>().prop_map(|all_parts| Step::Merge { all_parts }),
         2 => Just(Step::PlanPage),
         2 => Just(Step::WritePage),
+        1 => Just(Step::PageCompactedTopic),
+        2 => Just(Step::PageIn),
         2 => Just(Step::Retain),
         1 => partition.prop_map(|partition| Step::ChangeTimestampType { partition }),
         1 => position().prop_map(|(partition, percent)| Step::Trim { partition, percent }),

@@ -37,7 +37,9 @@ impl LogSimulation {
         self.page_plans.clear();
         self.compaction.abandon_all();
         self.cluster.now += 2 * GRACE;
-        self.delete_dead_objects();
+        while answer::status(&self.cluster.state).dead_segments > 0 {
+            self.delete_dead_objects();
+        }
         let mut live: Vec<SegmentKey> = Vec::new();
         for partition in 0..PARTITIONS {
             live.extend(self.live_slices(partition).iter().map(|slice| slice.segment));

@@ -1,0 +1,82 @@
+//! Replaces the last manifest page of a partition by its slices, so that key compaction can rewrite them.
+//!
+//! No object is copied: each one that the page lists becomes a segment again, under a new number.
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::id::{PageId, TopicPartition};
+use carnax_core::manifest_page::ManifestPage;
+use carnax_core::metadata::PlannedSlice;
+use carnax_core::problem::Problem;
+
+use super::State;
+use super::unit::invalid;
+use crate::command::{Outcome, Reply};
+use crate::page::Page;
+use crate::partition::{Partition, Slice, Slices};
+use crate::segment::{Moment, Segment};
+
+impl State {
+    pub(super) fn page_in(&mut self, at: Moment, id: PageId, content: &[u8]) -> Outcome {
+        let content = ManifestPage::decode(content).map_err(invalid)?;
+        let on = content.on();
+        let partition = self.topics.get(on.topic).and_then(|topic| topic.partition(on.partition).ok());
+        let last = partition.and_then(|partition| partition.pages.last()).filter(|page| page.id == id);
+        let Some(page) = last.copied() else {
+            let detail = format_args!("manifest page {id} is not the last one of partition {on}");
+            return Err(Problem::new(ErrorCode::Conflict, detail));
+        };
+        if !matches(&page, content.slices()) {
+            return Err(invalid(format_args!("manifest page {id} has unexpected slices")));
+        }
+        let mut slices = Slices::default();
+        for listed in content.slices() {
+            slices.push(self.add_paged_segment(at, on, listed));
+        }
+        let partition = self.paged_partition(on);
+        partition.slices.visit(&mut |slice| slices.push(*slice));
+        partition.slices = slices;
+        partition.pages.pop();
+        let log_start = partition.log_start;
+        self.topics.slice_count = self.topics.slice_count.saturating_add(page.slices.into());
+        self.topics.page_count = self.topics.page_count.saturating_sub(1);
+        self.dead_pages.add(&page, on, at, false);
+        // The first page may begin with slices below the log start.
+        self.move_log_start(at, on, log_start);
+        self.compactions.start_over(on, at);
+        Ok(Reply::PagedIn)
+    }
+
+    /// Adds the object of a listed slice as the next segment; returns the slice.
+    fn add_paged_segment(&mut self, at: Moment, on: TopicPartition, listed: &PlannedSlice) -> Slice {
+        let narrow = |number: u64| u32::try_from(number).expect("checked by ManifestPage::decode");
+        let id = listed.segment.segment;
+        let slice = Slice {
+            base: listed.base_offset,
+            segment: self.segments.next_number(),
+            max_timestamp: listed.max_timestamp,
+            start: narrow(listed.bytes.start),
+            length: narrow(listed.bytes.length),
+            records: narrow(listed.end_offset.since(listed.base_offset)),
+        };
+        let incarnation = listed.segment.incarnation;
+        let size = narrow(listed.segment_size);
+        self.segments.mark_next_rewritten(Some(on));
+        self.segments.insert(Segment { id, incarnation, append_time: at.time, size, live: 1 }, at);
+        Slice { max_timestamp: slice.max_timestamp_or(id.time()), ..slice }
+    }
+
+    fn paged_partition(&mut self, on: TopicPartition) -> &mut Partition {
+        let partition = self.topics.get_mut(on.topic).and_then(|topic| topic.partition_mut(on.partition));
+        partition.expect("the page was found in the partition")
+    }
+}
+
+/// Whether the slices agree with everything that the state knows about their page.
+fn matches(page: &Page, slices: &[PlannedSlice]) -> bool {
+    let ids = || slices.iter().map(|slice| slice.segment.segment);
+    slices.len() as u64 == u64::from(page.slices)
+        && slices.first().is_some_and(|first| first.base_offset == page.base)
+        && slices.last().is_some_and(|last| last.end_offset == page.end)
+        && slices.iter().map(|slice| slice.bytes.length).sum::<u64>() == page.bytes
+        && ids().min().zip(ids().max()) == Some(page.segments)
+}
