@@ -82,6 +82,8 @@ struct State {
     script: BTreeMap<Verb, VecDeque<Fault>>,
     rates: FaultRates,
     random: u64,
+    /// The retries that callers can take; `None`: those of the inner store.
+    retries: Option<u32>,
 }
 
 impl<S: ObjectStore> FaultStore<S> {
@@ -106,6 +108,11 @@ impl<S: ObjectStore> FaultStore<S> {
     /// Adds faults for the next calls of an operation, one per call.
     pub fn script(&self, verb: Verb, faults: impl IntoIterator<Item = Fault>) {
         self.state().script.entry(verb).or_default().extend(faults);
+    }
+
+    /// Limits the retries that callers can [take](ObjectStore::take_retry) from now on.
+    pub fn limit_retries(&self, retries: u32) {
+        self.state().retries = Some(retries);
     }
 
     /// Number of calls of an operation, including failed ones.
@@ -263,6 +270,13 @@ impl<S: ObjectStore> ObjectStore for FaultStore<S> {
 
     fn take_hedges(&self) -> HedgeCounts {
         self.inner.take_hedges()
+    }
+
+    fn take_retry(&self) -> bool {
+        let mut state = self.state();
+        let Some(retries) = state.retries else { return self.inner.take_retry() };
+        state.retries = Some(retries.saturating_sub(1));
+        retries > 0
     }
 }
 

@@ -198,6 +198,10 @@ impl ObjectStore for S3Store {
         self.requests.take()
     }
 
+    fn take_retry(&self) -> bool {
+        self.budget.take()
+    }
+
     fn take_hedges(&self) -> HedgeCounts {
         let count = |of: fn(&HedgedRequests) -> u64| StoreRequests {
             put: of(&self.hedged_puts),

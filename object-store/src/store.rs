@@ -128,6 +128,12 @@ pub trait ObjectStore: fmt::Debug + Send + Sync {
     fn take_hedges(&self) -> HedgeCounts {
         HedgeCounts::default()
     }
+
+    /// Takes one retry from the budget that limits the retries of the store itself; `false` if it is empty. A caller that
+    /// repeats failed calls on behalf of clients asks before each repetition. Stores without a budget allow all.
+    fn take_retry(&self) -> bool {
+        true
+    }
 }
 
 /// Second copies of slow requests.
@@ -258,5 +264,9 @@ impl<S: ObjectStore + ?Sized> ObjectStore for Arc<S> {
 
     fn take_hedges(&self) -> HedgeCounts {
         (**self).take_hedges()
+    }
+
+    fn take_retry(&self) -> bool {
+        (**self).take_retry()
     }
 }

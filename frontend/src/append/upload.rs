@@ -33,7 +33,8 @@ pub(crate) struct ReadySegment {
     pub(crate) inline: bool,
 }
 
-/// Seals a segment if needed and uploads it, with retries until the upload deadline.
+/// Seals a segment if needed and uploads it, with retries until the upload deadline or until the retry budget
+/// of the object store is empty.
 ///
 /// Cancellation: may leave an unreferenced object, which is collected later.
 ///
@@ -56,7 +57,7 @@ pub(crate) async fn upload(context: &AppendContext, upload: Upload) -> Result<Re
     Ok(ReadySegment { key, object, inline: false })
 }
 
-/// Uploads an object, and retries transient errors until it is cancelled.
+/// Uploads an object, and repeats calls that failed with transient errors while the store allows it.
 async fn put(
     context: &AppendContext,
     object: &SealedObject,
@@ -82,6 +83,12 @@ async fn put(
                 tracing::warn!(%error, segment = %key.segment, "segment upload failed");
                 return Err(unavailable(&error.to_string()));
             }
+        }
+        if !context.object_store.take_retry() {
+            let last_error = describe(last_error.as_ref());
+            // In an outage, this happens to every segment.
+            tracing::debug!(last_error, segment = %key.segment, "segment upload failed, retry budget empty");
+            return Err(unavailable(&format!("retry budget empty; last error: {last_error}")));
         }
         tokio::time::sleep(delay).await;
         delay = (delay * 2).min(RETRY_DELAY_MAX);
@@ -109,9 +116,13 @@ pub(super) fn new_key(context: &AppendContext) -> Result<SegmentKey, Problem> {
 }
 
 fn timed_out(limit: Duration, last_error: Option<&ObjectStoreError>) -> Problem {
-    let last_error = last_error.map_or_else(|| "no response".to_owned(), ToString::to_string);
+    let last_error = describe(last_error);
     tracing::warn!(?limit, last_error, "segment upload timed out");
     unavailable(&format!("timeout after {limit:?}; last error: {last_error}"))
+}
+
+fn describe(last_error: Option<&ObjectStoreError>) -> String {
+    last_error.map_or_else(|| "no response".to_owned(), ToString::to_string)
 }
 
 fn unavailable(reason: &str) -> Problem {

@@ -34,6 +34,17 @@ impl RetryBudget {
         Self { state: Mutex::new(State { tokens: BUDGET_MAX, random }) }
     }
 
+    /// Takes one retry; returns whether there was one.
+    pub(super) fn take(&self) -> bool {
+        self.change(|state| {
+            let is_available = state.tokens >= 1.0;
+            if is_available {
+                state.tokens -= 1.0;
+            }
+            is_available
+        })
+    }
+
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         change(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -55,13 +66,7 @@ impl<'a> RetryState<'a> {
     /// Returns the pause before the next attempt, or `None` to give up.
     pub(super) fn pause(&mut self, throttled: bool) -> Option<Duration> {
         self.tries_left = self.tries_left.checked_sub(1)?;
-        let share = self.budget.change(|state| {
-            if state.tokens < 1.0 {
-                return None;
-            }
-            state.tokens -= 1.0;
-            Some(state.share())
-        })?;
+        let share = self.budget.take().then(|| self.budget.change(State::share))?;
         let first = if throttled { PAUSE_FIRST_THROTTLED } else { PAUSE_FIRST };
         let longest = first.saturating_mul(1 << self.pauses.min(16)).min(PAUSE_MAX);
         self.pauses += 1;

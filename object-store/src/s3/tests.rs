@@ -325,3 +325,13 @@ async fn a_slow_request_is_sent_twice_and_the_first_success_counts() {
     let other = store.put_if_absent("applied", payload("other")).await;
     assert!(matches!(other, Err(ObjectStoreError::AlreadyExists { .. })), "{other:?}");
 }
+
+#[tokio::test]
+async fn the_retries_of_callers_and_of_the_store_have_one_budget() {
+    let server = S3TestServer::start().await;
+    let store: Arc<dyn ObjectStore> = Arc::new(open(&server).await);
+    server.script(Operation::Put, [Fault::SlowDown, Fault::None, Fault::SlowDown]);
+    store.put_if_absent("a", payload("a")).await.unwrap();
+    assert_eq!((0..1_000).take_while(|_| store.take_retry()).count(), 99);
+    assert!(store.put_if_absent("b", payload("b")).await.unwrap_err().is_transient());
+}
