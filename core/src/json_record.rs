@@ -6,7 +6,8 @@
 //!
 //! Every record can be written in every [`Encoding`]. A key or value that does not fit is written as `key_base64` or
 //! `value_base64`, and its plain field is left out, because `null` means that there is none. A header name or value
-//! that is not UTF-8 is written as `{"base64":"…"}`.
+//! that is not UTF-8 is written as `{"base64":"…"}`. In a record above 8 MiB, the same applies to text with many control
+//! characters, which would be six times as long.
 
 mod parse;
 mod write;
@@ -41,9 +42,9 @@ impl Encoding {
     }
 }
 
-/// Removes the white space between JSON tokens. Numbers and the order of fields are unchanged.
-fn compact(json: &str) -> Vec<u8> {
-    let mut out = Vec::with_capacity(json.len());
+/// Appends JSON without the white space between its tokens. Numbers and the order of fields are unchanged.
+fn write_compact(out: &mut Vec<u8>, json: &str) {
+    out.reserve(json.len());
     let mut in_string = false;
     let mut escaped = false;
     for byte in json.bytes() {
@@ -57,7 +58,6 @@ fn compact(json: &str) -> Vec<u8> {
         }
         out.push(byte);
     }
-    out
 }
 
 #[cfg(test)]

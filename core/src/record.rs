@@ -25,7 +25,8 @@
 //! - [`Batch::parse_next`] finds only the boundaries of a batch, so that batches after a corrupt one remain readable.
 //! - [`Batch::verify_checksum`] is for readers of stored batches.
 //! - [`Batch::verify`] is for batches from clients: checksum, header and limits, without decompression.
-//! - [`Batch::verify_records`] also decompresses and parses every record; not needed on a hot path.
+//! - [`Batch::inspect`] decompresses and parses every record, and [`Batch::repaired`] corrects what a server may correct.
+//! - [`Batch::verify_records`] does both checks and accepts only a batch that needs no repair.
 //!
 //! No input causes a panic, and no allocation is based on an unverified length.
 
@@ -34,9 +35,11 @@ mod builder;
 mod compression;
 mod error;
 mod header;
+mod inspect;
 mod key_hash;
 mod records;
 mod stamp;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod varint;
@@ -46,6 +49,8 @@ pub use builder::{BatchBuilder, NewRecord, RecordRefused, gap_batch};
 pub use compression::{Compression, UnknownCompression};
 pub use error::BatchError;
 pub use header::{Attributes, BATCH_HEADER_BYTES, BatchHeader};
+pub use inspect::Inspection;
 pub use key_hash::key_hash;
 pub use records::{Header, Record, Records};
 pub use stamp::{set_base_offset, set_leader_epoch, stamp_append_time};
+pub use stream::RecordStream;

@@ -114,8 +114,8 @@ pub fn for_each_record(
     let mut offset = slice.base_offset;
     while let Some(batch) = Batch::parse_next(&mut bytes).map_err(|error| error.to_string())? {
         batch.verify_checksum().map_err(|error| error.to_string())?;
-        for record in batch.records().map_err(|error| error.to_string())? {
-            let record = record.map_err(|error| error.to_string())?;
+        for record in read(&batch)? {
+            let record = record?;
             if !visit(advance(offset, record.offset_delta), &record) {
                 return Ok(());
             }
@@ -168,18 +168,18 @@ impl<'a> Rewriting<'a> {
         stamp: Option<Timestamp>,
     ) -> Result<(), String> {
         let small = by_frontend && stamp.is_none() && batch.bytes().len() < SMALL_BATCH_BYTES;
-        let records = match &mut self.keep {
-            Keep::All if small => Some(read(&batch)?),
-            Keep::All => None,
-            Keep::Where(keep) => {
-                let mut records = read(&batch)?;
-                let before = records.len();
-                records.retain(|record| keep(advance(base, record.offset_delta), record));
-                self.dropped += (before - records.len()) as u64;
-                (small || records.len() < before).then_some(records)
+        // The records are read twice, because all of them may not fit into memory.
+        let mut removed = Vec::new();
+        if let Keep::Where(keep) = &mut self.keep {
+            for record in read(&batch)? {
+                let record = record?;
+                if !keep(advance(base, record.offset_delta), &record) {
+                    removed.push(record.offset_delta);
+                }
             }
-        };
-        let Some(records) = records else {
+        }
+        self.dropped += removed.len() as u64;
+        if !small && removed.is_empty() {
             let mut whole = batch.into_bytes().to_vec();
             set_base_offset(&mut whole, base);
             if let Some(append_time) = stamp {
@@ -187,11 +187,14 @@ impl<'a> Rewriting<'a> {
             }
             self.packer.put_whole(whole, base, by_frontend);
             return Ok(());
-        };
+        }
         let compression = batch.compression().map_err(|error| error.to_string())?;
-        for record in &records {
-            let timestamp = stamp.unwrap_or(record.timestamp);
-            self.packer.pack(record, timestamp, advance(base, record.offset_delta), compression)?;
+        for record in read(&batch)? {
+            let record = record?;
+            if removed.binary_search(&record.offset_delta).is_err() {
+                let timestamp = stamp.unwrap_or(record.timestamp);
+                self.packer.pack(&record, timestamp, advance(base, record.offset_delta), compression)?;
+            }
         }
         Ok(())
     }
@@ -209,9 +212,9 @@ impl<'a> Rewriting<'a> {
     }
 }
 
-fn read(batch: &Batch) -> Result<Vec<Record>, String> {
-    let records = batch.records().map_err(|error| error.to_string())?;
-    records.map(|record| record.map_err(|error| error.to_string())).collect()
+fn read(batch: &Batch) -> Result<impl Iterator<Item = Result<Record, String>>, String> {
+    let records = batch.record_stream().map_err(|error| error.to_string())?;
+    Ok(records.map(|record| record.map_err(|error| error.to_string())))
 }
 
 fn check_end(slice: &PlannedSlice, offset: Offset) -> Result<(), String> {

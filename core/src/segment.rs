@@ -68,4 +68,4 @@ mod writer;
 pub use footer::{Footer, SegmentError, SliceEntry};
 pub use layout::{HEADER_BYTES, TRAILER_BYTES, VERSION};
 pub use view::{BatchEntry, LocatedBatch, SliceView};
-pub use writer::{PartitionBatches, SealedSegment, SegmentFull, SegmentWriter};
+pub use writer::{CHUNK_BYTES_MIN, PartitionBatches, SealedSegment, SegmentFull, SegmentWriter};

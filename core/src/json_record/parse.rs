@@ -7,12 +7,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::de::value::MapAccessDeserializer;
-use serde::de::{IgnoredAny, MapAccess};
+use serde::de::{IgnoredAny, MapAccess, SeqAccess};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::{Encoding, compact};
+use super::{Encoding, write_compact};
 use crate::id::PartitionIndex;
+use crate::limits;
 use crate::record::Header;
 use crate::time::Timestamp;
 
@@ -29,8 +30,8 @@ pub struct JsonRecord<'a> {
     value: Option<Option<&'a RawValue>>,
     #[serde(borrow, default)]
     value_base64: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
-    headers: Vec<(HeaderText<'a>, Option<HeaderText<'a>>)>,
+    #[serde(borrow, default, deserialize_with = "headers")]
+    headers: Vec<JsonHeader<'a>>,
     #[serde(default)]
     timestamp: Option<i64>,
     #[serde(default)]
@@ -45,6 +46,8 @@ pub struct JsonRecord<'a> {
     #[serde(borrow, default)]
     pub topic_id: Option<Cow<'a, str>>,
 }
+
+type JsonHeader<'a> = (HeaderText<'a>, Option<HeaderText<'a>>);
 
 /// The content of a [`JsonRecord`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,12 +64,20 @@ pub struct ParsedRecord {
 }
 
 impl JsonRecord<'_> {
+    /// Whether there are more than [`limits::RECORD_HEADERS_MAX`] headers, so that the record cannot be decoded.
+    pub fn has_too_many_headers(&self) -> bool {
+        self.headers.len() > limits::RECORD_HEADERS_MAX
+    }
+
     /// Decodes keys, values and headers.
     ///
     /// # Errors
     /// A description of the field that does not match the encoding. A missing value is an error, because it must not
     /// become a tombstone by mistake.
     pub fn decode(self, encoding: Encoding) -> Result<ParsedRecord, String> {
+        if self.has_too_many_headers() {
+            return Err(format!("too many record headers: limit {}", limits::RECORD_HEADERS_MAX));
+        }
         let key = match (self.key, self.key_base64) {
             (Some(_), Some(_)) => return Err("key and key_base64 cannot be combined".to_owned()),
             (None, Some(encoded)) => Some(decode_base64("key_base64", &encoded)?),
@@ -124,9 +135,36 @@ fn present<'de: 'a, 'a, D: Deserializer<'de>>(
     Option::deserialize(deserializer).map(Some)
 }
 
+/// Keeps at most one header beyond the limit, because each takes many times its text in memory.
+fn headers<'de: 'a, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<JsonHeader<'a>>, D::Error> {
+    struct Visitor;
+
+    impl<'de> serde::de::Visitor<'de> for Visitor {
+        type Value = Vec<JsonHeader<'de>>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a sequence")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
+            let mut headers = Vec::new();
+            while let Some(header) = items.next_element::<JsonHeader<'de>>()? {
+                if headers.len() <= limits::RECORD_HEADERS_MAX {
+                    headers.push(header);
+                }
+            }
+            Ok(headers)
+        }
+    }
+
+    deserializer.deserialize_seq(Visitor)
+}
+
 fn decode_value(raw: &RawValue, encoding: Encoding) -> Result<Bytes, String> {
     if encoding == Encoding::Json {
-        return Ok(compact(raw.get()).into());
+        let mut json = Vec::new();
+        write_compact(&mut json, raw.get());
+        return Ok(json.into());
     }
     let text: Cow<'_, str> = serde_json::from_str(raw.get())
         .map_err(|_| "value is not a string; use encoding=json for other JSON values".to_owned())?;

@@ -91,3 +91,11 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_large_record_of_control_characters_is_written_as_base64() {
+    let zeros = vec![0; crate::limits::BATCH_BYTES_MAX];
+    let json = written(Some(b"k"), Some(&zeros), &[], Encoding::Text);
+    assert!(json.len() < zeros.len() * 3 / 2 && json.contains(r#""key":"k","value_base64":"AAAA"#));
+    assert!(parse(&json, Encoding::Text).unwrap().value.unwrap() == zeros);
+}

@@ -86,8 +86,8 @@ pub struct ReplaceSlices {
     pub segment: SegmentId,
     /// Size of the object in bytes, including header and footer.
     pub size: u64,
-    /// One part per partition, in partition order. The object of a single part has a key under
-    /// [`merged`](SegmentKey::merged), others have a normal segment key.
+    /// In order of partitions and offsets; below feature level 12, one part per partition. The object of a single part
+    /// has a key under [`merged`](SegmentKey::merged), others have a normal segment key.
     pub parts: Vec<ReplacedPart>,
 }
 

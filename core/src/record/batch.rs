@@ -9,7 +9,8 @@ use crate::time::Timestamp;
 use super::compression::Compression;
 use super::error::BatchError;
 use super::header::{BATCH_HEADER_BYTES, BatchHeader, CRC_COVERS_FROM};
-use super::records::{RECORD_BYTES_MIN, Records};
+use super::records::{RECORD_BYTES_MIN, RecordView, Records};
+use super::stream::RecordStream;
 
 /// From this size on, checksums are combined. It takes about as long as to read this many bytes.
 const COMBINED_BYTES_MIN: usize = 4 * 1024;
@@ -144,12 +145,9 @@ impl Batch {
     pub fn verify_records(&self) -> Result<(), BatchError> {
         self.verify()?;
         let mut largest = Timestamp::MIN;
-        for (index, record) in (0u32..).zip(self.records()?) {
-            let record = record?;
-            if record.offset_delta != index {
-                return Err(BatchError::Record { index, problem: "has an unexpected offset" });
-            }
-            largest = largest.max(record.timestamp);
+        let mut records = self.records()?;
+        while let Some(checked) = records.next_with(|record, _| check_appended(record)) {
+            largest = largest.max(checked??);
         }
         if largest == self.header.max_timestamp {
             Ok(())
@@ -170,9 +168,7 @@ impl Batch {
     pub fn verify_stored(&self) -> Result<(), BatchError> {
         self.verify_checksum()?;
         let mut largest = None;
-        for record in self.records()? {
-            largest = largest.max(Some(record?.timestamp));
-        }
+        self.record_stream()?.visit(|record| largest = largest.max(Some(record.timestamp)))?;
         match largest.filter(|largest| *largest != self.header.max_timestamp) {
             None => Ok(()),
             Some(largest) => Err(BatchError::MaxTimestamp {
@@ -180,6 +176,15 @@ impl Batch {
                 actual: largest.millis(),
             }),
         }
+    }
+
+    /// Returns the records of a stored batch of any decompressed size, with memory for about one record.
+    ///
+    /// # Errors
+    /// `UnknownCodec`, `RecordCount`, `TooManyRecords` or `Decompress`. The iterator returns `DecompressedTooLong` for a
+    /// record above [`limits::STORED_RECORD_BYTES_MAX`].
+    pub fn record_stream(&self) -> Result<RecordStream, BatchError> {
+        RecordStream::new(self, usize::MAX)
     }
 
     /// Returns the records, decompressed to at most [`limits::BATCH_DECOMPRESSED_BYTES_MAX`] bytes.
@@ -206,4 +211,15 @@ impl Batch {
             .ok_or(BatchError::DecompressedTooLong)?;
         Ok(Records::new(&self.header, counts, data))
     }
+}
+
+/// Checks the rules for new records that readers do not enforce. Returns the timestamp.
+fn check_appended(record: &RecordView<'_>) -> Result<Timestamp, BatchError> {
+    let problem = match u32::try_from(record.offset_delta) {
+        Err(_) => "has a negative offset",
+        Ok(delta) if delta != record.index => "has an offset out of order",
+        Ok(_) if record.header_count > limits::RECORD_HEADERS_MAX => "has too many headers",
+        Ok(_) => return Ok(record.timestamp),
+    };
+    Err(BatchError::Record { index: record.index, problem })
 }

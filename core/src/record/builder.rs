@@ -74,6 +74,7 @@ pub fn gap_batch(offsets: u32) -> Batch {
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
     bytes_max: usize,
+    headers_max: usize,
     /// The records, after space for the header.
     bytes: Vec<u8>,
     count: u32,
@@ -88,7 +89,17 @@ impl BatchBuilder {
     /// at [`limits::BATCH_BYTES_MAX`].
     pub fn new(bytes_max: usize) -> Self {
         Self {
-            bytes_max: bytes_max.min(limits::BATCH_BYTES_MAX),
+            headers_max: limits::RECORD_HEADERS_MAX,
+            ..Self::for_stored(bytes_max.min(limits::BATCH_BYTES_MAX))
+        }
+    }
+
+    /// Creates a builder for records that were read from a batch, without the limits for new ones. Above
+    /// [`limits::BATCH_BYTES_MAX`], the result is a valid batch only if it compresses well.
+    pub(crate) fn for_stored(bytes_max: usize) -> Self {
+        Self {
+            bytes_max,
+            headers_max: usize::MAX,
             bytes: Vec::new(),
             count: 0,
             next_delta: 0,
@@ -117,7 +128,7 @@ impl BatchBuilder {
             offset_delta >= self.next_delta && offset_delta < 1 << 31,
             "offset deltas increase within a batch"
         );
-        if record.headers.len() > limits::RECORD_HEADERS_MAX {
+        if record.headers.len() > self.headers_max {
             return Err(RecordRefused::TooManyHeaders { headers: record.headers.len() });
         }
         let base = if self.count == 0 { record.timestamp } else { self.base_timestamp };
@@ -236,7 +247,7 @@ const EMPTY_HEADER: BatchHeader = BatchHeader {
 };
 
 /// Writes the header, with length and checksum, before the records.
-fn seal(bytes: &mut [u8], header: BatchHeader) {
+pub(super) fn seal(bytes: &mut [u8], header: BatchHeader) {
     let batch_length = i32::try_from(bytes.len() - LENGTH_END).expect("batches are bounded by their limit");
     let mut fixed = Vec::with_capacity(BATCH_HEADER_BYTES);
     BatchHeader { batch_length, ..header }.write(&mut fixed);

@@ -1,13 +1,20 @@
 //! Kafka's compression codecs, with a limit on the decompressed size.
 
 use std::fmt;
-use std::io::{self, Read, Write};
+use std::io::{self, Cursor, Read, Write};
 use std::str::FromStr;
 
 use bytes::Bytes;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 
-use crate::limits;
+/// The window of zstd's highest compression level. The decoder uses only as much of it as it has decompressed.
+const ZSTD_WINDOW_LOG_MAX: u32 = 27;
+/// Position of the flags in an lz4 frame.
+const LZ4_FLAGS_AT: usize = 4;
+const LZ4_INDEPENDENT_BLOCKS: u8 = 1 << 5;
+
+/// A reader of decompressed bytes.
+pub(super) type Decompressor = Box<dyn Read + Send + Sync>;
 
 /// Compression codec of the records of a batch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -86,14 +93,37 @@ impl Compression {
     /// Decompresses to at most `bytes_max` bytes; `None` if the output is longer. Memory use depends on the actual
     /// output, not on a length in the input.
     pub(super) fn decompress(self, input: Bytes, bytes_max: usize) -> io::Result<Option<Bytes>> {
-        let output = match self {
-            Self::None => return Ok((input.len() <= bytes_max).then_some(input)),
-            Self::Gzip => read_bounded(flate2::bufread::MultiGzDecoder::new(input.as_ref()), bytes_max)?,
-            Self::Snappy => xerial::decompress(&input, bytes_max)?,
-            Self::Lz4 => read_lz4(&input, bytes_max)?,
-            Self::Zstd => read_zstd(&input, bytes_max)?,
-        };
-        Ok(output.map(Bytes::from))
+        if self == Self::None {
+            return Ok((input.len() <= bytes_max).then_some(input));
+        }
+        let mut out = Vec::new();
+        let mut limited = self.decompressor(input, bytes_max)?.take((bytes_max as u64).saturating_add(1));
+        match limited.read_to_end(&mut out) {
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Ok(None),
+            read => Ok((read? <= bytes_max).then(|| out.into())),
+        }
+    }
+
+    /// Returns a reader of the decompressed bytes. It fails with `FileTooLarge` if it would have to decompress more than
+    /// `block_bytes_max` bytes at once.
+    pub(super) fn decompressor(self, input: Bytes, block_bytes_max: usize) -> io::Result<Decompressor> {
+        Ok(match self {
+            Self::None => Box::new(Cursor::new(input)),
+            Self::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(Cursor::new(input))),
+            Self::Snappy => Box::new(xerial::Reader::new(input, block_bytes_max)?),
+            Self::Lz4 if input.is_empty() => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Self::Lz4 => Box::new(FrameDecoder::new(Cursor::new(input))),
+            Self::Zstd => {
+                let mut decoder = zstd::stream::read::Decoder::with_buffer(Cursor::new(input))?;
+                decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
+                Box::new(decoder)
+            }
+        })
+    }
+
+    /// Whether all Kafka clients can decompress valid input. The Java client refuses lz4 blocks that depend on each other.
+    pub(super) fn is_portable(self, input: &[u8]) -> bool {
+        self != Self::Lz4 || input.get(LZ4_FLAGS_AT).is_some_and(|flags| flags & LZ4_INDEPENDENT_BLOCKS != 0)
     }
 }
 
@@ -112,29 +142,6 @@ impl FromStr for Compression {
     }
 }
 
-/// Reads to the end; `None` if the output exceeds `bytes_max`.
-fn read_bounded(reader: impl Read, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-    let mut out = Vec::new();
-    reader.take((bytes_max as u64).saturating_add(1)).read_to_end(&mut out)?;
-    Ok((out.len() <= bytes_max).then_some(out))
-}
-
-fn read_lz4(input: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-    if input.is_empty() {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    read_bounded(FrameDecoder::new(input), bytes_max)
-}
-
-fn read_zstd(input: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-    // The decoder allocates the window size that the frame declares, so it is limited to that of the largest batch. A
-    // large window does not imply an output above `bytes_max`.
-    let window_log_max = limits::BATCH_DECOMPRESSED_BYTES_MAX.ilog2();
-    let mut decoder = zstd::stream::read::Decoder::with_buffer(input)?;
-    decoder.window_log_max(window_log_max)?;
-    read_bounded(decoder, bytes_max)
-}
-
 /// The framing of snappy-java, used by Kafka's clients.
 ///
 /// | at | bytes | field |
@@ -145,7 +152,9 @@ fn read_zstd(input: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
 /// | 16 | 4 | length of a block, big-endian |
 /// | 20 | … | a raw snappy block; more lengths and blocks follow |
 mod xerial {
-    use std::io;
+    use std::io::{self, Cursor, Read};
+
+    use bytes::{Buf, Bytes};
 
     const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
     const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
@@ -166,41 +175,59 @@ mod xerial {
         Ok(out)
     }
 
-    pub(super) fn decompress(input: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-        let mut out = Vec::new();
-        let Some(mut rest) = input.strip_prefix(&MAGIC) else {
-            return Ok(append_block(&mut out, input, bytes_max)?.then_some(out));
-        };
-        rest = rest.strip_prefix(&VERSIONS).ok_or_else(|| invalid("unknown framing version"))?;
-        while !rest.is_empty() {
-            let (length, blocks) =
-                rest.split_first_chunk().ok_or_else(|| invalid("truncated block length"))?;
-            let length = usize::try_from(u32::from_be_bytes(*length)).map_err(io::Error::other)?;
-            let (block, behind) =
-                blocks.split_at_checked(length).ok_or_else(|| invalid("truncated block"))?;
-            if !append_block(&mut out, block, bytes_max)? {
-                return Ok(None);
-            }
-            rest = behind;
-        }
-        Ok(Some(out))
+    /// Decompresses one block at a time.
+    pub(super) struct Reader {
+        /// The blocks that follow; `None` after the last one.
+        rest: Option<Bytes>,
+        /// Without framing, the input is one block.
+        is_framed: bool,
+        block: Cursor<Vec<u8>>,
+        block_bytes_max: usize,
     }
 
-    /// Appends the decompressed block; returns false if it exceeds `bytes_max`.
-    fn append_block(out: &mut Vec<u8>, block: &[u8], bytes_max: usize) -> io::Result<bool> {
-        let length = snap::raw::decompress_len(block).map_err(io::Error::other)?;
-        if length > block.len().saturating_mul(EXPANSION_MAX) {
-            return Err(invalid("declared block length exceeds the possible expansion"));
+    impl Reader {
+        pub(super) fn new(mut input: Bytes, block_bytes_max: usize) -> io::Result<Self> {
+            let is_framed = input.starts_with(&MAGIC);
+            if is_framed {
+                if !input[MAGIC.len()..].starts_with(&VERSIONS) {
+                    return Err(invalid("unknown framing version"));
+                }
+                input.advance(MAGIC.len() + VERSIONS.len());
+            }
+            Ok(Self { rest: Some(input), is_framed, block: Cursor::default(), block_bytes_max })
         }
-        let start = out.len();
-        if length > bytes_max - start {
-            return Ok(false);
+
+        fn next_block(&mut self) -> io::Result<Option<Bytes>> {
+            let mut rest = match self.rest.take() {
+                Some(rest) if self.is_framed && rest.is_empty() => return Ok(None),
+                Some(rest) if self.is_framed => rest,
+                whole => return Ok(whole),
+            };
+            let length = rest.try_get_u32().map_err(|_| invalid("truncated block length"))? as usize;
+            if length > rest.len() {
+                return Err(invalid("truncated block"));
+            }
+            self.rest = Some(rest.split_off(length));
+            Ok(Some(rest))
         }
-        out.resize(start + length, 0);
-        let written =
-            snap::raw::Decoder::new().decompress(block, &mut out[start..]).map_err(io::Error::other)?;
-        out.truncate(start + written);
-        Ok(true)
+    }
+
+    impl Read for Reader {
+        fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+            while !self.block.has_remaining() {
+                let Some(block) = self.next_block()? else { break };
+                let length = snap::raw::decompress_len(&block).map_err(io::Error::other)?;
+                if length > block.len().saturating_mul(EXPANSION_MAX) {
+                    return Err(invalid("declared block length exceeds the possible expansion"));
+                }
+                if length > self.block_bytes_max {
+                    return Err(io::ErrorKind::FileTooLarge.into());
+                }
+                let decompressed = snap::raw::Decoder::new().decompress_vec(&block);
+                self.block = Cursor::new(decompressed.map_err(io::Error::other)?);
+            }
+            self.block.read(out)
+        }
     }
 
     fn invalid(reason: &'static str) -> io::Error {

@@ -48,7 +48,8 @@ pub struct Header {
 
 /// Iterates over the records of a batch; ends after the first error.
 ///
-/// Offset deltas must increase and stay within the batch, but can have gaps. Bytes after the last record are an error.
+/// In a batch with one record per offset, the position of a record determines its offset: earlier versions stored wrong
+/// deltas of clients. Otherwise, deltas must increase and stay within the batch. Bytes after the last record are an error.
 #[derive(Debug, Clone)]
 pub struct Records {
     data: Bytes,
@@ -65,6 +66,22 @@ pub struct Records {
 pub(super) struct Counts {
     records: u32,
     last_offset_delta: u32,
+    /// Whether there are fewer records than offsets.
+    has_gaps: bool,
+}
+
+/// A valid record that borrows from the records of its batch.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RecordView<'a> {
+    /// Position in the batch, from 0.
+    pub(super) index: u32,
+    /// The offset delta in the record.
+    pub(super) offset_delta: i32,
+    pub(super) timestamp: Timestamp,
+    pub(super) key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    pub(super) header_count: usize,
+    headers: &'a [u8],
 }
 
 impl Records {
@@ -83,7 +100,7 @@ impl Records {
         if records > last_offset_delta + 1 {
             return Err(mismatch);
         }
-        Ok(Counts { records, last_offset_delta })
+        Ok(Counts { records, last_offset_delta, has_gaps: records <= last_offset_delta })
     }
 
     pub(super) fn new(header: &BatchHeader, counts: Counts, data: Bytes) -> Self {
@@ -108,81 +125,33 @@ impl Records {
         self.counts.records - self.index
     }
 
-    fn read(&mut self) -> Result<Record, &'static str> {
-        let mut input = &self.data[self.at..];
-        let length = varint::read_i32(&mut input).ok_or("has a truncated length")?;
-        let length = usize::try_from(length).map_err(|_| "has a negative length")?;
-        let body = input.get(..length).ok_or("exceeds the batch")?;
-        let start = self.data.len() - input.len();
-        self.at = start + length;
-        let record = self.read_body(body)?;
-        if record.offset_delta < self.offset_delta_min || record.offset_delta > self.counts.last_offset_delta
-        {
-            return Err("has an offset out of order");
-        }
-        self.offset_delta_min = record.offset_delta + 1;
-        Ok(record)
+    /// The bytes after the records that were returned.
+    pub(super) fn unread(&self) -> &[u8] {
+        &self.data[self.at..]
     }
 
-    fn read_body(&self, mut body: &[u8]) -> Result<Record, &'static str> {
-        let input = &mut body;
-        let (_attributes, rest) = input.split_first().ok_or("has truncated attributes")?;
-        *input = rest;
-        let timestamp_delta = varint::read(input).ok_or("has a truncated timestamp")?;
-        let offset_delta = varint::read_i32(input).ok_or("has a truncated offset")?;
-        let offset_delta = u32::try_from(offset_delta).map_err(|_| "has a negative offset")?;
-        let key = self.read_nullable(input).ok_or("has a truncated key")?;
-        let value = self.read_nullable(input).ok_or("has a truncated value")?;
-        let headers = self.read_headers(input)?;
-        if !input.is_empty() {
-            return Err("has extra bytes");
-        }
-        // Wraps like Kafka's own arithmetic, so that any two timestamps can share a batch.
-        let own = self.base_timestamp.millis().wrapping_add(timestamp_delta);
-        let timestamp = self.append_time.unwrap_or(Timestamp::from_millis(own));
-        Ok(Record { offset_delta, timestamp, key, value, headers })
+    /// Replaces the [unread](Self::unread) bytes by `data`, which starts with them.
+    pub(super) fn continue_with(&mut self, data: Bytes) {
+        self.data = data;
+        self.at = 0;
     }
 
-    fn read_headers(&self, input: &mut &[u8]) -> Result<Vec<Header>, &'static str> {
-        let count = varint::read_i32(input).ok_or("has a truncated header count")?;
-        let count = usize::try_from(count).map_err(|_| "has a negative header count")?;
-        if count > limits::RECORD_HEADERS_MAX {
-            return Err("has too many headers");
-        }
-        if count > input.len() / 2 {
-            return Err("has truncated headers");
-        }
-        let mut headers = Vec::with_capacity(count);
-        for _ in 0..count {
-            let key = self.read_nullable(input).ok_or("has a truncated header key")?;
-            let key = key.ok_or("has a header without a key")?;
-            let value = self.read_nullable(input).ok_or("has a truncated header value")?;
-            headers.push(Header { key, value });
-        }
-        Ok(headers)
+    /// Ends the iteration.
+    pub(super) fn end(&mut self) {
+        self.counts.records = 0;
+        self.index = 0;
+        self.at = self.data.len();
     }
 
-    /// Reads length-prefixed bytes; length −1 is null, other negative lengths are invalid.
-    fn read_nullable(&self, input: &mut &[u8]) -> Option<Option<Bytes>> {
-        let length = varint::read_i32(input)?;
-        if length == -1 {
-            return Some(None);
-        }
-        let (taken, rest) = input.split_at_checked(usize::try_from(length).ok()?)?;
-        *input = rest;
-        Some(Some(self.data.slice_ref(taken)))
-    }
-}
-
-impl Iterator for Records {
-    type Item = Result<Record, BatchError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
+    /// Calls `convert` with the next record and the bytes that contain it. Allocates nothing.
+    pub(super) fn next_with<T>(
+        &mut self,
+        convert: impl FnOnce(&RecordView<'_>, &Bytes) -> T,
+    ) -> Option<Result<T, BatchError>> {
         let index = self.index;
         let problem = if index < self.counts.records {
-            self.index += 1;
-            match self.read() {
-                Ok(record) => return Some(Ok(record)),
+            match self.read(convert) {
+                Ok(converted) => return Some(Ok(converted)),
                 Err(problem) => problem,
             }
         } else if self.at < self.data.len() {
@@ -190,9 +159,96 @@ impl Iterator for Records {
         } else {
             return None;
         };
-        self.counts.records = 0;
-        self.index = 0;
-        self.at = self.data.len();
+        self.end();
         Some(Err(BatchError::Record { index, problem }))
     }
+
+    fn read<T>(&mut self, convert: impl FnOnce(&RecordView<'_>, &Bytes) -> T) -> Result<T, &'static str> {
+        let mut input = &self.data[self.at..];
+        let length = varint::read_i32(&mut input).ok_or("has a truncated length")?;
+        let length = usize::try_from(length).map_err(|_| "has a negative length")?;
+        let body = input.get(..length).ok_or("exceeds the batch")?;
+        let mut record = RecordView::parse(body, self.index, self.base_timestamp)?;
+        record.timestamp = self.append_time.unwrap_or(record.timestamp);
+        if self.counts.has_gaps {
+            let delta = u32::try_from(record.offset_delta).map_err(|_| "has a negative offset")?;
+            if delta < self.offset_delta_min || delta > self.counts.last_offset_delta {
+                return Err("has an offset out of order");
+            }
+            self.offset_delta_min = delta + 1;
+        }
+        self.at = self.data.len() - input.len() + length;
+        self.index += 1;
+        Ok(convert(&record, &self.data))
+    }
+}
+
+impl Iterator for Records {
+    type Item = Result<Record, BatchError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let has_gaps = self.counts.has_gaps;
+        self.next_with(|record, data| {
+            let share = |bytes: &[u8]| data.slice_ref(bytes);
+            let mut headers = Vec::with_capacity(record.header_count);
+            let mut input = record.headers;
+            while let Ok((key, value)) = read_header(&mut input) {
+                headers.push(Header { key: share(key), value: value.map(share) });
+            }
+            Record {
+                offset_delta: if has_gaps { record.offset_delta.unsigned_abs() } else { record.index },
+                timestamp: record.timestamp,
+                key: record.key.map(share),
+                value: record.value.map(share),
+                headers,
+            }
+        })
+    }
+}
+
+impl<'a> RecordView<'a> {
+    fn parse(body: &'a [u8], index: u32, base_timestamp: Timestamp) -> Result<Self, &'static str> {
+        let (_attributes, mut rest) = body.split_first().ok_or("has truncated attributes")?;
+        let input = &mut rest;
+        let timestamp_delta = varint::read(input).ok_or("has a truncated timestamp")?;
+        let offset_delta = varint::read_i32(input).ok_or("has a truncated offset")?;
+        let key = read_nullable(input).ok_or("has a truncated key")?;
+        let value = read_nullable(input).ok_or("has a truncated value")?;
+        let header_count = varint::read_i32(input).ok_or("has a truncated header count")?;
+        let header_count = usize::try_from(header_count).map_err(|_| "has a negative header count")?;
+        if header_count > limits::STORED_RECORD_HEADERS_MAX {
+            return Err("has too many headers");
+        }
+        if header_count > input.len() / 2 {
+            return Err("has truncated headers");
+        }
+        let headers = *input;
+        for _ in 0..header_count {
+            read_header(input)?;
+        }
+        if !input.is_empty() {
+            return Err("has extra bytes");
+        }
+        // Wraps like Kafka's own arithmetic, so that any two timestamps can share a batch.
+        let timestamp = Timestamp::from_millis(base_timestamp.millis().wrapping_add(timestamp_delta));
+        Ok(Self { index, offset_delta, timestamp, key, value, header_count, headers })
+    }
+}
+
+/// Reads the key and the value of a header.
+fn read_header<'a>(input: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>), &'static str> {
+    let key = read_nullable(input).ok_or("has a truncated header key")?;
+    let key = key.ok_or("has a header without a key")?;
+    Ok((key, read_nullable(input).ok_or("has a truncated header value")?))
+}
+
+/// Reads length-prefixed bytes; length −1 is null, other negative lengths are invalid.
+fn read_nullable<'a>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+    let length = varint::read_i32(input)?;
+    if length == -1 {
+        return Some(None);
+    }
+    let (taken, rest) = input.split_at_checked(usize::try_from(length).ok()?)?;
+    *input = rest;
+    Some(Some(taken))
 }

@@ -1,7 +1,7 @@
 //! Zigzag varints, as used for all numbers in Kafka's records.
 
 /// Maximum length of a 64-bit number.
-const BYTES_MAX: usize = 10;
+pub(super) const BYTES_MAX: usize = 10;
 
 /// Appends a number in 1 to 10 bytes.
 pub(super) fn write(out: &mut Vec<u8>, value: i64) {

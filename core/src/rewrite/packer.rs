@@ -69,6 +69,10 @@ impl Packer {
         match self.push(&record, offset, compression, PACKED_BATCH_BYTES) {
             Ok(()) => return Ok(()),
             Err(RecordRefused::Full) => self.fill_until(offset),
+            Err(RecordRefused::TooLong { bytes, .. }) if bytes > limits::BATCH_BYTES_MAX => {
+                self.fill_until(offset);
+                return self.put_compressed(&record, bytes, compression);
+            }
             Err(RecordRefused::TooLong { .. }) => {
                 self.fill_until(offset);
                 let alone = self.push(&record, offset, compression, limits::BATCH_BYTES_MAX);
@@ -85,6 +89,28 @@ impl Packer {
         self.batches
     }
 
+    /// Adds a batch of `bytes` bytes with one record that fits into a batch only if it is compressed.
+    fn put_compressed(
+        &mut self,
+        record: &NewRecord<'_>,
+        bytes: usize,
+        original: Compression,
+    ) -> Result<(), String> {
+        // The producer may have used a higher compression level.
+        for compression in [original, Compression::Zstd] {
+            let mut builder = BatchBuilder::for_stored(bytes);
+            builder.push(record).map_err(|error| error.to_string())?;
+            let built = builder.build(compression);
+            if built.len() <= limits::BATCH_BYTES_MAX {
+                let mut built = built.to_vec();
+                set_base_offset(&mut built, self.next);
+                self.put(built.into(), true);
+                return Ok(());
+            }
+        }
+        Err(RecordRefused::TooLong { bytes, bytes_max: limits::BATCH_BYTES_MAX }.to_string())
+    }
+
     fn push(
         &mut self,
         record: &NewRecord<'_>,
@@ -95,7 +121,7 @@ impl Packer {
         let delta =
             u32::try_from(offset.since(self.next)).expect("a batch is ended before it spans too much");
         let new = || OpenBatch {
-            builder: BatchBuilder::new(bytes_max),
+            builder: BatchBuilder::for_stored(bytes_max),
             compression,
             is_oversized: bytes_max > PACKED_BATCH_BYTES,
         };

@@ -15,7 +15,7 @@ use crate::time::Timestamp;
 use super::layout::{self, ENCODED_BY_FRONTEND, HEADER_BYTES, MAGIC_AND_VERSION, TRAILER_BYTES};
 
 /// Smaller batches are copied into shared chunks: an object with thousands of chunks takes more memory and more writes.
-const CHUNK_BYTES_MIN: usize = 16 * 1024;
+pub const CHUNK_BYTES_MIN: usize = 16 * 1024;
 
 /// The batches of one unit for one partition.
 #[derive(Debug, Clone)]

@@ -215,6 +215,7 @@ fn decompression_bombs_are_rejected() {
         let bomb = parse(repaired(bytes)).unwrap();
         assert_eq!(bomb.verify(), Ok(()));
         assert_eq!(bomb.records().map(|_| ()), Err(BatchError::DecompressedTooLong), "codec {codec}");
+        assert_eq!(bomb.inspect(usize::MAX, |_| ()), Err(BatchError::DecompressedTooLong), "codec {codec}");
     }
     // A raw snappy block of five bytes with a declared length of 4 GiB − 1.
     let declared = put(&with_records(&batch, b"\xff\xff\xff\xff\x0f"), 21, &[0, 2]);
@@ -244,4 +245,60 @@ fn lz4(input: &[u8], times: usize) -> Vec<u8> {
         encoder.write_all(input).unwrap();
     }
     encoder.finish().unwrap()
+}
+
+/// Records of 100 kB, so that some cross the parts in which they are decompressed.
+fn long_records() -> Vec<OwnedRecord> {
+    let record = |number: u8| OwnedRecord {
+        timestamp: 1_000 + i64::from(number % 4),
+        key: (number != 2).then(|| vec![number]),
+        value: Some(vec![number; 100_000]),
+        headers: vec![(b"h".to_vec(), None); number.into()],
+    };
+    (0..10).map(record).collect()
+}
+
+#[test]
+fn a_stream_has_the_same_records_and_an_inspection_describes_them() {
+    for compression in Compression::ALL {
+        let batch = encode(&long_records(), compression);
+        assert!(batch.record_stream().unwrap().eq(batch.records().unwrap()), "{compression}");
+        let bytes = batch.records().unwrap().bytes();
+        let mut without_key = Vec::new();
+        let found = batch.inspect(bytes, |index| without_key.push(index)).unwrap();
+        let times = (found.min_timestamp.unwrap().millis(), found.max_timestamp.millis());
+        assert_eq!((found.bytes, times, found.headers_max, without_key), (bytes, (1_000, 1_003), 9, vec![2]));
+        assert_eq!(batch.repaired(&found), Ok(None));
+        assert_eq!(batch.inspect(bytes - 1, |_| ()), Err(BatchError::DecompressedTooLong), "{compression}");
+        let cut = parse(with_records(&batch, &batch.bytes()[61..batch.bytes().len() - 20])).unwrap();
+        assert!(cut.inspect(usize::MAX, |_| ()).is_err(), "{compression}");
+        assert_eq!(cut.record_stream().unwrap().filter(Result::is_err).count(), 1, "{compression}");
+    }
+}
+
+#[test]
+fn timestamps_offsets_and_linked_lz4_blocks_are_repaired() {
+    use std::io::Write;
+    let record = |timestamp| OwnedRecord { timestamp, key: None, value: None, headers: vec![] };
+    let records = [record(5), record(9)];
+    let plain = encode(&records, Compression::None);
+    let frame = lz4_flex::frame::FrameInfo::new().block_mode(lz4_flex::frame::BlockMode::Linked);
+    let mut linked = lz4_flex::frame::FrameEncoder::with_frame_info(frame, Vec::new());
+    linked.write_all(&plain.bytes()[61..]).unwrap();
+    for invalid in [
+        put(plain.bytes(), 35, &(-1_i64).to_be_bytes()),
+        put(plain.bytes(), 35, &i64::MAX.to_be_bytes()),
+        // The offset delta of the second record: 6, 0 and −1.
+        put(plain.bytes(), 61 + 7 + 3, &[12]),
+        put(plain.bytes(), 61 + 7 + 3, &[0]),
+        put(plain.bytes(), 61 + 7 + 3, &[1]),
+        put(&with_records(&plain, &linked.finish().unwrap()), 21, &[0, 3]),
+    ] {
+        let producer = [7; 14];
+        let invalid = parse(repaired(put(&invalid, 43, &producer))).unwrap();
+        assert!(invalid.records().unwrap().map(|record| record.unwrap().offset_delta).eq(0..2));
+        let valid = invalid.repaired(&invalid.inspect(usize::MAX, |_| ()).unwrap()).unwrap().unwrap();
+        assert_eq!(valid.verify_records(), Ok(()));
+        assert_eq!((decode(&valid), &valid.bytes()[43..57]), (records.to_vec(), &producer[..]));
+    }
 }

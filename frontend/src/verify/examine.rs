@@ -135,7 +135,7 @@ impl<'a> Examination<'a> {
         if self.manifest.rewritten && base != entry.base_offset.as_i64() {
             return Err(format!("base offset mismatch: expected {}, actual {base}", entry.base_offset));
         }
-        for record in batch.records().map_err(|error| error.to_string())? {
+        for record in batch.record_stream().map_err(|error| error.to_string())? {
             record.map_err(|error| error.to_string())?;
             self.result.checked.records += 1;
         }

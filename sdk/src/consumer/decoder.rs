@@ -1,7 +1,7 @@
 //! Decodes the records of a chunk, one batch at a time.
 
 use carnax_core::offset::Offset;
-use carnax_core::record::{Batch, Records};
+use carnax_core::record::{Batch, RecordStream};
 
 use super::chunk::{Chunk, Source, base_offset, end_offset};
 use super::error::ConsumeError;
@@ -15,7 +15,7 @@ pub(super) struct ChunkDecoder {
 
 #[derive(Debug)]
 struct BatchDecoder {
-    records: Records,
+    records: RecordStream,
     base_offset: Offset,
     end_offset: Offset,
 }
@@ -80,7 +80,7 @@ impl BatchDecoder {
     fn new(batch: &Batch, source: &Source, position: Offset) -> Result<Self, ConsumeError> {
         let base_offset = base_offset(batch);
         let end_offset = end_offset(batch);
-        match batch.records() {
+        match batch.record_stream() {
             Ok(records) => Ok(Self { records, base_offset, end_offset }),
             Err(error) => Err(source.damaged(position.max(base_offset), end_offset, &error)),
         }
