@@ -15,8 +15,8 @@
 //! One task owns the open segment, the order of segments and the session, so that none of them needs a lock.
 //!
 //! Invariants: segments are committed in the order of closing. If one fails, all later ones that were not sent fail
-//! too, so that a client's appends are never reordered. No request is acknowledged before the reply to its segment
-//! commit.
+//! too, so that a client's appends are never reordered. Only a small segment passes uploads, also failed ones, if it shares
+//! no partition, producer or group with them. No request is acknowledged before the reply to its segment commit.
 
 pub(crate) mod accept;
 mod accumulate;
@@ -29,10 +29,13 @@ mod expected_appends;
 mod in_flight;
 mod inline_budget;
 mod log_clock;
+pub(crate) mod memory;
+pub(crate) mod packed_headers;
 mod pipeline;
 mod put_budget;
 mod seal;
 mod sequence;
+mod subjects;
 mod topic_batch_builder;
 mod unit;
 mod upload;

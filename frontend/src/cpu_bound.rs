@@ -2,68 +2,65 @@
 //! bytes.
 //!
 //! Work is first tried on the current thread, with a limit on the bytes. If it needs more, it is repeated as a blocking
-//! task. There are at most as many blocking tasks as cores.
+//! task. There are at most as many blocking tasks as cores, which also limits the memory that such work needs while it
+//! runs. Results that are kept for longer need a reservation.
 
 use std::num::NonZero;
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
 use std::thread::available_parallelism;
 
-use carnax_core::limits;
-use carnax_core::record::{Batch, BatchError, Records};
+use carnax_core::record::{Batch, BatchError, RecordStream};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Bytes that are processed on the current thread, which takes a few milliseconds.
 pub(crate) const INLINE_BYTES_MAX: usize = 1024 * 1024;
 
+static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, NonZero::get));
 static BLOCKING: BlockingLimit = BlockingLimit { running: Mutex::new(0), finished: Condvar::new() };
 
 /// A limit on the decompressed bytes of records.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    left: usize,
+    /// `None` in a blocking task.
+    left: Option<usize>,
     exceeded: bool,
 }
 
 impl Budget {
-    fn of(bytes: usize) -> Self {
-        Self { left: bytes, exceeded: false }
-    }
-
-    /// Reads the records of a batch.
+    /// Reads the records of a stored batch.
     ///
     /// # Errors
-    /// As [`Batch::records`], and if the records exceed the budget.
-    pub(crate) fn records(&mut self, batch: &Batch) -> Result<Records, BatchError> {
-        let records = batch.records_within(self.left);
+    /// As [`Batch::record_stream`], and if the records exceed the budget.
+    pub(crate) fn records(&mut self, batch: &Batch) -> Result<RecordStream, BatchError> {
+        let Some(left) = self.left else { return batch.record_stream() };
+        let records = batch.records_within(left);
         match &records {
-            Ok(records) => self.left = self.left.saturating_sub(records.bytes()),
-            Err(BatchError::DecompressedTooLong) if self.left < limits::BATCH_DECOMPRESSED_BYTES_MAX => {
-                self.exceeded = true;
-            }
-            Err(_) => {}
+            Ok(records) => self.left = Some(left - records.bytes()),
+            Err(error) => self.exceeded |= *error == BatchError::DecompressedTooLong,
         }
-        records
+        records.map(RecordStream::from)
     }
 }
 
 /// Processes records with a budget. If the budget is exceeded, `work` is called a second time, in a blocking task
 /// without a limit.
 pub(crate) fn with_records<T>(mut work: impl FnMut(&mut Budget) -> T) -> T {
-    let mut budget = Budget::of(INLINE_BYTES_MAX);
+    let mut budget = Budget { left: Some(INLINE_BYTES_MAX), exceeded: false };
     let result = work(&mut budget);
     if !budget.exceeded {
         return result;
     }
     drop(result);
-    run_blocking(|| work(&mut Budget::of(usize::MAX)))
+    run_blocking(|| work(&mut Budget { left: None, exceeded: false }))
 }
 
-/// Processes text, in a blocking task if it is long.
-pub(crate) fn with_text<T>(text: &[u8], work: impl FnOnce(&[u8]) -> T) -> T {
-    if text.len() <= INLINE_BYTES_MAX { work(text) } else { run_blocking(|| work(text)) }
+/// Processes this many bytes, in a blocking task if they are many.
+pub(crate) fn with_bytes<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    if bytes <= INLINE_BYTES_MAX { work() } else { run_blocking(work) }
 }
 
-/// Runs blocking work. A single-threaded runtime does not support this, so the work then blocks the runtime.
+/// Runs blocking work, which must not call this again. A single-threaded runtime does not support this, so the work then
+/// blocks the runtime.
 pub(crate) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     let is_multi_threaded =
         Handle::try_current().is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread);
@@ -86,9 +83,8 @@ struct BlockingPermit;
 
 impl BlockingLimit {
     fn acquire(&self) -> BlockingPermit {
-        let cores = available_parallelism().map_or(1, NonZero::get);
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
-        let running = self.finished.wait_while(running, |running| *running >= cores);
+        let running = self.finished.wait_while(running, |running| *running >= *CORES);
         *running.unwrap_or_else(PoisonError::into_inner) += 1;
         BlockingPermit
     }

@@ -23,6 +23,7 @@ mod operations;
 mod parameters;
 pub(crate) mod problem;
 mod producers;
+mod request_memory;
 pub(crate) mod routes;
 pub(crate) mod server;
 mod stream_permission;

@@ -1,85 +1,55 @@
-//! Parses the JSON and NDJSON bodies of appends.
+//! Parses the JSON and NDJSON bodies of appends. Each record is decoded and packed before the next one is parsed.
 
 pub(crate) mod atomic;
+mod envelope;
 
-use std::fmt;
-
+use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
+use carnax_core::id::PartitionIndex;
 use carnax_core::json_record::{Encoding, JsonRecord, ParsedRecord};
 use carnax_core::limits;
 use carnax_core::problem::Problem;
-use serde::de::{IgnoredAny, SeqAccess};
-use serde::{Deserialize, Deserializer};
+use carnax_core::time::Timestamp;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Envelope<'a> {
-    #[serde(borrow)]
-    records: BoundedRecords<'a>,
+use crate::append::packed_headers::PackedHeaders;
+
+/// A record of a request, as a [`ParsedRecord`] in less memory.
+#[derive(Debug)]
+pub(crate) struct RequestRecord {
+    pub(crate) partition: Option<PartitionIndex>,
+    pub(crate) timestamp: Option<Timestamp>,
+    pub(crate) key: Option<Bytes>,
+    pub(crate) value: Option<Bytes>,
+    pub(crate) headers: PackedHeaders,
 }
 
-/// Records up to the limit. Further ones are skipped, because many tiny records take many times the size of the body in
-/// memory.
-struct BoundedRecords<'a> {
-    records: Vec<JsonRecord<'a>>,
-    too_many: bool,
+impl From<ParsedRecord> for RequestRecord {
+    fn from(ParsedRecord { partition, timestamp, key, value, headers }: ParsedRecord) -> Self {
+        Self { partition, timestamp, key, value, headers: PackedHeaders::new(&headers) }
+    }
 }
 
-impl<'de: 'a, 'a> Deserialize<'de> for BoundedRecords<'a> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor<'a>(std::marker::PhantomData<&'a ()>);
-
-        impl<'de: 'a, 'a> serde::de::Visitor<'de> for Visitor<'a> {
-            type Value = BoundedRecords<'a>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an array of records")
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
-                let mut records = Vec::new();
-                while records.len() < limits::REQUEST_RECORDS_MAX {
-                    match items.next_element()? {
-                        Some(record) => records.push(record),
-                        None => return Ok(BoundedRecords { records, too_many: false }),
-                    }
-                }
-                let mut too_many = false;
-                while items.next_element::<IgnoredAny>()?.is_some() {
-                    too_many = true;
-                }
-                Ok(BoundedRecords { records, too_many })
-            }
-        }
-
-        deserializer.deserialize_seq(Visitor(std::marker::PhantomData))
+impl RequestRecord {
+    /// The size of key, value and headers.
+    pub(crate) fn bytes(&self) -> usize {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        length(&self.key) + length(&self.value) + self.headers.bytes()
     }
 }
 
 /// Parses `{"records":[…]}`.
 ///
 /// # Errors
-/// `malformed` with the position, `too_large` above the limit of records, `invalid_value` without records.
-pub(crate) fn parse_json(body: &[u8], encoding: Encoding) -> Result<Vec<ParsedRecord>, Problem> {
-    let envelope: Envelope<'_> = serde_json::from_slice(body).map_err(|error| invalid_body(&error))?;
-    if envelope.records.too_many {
-        return Err(too_many_records());
-    }
-    let mut records = Vec::with_capacity(envelope.records.records.len());
-    for (index, record) in envelope.records.records.into_iter().enumerate() {
-        records.push(
-            decode_plain(record, encoding)
-                .map_err(|detail| malformed(&format!("record {index}"), &detail))?,
-        );
-    }
-    not_empty(records)
+/// `malformed` with the position, `too_large` above the limits of records and headers, `invalid_value` without records.
+pub(crate) fn parse_json(body: &[u8], encoding: Encoding) -> Result<Vec<RequestRecord>, Problem> {
+    not_empty(envelope::parse(body, &["records"], |record| decode_plain(record, encoding))?.records)
 }
 
 /// Parses one record per line. Empty lines are ignored.
 ///
 /// # Errors
 /// As [`parse_json`].
-pub(crate) fn parse_ndjson(body: &[u8], encoding: Encoding) -> Result<Vec<ParsedRecord>, Problem> {
+pub(crate) fn parse_ndjson(body: &[u8], encoding: Encoding) -> Result<Vec<RequestRecord>, Problem> {
     let mut records = Vec::new();
     for (index, line) in body.split(|byte| *byte == b'\n').enumerate() {
         if line.iter().all(u8::is_ascii_whitespace) {
@@ -88,22 +58,18 @@ pub(crate) fn parse_ndjson(body: &[u8], encoding: Encoding) -> Result<Vec<Parsed
         if records.len() == limits::REQUEST_RECORDS_MAX {
             return Err(too_many_records());
         }
-        let at = || format!("line {}", index + 1);
-        let record = serde_json::from_slice(line).map_err(|error| malformed(&at(), &error.to_string()))?;
-        records.push(decode_plain(record, encoding).map_err(|detail| malformed(&at(), &detail))?);
+        let record = serde_json::from_slice(line).map_err(malformed);
+        let record = record.and_then(|record| decode_plain(record, encoding));
+        records.push(record.map_err(|problem| located("line", index + 1, problem))?);
     }
     not_empty(records)
 }
 
-fn not_empty(records: Vec<ParsedRecord>) -> Result<Vec<ParsedRecord>, Problem> {
+fn not_empty(records: Vec<RequestRecord>) -> Result<Vec<RequestRecord>, Problem> {
     if records.is_empty() {
         return Err(Problem::new(ErrorCode::InvalidValue, "append without records"));
     }
     Ok(records)
-}
-
-fn invalid_body(error: &serde_json::Error) -> Problem {
-    Problem::new(ErrorCode::Malformed, format!("invalid request body: {error}"))
 }
 
 fn too_many_records() -> Problem {
@@ -112,15 +78,30 @@ fn too_many_records() -> Problem {
         .with(|facts| facts.limit = Some(limit))
 }
 
-fn malformed(at: &str, detail: &str) -> Problem {
-    Problem::new(ErrorCode::Malformed, format!("{at}: {detail}"))
+fn malformed(detail: impl std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::Malformed, detail)
+}
+
+/// Adds the number of the line or the record to the detail.
+fn located(unit: &str, number: usize, problem: Problem) -> Problem {
+    Problem { detail: format!("{unit} {number}: {}", problem.detail), ..problem }
 }
 
 /// Decodes a record of a request whose path contains the topic.
-fn decode_plain(record: JsonRecord<'_>, encoding: Encoding) -> Result<ParsedRecord, String> {
+fn decode_plain(record: JsonRecord<'_>, encoding: Encoding) -> Result<RequestRecord, Problem> {
     if record.topic.is_some() || record.topic_id.is_some() {
-        return Err("topic and topic_id are only allowed in POST /v1/append; here, the topic is in the path"
-            .to_owned());
+        return Err(malformed(
+            "topic and topic_id are only allowed in POST /v1/append; here, the topic is in the path",
+        ));
     }
-    record.decode(encoding)
+    decode(record, encoding)
+}
+
+fn decode(record: JsonRecord<'_>, encoding: Encoding) -> Result<RequestRecord, Problem> {
+    if record.has_too_many_headers() {
+        let limit = limits::RECORD_HEADERS_MAX as u64;
+        let problem = Problem::new(ErrorCode::TooLarge, format!("too many record headers: limit {limit}"));
+        return Err(problem.with(|facts| facts.limit = Some(limit)));
+    }
+    record.decode(encoding).map(RequestRecord::from).map_err(malformed)
 }

@@ -5,6 +5,7 @@
 //! state machine first checks whether it has stored a response.
 
 pub(crate) mod atomic;
+mod batches;
 pub(crate) mod bulk;
 pub(crate) mod deduplication;
 pub(crate) mod partitions;
@@ -26,10 +27,11 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use super::accumulate::{Content, Submission, SubmissionGroup};
 use super::acknowledge::Appended;
 use super::context::{AppendContext, draining};
+use crate::cpu_bound::with_bytes;
 use crate::metadata_client::topics::{Topic, Topics, TopicsByName, resolved_topic};
 use atomic::AtomicAppend;
 use deduplication::Deduplication;
-use route::TopicAppend;
+use route::{AppendBody, TopicAppend};
 use timestamp::RequestTime;
 
 /// How often a request is routed before it fails.
@@ -142,15 +144,16 @@ impl Accept {
         if !deduplication.is_some() {
             request.check_ids(topics)?;
         }
-        match &request.records {
+        with_bytes(request.encoded_bytes(), || match &request.records {
             AppendRecords::Topic(records) => {
-                records.route(resolved_topic(topics, &records.topic)?, deduplication, now, spread)
+                let topic = resolved_topic(topics, &records.topic)?;
+                records.route(topic, deduplication, now, request.memory.semaphore(), spread)
             }
             AppendRecords::Atomic(records) => {
                 let unit = records.route(topics, deduplication, now, spread)?;
                 Ok(Content::Unit(Box::new(unit)))
             }
-        }
+        })
     }
 
     async fn submit_one(&self, content: Content, request: &AppendRequest) -> Result<Appended, Problem> {
@@ -195,8 +198,17 @@ impl AppendRequest {
     /// Bytes per topic: the size of the body, or of the records if the body contains several topics.
     fn bytes_by_topic(&self) -> BTreeMap<&TopicName, u64> {
         match &self.records {
-            AppendRecords::Topic(records) => BTreeMap::from([(&records.topic, records.body.length())]),
+            AppendRecords::Topic(records) => BTreeMap::from([(&records.topic, records.body.length() as u64)]),
             AppendRecords::Atomic(records) => records.bytes_by_topic(),
+        }
+    }
+
+    /// The bytes that are parsed or encoded when the records are routed.
+    fn encoded_bytes(&self) -> usize {
+        match &self.records {
+            AppendRecords::Topic(TopicAppend { body: AppendBody::Batches(..), .. }) => 0,
+            AppendRecords::Topic(records) => records.body.length(),
+            AppendRecords::Atomic(records) => records.encoded_bytes(),
         }
     }
 

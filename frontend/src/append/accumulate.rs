@@ -15,6 +15,7 @@ use carnax_platform::requests::Cause;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::acknowledge::{Appended, RecordRange, UnitAck, WaitingRequest};
+use super::subjects::Subjects;
 use super::topic_batch_builder::{RoutedRecord, TopicBatchBuilder};
 use super::unit::{SLICE_COMMIT_BYTES, UNIT_COMMIT_BYTES, Unit};
 use crate::config::OPEN_SEGMENT_BYTES_MAX;
@@ -25,6 +26,8 @@ const OPEN_BATCHES_MAX: usize = limits::SEGMENT_BATCHES_MAX / 2;
 const EMPTY_OBJECT_BYTES: u64 = 32;
 /// Upper bound of the bytes that a batch adds to the footer of an object.
 const BATCH_FOOTER_BYTES: u64 = 61;
+/// Upper bound of the bytes of a record in a small batch, besides its key, value and headers.
+const RECORD_OVERHEAD_BYTES: usize = 24;
 
 /// A validated append request.
 #[derive(Debug)]
@@ -65,6 +68,19 @@ impl Content {
         }
     }
 
+    /// Upper bound of the bytes that it adds to a small object.
+    fn object_bytes_max(&self) -> u64 {
+        match self {
+            Self::Unit(unit) => unit.bytes() + unit.batches() as u64 * BATCH_FOOTER_BYTES,
+            Self::Shared(shared) => {
+                let records: usize =
+                    shared.records.iter().map(|record| RECORD_OVERHEAD_BYTES + record.bytes()).sum();
+                records as u64
+                    + shared.partitions_max() as u64 * (BATCH_HEADER_BYTES as u64 + BATCH_FOOTER_BYTES)
+            }
+        }
+    }
+
     /// Upper bound of its size in the commit command.
     pub(crate) fn commit_bytes_max(&self) -> usize {
         match self {
@@ -83,6 +99,8 @@ pub(crate) struct SharedRecords {
     /// The partitions of the records that have one.
     pub(crate) partitions: BTreeSet<PartitionIndex>,
     pub(crate) records: Vec<RoutedRecord>,
+    /// The memory of `records`, until they are in batches.
+    pub(crate) _memory: OwnedSemaphorePermit,
 }
 
 /// The fill level of the open segment.
@@ -141,6 +159,7 @@ pub(crate) struct OpenSegment {
     commit_bytes: usize,
     /// Whether all topics with records have `append.durability=quorum`.
     has_quorum: bool,
+    subjects: Subjects,
 }
 
 /// A closed segment: its units, and the requests that wait for each of them, in the same order.
@@ -148,6 +167,7 @@ pub(crate) struct OpenSegment {
 pub(crate) struct ClosedSegment {
     pub(crate) units: Vec<UnitContent>,
     pub(crate) acks: Vec<UnitAck>,
+    pub(crate) subjects: Subjects,
 }
 
 /// A unit to be sealed.
@@ -181,6 +201,7 @@ impl OpenSegment {
             shared_batches: 0,
             commit_bytes: 0,
             has_quorum: true,
+            subjects: Subjects::default(),
         }
     }
 
@@ -198,6 +219,16 @@ impl OpenSegment {
         let headers = (self.shared_batches * BATCH_HEADER_BYTES) as u64;
         let footer = (self.batches + self.shared_batches) as u64 * BATCH_FOOTER_BYTES;
         EMPTY_OBJECT_BYTES + self.bytes + headers + footer
+    }
+
+    /// Upper bound of the size of a small object with further submissions.
+    pub(crate) fn object_bytes_with(&self, submissions: &[Submission]) -> u64 {
+        self.object_bytes()
+            + submissions.iter().map(|submission| submission.content.object_bytes_max()).sum::<u64>()
+    }
+
+    pub(crate) fn subjects(&self) -> &Subjects {
+        &self.subjects
     }
 
     pub(crate) fn fill_level(&self) -> FillLevel {
@@ -219,6 +250,7 @@ impl OpenSegment {
     pub(crate) fn push(&mut self, submission: Submission) {
         let Submission { content, reply, memory, token, cause } = submission;
         self.has_quorum &= content.has_quorum();
+        self.subjects.add(&content);
         let (position, ranges) = match content {
             Content::Unit(unit) => self.push_unit(*unit),
             Content::Shared(records) => self.push_shared(records),
@@ -230,7 +262,7 @@ impl OpenSegment {
     pub(crate) fn close(self) -> ClosedSegment {
         let units = sort_by_sequence(self.units);
         let (units, acks) = units.into_iter().map(|unit| (unit.content, unit.ack)).unzip();
-        ClosedSegment { units, acks }
+        ClosedSegment { units, acks, subjects: self.subjects }
     }
 
     fn push_unit(&mut self, unit: Unit) -> (usize, Vec<RecordRange>) {
@@ -246,7 +278,7 @@ impl OpenSegment {
     }
 
     fn push_shared(&mut self, shared: SharedRecords) -> (usize, Vec<RecordRange>) {
-        let SharedRecords { topic, keyed, partitions, records } = shared;
+        let SharedRecords { topic, keyed, partitions, records, _memory } = shared;
         let key = (topic.id, topic.partition_count, topic.message_bytes_max);
         let has_room = |position: &usize| match &self.units[*position].content.batches {
             UnitBatches::Shared(_, builder) => builder.has_room_for(&partitions),
@@ -310,10 +342,14 @@ impl UnitContent {
 }
 
 impl SharedRecords {
+    /// Whether there are records for any partition.
+    pub(crate) fn has_unrouted(&self) -> bool {
+        self.records.iter().any(|record| record.partition.is_none())
+    }
+
     /// Upper bound of the number of partitions.
     fn partitions_max(&self) -> usize {
-        let has_unrouted = self.records.iter().any(|record| record.partition.is_none());
-        self.partitions.len() + usize::from(has_unrouted) + 1
+        self.partitions.len() + usize::from(self.has_unrouted()) + 1
     }
 }
 

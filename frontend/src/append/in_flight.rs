@@ -12,6 +12,7 @@ use super::accumulate::UnitContent;
 use super::acknowledge::UnitAck;
 use super::context::AppendContext;
 use super::seal::{SealedObject, seal};
+use super::subjects::Subjects;
 use super::upload::{ReadySegment, Upload, new_key};
 
 /// A closed segment that is not committed yet.
@@ -20,6 +21,7 @@ pub(super) struct InFlightSegment {
     /// Position in the order of closing.
     pub(super) number: u64,
     pub(super) acks: Vec<UnitAck>,
+    pub(super) subjects: Subjects,
     pub(super) stage: Stage,
     pub(super) uploads: u32,
     pub(super) closed_at: Instant,
@@ -54,6 +56,11 @@ impl InFlightSegment {
     /// The requests in the segment, for tracing.
     pub(super) fn causes(&self) -> impl Iterator<Item = &Cause> + Clone {
         self.acks.iter().flat_map(|ack| &ack.requests).map(|request| &request.cause)
+    }
+
+    /// Whether it waits for its commit without an upload.
+    pub(super) fn is_inline(&self) -> bool {
+        matches!(self.stage, Stage::Inline(_))
     }
 
     /// Whether the segment can be committed. One that is not uploaded gets its id here.

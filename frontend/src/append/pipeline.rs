@@ -1,6 +1,8 @@
 //! The task that takes every unit from the open segment to its acknowledgement.
 
+mod failure;
 mod held;
+mod open;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,15 +20,14 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::Instant;
 
-use super::accumulate::{CloseDecision, OpenSegment, Submission, SubmissionGroup, when_to_close};
-use super::acknowledge::{UnitAck, not_sent, outcome_unknown, pretend_accepted};
-use super::close_schedule::{CloseSchedule, EarlierSegments};
+use super::accumulate::{OpenSegment, Submission, SubmissionGroup};
+use super::acknowledge::{not_sent, outcome_unknown, pretend_accepted};
+use super::close_schedule::CloseSchedule;
 use super::commit::{CommitResult, Committer};
 use super::context::AppendContext;
 use super::counts::{count_outcome, count_usage};
 use super::in_flight::{InFlightSegment, Stage};
 use super::inline_budget::InlineBudget;
-use super::put_budget::FREE_BYTES;
 use super::sequence::Sequencer;
 use super::upload::{ReadySegment, Upload, upload};
 use crate::deliberate_bugs::DeliberateBug;
@@ -61,6 +62,8 @@ struct AppendPipeline {
     /// Queries for predecessors that may have gone to other frontends. `None`: not stored in time.
     predecessors: FuturesUnordered<BoxFuture<'static, Option<ProducerStamp>>>,
     open: OpenSegment,
+    /// Small appends that wait for no upload. It shares no subject with `open`.
+    small: OpenSegment,
     schedule: CloseSchedule,
     inline: InlineBudget,
     next_number: u64,
@@ -130,6 +133,7 @@ impl AppendPipeline {
             sequencer,
             predecessors: FuturesUnordered::new(),
             open: OpenSegment::new(spread),
+            small: OpenSegment::new(spread),
             schedule,
             inline,
             next_number: 0,
@@ -143,41 +147,11 @@ impl AppendPipeline {
     }
 
     fn is_done(&self) -> bool {
-        let is_empty = self.open.is_empty() && self.sequencer.is_empty() && self.in_flight.is_empty();
+        let is_empty = self.open.is_empty()
+            && self.small.is_empty()
+            && self.sequencer.is_empty()
+            && self.in_flight.is_empty();
         self.input_closed && is_empty && self.session_call.is_none()
-    }
-
-    /// Accepts a group and further small ones that are already queued.
-    fn accept_groups(&mut self, first: SubmissionGroup, submissions: &mut mpsc::Receiver<SubmissionGroup>) {
-        self.accept_group(first);
-        for _ in 0..submissions.len() {
-            // A large segment may be due for closing.
-            if self.open.fill_level().bytes >= FREE_BYTES {
-                return;
-            }
-            let Ok(group) = submissions.try_recv() else { return };
-            self.accept_group(group);
-        }
-    }
-
-    /// Adds submissions to one segment, if they fit into one.
-    fn accept_group(&mut self, group: SubmissionGroup) {
-        let needs_upload = group.iter().any(|submission| !submission.content.has_quorum());
-        if !self.open.has_room_for(&group) || needs_upload && self.is_inline() {
-            self.close();
-        }
-        group.into_iter().for_each(|submission| self.accept(submission));
-    }
-
-    fn accumulate(&mut self, submission: Submission) {
-        if !self.open.has_room_for(std::slice::from_ref(&submission)) {
-            self.close();
-        }
-        if self.open.is_empty() {
-            self.schedule.opened(self.started.elapsed());
-        }
-        self.open.push(submission);
-        self.schedule.added();
     }
 
     /// Starts all steps that are possible now. Returns the time until the next timer, if any.
@@ -187,68 +161,6 @@ impl AppendPipeline {
         self.start_uploads();
         self.start_session_call();
         [release_after, close_after].into_iter().flatten().min()
-    }
-
-    /// Whether the open segment can be committed without an upload.
-    fn is_inline(&self) -> bool {
-        let bytes = self.open.object_bytes();
-        self.open.has_quorum()
-            && bytes <= limits::INLINE_SEGMENT_BYTES_MAX as u64
-            && self.inline.allows(self.started.elapsed(), bytes)
-    }
-
-    fn earlier_segments(&self) -> EarlierSegments {
-        match self.in_flight.is_empty() && self.session_call.is_none() {
-            true => EarlierSegments::Acknowledged,
-            false => EarlierSegments::InProgress { uploads: self.uploads.len() },
-        }
-    }
-
-    fn close_if_due(&mut self) -> Option<Duration> {
-        if self.is_inline() {
-            // While earlier segments are in progress, appends share the next one. It is committed right after them, which
-            // is earlier than with an upload.
-            let overtakes = self.context.bugs.makes(DeliberateBug::OvertakeUploads);
-            if overtakes || self.earlier_segments() == EarlierSegments::Acknowledged {
-                self.close();
-            }
-            return None;
-        }
-        let waiting = self.in_flight.iter().any(|segment| matches!(segment.stage, Stage::Waiting(_)));
-        let slot_free = !waiting && self.uploads.len() < self.context.settings.uploads_max;
-        let fill = self.open.fill_level();
-        let wait = self.schedule.wait(self.started.elapsed(), fill.bytes, self.earlier_segments());
-        match when_to_close(fill, self.context.settings.segment_bytes, wait, slot_free) {
-            CloseDecision::Now => self.close(),
-            // No further submissions will arrive, so waiting is useless.
-            CloseDecision::After(_) if self.input_closed => self.close(),
-            CloseDecision::After(rest) => return Some(rest),
-            CloseDecision::Wait => {}
-        }
-        None
-    }
-
-    fn close(&mut self) {
-        let bytes = self.open.fill_level().bytes;
-        let is_inline = self.is_inline();
-        let spread = self.context.entropy.next_u64();
-        let closed = std::mem::replace(&mut self.open, OpenSegment::new(spread)).close();
-        if closed.units.is_empty() {
-            return;
-        }
-        let now = self.started.elapsed();
-        let stage = match Stage::of_closed(closed.units, is_inline) {
-            Ok(stage) => stage,
-            Err(problem) => return self.fail_units(closed.acks, &problem),
-        };
-        match &stage {
-            Stage::Inline(object) => self.inline.spend(now, object.payload.length()),
-            _ => self.schedule.closed(now, bytes),
-        }
-        let number = self.next_number;
-        self.next_number += 1;
-        let closed_at = Instant::now();
-        self.in_flight.push_back(InFlightSegment { number, acks: closed.acks, stage, uploads: 0, closed_at });
     }
 
     fn start_uploads(&mut self) {
@@ -301,16 +213,24 @@ impl AppendPipeline {
         }));
     }
 
-    /// Removes and returns the segments that are ready, up to the first one that is not.
+    /// Removes and returns the segments that are ready, up to the first one that is not, and the later small ones that
+    /// share no subject with those that they pass.
     fn take_ready(&mut self) -> Vec<InFlightSegment> {
         let context = &self.context;
-        if context.bugs.makes(DeliberateBug::OvertakeUploads) {
-            let is_uploaded = |segment: &InFlightSegment| !matches!(segment.stage, Stage::Inline(_));
-            self.in_flight.make_contiguous().sort_by_key(is_uploaded);
+        let overtakes = context.bugs.makes(DeliberateBug::OvertakeUploads);
+        let mut segments = Vec::new();
+        let mut passed = 0;
+        while passed < self.in_flight.len() && segments.len() < limits::COMMIT_SEGMENTS_MAX {
+            let segment = &self.in_flight[passed];
+            let follows =
+                |earlier: &InFlightSegment| !overtakes && segment.subjects.overlaps(&earlier.subjects);
+            let is_next = passed == 0 || segment.is_inline() && !self.in_flight.range(..passed).any(follows);
+            if is_next && self.in_flight[passed].make_ready(context) {
+                segments.extend(self.in_flight.remove(passed));
+            } else {
+                passed += 1;
+            }
         }
-        let first = self.in_flight.iter_mut().take(limits::COMMIT_SEGMENTS_MAX);
-        let ready = first.map(|segment| segment.make_ready(context)).take_while(|is_ready| *is_ready).count();
-        let mut segments: Vec<InFlightSegment> = self.in_flight.drain(..ready).collect();
         segments.iter_mut().for_each(|segment| segment.add_arrivals(context));
         if self.context.bugs.makes(DeliberateBug::AcknowledgeBeforeCommit) {
             for ack in segments.iter_mut().flat_map(|segment| std::mem::take(&mut segment.acks)) {
@@ -326,11 +246,11 @@ impl AppendPipeline {
         let Some(position) = position else { return };
         match upload.result {
             Ok(Ok(uploaded)) => self.in_flight[position].stage = Stage::Ready(uploaded),
-            Ok(Err(problem)) => self.fail_from(position, &problem, submissions),
+            Ok(Err(problem)) => self.fail_upload(position, &problem, submissions),
             Err(error) => {
                 tracing::error!(%error, "upload task failed");
                 let problem = Problem::new(ErrorCode::ObjectStoreUnavailable, "segment upload failed");
-                self.fail_from(position, &problem, submissions);
+                self.fail_upload(position, &problem, submissions);
             }
         }
     }
@@ -342,17 +262,17 @@ impl AppendPipeline {
     ) {
         match result {
             SessionResult::Opened(Ok(())) => {}
-            SessionResult::Opened(Err(problem)) => self.fail_from(0, &problem, submissions),
+            SessionResult::Opened(Err(problem)) => self.fail_all(&problem, submissions),
             SessionResult::Committed(segments, CommitResult::Decided(outcomes)) => {
                 self.decided(segments, outcomes, submissions);
             }
             SessionResult::Committed(segments, CommitResult::NotDone(problem)) => {
                 segments.into_iter().for_each(|segment| self.fail(segment, &problem));
-                self.fail_from(0, &problem, submissions);
+                self.fail_all(&problem, submissions);
             }
             SessionResult::Committed(segments, CommitResult::Unknown) => {
                 segments.into_iter().for_each(|segment| self.fail(segment, &outcome_unknown()));
-                self.fail_from(0, &not_sent("has an unknown outcome"), submissions);
+                self.fail_all(&not_sent("has an unknown outcome"), submissions);
             }
         }
     }
@@ -394,7 +314,7 @@ impl AppendPipeline {
             }
         }
         if has_failed {
-            self.fail_from(0, &not_sent("failed"), submissions);
+            self.fail_all(&not_sent("failed"), submissions);
         }
         for segment in refused.into_iter().rev() {
             self.in_flight.push_front(segment);
@@ -448,44 +368,5 @@ impl AppendPipeline {
             ack.decided(outcome);
         }
         released.into_iter().for_each(|submission| self.accumulate(submission));
-    }
-
-    fn fail(&mut self, segment: InFlightSegment, problem: &Problem) {
-        if let Stage::Uploading(task) = &segment.stage {
-            task.abort();
-        }
-        self.fail_units(segment.acks, problem);
-    }
-
-    fn fail_units(&mut self, acks: Vec<UnitAck>, problem: &Problem) {
-        for ack in acks {
-            if let Some(stamp) = &ack.producer {
-                self.sequencer.failed(stamp, problem);
-            }
-            ack.failed(problem);
-        }
-    }
-
-    /// Fails a segment and all later submissions: closed segments, the open segment and the queue. Submissions that are
-    /// held for a predecessor stay held.
-    fn fail_from(
-        &mut self,
-        position: usize,
-        problem: &Problem,
-        submissions: &mut mpsc::Receiver<SubmissionGroup>,
-    ) {
-        for segment in self.in_flight.split_off(position) {
-            self.fail(segment, problem);
-        }
-        let spread = self.context.entropy.next_u64();
-        let open = std::mem::replace(&mut self.open, OpenSegment::new(spread));
-        self.fail_units(open.close().acks, problem);
-        // Only the groups that are queued now: later ones may have been sent after these results.
-        for _ in 0..submissions.len() {
-            let Ok(group) = submissions.try_recv() else { return };
-            for submission in group {
-                let _ = submission.reply.send(Err(problem.clone()));
-            }
-        }
     }
 }

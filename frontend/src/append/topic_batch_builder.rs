@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::record::{Batch, BatchBuilder, Compression, Header, NewRecord, RecordRefused};
+use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord, RecordRefused};
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::Timestamp;
 
+use super::packed_headers::PackedHeaders;
 use crate::metadata_client::topics::Topic;
 
 /// A record with its partition. It fits into an empty batch of its topic.
@@ -19,7 +20,7 @@ pub(crate) struct RoutedRecord {
     pub(crate) timestamp: Timestamp,
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Bytes>,
-    pub(crate) headers: Vec<Header>,
+    pub(crate) headers: PackedHeaders,
 }
 
 /// Builds the batches of one unit in one topic.
@@ -53,13 +54,21 @@ struct PartitionBatchBuilder {
 }
 
 impl RoutedRecord {
-    pub(crate) fn as_new(&self) -> NewRecord<'_> {
-        NewRecord {
+    /// The size of key, value and headers.
+    pub(crate) fn bytes(&self) -> usize {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        length(&self.key) + length(&self.value) + self.headers.bytes()
+    }
+
+    /// # Errors
+    /// As [`BatchBuilder::push`].
+    pub(crate) fn push_to(&self, batch: &mut BatchBuilder) -> Result<(), RecordRefused> {
+        batch.push(&NewRecord {
             timestamp: self.timestamp,
             key: self.key.as_deref(),
             value: self.value.as_deref(),
-            headers: &self.headers,
-        }
+            headers: &self.headers.unpack(),
+        })
     }
 }
 
@@ -139,14 +148,13 @@ impl PartitionBatchBuilder {
 
     /// Adds a record and returns the increase in batch size. If the current batch is full, starts a new one.
     fn push(&mut self, record: &RoutedRecord, bytes_max: usize) -> u64 {
-        let new = record.as_new();
         let before = if self.current.is_empty() { 0 } else { self.current.batch_bytes() };
-        match self.current.push(&new) {
+        match record.push_to(&mut self.current) {
             Ok(()) => (self.current.batch_bytes() - before) as u64,
             Err(RecordRefused::Full) => {
                 let full = std::mem::replace(&mut self.current, BatchBuilder::new(bytes_max));
                 self.complete.push(full.build(Compression::None));
-                self.current.push(&new).expect("validated: each record fits into an empty batch");
+                record.push_to(&mut self.current).expect("validated: each record fits into an empty batch");
                 self.current.batch_bytes() as u64
             }
             Err(error) => unreachable!("validated: each record fits into an empty batch: {error}"),

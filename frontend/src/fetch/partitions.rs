@@ -24,7 +24,7 @@ use super::memory::MemoryPermit;
 use super::read::SliceRead;
 use super::respond::JsonSpace;
 use super::{Fetch, FetchRequest, Fetched, planned_bytes};
-use crate::cpu_bound::with_records;
+use crate::cpu_bound::{Budget, with_records};
 use crate::metadata_client::topics::Topic;
 use shares::{Allocation, Planned, allocate, enforce_limits, turns};
 
@@ -304,20 +304,7 @@ impl FetchedPartitions {
 
     /// Writes `{"partitions":[…]}` with up to `max_records` records in total, in several buffers.
     pub(crate) fn write_json(&self, encoding: Encoding, max_records: u32, space: JsonSpace) -> Vec<Bytes> {
-        let records_max = self.records_max(max_records);
-        let mut texts = vec![Vec::new(); self.partitions.len()];
-        let mut left = space;
-        for index in turns(self.partitions.len(), self.first) {
-            let partition = &self.partitions[index];
-            let mut written = partition.write_json(encoding, records_max[index], left);
-            let is_too_large = written.as_ref().is_err_and(|problem| problem.code == ErrorCode::TooLarge);
-            if is_too_large && left.bytes < space.bytes {
-                // There may be enough space when this partition has the first turn.
-                written = partition.write_json(encoding, 0, left);
-            }
-            texts[index] = written.unwrap_or_else(|problem| partition.write_error(&problem));
-            left.bytes = left.bytes.saturating_sub(texts[index].len());
-        }
+        let texts = with_records(|budget| self.write_texts(budget, encoding, max_records, space));
         let mut body = Vec::new();
         let mut small = b"{\"partitions\":[".to_vec();
         for (index, text) in texts.into_iter().enumerate() {
@@ -333,6 +320,33 @@ impl FetchedPartitions {
         small.extend_from_slice(b"]}");
         body.push(small.into());
         body
+    }
+
+    /// The text of each partition. Only the first record of the response may exceed the space.
+    fn write_texts(
+        &self,
+        budget: &mut Budget,
+        encoding: Encoding,
+        max_records: u32,
+        space: JsonSpace,
+    ) -> Vec<Vec<u8>> {
+        let records_max = self.records_max(max_records);
+        let mut texts = vec![Vec::new(); self.partitions.len()];
+        let mut left = space;
+        for index in turns(self.partitions.len(), self.first) {
+            let partition = &self.partitions[index];
+            let records = if left.bytes == 0 { 0 } else { records_max[index] };
+            let mut written = partition.write_json(budget, encoding, records, left);
+            let is_too_large = written.as_ref().is_err_and(|problem| problem.code == ErrorCode::TooLarge);
+            if is_too_large && left.bytes < space.bytes {
+                // There may be enough space when this partition has the first turn.
+                written = partition.write_json(budget, encoding, 0, left);
+            }
+            left.first_may_exceed &= records == 0 || written.is_err();
+            texts[index] = written.unwrap_or_else(|problem| partition.write_error(&problem));
+            left.bytes = left.bytes.saturating_sub(texts[index].len());
+        }
+        texts
     }
 
     /// The maximum number of records for each partition.
@@ -353,13 +367,17 @@ impl FetchedPartitions {
 impl FetchedPartition {
     /// # Errors
     /// That of the partition, or [`write_fields`](Fetched::write_fields).
-    fn write_json(&self, encoding: Encoding, max_records: u32, space: JsonSpace) -> Result<Vec<u8>, Problem> {
+    fn write_json(
+        &self,
+        budget: &mut Budget,
+        encoding: Encoding,
+        max_records: u32,
+        space: JsonSpace,
+    ) -> Result<Vec<u8>, Problem> {
         let fetched = self.result.as_ref().map_err(Problem::clone)?;
-        with_records(|budget| {
-            let mut out = self.start();
-            fetched.write_fields(&mut out, budget, encoding, max_records, space)?;
-            Ok(out)
-        })
+        let mut out = self.start();
+        fetched.write_fields(&mut out, budget, encoding, max_records, space)?;
+        Ok(out)
     }
 
     fn write_error(&self, problem: &Problem) -> Vec<u8> {

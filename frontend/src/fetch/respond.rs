@@ -4,6 +4,7 @@ use bytes::{Bytes, BytesMut};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::json_record::{Encoding, StoredRecord};
+use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::{BATCH_HEADER_BYTES, BatchError, Record, set_base_offset, stamp_append_time};
@@ -161,8 +162,16 @@ impl Fetched {
         let mut removed = None;
         let next_offset = self.for_each_record(budget, max_records, |offset, record| {
             let before = out.len();
-            write(out, &stored(None, offset, record));
             let is_first = before == start;
+            let record = stored(None, offset, record);
+            // The text of a large record is not written only to be removed again.
+            let bytes = record.bytes();
+            let exceeds = bytes > limits::BATCH_BYTES_MAX && before - start + bytes > space.bytes;
+            if exceeds && !(is_first && space.first_may_exceed) {
+                removed = Some((offset, bytes, is_first));
+                return false;
+            }
+            write(out, &record);
             if out.len() - start > space.bytes && !(is_first && space.first_may_exceed) {
                 removed = Some((offset, out.len() - before, is_first));
                 out.truncate(before);

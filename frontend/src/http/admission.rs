@@ -7,11 +7,19 @@ use carnax_core::problem::Problem;
 use prometheus::IntGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::append::memory::reserve;
+
+/// Memory of a partition in a fetch from several, until the response is written.
+const PARTITION_MEMORY_BYTES: usize = 1024;
+/// Total memory for the partitions of all such fetches.
+const PARTITIONS_MEMORY_BYTES: usize = 128 * 1024 * 1024;
+
 #[derive(Debug)]
 pub(crate) struct RequestLimiter {
     permits: Arc<Semaphore>,
     max: usize,
     in_progress: IntGauge,
+    partitions_memory: Arc<Semaphore>,
 }
 
 /// Held until the response is complete, for streams until they end.
@@ -24,7 +32,16 @@ pub(super) struct RequestPermit {
 impl RequestLimiter {
     pub(crate) fn new(max: usize, in_progress: IntGauge) -> Self {
         let max = max.min(Semaphore::MAX_PERMITS);
-        Self { permits: Arc::new(Semaphore::new(max)), max, in_progress }
+        let partitions_memory = Arc::new(Semaphore::new(PARTITIONS_MEMORY_BYTES));
+        Self { permits: Arc::new(Semaphore::new(max)), max, in_progress, partitions_memory }
+    }
+
+    /// Reserves memory for a fetch from several partitions, without their records.
+    ///
+    /// # Errors
+    /// `too_many_requests` if the memory is exhausted.
+    pub(super) fn reserve_partitions(&self, partitions: usize) -> Result<OwnedSemaphorePermit, Problem> {
+        reserve(&self.partitions_memory, partitions * PARTITION_MEMORY_BYTES)
     }
 
     /// # Errors

@@ -21,6 +21,7 @@ use super::{body, deduplication, parameters};
 use crate::access::Caller;
 use crate::append::accept::route::{AppendBody, TopicAppend};
 use crate::append::accept::{AppendRecords, AppendRequest};
+use crate::append::memory::reserve_more;
 use crate::append::{Appended, draining};
 use crate::metadata_client::topics::TopicsByName;
 
@@ -124,13 +125,14 @@ async fn append(
     let hashed_encoding = (copies == COPIES_OF_JSON).then_some(encoding.as_str());
     let mut hasher =
         deduplication.is_some().then(|| RequestHasher::new(target, &media_type, hashed_encoding));
-    let (bytes, memory) = body::read_append(api, body, headers, copies, hasher.as_mut()).await?;
+    let (bytes, mut memory) = body::read_append(api, body, headers, copies, hasher.as_mut()).await?;
     let deduplication = deduplication::with_hash(deduplication, hasher);
     let body = match media_type.as_str() {
         content_type::NDJSON => AppendBody::Ndjson(bytes, encoding),
-        content_type::BATCHES => AppendBody::Batches(bytes),
+        content_type::BATCHES => AppendBody::of_batches(bytes, partition)?,
         _ => AppendBody::Json(bytes, encoding),
     };
+    reserve_more(&mut memory, body.extra_memory(), api.settings.append.append_memory_bytes)?;
     let records = AppendRecords::Topic(TopicAppend { topic, topic_id, partition, partition_count, body });
     let token = caller.token().cloned();
     let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };

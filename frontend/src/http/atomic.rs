@@ -23,8 +23,9 @@ use super::{body, deduplication, parameters};
 use crate::access::Caller;
 use crate::append::accept::atomic::AtomicAppend;
 use crate::append::accept::{AppendRecords, AppendRequest};
+use crate::append::memory::reserve_more;
 use crate::append::{Appended, draining};
-use crate::cpu_bound::with_text;
+use crate::cpu_bound::with_bytes;
 use crate::json_body::atomic::parse_atomic;
 use crate::metadata_client::topics::TopicsByName;
 
@@ -70,18 +71,21 @@ pub(super) async fn append(
     let mut hasher = deduplication
         .is_some()
         .then(|| RequestHasher::new(RequestTarget::Atomic, &media_type, hashed_encoding));
-    let (bytes, memory) = body::read_append(&api, body, &headers, copies, hasher.as_mut()).await?;
+    let (bytes, mut memory) = body::read_append(&api, body, &headers, copies, hasher.as_mut()).await?;
     let deduplication = deduplication::with_hash(deduplication, hasher);
     let records = if is_json {
-        let parsed = with_text(&bytes, |bytes| parse_atomic(bytes, encoding));
+        let parsed = with_bytes(bytes.len(), || {
+            let body = parse_atomic(&bytes, encoding)?;
+            AtomicAppend::of_records(body.records, body.conditions, body.group)
+        });
         // The parsed records are copies: free the body while they wait.
         drop(bytes);
-        let body = parsed?;
-        AtomicAppend::of_records(body.records, body.conditions, body.group)?
+        parsed?
     } else {
         parse_envelope(bytes)?
     };
     records.check_access(&caller)?;
+    reserve_more(&mut memory, records.extra_memory(), api.settings.append.append_memory_bytes)?;
     let records = AppendRecords::Atomic(Box::new(records));
     let token = caller.token().cloned();
     let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };

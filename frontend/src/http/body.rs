@@ -15,12 +15,16 @@ use super::api::Api;
 use super::body_buffer::{collect, too_large};
 use super::content_coding::ContentCoding;
 use super::parameters;
+use super::request_memory::keep_until_response;
+use crate::append::memory::reserve_more;
 use crate::config::HttpSettings;
 
 /// Maximum size of a body that does not contain records.
 const DOCUMENT_BYTES_MAX: u64 = 1024 * 1024;
 /// Total memory for all such bodies.
 pub(crate) const DOCUMENT_MEMORY_BYTES: u64 = 32 * DOCUMENT_BYTES_MAX;
+/// Memory of a parsed value in such a body, besides its text.
+const VALUE_MEMORY_BYTES: usize = 64;
 
 /// Reads the body of an append: [`read_body`] with the limits for records.
 pub(super) async fn read_append(
@@ -81,7 +85,8 @@ impl Api {
     /// Reads a small JSON document. An empty body is read as `{}`.
     ///
     /// These bodies have their own memory limit, so that heartbeats succeed while appends have exhausted theirs. The
-    /// content type must be JSON: browsers let any web page send other types without a CORS preflight request.
+    /// memory stays reserved until the handler returns. The content type must be JSON: browsers let any web page send other
+    /// types without a CORS preflight request.
     ///
     /// # Errors
     /// As [`read_body`], `unsupported_media_type`, and `malformed` if the body is not the expected document.
@@ -90,8 +95,19 @@ impl Api {
         body: Body,
         headers: &HeaderMap,
     ) -> Result<T, Problem> {
+        let (document, memory) = self.document_with_memory(body, headers).await?;
+        keep_until_response(memory);
+        Ok(document)
+    }
+
+    /// As [`document`](Self::document), for handlers that wait for long and must release the memory before.
+    pub(super) async fn document_with_memory<T: serde::de::DeserializeOwned>(
+        &self,
+        body: Body,
+        headers: &HeaderMap,
+    ) -> Result<(T, OwnedSemaphorePermit), Problem> {
         let settings = &self.settings.http;
-        let (bytes, _memory) =
+        let (bytes, mut memory) =
             read_body(body, headers, DOCUMENT_BYTES_MAX, settings, &self.document_memory, 1, None).await?;
         let media_type = parameters::media_type(headers, http::header::CONTENT_TYPE);
         if !bytes.is_empty() && media_type != content_type::JSON {
@@ -102,8 +118,11 @@ impl Api {
         if document.trim_ascii_start().first() != Some(&b'{') {
             return Err(Problem::new(ErrorCode::Malformed, "invalid request body: expected a JSON object"));
         }
-        serde_json::from_slice(document)
-            .map_err(|error| Problem::new(ErrorCode::Malformed, format!("invalid request body: {error}")))
+        let values = document.iter().filter(|byte| matches!(byte, b',' | b':')).count();
+        reserve_more(&mut memory, bytes.len() + values * VALUE_MEMORY_BYTES, DOCUMENT_MEMORY_BYTES)?;
+        let parsed = serde_json::from_slice(document)
+            .map_err(|error| Problem::new(ErrorCode::Malformed, format!("invalid request body: {error}")))?;
+        Ok((parsed, memory))
     }
 }
 

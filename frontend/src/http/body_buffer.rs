@@ -11,6 +11,8 @@ use carnax_object_store::Buffer;
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::append::memory::reserve;
+
 /// Maximum size of a buffer for bytes that have not arrived.
 const UNFILLED_BYTES_MAX: usize = 1024 * 1024;
 
@@ -40,8 +42,7 @@ pub(super) async fn collect(
         if length as u64 > bytes_max {
             return Err(too_large(bytes_max));
         }
-        let bytes = u32::try_from(data.len()).unwrap_or(u32::MAX);
-        permit.merge(reserve(memory, bytes.saturating_mul(copies))?);
+        permit.merge(reserve(memory, data.len() * copies as usize)?);
         if length > joined.capacity() {
             joined.reallocate(buffer_bytes(length, expected));
         }
@@ -59,13 +60,6 @@ pub(super) async fn collect(
 fn buffer_bytes(length: usize, expected: Option<usize>) -> usize {
     let larger = length.saturating_mul(4).max(UNFILLED_BYTES_MAX);
     expected.map_or(length.saturating_mul(2), |expected| expected.min(larger)).max(length)
-}
-
-pub(super) fn reserve(memory: &Arc<Semaphore>, bytes: u32) -> Result<OwnedSemaphorePermit, Problem> {
-    Arc::clone(memory).try_acquire_many_owned(bytes).map_err(|_| {
-        let detail = "request memory exhausted; retry after a delay";
-        Problem::new(ErrorCode::TooManyRequests, detail).with(|facts| facts.retry_after_seconds = Some(1))
-    })
 }
 
 pub(super) fn too_large(bytes_max: u64) -> Problem {

@@ -12,8 +12,9 @@ use http::HeaderMap;
 use http::header::CONTENT_ENCODING;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::body_buffer::{reserve, too_large};
+use super::body_buffer::too_large;
 use super::parameters;
+use crate::append::memory::reserve;
 use crate::cpu_bound::{INLINE_BYTES_MAX, run_blocking};
 
 /// The supported codings, as in an `Accept-Encoding` header.
@@ -73,7 +74,7 @@ impl ContentCoding {
         let mut expanded = Vec::new();
         let mut expand_to = |length: usize| {
             while expanded.len() < length {
-                permit.merge(reserve(memory, STEP_BYTES.saturating_mul(copies))?);
+                permit.merge(reserve(memory, STEP_BYTES.saturating_mul(copies) as usize)?);
                 let mut step = reader.by_ref().take(STEP_BYTES.into());
                 let read = step.read_to_end(&mut expanded).map_err(malformed)?;
                 if expanded.len() as u64 > bytes_max {

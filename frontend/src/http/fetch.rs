@@ -28,6 +28,7 @@ use super::api::{Api, Deadline};
 use super::openapi::schemas;
 use super::parameters;
 use super::problem::Failure;
+use super::request_memory::Reserved;
 use crate::access::Caller;
 use crate::fetch::follow::{EventStream, PartitionFollower};
 use crate::fetch::keyed::KeyFilter;
@@ -277,6 +278,7 @@ fn response(
     let caught_up = fetched.caught_up(next_offset);
     let Fetched { topic_id, high_watermark, log_start, filter, memory: reserved, .. } = fetched;
     let mut response = Body::new(BufferBody::new(memory.hold_all(body, reserved)?)).into_response();
+    response.extensions_mut().insert(Reserved);
     response.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     for (name, value) in [
         (header::TOPIC_ID, topic_id.to_string()),

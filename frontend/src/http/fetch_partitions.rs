@@ -58,13 +58,16 @@ pub(super) async fn fetch(
 ) -> Result<Response, Failure> {
     let limit = limit.map(|Extension(limit)| limit);
     let EncodingQuery { encoding } = parameters::query(&uri)?;
-    let request: FetchPartitionsRequest = api.document(body, &headers).await?;
+    let (request, parsed) = api.document_with_memory::<FetchPartitionsRequest>(body, &headers).await?;
     let started = Instant::now();
     let max_bytes = fetch::max_bytes(request.max_bytes, limit)?;
     let max_records = fetch::max_records(request.max_records)?;
     let wait = fetch::wait(request.wait_ms, deadline.map(|Extension(deadline)| deadline))?;
     check_partitions(&request.partitions)?;
     check_access(&caller, &request.partitions)?;
+    // A long poll must not hold the memory that heartbeats need.
+    let _memory = api.requests.reserve_partitions(request.partitions.len())?;
+    drop(parsed);
     let partition = |partition: &FetchPartition| {
         Ok(FetchRequest {
             topic: partition.topic.clone(),

@@ -14,11 +14,14 @@ use tracing::Instrument;
 
 use super::api::Api;
 use super::content_coding::{self, ContentCoding};
+use super::request_memory;
 
 /// Maximum length of a request id sent by a client; a longer one is replaced.
 const REQUEST_ID_MAX: usize = 128;
 /// Paths in logs and error messages are truncated to this number of characters.
 const PATH_SHOWN_MAX: usize = 200;
+/// Longer details of a problem are shortened.
+const DETAIL_BYTES_MAX: usize = 8 * 1024;
 
 /// The error type of handlers.
 #[derive(Debug)]
@@ -53,12 +56,16 @@ pub(super) async fn render<F: Future<Output = Response>>(
     let span = tracing::info_span!("request", id = %requests, %method, path, status = tracing::field::Empty);
     telemetry::continue_trace(&span, request.headers());
     let is_coding_supported = ContentCoding::of(request.headers()).is_ok();
-    let respond = async { complete(api, id, handle(request).await, is_coding_supported) };
+    let respond = async {
+        let response = request_memory::account(&api.fetch.memory, request, handle).await;
+        complete(api, id, response, is_coding_supported)
+    };
     requests.scope(respond).instrument(span).await
 }
 
 fn complete(api: &Api, id: HeaderValue, mut response: Response, is_coding_supported: bool) -> Response {
-    if let Some(problem) = response.extensions_mut().remove::<Problem>() {
+    if let Some(mut problem) = response.extensions_mut().remove::<Problem>() {
+        shorten(&mut problem.detail);
         api.metrics.problems.with_label_values(&[problem.code.as_str()]).inc();
         if problem.code == ErrorCode::Internal {
             tracing::error!(%problem, "internal error while handling request");
@@ -74,6 +81,15 @@ fn complete(api: &Api, id: HeaderValue, mut response: Response, is_coding_suppor
     response.headers_mut().insert(header::REQUEST_ID, id);
     telemetry::record_status(response.status());
     response
+}
+
+/// Removes the middle of a long detail. Errors of the JSON parser quote their input, which can have megabytes.
+fn shorten(detail: &mut String) {
+    if detail.len() > DETAIL_BYTES_MAX {
+        let start = detail.floor_char_boundary(DETAIL_BYTES_MAX / 2);
+        let end = detail.ceil_char_boundary(detail.len() - DETAIL_BYTES_MAX / 2);
+        detail.replace_range(start..end, "…");
+    }
 }
 
 pub(super) fn write(problem: &Problem, request_id: Option<String>) -> Response {

@@ -106,7 +106,7 @@ impl IngestMessage {
             value: Some(Bytes::from(self.body.clone())),
             headers: headers.collect(),
         };
-        let records = vec![AtomicRecord { topic: rule.topic.clone(), topic_id: None, record }];
+        let records = vec![AtomicRecord { topic: rule.topic.clone(), topic_id: None, record: record.into() }];
         let records = AtomicAppend::of_records(records, Vec::new(), None)?;
         Ok(BulkAppend { records, deduplication, order_key: self.order_key() })
     }

@@ -2,6 +2,8 @@
 //! no side effects.
 //! Method: tables of valid requests with one change each.
 
+pub mod batches;
+
 use bytes::Bytes;
 use carnax_core::http::{AppendHead, AppendPart, write_envelope};
 use carnax_core::id::PartitionIndex;

@@ -167,7 +167,7 @@ async fn invalid_batches_are_rejected_and_not_stored() {
     frontend.stop().await;
 }
 
-/// The frontend does not decompress batches, so a small batch can declare a million records.
+/// The header of a small batch can declare a million records.
 #[tokio::test]
 async fn batches_that_declare_billions_of_records_do_not_affect_other_appends() {
     let frontend = start_with(|settings| settings.append.linger = Some(Duration::from_millis(300))).await;

@@ -1,6 +1,8 @@
 //! Goal: small appends to topics with `append.durability=quorum` need no upload, and keep all other guarantees.
 //! Method: count uploads while the metadata nodes accept or refuse such segments.
 
+mod outages;
+
 use std::sync::Arc;
 use std::time::Duration;
 

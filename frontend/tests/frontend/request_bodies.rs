@@ -1,6 +1,8 @@
 //! Goal: clients that write a whole request before they read get the response, and compressed bodies are accepted.
 //! Method: plain sockets for rejected requests; appends with every content coding.
 
+mod memory;
+
 use std::io::Write;
 
 use flate2::write::GzEncoder;

@@ -138,3 +138,20 @@ async fn read_until(stream: &mut TcpStream, texts: &[&str]) -> String {
     }
     seen
 }
+
+#[tokio::test]
+async fn an_unread_description_counts_as_memory_for_fetches() {
+    let frontend = start_with(|settings| settings.fetch.fetch_memory_bytes = 100_000).await;
+    frontend.create_topic("t", 5_000).await;
+    let mut stalled = Vec::new();
+    wait_until("there is no memory for another response", async || {
+        stalled.push(stall(&frontend, "/v1/topics/t", "*/*").await);
+        frontend.get("/v1/topics/t").await.status == StatusCode::TOO_MANY_REQUESTS
+    })
+    .await;
+    drop(stalled);
+    wait_until("the memory is released", async || {
+        frontend.get("/v1/topics/t").await.status == StatusCode::OK
+    })
+    .await;
+}

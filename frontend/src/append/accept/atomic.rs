@@ -12,17 +12,16 @@ use carnax_core::metadata::{Condition, ConditionKind, GroupOffset, GroupOffsets,
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
 use carnax_core::problem::Problem;
-use carnax_core::record::Batch;
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 
+use super::batches::{SentBatches, ValidBatches, read_batches};
 use super::deduplication::Deduplication;
-use super::route::{
-    RETRIES_ONLY, check_batches, check_partition_count, check_record, read_batches, too_many_partitions,
-};
+use super::route::{RETRIES_ONLY, check_partition_count, check_record, too_many_partitions};
 use super::timestamp::{RequestTime, check_timestamp};
 use crate::access::Caller;
+use crate::append::memory::PARSED_RECORD_BYTES;
 use crate::append::topic_batch_builder::{RoutedRecord, TopicBatchBuilder};
 use crate::append::unit::Unit;
 use crate::json_body::atomic::AtomicRecord;
@@ -39,7 +38,7 @@ pub(crate) struct AtomicAppend {
 #[derive(Debug)]
 enum AtomicRecords {
     Records(Vec<AtomicRecord>),
-    Batches(Vec<(AppendPart, Vec<Batch>)>),
+    Batches(Vec<(AppendPart, ValidBatches)>),
 }
 
 /// The batches of a unit, and the partition count with which the keyed records of each topic were routed.
@@ -56,6 +55,10 @@ impl AtomicAppend {
         conditions: Vec<AppendCondition>,
         group: Option<AppendGroupOffsets>,
     ) -> Result<Self, Problem> {
+        let topics: BTreeSet<&TopicName> = records.iter().map(|record| &record.topic).collect();
+        if topics.len() > limits::UNIT_PARTITIONS_MAX {
+            return Err(too_many_partitions());
+        }
         Self::new(AtomicRecords::Records(records), conditions, group)
     }
 
@@ -66,23 +69,32 @@ impl AtomicAppend {
         conditions: Vec<AppendCondition>,
         group: Option<AppendGroupOffsets>,
     ) -> Result<Self, Problem> {
+        if parts.len() > limits::UNIT_PARTITIONS_MAX {
+            return Err(too_many_partitions());
+        }
+        let sent = |(part, bytes): &(AppendPart, Bytes)| SentBatches {
+            partition: part.partition,
+            bytes: bytes.clone(),
+            lists_missing_keys: false,
+        };
+        let results = read_batches(&parts.iter().map(sent).collect::<Vec<_>>());
         let mut seen = BTreeSet::new();
         let mut read = Vec::with_capacity(parts.len());
-        for (part, bytes) in parts {
+        for ((part, _), result) in parts.into_iter().zip(results) {
             let at_part = |problem: Problem| {
                 problem.with(|facts| {
                     facts.topic = Some(part.topic.to_string());
                     facts.partition = Some(part.partition);
                 })
             };
-            let batches = read_batches(part.partition, &bytes).map_err(at_part)?;
-            if batches.is_empty() {
+            let valid = result.map_err(at_part)?;
+            if valid.batches.is_empty() {
                 return Err(at_part(invalid("part without batches")));
             }
             if !seen.insert((part.topic.clone(), part.partition)) {
                 return Err(at_part(invalid("duplicate part for a partition")));
             }
-            read.push((part, batches));
+            read.push((part, valid));
         }
         Self::new(AtomicRecords::Batches(read), conditions, group)
     }
@@ -127,20 +139,35 @@ impl AtomicAppend {
         let mut add = |topic, bytes: usize| *sums.entry(topic).or_insert(0) += bytes as u64;
         match &self.records {
             AtomicRecords::Records(records) => {
-                let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-                for AtomicRecord { topic, record, .. } in records {
-                    let headers = record.headers.iter();
-                    let headers: usize = headers.map(|header| header.key.len() + length(&header.value)).sum();
-                    add(topic, length(&record.key) + length(&record.value) + headers);
-                }
+                records.iter().for_each(|AtomicRecord { topic, record, .. }| add(topic, record.bytes()));
             }
             AtomicRecords::Batches(parts) => {
-                for (part, batches) in parts {
-                    add(&part.topic, batches.iter().map(|batch| batch.bytes().len()).sum());
+                for (part, valid) in parts {
+                    add(&part.topic, valid.batches.iter().map(|batch| batch.bytes().len()).sum());
                 }
             }
         }
         sums
+    }
+
+    /// The memory that it needs beyond the bytes of its records.
+    pub(crate) fn extra_memory(&self) -> usize {
+        let others = self.conditions.len() + self.group.as_ref().map_or(0, |group| group.offsets.len());
+        let records = match &self.records {
+            AtomicRecords::Records(records) => records.len() * PARSED_RECORD_BYTES,
+            AtomicRecords::Batches(parts) => parts.iter().map(|(_, valid)| valid.extra_memory(0)).sum(),
+        };
+        records + others * PARSED_RECORD_BYTES
+    }
+
+    /// The bytes that [`route`](Self::route) encodes.
+    pub(super) fn encoded_bytes(&self) -> usize {
+        match &self.records {
+            AtomicRecords::Records(records) => {
+                records.iter().map(|atomic| PARSED_RECORD_BYTES + atomic.record.bytes()).sum()
+            }
+            AtomicRecords::Batches(_) => 0,
+        }
     }
 
     /// Checks the caller's permissions for the records, the conditions and the group offsets.
@@ -284,14 +311,14 @@ fn route_records(
 }
 
 fn route_batches(
-    parts: &[(AppendPart, Vec<Batch>)],
+    parts: &[(AppendPart, ValidBatches)],
     topics: &TopicsByName,
     deduplication: &Deduplication,
     log_time: Timestamp,
 ) -> Result<RoutedBatches, Problem> {
     let mut routed = Vec::with_capacity(parts.len());
     let mut partition_counts = BTreeMap::new();
-    for (part, batches) in parts {
+    for (part, valid) in parts {
         let topic = resolved_topic(topics, &part.topic)?;
         let on = resolve_partition(topics, &part.topic, part.topic_id, part.partition)?;
         if !deduplication.is_some() {
@@ -303,8 +330,8 @@ fn route_batches(
             let problem = invalid("different partition_count values for one topic");
             return Err(problem.with(|facts| facts.topic = Some(part.topic.to_string())));
         }
-        check_batches(topic, part.partition, batches, log_time)?;
-        routed.push(PartitionBatches { on, batches: batches.clone(), encoded_by_frontend: false });
+        valid.check(topic, log_time)?;
+        routed.push(PartitionBatches { on, batches: valid.batches.clone(), encoded_by_frontend: false });
     }
     Ok(RoutedBatches { parts: routed, partition_counts })
 }

@@ -22,11 +22,12 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::route::{check_batches, read_batches, records_without_key};
+use super::batches::{SentBatches, ValidBatches, read_batches};
 use super::{Accept, no_result};
 use crate::append::accumulate::{Content, Submission};
 use crate::append::acknowledge::Appended;
 use crate::append::context::draining;
+use crate::append::memory::reserve_more;
 use crate::append::unit::Unit;
 use crate::metadata_client::topics::Topic;
 use crate::metrics::Metrics;
@@ -43,7 +44,7 @@ pub(crate) struct PartitionAppend {
 #[derive(Debug, Clone)]
 pub(crate) struct RefusedAppend {
     pub(crate) problem: Problem,
-    /// The positions of records without a key, which a compacted topic requires.
+    /// The positions of the first records without a key, which a compacted topic requires.
     pub(crate) records_without_key: Vec<i32>,
 }
 
@@ -103,15 +104,23 @@ impl Accept {
         &self,
         appends: Vec<PartitionAppend>,
         producers: &Result<(), Problem>,
-        memory: OwnedSemaphorePermit,
+        mut memory: OwnedSemaphorePermit,
         token: Option<&TokenId>,
     ) -> Vec<Result<SubmittedAppend, RefusedAppend>> {
+        let (topics, results) = read_appends(appends);
+        // Kafka clients send one batch per partition, which counts as part of the request.
+        let extra = results.iter().flatten().map(|valid| valid.extra_memory(1)).sum();
+        if let Err(problem) = reserve_more(&mut memory, extra, self.context.settings.append_memory_bytes) {
+            return topics.iter().map(|_| Err(problem.clone().into())).collect();
+        }
         let memory = Arc::new(memory);
-        let mut submissions = Vec::with_capacity(appends.len());
-        let mut submitted = Vec::with_capacity(appends.len());
-        for append in appends {
-            let log_append_time = append.topic.log_append_time;
-            submitted.push(self.content(append, producers).map(|content| SubmittedAppend {
+        let mut submissions = Vec::with_capacity(topics.len());
+        let mut submitted = Vec::with_capacity(topics.len());
+        for (topic, result) in topics.into_iter().zip(results) {
+            let log_append_time = topic.log_append_time;
+            let content =
+                result.map_err(RefusedAppend::from).and_then(|valid| self.content(&topic, valid, producers));
+            submitted.push(content.map(|content| SubmittedAppend {
                 result: content.map(|content| {
                     let (reply, result) = oneshot::channel();
                     let (memory, token) = (Arc::clone(&memory), token.cloned());
@@ -136,21 +145,19 @@ impl Accept {
     /// The unit for an append; `None` if there are no records.
     fn content(
         &self,
-        append: PartitionAppend,
+        topic: &Topic,
+        valid: ValidBatches,
         producers: &Result<(), Problem>,
     ) -> Result<Option<Content>, RefusedAppend> {
-        let PartitionAppend { topic, partition, records } = append;
-        let batches = read_batches(partition, &records)?;
-        let stamp = batch_stamp(&batches)?;
+        let stamp = batch_stamp(&valid.batches)?;
         if stamp.is_some() {
             producers.clone()?;
         }
         let log_time = self.context.log_time().unwrap_or_else(|| self.context.clock.wall());
-        check_batches(&topic, partition, &batches, log_time).map_err(|problem| {
-            let records_without_key =
-                if topic.compacted { records_without_key(&batches) } else { Vec::new() };
-            RefusedAppend { problem, records_without_key }
-        })?;
+        if let Err(problem) = valid.check(topic, log_time) {
+            return Err(RefusedAppend { problem, records_without_key: valid.missing_keys });
+        }
+        let ValidBatches { partition, batches, .. } = valid;
         if batches.is_empty() {
             return Ok(None);
         }
@@ -159,6 +166,16 @@ impl Accept {
         let commit = UnitCommit { batch: stamp, ..UnitCommit::default() };
         Ok(Some(Content::Unit(Box::new(Unit { parts, commit, quorum: topic.quorum }))))
     }
+}
+
+/// The topic and the batches of each append.
+fn read_appends(appends: Vec<PartitionAppend>) -> (Vec<Arc<Topic>>, Vec<Result<ValidBatches, Problem>>) {
+    let split = |PartitionAppend { topic, partition, records }| {
+        let sent = SentBatches { partition, bytes: records, lists_missing_keys: topic.compacted };
+        (topic, sent)
+    };
+    let (topics, sent): (Vec<_>, Vec<_>) = appends.into_iter().map(split).unzip();
+    (topics, read_batches(&sent))
 }
 
 /// The position in the sequence of an idempotent producer, if the batches have one.

@@ -1,0 +1,100 @@
+//! Fails a segment, and the later appends that would otherwise overtake it. Submissions that are held for a predecessor stay
+//! held.
+
+use carnax_core::problem::Problem;
+use tokio::sync::mpsc;
+
+use super::AppendPipeline;
+use crate::append::accumulate::SubmissionGroup;
+use crate::append::acknowledge::UnitAck;
+use crate::append::in_flight::{InFlightSegment, Stage};
+use crate::append::subjects::Subjects;
+
+/// Decides which appends fail, in their order.
+enum Failed {
+    All,
+    /// All but small appends that share no subject with failed ones.
+    Uploads(Subjects),
+}
+
+impl Failed {
+    fn includes(&mut self, subjects: &Subjects, is_small: bool) -> bool {
+        let Self::Uploads(failed) = self else { return true };
+        let fails = !is_small || subjects.overlaps(failed);
+        if fails {
+            failed.merge(subjects);
+        }
+        fails
+    }
+}
+
+impl AppendPipeline {
+    /// Fails the closed segments, the open ones and the queue.
+    pub(super) fn fail_all(&mut self, problem: &Problem, submissions: &mut mpsc::Receiver<SubmissionGroup>) {
+        self.fail_from(0, Failed::All, problem, submissions);
+    }
+
+    /// Fails a segment that was not uploaded, and all later appends except for small ones that are independent of them.
+    pub(super) fn fail_upload(
+        &mut self,
+        position: usize,
+        problem: &Problem,
+        submissions: &mut mpsc::Receiver<SubmissionGroup>,
+    ) {
+        self.fail_from(position, Failed::Uploads(Subjects::default()), problem, submissions);
+    }
+
+    pub(super) fn fail(&mut self, segment: InFlightSegment, problem: &Problem) {
+        if let Stage::Uploading(task) = &segment.stage {
+            task.abort();
+        }
+        self.fail_units(segment.acks, problem);
+    }
+
+    pub(super) fn fail_units(&mut self, acks: Vec<UnitAck>, problem: &Problem) {
+        for ack in acks {
+            if let Some(stamp) = &ack.producer {
+                self.sequencer.failed(stamp, problem);
+            }
+            ack.failed(problem);
+        }
+    }
+
+    fn fail_from(
+        &mut self,
+        position: usize,
+        mut failed: Failed,
+        problem: &Problem,
+        submissions: &mut mpsc::Receiver<SubmissionGroup>,
+    ) {
+        for segment in self.in_flight.split_off(position) {
+            if failed.includes(&segment.subjects, segment.is_inline()) {
+                self.fail(segment, problem);
+            } else {
+                self.in_flight.push_back(segment);
+            }
+        }
+        if failed.includes(self.open.subjects(), self.is_inline(&self.open)) {
+            let next = self.new_segment();
+            let acks = std::mem::replace(&mut self.open, next).close().acks;
+            self.fail_units(acks, problem);
+        }
+        if failed.includes(self.small.subjects(), true) {
+            let next = self.new_segment();
+            let acks = std::mem::replace(&mut self.small, next).close().acks;
+            self.fail_units(acks, problem);
+        }
+        // Only the groups that are queued now: later ones may have been sent after these results.
+        for _ in 0..submissions.len() {
+            let Ok(group) = submissions.try_recv() else { return };
+            let has_quorum = group.iter().all(|submission| submission.content.has_quorum());
+            if !failed.includes(&Subjects::of(&group), has_quorum) {
+                self.accept_group(group);
+                continue;
+            }
+            for submission in group {
+                let _ = submission.reply.send(Err(problem.clone()));
+            }
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! The memory of requests and responses that contain no records.
+
+use std::cell::RefCell;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use http_body::Body as _;
+use http_body_util::BodyExt;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::problem::Failure;
+use crate::fetch::memory::FetchMemory;
+
+/// Responses up to this size count as part of their connection.
+const SMALL_RESPONSE_BYTES: u64 = 16 * 1024;
+
+tokio::task_local! {
+    /// The memory of the parsed body of the current request.
+    static DOCUMENT: RefCell<Option<OwnedSemaphorePermit>>;
+}
+
+/// The extension of a response whose body has reserved its memory.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Reserved;
+
+/// Calls `handle`, and releases what it has passed to [`keep_until_response`]. A large response to a read then needs memory
+/// until it is sent, or is replaced by `too_many_requests`.
+pub(super) async fn account<F: Future<Output = Response>>(
+    memory: &FetchMemory,
+    request: Request,
+    handle: impl FnOnce(Request) -> F,
+) -> Response {
+    // Metrics and the status of the cluster are needed most when the memory is exhausted.
+    let path = request.uri().path();
+    let can_refuse = request.method().is_safe() && path.starts_with("/v1/") && path != "/v1/cluster";
+    let response = DOCUMENT.scope(RefCell::new(None), handle(request)).await;
+    if can_refuse { reserved(response, memory).await } else { response }
+}
+
+/// Keeps memory reserved until the handler returns. Outside of [`account`], it is released at once.
+pub(super) fn keep_until_response(memory: OwnedSemaphorePermit) {
+    let _outside = DOCUMENT.try_with(|kept| kept.replace(Some(memory)));
+}
+
+async fn reserved(response: Response, memory: &FetchMemory) -> Response {
+    let is_large = response.body().size_hint().exact().is_some_and(|bytes| bytes > SMALL_RESPONSE_BYTES);
+    if !is_large || response.extensions().get::<Reserved>().is_some() {
+        return response;
+    }
+    let (parts, body) = response.into_parts();
+    let collected = body.collect().await.map_err(|error| Problem::new(ErrorCode::Internal, error));
+    match collected.and_then(|body| memory.hold(body.to_bytes(), None)) {
+        Ok(body) => Response::from_parts(parts, Body::from(body)),
+        Err(problem) => Failure(problem).into_response(),
+    }
+}
