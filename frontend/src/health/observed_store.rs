@@ -168,4 +168,8 @@ impl ObjectStore for ObservedStore {
     fn take_hedges(&self) -> HedgeCounts {
         self.inner.take_hedges()
     }
+
+    fn take_retry(&self) -> bool {
+        self.health.get(Status::cut_off_from_store).is_none() && self.inner.take_retry()
+    }
 }

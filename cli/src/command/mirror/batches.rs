@@ -52,7 +52,7 @@ pub(super) fn prepare(
         batch.verify_checksum()?;
         let target = BATCH_BYTES.min(batch_bytes_max);
         let mut batches = Batches::new(target, limits::BATCH_BYTES_MAX, batch.compression()?);
-        for record in batch.records()? {
+        for record in batch.record_stream()? {
             let record = record?;
             let offset = Offset(base.0 + u64::from(record.offset_delta));
             if offset < position {

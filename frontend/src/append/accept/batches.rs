@@ -81,7 +81,7 @@ impl ValidBatches {
         let partition = self.partition;
         for (index, (batch, min_timestamp)) in self.batches.iter().zip(&self.min_timestamps).enumerate() {
             let subject = format_args!("batch {index} of partition {partition}");
-            check_batch_timestamps(topic, subject, batch, log_time)?;
+            check_batch_timestamps(topic, subject, batch, *min_timestamp, log_time)?;
         }
         let lengths = self.batches.iter().map(|batch| batch.bytes().len());
         match lengths.max().filter(|length| *length > topic.message_bytes_max) {

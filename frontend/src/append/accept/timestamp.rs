@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_core::record::{Batch, BatchError};
+use carnax_core::record::Batch;
 use carnax_core::time::{Timestamp, Utc};
 use carnax_core::topic::{TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX};
 
-use crate::cpu_bound::with_records;
 use crate::metadata_client::topics::Topic;
 
 /// Numbers with ten digits: the years 2001 to 2286 in seconds, but January to April 1970 in milliseconds.
@@ -54,20 +53,11 @@ pub(super) fn check_batch_timestamps(
     topic: &Topic,
     subject: fmt::Arguments<'_>,
     batch: &Batch,
+    min_timestamp: Option<Timestamp>,
     log_time: Timestamp,
 ) -> Result<(), Problem> {
     check_not_ahead(topic, subject, batch.max_timestamp(), log_time)?;
-    if topic.timestamp_before_max.is_none() {
-        return Ok(());
-    }
-    // The header does not contain the smallest timestamp.
-    let invalid_batch = |error: BatchError| Problem::new(error.code(), error);
-    with_records(|budget| {
-        for record in budget.records(batch).map_err(invalid_batch)? {
-            check_not_behind(topic, subject, record.map_err(invalid_batch)?.timestamp, log_time)?;
-        }
-        Ok(())
-    })
+    min_timestamp.map_or(Ok(()), |timestamp| check_not_behind(topic, subject, timestamp, log_time))
 }
 
 fn check_not_ahead(
