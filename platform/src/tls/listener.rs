@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::loaded::LoadedCertificates;
 use super::roles::Roles;
+use crate::log_rate::LogRate;
 use crate::network::{Connection, Listener, Peer};
 
 /// Maximum number of concurrent handshakes. Beyond it, the oldest is cancelled; legitimate handshakes take
@@ -31,11 +32,18 @@ pub(super) struct TlsListener {
     loaded: Arc<LoadedCertificates>,
     handshakes: JoinSet<(SocketAddr, io::Result<Connection>)>,
     oldest_first: VecDeque<AbortHandle>,
+    failures: LogRate<IpAddr>,
 }
 
 impl TlsListener {
     pub(super) fn new(inner: Box<dyn Listener>, loaded: Arc<LoadedCertificates>) -> Self {
-        Self { inner, loaded, handshakes: JoinSet::new(), oldest_first: VecDeque::new() }
+        Self {
+            inner,
+            loaded,
+            handshakes: JoinSet::new(),
+            oldest_first: VecDeque::new(),
+            failures: LogRate::default(),
+        }
     }
 
     fn begin(&mut self, connection: Connection, address: SocketAddr) {
@@ -59,7 +67,7 @@ impl TlsListener {
     ) -> Option<(Connection, SocketAddr)> {
         match handshake {
             Ok((address, Ok(connection))) => return Some((connection, address)),
-            Ok((address, Err(error))) => tracing::debug!(%address, %error, "TLS handshake failed"),
+            Ok((address, Err(error))) => self.log_failure(address, &error),
             Err(error) if error.is_cancelled() => {
                 tracing::debug!("TLS handshake cancelled: too many handshakes")
             }
@@ -67,6 +75,17 @@ impl TlsListener {
         }
         self.loaded.handshakes_failed.fetch_add(1, Ordering::Relaxed);
         None
+    }
+
+    fn log_failure(&self, address: SocketAddr, error: &io::Error) {
+        // Health checks connect and close the connection again.
+        let has_left = matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
+        if !has_left && let Some(suppressed) = self.failures.admit(address.ip()) {
+            let port = self.inner.local_address().map_or(0, |local| local.port());
+            tracing::warn!(%address, port, %error, suppressed, "TLS handshake failed");
+        } else {
+            tracing::debug!(%address, %error, "TLS handshake failed");
+        }
     }
 }
 

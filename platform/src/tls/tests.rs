@@ -111,6 +111,28 @@ async fn members_of_a_cluster_connect_with_their_roles() {
 }
 
 #[tokio::test]
+async fn failed_handshakes_of_a_client_leave_one_line_and_health_checks_none() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(log.reopen().unwrap()));
+    tracing::subscriber::set_global_default(subscriber.finish()).unwrap();
+    let ca = Authority::new("ca");
+    let server = Member::new(&ca.issue(&[NODE]), &[&ca], "blue", Part::Node);
+    let (address, _peers) = echo(&server.network()).await;
+    let port = format!("port={} ", address.rsplit_once(':').unwrap().1);
+    for (failed, (sent, expected)) in (1..).zip([("", 0), ("GET / HTTP/1.1", 1), ("GET / HTTP/1.1", 1)]) {
+        let mut client = TcpStream::connect(&address).await.unwrap();
+        client.write_all(sent.as_bytes()).await.unwrap();
+        client.shutdown().await.unwrap();
+        client.read_to_end(&mut Vec::new()).await.unwrap();
+        while server.tls.status().handshakes_failed < failed {
+            tokio::task::yield_now().await;
+        }
+        let lines = std::fs::read_to_string(log.path()).unwrap();
+        assert_eq!(lines.lines().filter(|line| line.contains(&port)).count(), expected, "{lines}");
+    }
+}
+
+#[tokio::test]
 async fn other_clients_are_rejected_and_do_not_affect_members() {
     let ca = Authority::new("ca");
     let other = Authority::new("other");
