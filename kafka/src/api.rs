@@ -71,8 +71,8 @@ apis! {
     DescribeGroups = 15, 0..=5, flexible from 5;
     /// Lists groups.
     ListGroups = 16, 0..=5, flexible from 3;
-    /// Selects a SASL mechanism.
-    SaslHandshake = 17, 1..=1, flexible from 32767;
+    /// Selects a SASL mechanism. librdkafka up to 2.11.0 does not log in unless version 0 is offered.
+    SaslHandshake = 17, 0..=1, flexible from 32767;
     /// Lists the APIs of a broker.
     ApiVersions = 18, 0..=4, flexible from 3;
     /// Creates topics.

@@ -70,6 +70,12 @@ impl Request {
     }
 }
 
+/// The name that the client gives itself, also in a request that is not supported. `bytes` are those after the first
+/// [`REQUEST_BYTES_MIN`].
+pub fn client_id(bytes: Bytes) -> Option<String> {
+    Reader::new(bytes, 0, false).classic_nullable_string().ok().flatten()
+}
+
 /// Encodes a response with its length and header, in parts. Large byte fields are not copied.
 pub fn encode<R: Response>(response: &R, api: ApiKey, version: i16, correlation_id: i32) -> Vec<Bytes> {
     let flexible = api.is_flexible(version);

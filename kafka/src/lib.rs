@@ -21,7 +21,7 @@ mod write;
 
 pub use api::ApiKey;
 pub use error_code::KafkaError;
-pub use read::{DecodeError, Reader};
+pub use read::{DecodeError, DecodedSize, Reader};
 pub use write::Writer;
 
 /// The 16 bytes of a topic id.

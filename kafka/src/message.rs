@@ -20,7 +20,7 @@ pub mod sasl;
 pub mod topics;
 
 use crate::api::ApiKey;
-use crate::read::{DecodeError, Reader};
+use crate::read::{DecodeError, DecodedSize, Reader};
 use crate::write::Writer;
 
 /// No information about authorized operations.
@@ -56,8 +56,18 @@ pub trait Response {
 /// # Errors
 /// Any [`DecodeError`].
 pub fn check(api: ApiKey, body: Reader) -> Result<(), DecodeError> {
-    fn decode<M: Message>(body: Reader) -> Result<(), DecodeError> {
-        M::decode(body).map(drop)
+    measure(api, body).map(drop)
+}
+
+/// Decodes the body of a request only to learn its size, so that memory can be reserved before it is kept.
+///
+/// # Errors
+/// Any [`DecodeError`].
+pub fn measure(api: ApiKey, body: Reader) -> Result<DecodedSize, DecodeError> {
+    fn decode<M: Message>(mut body: Reader) -> Result<DecodedSize, DecodeError> {
+        M::read(&mut body)?;
+        body.skip_tags()?;
+        Ok(body.size())
     }
     let decode = match api {
         ApiKey::Produce => decode::<produce::ProduceRequest>,

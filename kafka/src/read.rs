@@ -31,24 +31,38 @@ pub enum DecodeError {
 type Result<T> = std::result::Result<T, DecodeError>;
 
 /// Reads fields in the encoding of one version of a message. Byte fields share the memory of the request.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Reader {
     bytes: Bytes,
     version: i16,
     /// Whether the version has compact lengths and tagged fields.
     flexible: bool,
-    elements_left: usize,
+    size: DecodedSize,
+}
+
+/// What determines the memory of a decoded request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DecodedSize {
+    /// The elements of all arrays.
+    pub elements: usize,
+    /// The bytes of all strings.
+    pub text_bytes: usize,
 }
 
 impl Reader {
     /// Reads fields from `bytes`.
     pub fn new(bytes: Bytes, version: i16, flexible: bool) -> Self {
-        Self { bytes, version, flexible, elements_left: ELEMENTS_MAX }
+        Self { bytes, version, flexible, size: DecodedSize::default() }
     }
 
     /// The version of the message.
     pub fn version(&self) -> i16 {
         self.version
+    }
+
+    /// The size of what was read so far.
+    pub(crate) fn size(&self) -> DecodedSize {
+        self.size
     }
 
     /// The bytes that were not read.
@@ -219,7 +233,10 @@ impl Reader {
         if length > self.bytes.len() {
             return Err(DecodeError::Truncated);
         }
-        self.elements_left = self.elements_left.checked_sub(length).ok_or(DecodeError::TooManyElements)?;
+        self.size.elements += length;
+        if self.size.elements > ELEMENTS_MAX {
+            return Err(DecodeError::TooManyElements);
+        }
         let mut elements = Vec::with_capacity(length);
         for _ in 0..length {
             elements.push(read(self)?);
@@ -231,6 +248,7 @@ impl Reader {
         let Some(length) = length else { return Ok(None) };
         let bytes = self.take(length)?;
         let text = std::str::from_utf8(&bytes).map_err(|_| DecodeError::Text)?;
+        self.size.text_bytes += length;
         Ok(Some(text.to_owned()))
     }
 

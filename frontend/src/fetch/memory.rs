@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 /// Maximum time for which a fetch waits for memory.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,7 +22,16 @@ const FREE_MEMORY_DIVISOR: u64 = 16;
 pub(crate) struct FetchMemory {
     free: Arc<Semaphore>,
     total: u64,
+    pub(crate) demand: Demand,
 }
+
+/// Tells those who hold memory for a long time that requests wait for it. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Demand {
+    waiting: watch::Sender<usize>,
+}
+
+struct Waiting<'a>(&'a Demand);
 
 /// Reserved memory; released when dropped.
 pub(crate) type MemoryPermit = OwnedSemaphorePermit;
@@ -39,10 +48,38 @@ impl AsRef<[u8]> for BytesWithPermit {
     }
 }
 
+impl Demand {
+    /// Reports demand for as long as `reserving` has to wait.
+    pub(crate) async fn during<T>(&self, reserving: impl Future<Output = T>) -> T {
+        let report = async {
+            self.waiting.send_modify(|waiting| *waiting += 1);
+            let _waiting = Waiting(self);
+            std::future::pending::<T>().await
+        };
+        tokio::select! {
+            biased;
+            // The runtime must not interrupt it, which would look like waiting.
+            reserved = tokio::task::coop::unconstrained(reserving) => reserved,
+            never = report => never,
+        }
+    }
+
+    /// Returns as soon as a request waits.
+    pub(crate) async fn arises(&self) {
+        let _ = self.waiting.subscribe().wait_for(|waiting| *waiting > 0).await;
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.waiting.send_modify(|waiting| *waiting -= 1);
+    }
+}
+
 impl FetchMemory {
     pub(crate) fn new(bytes: u64) -> Self {
         let permits = usize::try_from(bytes).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
-        Self { free: Arc::new(Semaphore::new(permits)), total: bytes }
+        Self { free: Arc::new(Semaphore::new(permits)), total: bytes, demand: Demand::default() }
     }
 
     /// The most bytes that the next response should have. Responses get smaller as the memory fills up, so that clients
@@ -58,7 +95,7 @@ impl FetchMemory {
     /// `too_many_requests` if no memory is available in time.
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<MemoryPermit, Problem> {
         let permit = Arc::clone(&self.free).acquire_many_owned(self.permits(bytes));
-        match tokio::time::timeout(RESERVE_TIMEOUT, permit).await {
+        match tokio::time::timeout(RESERVE_TIMEOUT, self.demand.during(permit)).await {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) | Err(_) => Err(exhausted()),
         }

@@ -8,6 +8,7 @@ use carnax_platform::timeout_stream::TimeoutStream;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
+use super::client_log::CLOSED;
 use super::connection;
 use super::server::{KafkaServer, Shutdown};
 
@@ -54,7 +55,7 @@ async fn accept(server: &Arc<KafkaServer>, mut listener: Box<dyn Listener>, conn
             }
         };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-            tracing::debug!("Kafka connection closed: too many connections");
+            server.client_log.warn(CLOSED, peer.ip(), "", &"too many connections (--connections-max)");
             continue;
         };
         let stream = TimeoutStream::new(connection, settings.header_timeout, settings.write_timeout);

@@ -15,8 +15,10 @@ use carnax_kafka::message::configs::{
 };
 
 use super::error::{self, Refusal};
+use super::repeated::{self, TOPIC_REPEATED};
 use super::server::{KafkaServer, report};
 use super::topic_config;
+use super::topics::check_count;
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
@@ -26,15 +28,18 @@ type Changes = BTreeMap<String, Option<String>>;
 pub(super) async fn describe(
     server: &KafkaServer,
     caller: &Caller,
-    request: DescribeConfigsRequest,
+    mut request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    repeated::remove(&mut request.resources, |(resource, _)| key(resource));
+    let count = request.resources.len();
     let mut results = Vec::with_capacity(request.resources.len());
     for (resource, names) in request.resources {
-        let described = match resource.resource_type {
-            ConfigResource::TOPIC => {
+        let described = match (check_count(count), resource.resource_type) {
+            (Err(refusal), _) => Err(refusal),
+            (_, ConfigResource::TOPIC) => {
                 find(server, caller, Operation::Describe, &resource).await.map(|topic| entries(&topic.config))
             }
-            ConfigResource::BROKER => broker_entries(server, caller),
+            (_, ConfigResource::BROKER) => broker_entries(server, caller),
             _ => Err(unsupported_resource(&resource)),
         };
         let (mut configs, result) = match described {
@@ -51,11 +56,15 @@ pub(super) async fn describe(
 pub(super) async fn replace(
     server: &KafkaServer,
     caller: &Caller,
-    request: AlterConfigsRequest,
+    mut request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
+    let repeated = repeated::remove(&mut request.resources, |(resource, _)| key(resource));
     let mut responses = Vec::with_capacity(request.resources.len());
     for (resource, configs) in request.resources {
         let result = match find(server, caller, Operation::Alter, &resource).await {
+            Ok(_) if repeated.contains(&key(&resource)) => {
+                Err(Refusal::new(KafkaError::InvalidRequest, TOPIC_REPEATED))
+            }
             Ok(topic) => {
                 // Not all names: some may need a newer feature level.
                 let mut changes: Changes = topic.config.keys().map(|name| (name.clone(), None)).collect();
@@ -73,11 +82,15 @@ pub(super) async fn replace(
 pub(super) async fn change(
     server: &KafkaServer,
     caller: &Caller,
-    request: IncrementalAlterConfigsRequest,
+    mut request: IncrementalAlterConfigsRequest,
 ) -> AlterConfigsResponse {
+    let repeated = repeated::remove(&mut request.resources, |(resource, _)| key(resource));
     let mut responses = Vec::with_capacity(request.resources.len());
     for (resource, changes) in request.resources {
         let result = match find(server, caller, Operation::Alter, &resource).await {
+            Ok(_) if repeated.contains(&key(&resource)) => {
+                Err(Refusal::new(KafkaError::InvalidRequest, TOPIC_REPEATED))
+            }
             Ok(topic) => match combine(&topic.config, changes) {
                 Ok(changes) => alter(server, &topic, changes, request.validate_only).await,
                 Err(refusal) => Err(refusal),
@@ -87,6 +100,10 @@ pub(super) async fn change(
         responses.push(config_result(resource, result));
     }
     AlterConfigsResponse { responses }
+}
+
+fn key(resource: &ConfigResource) -> (i8, String) {
+    (resource.resource_type, resource.resource_name.clone())
 }
 
 async fn find(

@@ -6,6 +6,9 @@
 //!
 //! An append is submitted before the next request is read, and its reply is awaited by the writer, so that appends of
 //! one connection share segments and keep their order. All other requests are completed one by one.
+//!
+//! A client that does not read keeps little from the others: no request is handled until a large response is sent, and
+//! the connection is closed if it holds memory that other requests wait for.
 
 use std::io;
 use std::net::IpAddr;
@@ -13,22 +16,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
+use super::client_log::CLOSED;
 use super::connection_state::ConnectionState;
 use super::frame_reader::{Frame, read_frame};
 use super::incoming::Incoming;
+use super::memory::IDLE_MEMORY_TIMEOUT;
 use super::reply::Reply;
 use super::server::KafkaServer;
-use super::session::Session;
+use super::session::{CloseReason, Session};
 
 /// Received requests that wait for the current one.
 const REQUESTS_AHEAD: usize = 1;
 /// Replies that wait to be sent. Beyond it, no more requests are handled.
 const REPLIES_MAX: usize = 64;
+/// After a larger response, no request is handled until it is sent.
+const QUEUED_BYTES_MAX: usize = 64 * 1024;
+/// A client is stalled if it does not accept this many bytes within [`IDLE_MEMORY_TIMEOUT`].
+const PROGRESS_BYTES: usize = 128 * 1024;
 
 /// How long the server waits at shutdown until a client closes its connection.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A reply that waits to be sent.
+struct Queued {
+    reply: Reply,
+    /// Dropped when it is sent.
+    _sent: Option<oneshot::Sender<()>>,
+}
 
 /// Serves a connection until the client closes it, an error occurs or the server shuts down.
 ///
@@ -43,15 +59,21 @@ pub(super) async fn serve(
     let (replies, completed) = mpsc::channel(REPLIES_MAX);
     let state = Arc::new(ConnectionState::new(Incoming::new(reader)));
     let mut reader = &state.incoming;
+    let report = |error: io::Error| match error.kind() {
+        io::ErrorKind::InvalidData | io::ErrorKind::TimedOut => {
+            server.client_log.warn(CLOSED, peer, state.client(), &error);
+        }
+        _ => tracing::debug!(%error, "Kafka connection lost"),
+    };
     let reading = async {
         if let Err(error) = read(&server, &mut reader, &state, frames).await {
-            tracing::debug!(%error, "failed to receive Kafka request");
+            report(error);
         }
         state.hung_up.cancel();
     };
     let session = Session::new(Arc::clone(&server), Arc::clone(&state), peer);
     let responding = respond(session, received, replies);
-    let writing = write(&mut writer, completed);
+    let writing = write(&server, &mut writer, completed);
     let written = tokio::select! {
         // Ends after the last reply.
         result = writing => result,
@@ -60,7 +82,7 @@ pub(super) async fn serve(
     match written {
         Ok(()) if server.shutdown.closing.is_cancelled() => linger(&mut reader).await,
         Ok(()) => {}
-        Err(error) => tracing::debug!(%error, "failed to send Kafka response"),
+        Err(error) => report(error),
     }
 }
 
@@ -90,35 +112,70 @@ async fn read(
     }
 }
 
-async fn respond(mut session: Session, mut frames: mpsc::Receiver<Frame>, replies: mpsc::Sender<Reply>) {
+async fn respond(mut session: Session, mut frames: mpsc::Receiver<Frame>, replies: mpsc::Sender<Queued>) {
     let mut was_idle = true;
     while let Some(frame) = frames.recv().await {
         if was_idle {
             session.note_arrival();
         }
-        match session.respond(frame).await {
-            Ok(reply) => {
-                if replies.send(reply).await.is_err() {
-                    return;
-                }
-            }
-            Err(reason) => {
-                tracing::debug!(%reason, client = session.client(), "Kafka connection closed");
-                return;
-            }
+        let reply = match session.respond(frame).await {
+            Ok(reply) => reply,
+            Err(CloseReason::LoginFailed) => return,
+            Err(reason) => return session.warn(CLOSED, &reason),
+        };
+        let is_large = matches!(&reply, Reply::Complete(response) if response.bytes() > QUEUED_BYTES_MAX);
+        let (sent, is_sent) = is_large.then(oneshot::channel).unzip();
+        if replies.send(Queued { reply, _sent: sent }).await.is_err() {
+            return;
+        }
+        if let Some(is_sent) = is_sent {
+            let _ = is_sent.await;
         }
         was_idle = frames.is_empty();
     }
 }
 
-async fn write(writer: &mut (impl AsyncWrite + Unpin), mut replies: mpsc::Receiver<Reply>) -> io::Result<()> {
-    while let Some(reply) = replies.recv().await {
-        let Some(response) = reply.await else { continue };
+async fn write(
+    server: &KafkaServer,
+    writer: &mut (impl AsyncWrite + Unpin),
+    mut replies: mpsc::Receiver<Queued>,
+) -> io::Result<()> {
+    while let Some(Queued { reply, _sent }) = replies.recv().await {
+        let response = match reply {
+            Reply::Complete(response) => Some(response),
+            Reply::Pending(response) => response.await,
+            Reply::Abandoned => None,
+        };
+        let Some(response) = response else { continue };
         for part in &response.parts {
-            writer.write_all(part).await?;
+            for chunk in part.chunks(PROGRESS_BYTES) {
+                unless_stalled(server, writer.write_all(chunk)).await?;
+            }
         }
-        writer.flush().await?;
-        drop(response.memory);
+        unless_stalled(server, writer.flush()).await?;
     }
     writer.shutdown().await
+}
+
+/// Fails if `writing` takes long while other requests wait for memory.
+async fn unless_stalled(
+    server: &KafkaServer,
+    writing: impl Future<Output = io::Result<()>>,
+) -> io::Result<()> {
+    let stalled = async {
+        tokio::time::sleep(IDLE_MEMORY_TIMEOUT).await;
+        tokio::select! {
+            biased;
+            () = server.api.fetch.memory.demand.arises() => {}
+            () = server.handling_memory.demand_arises() => {}
+        }
+    };
+    tokio::select! {
+        biased;
+        written = writing => written,
+        () = stalled => {
+            let reason = "client does not read its response, and other requests wait for the memory";
+            Err(io::Error::new(io::ErrorKind::TimedOut, reason))
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! What the tasks of a connection know about each other.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_util::sync::CancellationToken;
@@ -14,6 +15,10 @@ pub(super) struct ConnectionState {
     pub(super) hung_up: CancellationToken,
     /// Until then, only small requests are accepted.
     pub(super) authenticated: AtomicBool,
+    /// After SaslHandshake 0, the credentials arrive without the header of a request.
+    pub(super) expects_bare_credentials: AtomicBool,
+    /// The first name that the client has given itself, for logs.
+    pub(super) client: OnceLock<String>,
     pub(super) append_throttle: AppendThrottle,
 }
 
@@ -23,8 +28,14 @@ impl ConnectionState {
             incoming,
             hung_up: CancellationToken::new(),
             authenticated: AtomicBool::new(false),
+            expects_bare_credentials: AtomicBool::new(false),
+            client: OnceLock::new(),
             append_throttle: AppendThrottle::default(),
         }
+    }
+
+    pub(super) fn client(&self) -> &str {
+        self.client.get().map_or("", String::as_str)
     }
 
     pub(super) fn set_authenticated(&self) {

@@ -24,7 +24,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::groups::membership::Client;
 use super::groups::{admin, consumer, consumer_describe, coordinator, membership, offsets};
-use super::reply::{Envelope, Reply};
+use super::memory::Reservation;
+use super::reply::{EncodedResponse, Envelope};
 use super::server::KafkaServer;
 use super::{configs, fetch, list_offsets, metadata, partitions, topics};
 use crate::access::Caller;
@@ -37,34 +38,36 @@ pub(super) struct Call<'a> {
     pub(super) caller: &'a Caller,
     pub(super) client: Client<'a>,
     pub(super) hung_up: &'a CancellationToken,
+    pub(super) reservation: &'a Reservation,
     pub(super) envelope: Envelope,
 }
 
 impl Call<'_> {
-    /// Handles a request that is neither an append nor part of the authentication.
+    /// Handles a request that is neither an append nor part of the authentication; `None` if its client has given it up.
     ///
     /// # Errors
     /// The request cannot be decoded.
-    pub(super) async fn respond(self, body: Reader) -> Result<Reply, DecodeError> {
+    pub(super) async fn respond(self, body: Reader) -> Result<Option<EncodedResponse>, DecodeError> {
         let handling = Box::pin(self.handle(body));
         let applies_abandoned =
             self.server.api.settings.deliberate_bugs.makes(DeliberateBug::ApplyAbandonedCommit);
-        if !overwrites(self.envelope.api) || applies_abandoned {
-            return handling.await;
+        if is_membership(self.envelope.api) || applies_abandoned {
+            return handling.await.map(Some);
         }
-        match self.client.incoming.unless_closed(handling).await {
-            Some(reply) => reply,
-            None => Ok(Box::pin(std::future::ready(None))),
-        }
+        // It could undo what the client has done since, or keep its memory for a response that is never read.
+        self.client.incoming.unless_closed(handling).await.transpose()
     }
 
-    async fn handle(self, body: Reader) -> Result<Reply, DecodeError> {
-        let Self { server, caller, client, envelope, hung_up } = self;
+    async fn handle(self, body: Reader) -> Result<EncodedResponse, DecodeError> {
+        let Self { server, caller, client, envelope, hung_up, reservation } = self;
         Ok(match envelope.api {
             ApiKey::Fetch => {
                 let request = FetchRequest::decode(body)?;
-                let (response, memory) = fetch::fetch(server, caller, &request, hung_up).await;
-                envelope.reply_with(&response, memory)
+                let interrupt = async {
+                    hung_up.run_until_cancelled(reservation.is_wanted()).await;
+                };
+                let (response, memory) = fetch::fetch(server, caller, request, interrupt).await;
+                envelope.reply(&response).with_records(memory)
             }
             ApiKey::ListOffsets => {
                 let request = ListOffsetsRequest::decode(body)?;
@@ -93,8 +96,8 @@ impl Call<'_> {
         })
     }
 
-    async fn respond_to_member(self, body: Reader) -> Result<Reply, DecodeError> {
-        let Self { server, caller, client, envelope, hung_up } = self;
+    async fn respond_to_member(self, body: Reader) -> Result<EncodedResponse, DecodeError> {
+        let Self { server, caller, client, envelope, hung_up, .. } = self;
         let version = envelope.version;
         Ok(match envelope.api {
             ApiKey::JoinGroup => {
@@ -128,7 +131,7 @@ impl Call<'_> {
         })
     }
 
-    async fn administrate(self, body: Reader) -> Result<Reply, DecodeError> {
+    async fn administrate(self, body: Reader) -> Result<EncodedResponse, DecodeError> {
         let Self { server, caller, client, envelope, .. } = self;
         Ok(match envelope.api {
             ApiKey::CreateTopics => {
@@ -184,18 +187,14 @@ impl Call<'_> {
     }
 }
 
-/// Whether a request could undo what its client has done since it gave the request up. Such a request ends when the
-/// connection closes. Requests for membership decide by themselves, because a member may leave without waiting.
-fn overwrites(api: ApiKey) -> bool {
+/// These requests decide by themselves what a closed connection means, because a member may leave without waiting.
+fn is_membership(api: ApiKey) -> bool {
     matches!(
         api,
-        ApiKey::OffsetCommit
-            | ApiKey::OffsetDelete
-            | ApiKey::DeleteGroups
-            | ApiKey::CreateTopics
-            | ApiKey::DeleteTopics
-            | ApiKey::DeleteRecords
-            | ApiKey::AlterConfigs
-            | ApiKey::IncrementalAlterConfigs
+        ApiKey::JoinGroup
+            | ApiKey::SyncGroup
+            | ApiKey::Heartbeat
+            | ApiKey::LeaveGroup
+            | ApiKey::ConsumerGroupHeartbeat
     )
 }

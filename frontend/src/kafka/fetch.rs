@@ -19,7 +19,6 @@ use carnax_kafka::message::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchedPartition, FetchedTopic,
 };
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use super::repeated::NamedPartitions;
 use super::server::{KafkaServer, report};
@@ -61,25 +60,24 @@ impl From<KafkaError> for Failure {
     }
 }
 
-/// Fetches records. A long poll ends early if the client hangs up.
+/// Fetches records. A long poll ends early when `interrupt` completes.
 pub(super) async fn fetch(
     server: &KafkaServer,
     caller: &Caller,
-    request: &FetchRequest,
-    hung_up: &CancellationToken,
+    mut request: FetchRequest,
+    interrupt: impl Future<Output = ()>,
 ) -> (FetchResponse, Option<MemoryPermit>) {
     if !FULL_FETCH_EPOCHS.contains(&request.session_epoch) {
         let error = KafkaError::FetchSessionIdNotFound;
         return (FetchResponse { error, topics: Vec::new() }, None);
     }
-    let mut request = request.clone();
     remove_repeated(&mut request.topics);
     let started = Instant::now();
     let topics = find_topics(server, caller, &request).await;
     if let Some(response) = refer_to_zone(server, &request, &topics).await {
         return (response, None);
     }
-    let (results, memory) = fetch_all(server, caller, &request, &topics, hung_up.cancelled()).await;
+    let (results, memory) = fetch_all(server, caller, &request, &topics, interrupt).await;
     // The permissions may have been revoked during a long poll.
     let current = match started.elapsed() >= CACHE_TTL {
         true => server.authenticate_again(Some(caller)).await,

@@ -21,20 +21,25 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum size of a request before the client is authenticated.
 const UNAUTHENTICATED_BYTES_MAX: usize = 64 * 1024;
+/// Requests up to this size count as a part of their connection, so that heartbeats do not wait behind large requests.
+const UNCOUNTED_BYTES_MAX: usize = 4 * 1024;
+/// The first bytes of a TLS handshake.
+const TLS_START: [u8; 2] = [0x16, 0x03];
 /// What an append request contains in addition to its records.
 const PRODUCE_OVERHEAD_BYTES: u64 = 256 * 1024;
 
 /// A received request.
 #[derive(Debug)]
 pub(super) struct Frame {
-    pub(super) start: RequestStart,
+    /// `None` for the credentials that follow SaslHandshake 0.
+    pub(super) start: Option<RequestStart>,
     /// The bytes after the start.
     pub(super) rest: Bytes,
     /// The reserved memory.
     pub(super) memory: OwnedSemaphorePermit,
 }
 
-/// Reads the next request; `None` if the client closed the connection.
+/// Reads the next request; `None` if the client closed the connection, or has not used it for a long time.
 ///
 /// Waits until quotas allow an append, and there is memory for the request, before its bytes are read.
 ///
@@ -46,47 +51,64 @@ pub(super) async fn read_frame(
     state: &ConnectionState,
 ) -> io::Result<Option<Frame>> {
     let mut length = [0; LENGTH_BYTES];
-    match timeout(IDLE_TIMEOUT, stream.read_exact(&mut length)).await? {
-        Ok(_) => {}
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
-        Err(error) => return Err(error),
+    match timeout(IDLE_TIMEOUT, stream.read_exact(&mut length)).await {
+        Ok(Ok(_)) => {}
+        Ok(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
+        Ok(Err(_)) | Err(_) => return Ok(None),
+    }
+    if length.starts_with(&TLS_START) {
+        return Err(invalid("TLS handshake on a port without TLS".to_owned()));
     }
     let length = usize::try_from(i32::from_be_bytes(length)).unwrap_or(0);
-    let receive_timeout = server.api.settings.http.body_timeout;
-    let mut start = [0; REQUEST_BYTES_MIN];
-    if length < start.len() {
+    let start = if state.expects_bare_credentials.swap(false, Ordering::Relaxed) {
+        None
+    } else if length < REQUEST_BYTES_MIN {
         return Err(invalid(format!("invalid request length {length}")));
-    }
-    timeout(receive_timeout, stream.read_exact(&mut start)).await??;
-    let start = RequestStart::parse(start);
+    } else {
+        let mut start = [0; REQUEST_BYTES_MIN];
+        receive(server, stream, &mut start).await?;
+        Some(RequestStart::parse(start))
+    };
     let may_be_large = length <= UNAUTHENTICATED_BYTES_MAX
         || state.authenticated.load(Ordering::Relaxed)
         || server.authenticate_again(None).await.is_ok();
-    let (memory, bytes_max) = limits(server, start, may_be_large);
+    let is_append = start.and_then(RequestStart::supported) == Some(ApiKey::Produce);
+    let (memory, bytes_max) = limits(server, is_append, may_be_large);
     if length > bytes_max {
         return Err(invalid(format!("request too large: {length} bytes, limit {bytes_max}")));
     }
-    if start.supported() == Some(ApiKey::Produce) {
+    if is_append {
         state.append_throttle.wait(&server.api.accept.context.quotas).await;
     }
-    let permits = u32::try_from(length).unwrap_or(u32::MAX);
+    let is_counted = is_append || length > UNCOUNTED_BYTES_MAX;
+    let permits = if is_counted { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
     let memory = Arc::clone(memory).acquire_many_owned(permits).await.map_err(io::Error::other)?;
-    let mut rest = vec![0; length - REQUEST_BYTES_MIN];
-    timeout(receive_timeout, stream.read_exact(&mut rest)).await??;
+    let mut rest = vec![0; length - start.map_or(0, |_| REQUEST_BYTES_MIN)];
+    receive(server, stream, &mut rest).await?;
     Ok(Some(Frame { start, rest: rest.into(), memory }))
 }
 
-fn limits(server: &KafkaServer, start: RequestStart, may_be_large: bool) -> (&Arc<Semaphore>, usize) {
-    match start.supported() {
-        _ if !may_be_large => (&server.request_memory, UNAUTHENTICATED_BYTES_MAX),
-        Some(ApiKey::Produce) => {
-            let settings = &server.api.settings;
-            let bytes_max = settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES);
-            let bytes_max = bytes_max.min(settings.append.append_memory_bytes);
-            (&server.api.append_memory, usize::try_from(bytes_max).unwrap_or(usize::MAX))
-        }
-        _ => (&server.request_memory, REQUEST_BYTES_MAX),
+async fn receive(
+    server: &KafkaServer,
+    stream: &mut (impl AsyncRead + Unpin),
+    bytes: &mut [u8],
+) -> io::Result<()> {
+    let received = timeout(server.api.settings.http.body_timeout, stream.read_exact(bytes)).await;
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timeout while receiving a request");
+    received.map_err(late)?.map(drop)
+}
+
+fn limits(server: &KafkaServer, is_append: bool, may_be_large: bool) -> (&Arc<Semaphore>, usize) {
+    if !may_be_large {
+        return (&server.request_memory, UNAUTHENTICATED_BYTES_MAX);
     }
+    if !is_append {
+        return (&server.request_memory, REQUEST_BYTES_MAX);
+    }
+    let settings = &server.api.settings;
+    let bytes_max = settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES);
+    let bytes_max = bytes_max.min(settings.append.append_memory_bytes);
+    (&server.api.append_memory, usize::try_from(bytes_max).unwrap_or(usize::MAX))
 }
 
 fn invalid(reason: String) -> io::Error {

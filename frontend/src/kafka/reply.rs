@@ -5,16 +5,24 @@ use carnax_kafka::message::Response;
 use carnax_kafka::{ApiKey, frame};
 use futures::future::BoxFuture;
 
+use super::memory::Reservation;
 use crate::fetch::memory::MemoryPermit;
 
-/// The response to a request, as soon as it is complete; `None` if the client expects none.
-pub(super) type Reply = BoxFuture<'static, Option<EncodedResponse>>;
+/// What a client gets for a request.
+pub(super) enum Reply {
+    Complete(EncodedResponse),
+    /// The response to an append, as soon as it is complete; `None` if the client expects none.
+    Pending(BoxFuture<'static, Option<EncodedResponse>>),
+    /// The client has closed the connection.
+    Abandoned,
+}
 
+/// A response, which keeps its memory reserved until it is dropped.
 #[derive(Debug)]
 pub(super) struct EncodedResponse {
     pub(super) parts: Vec<Bytes>,
-    /// The memory of fetched records, released when the response is sent.
-    pub(super) memory: Option<MemoryPermit>,
+    records: Option<MemoryPermit>,
+    _rest: Option<Reservation>,
 }
 
 /// What a response needs from its request.
@@ -26,16 +34,32 @@ pub(super) struct Envelope {
 }
 
 impl Envelope {
-    pub(super) fn reply(self, response: &impl Response) -> Reply {
-        self.reply_with(response, None)
-    }
-
-    pub(super) fn reply_with(self, response: &impl Response, memory: Option<MemoryPermit>) -> Reply {
-        Box::pin(std::future::ready(Some(self.encode(response, memory))))
-    }
-
-    pub(super) fn encode(self, response: &impl Response, memory: Option<MemoryPermit>) -> EncodedResponse {
+    pub(super) fn reply(self, response: &impl Response) -> EncodedResponse {
         let Self { api, version, correlation_id } = self;
-        EncodedResponse { parts: frame::encode(response, api, version, correlation_id), memory }
+        EncodedResponse::new(frame::encode(response, api, version, correlation_id))
+    }
+}
+
+impl EncodedResponse {
+    pub(super) fn new(parts: Vec<Bytes>) -> Self {
+        Self { parts, records: None, _rest: None }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.parts.iter().map(Bytes::len).sum()
+    }
+
+    /// Adds the memory of fetched records, and releases what the response does not need of it.
+    pub(super) fn with_records(self, mut records: Option<MemoryPermit>) -> Self {
+        if let Some(permit) = &mut records {
+            drop(permit.split(permit.num_permits().saturating_sub(self.bytes())));
+        }
+        Self { records, ..self }
+    }
+
+    /// Adds the memory of the request, and adjusts it to the bytes that are not counted as records.
+    pub(super) fn with_reservation(self, mut reservation: Reservation) -> Self {
+        reservation.resize(self.bytes() - self.records.as_ref().map_or(0, MemoryPermit::num_permits));
+        Self { _rest: Some(reservation), ..self }
     }
 }

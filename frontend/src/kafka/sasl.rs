@@ -4,9 +4,7 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
-use carnax_kafka::message::sasl::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
-};
+use carnax_kafka::message::sasl::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 use super::server::KafkaServer;
 use crate::access::Caller;
@@ -19,28 +17,22 @@ pub(super) fn handshake(request: &SaslHandshakeRequest) -> SaslHandshakeResponse
     SaslHandshakeResponse { error, mechanisms: &[PLAIN] }
 }
 
-/// Authenticates a client by its token.
+/// Authenticates a client by its token. Returns the caller, or why the token is refused.
 ///
 /// # Errors
 /// The token cannot be verified, for example because no metadata node answers. The connection must be closed: clients
 /// stop after an error response (KIP-152), but connect again after this.
 pub(super) async fn authenticate(
     server: &KafkaServer,
-    request: &SaslAuthenticateRequest,
-) -> Result<(SaslAuthenticateResponse, Option<Caller>), Problem> {
-    let authenticated = match token(&request.auth_bytes) {
+    credentials: &Bytes,
+) -> Result<Result<Caller, String>, Problem> {
+    let authenticated = match token(credentials) {
         Ok(token) => server.api.access.authenticate_token(Some(token), server.token_requirement).await,
         Err(problem) => Err(problem),
     };
     match authenticated {
-        Ok(caller) => {
-            Ok((SaslAuthenticateResponse { error: KafkaError::None, error_message: None }, Some(caller)))
-        }
-        Err(problem) if problem.code == ErrorCode::Unauthenticated => {
-            tracing::debug!(%problem, "Kafka client not authenticated");
-            let error = KafkaError::SaslAuthenticationFailed;
-            Ok((SaslAuthenticateResponse { error, error_message: Some(problem.detail) }, None))
-        }
+        Ok(caller) => Ok(Ok(caller)),
+        Err(problem) if problem.code == ErrorCode::Unauthenticated => Ok(Err(problem.detail)),
         Err(problem) => Err(problem),
     }
 }

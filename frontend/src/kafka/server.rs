@@ -8,7 +8,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::broker::AdvertisedAddress;
 use super::brokers::Brokers;
+use super::client_log::ClientLog;
 use super::cluster::{Cluster, Known};
+use super::memory::HandlingMemory;
 use crate::access::Caller;
 use crate::config::TokenRequirement;
 use crate::http::Api;
@@ -23,6 +25,8 @@ pub(crate) struct KafkaServer {
     pub(super) token_requirement: TokenRequirement,
     /// Memory for requests that contain no records, in bytes.
     pub(super) request_memory: Arc<Semaphore>,
+    pub(super) handling_memory: HandlingMemory,
+    pub(super) client_log: ClientLog,
     pub(super) cluster: Cluster,
     pub(super) shutdown: Shutdown,
 }
@@ -54,7 +58,17 @@ impl KafkaServer {
         let zone = api.settings.kafka.zone.clone();
         let brokers = Brokers::new(address, zone, api.entropy.next_u64(), api.health.clone());
         let request_memory = Arc::new(Semaphore::new(REQUEST_MEMORY_BYTES));
-        Self { api, brokers, token_requirement, request_memory, cluster: Cluster::default(), shutdown }
+        let handling_memory = HandlingMemory::new(api.settings.fetch.fetch_memory_bytes);
+        Self {
+            api,
+            brokers,
+            token_requirement,
+            request_memory,
+            handling_memory,
+            client_log: ClientLog::default(),
+            cluster: Cluster::default(),
+            shutdown,
+        }
     }
 
     /// What is known about the cluster.

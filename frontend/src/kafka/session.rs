@@ -1,17 +1,22 @@
 //! The state of a connection: its authentication, and what it can use.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use carnax_core::problem::Problem;
-use carnax_kafka::frame::{Request, RequestStart};
+use carnax_kafka::frame::{self, LENGTH_BYTES, Request, RequestStart};
 use carnax_kafka::message::Message;
 use carnax_kafka::message::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use carnax_kafka::message::produce::ProduceRequest;
-use carnax_kafka::message::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use carnax_kafka::{ApiKey, DecodeError, KafkaError};
+use carnax_kafka::message::sasl::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
+use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader};
+use tokio::sync::OwnedSemaphorePermit;
 
+use super::client_log::LOGIN_FAILED;
 use super::cluster::{CONSUMER_PROTOCOL, PRODUCERS_AND_GROUPS};
 use super::connection_state::ConnectionState;
 use super::dispatch::Call;
@@ -19,7 +24,8 @@ use super::frame_reader::Frame;
 use super::groups::last_commits::LastCommits;
 use super::groups::membership::Client;
 use super::groups::offered_members::OfferedMembers;
-use super::reply::{Envelope, Reply};
+use super::memory::{self, Reservation};
+use super::reply::{EncodedResponse, Envelope, Reply};
 use super::server::KafkaServer;
 use super::{produce, sasl};
 use crate::access::Caller;
@@ -44,11 +50,18 @@ pub(super) struct Session {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CloseReason {
     #[error("unsupported request: API {api_key}, version {version}")]
-    Unsupported { api_key: i16, version: i16 },
+    Unknown { api_key: i16, version: i16 },
+    #[error("unsupported request: {} version {version}, supported {} to {}", .api.name(), .api.first_version(), .api.last_version())]
+    Unsupported { api: ApiKey, version: i16 },
+    #[error("unsupported request: {} needs a higher feature level of the cluster", .0.name())]
+    LevelTooLow(ApiKey),
     #[error("invalid {api} request: {error}")]
     Invalid { api: &'static str, error: DecodeError },
     #[error("{0}")]
     Unauthenticated(Problem),
+    /// It was logged already.
+    #[error("login failed")]
+    LoginFailed,
 }
 
 impl Session {
@@ -65,9 +78,9 @@ impl Session {
         }
     }
 
-    /// The name of the client, for logs.
-    pub(super) fn client(&self) -> &str {
-        &self.client
+    /// Logs a failure with the name and the address of the client.
+    pub(super) fn warn(&self, event: &'static str, reason: &dyn Display) {
+        self.server.client_log.warn(event, self.peer, self.state.client(), reason);
     }
 
     /// Notes that a request has arrived while no other one was being handled.
@@ -80,10 +93,16 @@ impl Session {
     /// # Errors
     /// The connection must be closed.
     pub(super) async fn respond(&mut self, frame: Frame) -> Result<Reply, CloseReason> {
-        let Frame { start, rest, memory } = frame;
+        let Frame { start, rest, memory: received } = frame;
+        let Some(start) = start else {
+            // This exchange has no errors: the response is empty, or the connection closes.
+            self.log_in(&rest).await?.map_err(|_| CloseReason::LoginFailed)?;
+            return Ok(Reply::Complete(EncodedResponse::new(vec![Bytes::from_static(&[0; LENGTH_BYTES])])));
+        };
+        self.state.client.get_or_init(|| frame::client_id(rest.clone()).unwrap_or_default());
         let Some(api) = start.supported() else { return self.unsupported(start).await };
         if level_of(api) > 0 && !self.server.cluster().await.may_have_level(level_of(api)) {
-            return self.unsupported(start).await;
+            return Err(CloseReason::LevelTooLow(api));
         }
         self.server.api.metrics.kafka.requests.with_label_values(&[api.name()]).inc();
         let invalid = |error| CloseReason::Invalid { api: api.name(), error };
@@ -91,42 +110,18 @@ impl Session {
         let envelope = Envelope { api, version: request.version, correlation_id: request.correlation_id };
         self.client = request.client_id.unwrap_or_default();
         let body = request.body;
-        match api {
-            ApiKey::ApiVersions => {
-                let ApiVersionsRequest { client_software_name, client_software_version } =
-                    Message::decode(body).map_err(invalid)?;
-                tracing::debug!(client_software_name, client_software_version, "Kafka client connected");
-                return Ok(envelope.reply(&self.api_versions(KafkaError::None).await));
-            }
-            ApiKey::SaslHandshake => {
-                let request = SaslHandshakeRequest::decode(body).map_err(invalid)?;
-                return Ok(envelope.reply(&sasl::handshake(&request)));
-            }
-            ApiKey::SaslAuthenticate => {
-                let request = SaslAuthenticateRequest::decode(body).map_err(invalid)?;
-                let authenticated = sasl::authenticate(&self.server, &request).await;
-                let (response, caller) = authenticated.map_err(CloseReason::Unauthenticated)?;
-                if caller.is_some() {
-                    self.state.set_authenticated();
-                }
-                self.caller = caller;
-                return Ok(envelope.reply(&response));
-            }
-            _ => {}
+        if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
+            return self.open(envelope, body).await.map(Reply::Complete);
         }
-        let server = Arc::clone(&self.server);
+        let server = &self.server;
         let caller =
             server.authenticate_again(self.caller.as_ref()).await.map_err(CloseReason::Unauthenticated)?;
         self.state.set_authenticated();
+        let reservation =
+            server.handling_memory.reserve(memory::estimate(api, &body).map_err(invalid)?).await;
         if api == ApiKey::Produce {
             let request = ProduceRequest::decode(body).map_err(invalid)?;
-            let expects_response = request.acks != 0;
-            let throttle = &self.state.append_throttle;
-            let produced = Box::pin(produce::submit(&server, &caller, throttle, request, memory)).await;
-            return Ok(Box::pin(async move {
-                let response = produced.await;
-                expects_response.then(|| envelope.encode(&response, None))
-            }));
+            return Ok(self.produce(&caller, envelope, request, received, reservation).await);
         }
         let client = Client {
             id: &self.client,
@@ -136,18 +131,90 @@ impl Session {
             offered_members: &self.offered_members,
             last_commits: &self.last_commits,
         };
-        let call = Call { server: &server, caller: &caller, client, hung_up: &self.state.hung_up, envelope };
-        Box::pin(call.respond(body)).await.map_err(invalid)
+        let hung_up = &self.state.hung_up;
+        let call = Call { server, caller: &caller, client, hung_up, reservation: &reservation, envelope };
+        let response = Box::pin(call.respond(body)).await.map_err(invalid)?;
+        Ok(response
+            .map_or(Reply::Abandoned, |response| Reply::Complete(response.with_reservation(reservation))))
+    }
+
+    /// Handles a request that needs no authentication.
+    async fn open(&mut self, envelope: Envelope, body: Reader) -> Result<EncodedResponse, CloseReason> {
+        let invalid = |error| CloseReason::Invalid { api: envelope.api.name(), error };
+        match envelope.api {
+            ApiKey::SaslHandshake => {
+                let request = SaslHandshakeRequest::decode(body).map_err(invalid)?;
+                let response = sasl::handshake(&request);
+                if response.error != KafkaError::None {
+                    let reason = format!("unsupported SASL mechanism {}, expected PLAIN", request.mechanism);
+                    self.warn(LOGIN_FAILED, &reason);
+                } else if envelope.version == 0 {
+                    self.state.expects_bare_credentials.store(true, Ordering::Relaxed);
+                }
+                Ok(envelope.reply(&response))
+            }
+            ApiKey::SaslAuthenticate => {
+                let request = SaslAuthenticateRequest::decode(body).map_err(invalid)?;
+                let error_message = self.log_in(&request.auth_bytes).await?.err();
+                let error =
+                    error_message.as_ref().map_or(KafkaError::None, |_| KafkaError::SaslAuthenticationFailed);
+                Ok(envelope.reply(&SaslAuthenticateResponse { error, error_message }))
+            }
+            _ => {
+                let ApiVersionsRequest { client_software_name, client_software_version } =
+                    Message::decode(body).map_err(invalid)?;
+                tracing::debug!(client_software_name, client_software_version, "Kafka client connected");
+                Ok(envelope.reply(&self.api_versions(KafkaError::None).await))
+            }
+        }
+    }
+
+    /// Replaces the caller. Returns why the credentials are refused, if they are.
+    async fn log_in(&mut self, credentials: &Bytes) -> Result<Result<(), String>, CloseReason> {
+        let caller =
+            sasl::authenticate(&self.server, credentials).await.map_err(CloseReason::Unauthenticated)?;
+        self.caller = caller.as_ref().ok().cloned();
+        match &caller {
+            Ok(_) => self.state.set_authenticated(),
+            Err(reason) => self.warn(LOGIN_FAILED, reason),
+        }
+        Ok(caller.map(drop))
+    }
+
+    async fn produce(
+        &self,
+        caller: &Caller,
+        envelope: Envelope,
+        request: ProduceRequest,
+        received: OwnedSemaphorePermit,
+        reservation: Reservation,
+    ) -> Reply {
+        let expects_response = request.acks != 0;
+        let throttle = &self.state.append_throttle;
+        let submitting = Box::pin(produce::submit(&self.server, caller, throttle, request, received));
+        // A client that has given up sends the records again elsewhere. This copy could follow its later records.
+        let submitted = match expects_response {
+            true => self.state.incoming.unless_closed(submitting).await,
+            false => Some(submitting.await),
+        };
+        let Some(produced) = submitted else { return Reply::Abandoned };
+        Reply::Pending(Box::pin(async move {
+            let response = produced.await;
+            expects_response.then(|| envelope.reply(&response).with_reservation(reservation))
+        }))
     }
 
     /// Clients that are newer than this server learn the supported versions from a response of version 0.
     async fn unsupported(&self, start: RequestStart) -> Result<Reply, CloseReason> {
         let RequestStart { api_key, version, correlation_id } = start;
         if api_key != ApiKey::ApiVersions.key() {
-            return Err(CloseReason::Unsupported { api_key, version });
+            return Err(match ApiKey::from_key(api_key) {
+                Some(api) => CloseReason::Unsupported { api, version },
+                None => CloseReason::Unknown { api_key, version },
+            });
         }
         let envelope = Envelope { api: ApiKey::ApiVersions, version: 0, correlation_id };
-        Ok(envelope.reply(&self.api_versions(KafkaError::UnsupportedVersion).await))
+        Ok(Reply::Complete(envelope.reply(&self.api_versions(KafkaError::UnsupportedVersion).await)))
     }
 
     /// The APIs that the cluster supports, as far as known. A client that needs another one reports which.

@@ -20,7 +20,7 @@ use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
 /// Topics per request whose configuration is in the response.
-pub(super) const CONFIGURATIONS_MAX: usize = 25_000;
+pub(super) const CONFIGURATIONS_MAX: usize = 15_000;
 /// Concurrent commands per request.
 const CONCURRENT_TOPICS: usize = 16;
 
@@ -34,9 +34,8 @@ pub(super) async fn create(
     let count = request.topics.len();
     let topics = request.topics.into_iter().map(async |topic: topics::CreateTopic| {
         let name = topic.name.clone();
-        let created = if count > CONFIGURATIONS_MAX {
-            let reason = format!("too many topics in one request: {count}, limit {CONFIGURATIONS_MAX}");
-            Err(Refusal::new(KafkaError::InvalidRequest, &reason))
+        let created = if let Err(refusal) = check_count(count) {
+            Err(refusal)
         } else if repeated.contains(&name) {
             Err(Refusal::new(KafkaError::InvalidRequest, TOPIC_REPEATED))
         } else {
@@ -56,6 +55,15 @@ pub(super) async fn create(
     });
     let topics = futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).boxed();
     CreateTopicsResponse { topics: topics.collect().await }
+}
+
+/// Checks the number of topics in a request whose response has their configurations.
+pub(super) fn check_count(count: usize) -> Result<(), Refusal> {
+    if count <= CONFIGURATIONS_MAX {
+        return Ok(());
+    }
+    let reason = format!("too many topics in one request: {count}, limit {CONFIGURATIONS_MAX}");
+    Err(Refusal::new(KafkaError::InvalidRequest, &reason))
 }
 
 /// The result for a created topic; `None` if it was only validated.

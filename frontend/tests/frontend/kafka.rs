@@ -7,10 +7,12 @@ mod brokers;
 mod client;
 mod consumer_groups;
 mod fetches;
+mod logins;
 mod metadata;
 mod outages;
 mod quotas;
 mod repeated;
+mod stalled;
 
 use std::time::Duration;
 

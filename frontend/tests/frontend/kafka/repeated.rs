@@ -1,18 +1,20 @@
 //! Goal: a name that is repeated in a request does not multiply the response.
 
 use carnax_core::record::Compression;
+use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
-    ListOffsetsRequest, MetadataRequest,
+    AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest,
+    DeleteTopicsRequest, DescribeConfigsRequest, ListOffsetsRequest, MetadataRequest,
 };
 
-use super::client::{KafkaClient, name, produce};
+use super::client::{KafkaClient, name, produce, text};
 use super::fetches::{batches, fetch_partitions};
 use super::start;
 use crate::frontend::support::batch;
@@ -41,6 +43,15 @@ async fn a_repeated_name_is_read_once() {
     let listed = kafka.call(7, &ListOffsetsRequest::default().with_topics(vec![topic])).await;
     let errors: Vec<i16> = listed.topics[0].partitions.iter().map(|partition| partition.error_code).collect();
     assert_eq!(errors, [INVALID_REQUEST, 0]);
+
+    let resource =
+        |name: &str| DescribeConfigsResource::default().with_resource_type(2).with_resource_name(text(name));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource("t"); 20_000]);
+    let described = kafka.call(4, &request).await.results;
+    assert_eq!((described.len(), described[0].error_code), (1, 0));
+    let request = request.with_resources((0..15_001).map(|number| resource(&number.to_string())).collect());
+    let refused = kafka.call(4, &request).await.results;
+    assert!(refused[0].error_message.as_ref().unwrap().contains("limit 15000"), "{:?}", refused[0]);
     frontend.stop().await;
 }
 
@@ -63,6 +74,10 @@ async fn a_repeated_name_is_not_changed() {
     let topic = DeleteRecordsTopic::default().with_name(name("t")).with_partitions(partitions);
     let trimmed = kafka.call(2, &DeleteRecordsRequest::default().with_topics(vec![topic; 2])).await;
     assert_eq!((trimmed.topics.len(), trimmed.topics[0].partitions[0].error_code), (1, INVALID_REQUEST));
+
+    let resource = AlterConfigsResource::default().with_resource_type(2).with_resource_name(text("t"));
+    let altered = kafka.call(2, &AlterConfigsRequest::default().with_resources(vec![resource; 2])).await;
+    assert_eq!((altered.responses.len(), altered.responses[0].error_code), (1, INVALID_REQUEST));
 
     let deleted = kafka.call(5, &DeleteTopicsRequest::default().with_topic_names(vec![name("t"); 2])).await;
     assert_eq!((deleted.responses.len(), deleted.responses[0].error_code), (1, INVALID_REQUEST));

@@ -1,0 +1,155 @@
+//! Limits the memory of Kafka requests from their decoding until their response is sent. Records are counted elsewhere.
+//!
+//! A request can need a hundred times its encoded size, so it reserves an estimate before it is handled. Once the
+//! response is encoded, its size replaces the estimate. If that is more than is free, other requests wait for longer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use carnax_kafka::message::group_offsets::OffsetFetchRequest;
+use carnax_kafka::message::metadata::MetadataRequest;
+use carnax_kafka::message::{self, Message};
+use carnax_kafka::{ApiKey, DecodeError, DecodedSize, Reader};
+use tokio::sync::{Mutex, watch};
+
+use super::topics::CONFIGURATIONS_MAX;
+use crate::fetch::memory::Demand;
+
+const KIB: usize = 1024;
+/// Requests up to this estimate have memory of their own, so that heartbeats do not wait behind large requests.
+const SMALL_BYTES_MAX: usize = 64 * KIB;
+/// The estimate for a response whose size the request does not show, such as a list of all topics.
+const LISTING_BYTES: usize = 32 * KIB * KIB;
+/// A string is decoded, used as a key, and repeated in the response and in its error message.
+const TEXT_COPIES: usize = 6;
+/// How long a connection keeps memory without using it, if other requests wait for it.
+pub(super) const IDLE_MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The memory for all connections.
+#[derive(Debug)]
+pub(super) struct HandlingMemory {
+    small: Arc<Pool>,
+    large: Arc<Pool>,
+}
+
+#[derive(Debug)]
+struct Pool {
+    total: usize,
+    used: watch::Sender<usize>,
+    /// Held by the request that has waited longest.
+    turn: Mutex<()>,
+    demand: Demand,
+}
+
+/// Reserved memory; released when dropped.
+#[derive(Debug)]
+pub(super) struct Reservation {
+    pool: Arc<Pool>,
+    bytes: usize,
+}
+
+/// The memory that a request and its response need.
+///
+/// # Errors
+/// The request cannot be decoded.
+pub(super) fn estimate(api: ApiKey, body: &Reader) -> Result<usize, DecodeError> {
+    let DecodedSize { elements, text_bytes } = message::measure(api, body.clone())?;
+    let described = (elements * 8 * KIB).min(LISTING_BYTES);
+    let from_cluster = match api {
+        ApiKey::ListGroups | ApiKey::DescribeGroups | ApiKey::ConsumerGroupDescribe => LISTING_BYTES,
+        ApiKey::Metadata if MetadataRequest::decode(body.clone())?.topics.is_none() => LISTING_BYTES,
+        ApiKey::OffsetFetch
+            if OffsetFetchRequest::decode(body.clone())?
+                .groups
+                .iter()
+                .any(|group| group.topics.is_none()) =>
+        {
+            LISTING_BYTES
+        }
+        ApiKey::Metadata | ApiKey::OffsetFetch => described,
+        ApiKey::CreateTopics | ApiKey::DescribeConfigs => elements.min(CONFIGURATIONS_MAX) * 11 * KIB,
+        _ => 0,
+    };
+    Ok(elements * KIB + text_bytes * TEXT_COPIES + from_cluster)
+}
+
+impl HandlingMemory {
+    pub(super) fn new(bytes: u64) -> Self {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        let pool = |total| {
+            let (used, turn, demand) = Default::default();
+            Arc::new(Pool { total, used, turn, demand })
+        };
+        Self { small: pool(bytes / 8), large: pool(bytes - bytes / 8) }
+    }
+
+    /// Waits for memory. A request for more than the total gets all of it.
+    pub(super) async fn reserve(&self, bytes: usize) -> Reservation {
+        let pool = if bytes <= SMALL_BYTES_MAX { &self.small } else { &self.large };
+        let bytes = bytes.min(pool.total);
+        let reserving = async {
+            let _turn = pool.turn.lock().await;
+            let _ = pool.used.subscribe().wait_for(|used| *used <= pool.total - bytes).await;
+            pool.used.send_modify(|used| *used += bytes);
+            Reservation { pool: Arc::clone(pool), bytes }
+        };
+        pool.demand.during(reserving).await
+    }
+
+    /// Returns as soon as a request waits for memory.
+    pub(super) async fn demand_arises(&self) {
+        tokio::select! {
+            biased;
+            () = self.small.demand.arises() => {}
+            () = self.large.demand.arises() => {}
+        }
+    }
+}
+
+impl Reservation {
+    /// Sets the size to that of memory that is already in use, so it does not wait.
+    pub(super) fn resize(&mut self, bytes: usize) {
+        self.pool.used.send_modify(|used| *used = *used - self.bytes + bytes);
+        self.bytes = bytes;
+    }
+
+    /// Returns when [`IDLE_MEMORY_TIMEOUT`] has passed and another request waits for this memory.
+    pub(super) async fn is_wanted(&self) {
+        tokio::time::sleep(IDLE_MEMORY_TIMEOUT).await;
+        self.pool.demand.arises().await;
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn large_requests_take_turns_and_do_not_delay_small_ones() {
+        let memory = HandlingMemory::new(8 << 20);
+        let mut first = memory.reserve(usize::MAX).await;
+        assert!(memory.demand_arises().now_or_never().is_none());
+        let mut second = pin!(memory.reserve(1 << 20));
+        assert!((&mut second).now_or_never().is_none());
+        assert!(memory.demand_arises().now_or_never().is_some());
+        assert!(memory.reserve(SMALL_BYTES_MAX).now_or_never().is_some());
+
+        first.resize(100 << 20);
+        assert!((&mut second).now_or_never().is_none(), "the response is larger than its estimate");
+        first.resize(6 << 20);
+        let second = second.await;
+        assert!(memory.demand_arises().now_or_never().is_none());
+        drop((first, second));
+        assert_eq!(*memory.large.used.borrow(), 0);
+    }
+}
