@@ -146,7 +146,11 @@ async fn alter(
 fn combine(current: &ConfigEntries, changes: Vec<ConfigChange>) -> Result<Changes, Refusal> {
     let mut result = Changes::new();
     for ConfigChange { name, operation, value } in changes {
-        if topic_config::has_no_effect(&name) {
+        // MirrorMaker resets all entries that its source does not set, also in clusters whose level is too low for them.
+        let resets_nothing = operation == ConfigChange::DELETE
+            && !current.contains_key(&name)
+            && TopicConfig::level_of(&name) == Some(12);
+        if resets_nothing || topic_config::has_no_effect(&name) {
             continue;
         }
         let words = || {
@@ -237,6 +241,16 @@ fn unsupported_resource(resource: &ConfigResource) -> Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_entry_of_level_12_is_reset_only_if_it_is_set() {
+        let name = "max.compaction.lag.ms".to_owned();
+        let reset =
+            || vec![ConfigChange { name: name.clone(), operation: ConfigChange::DELETE, value: None }];
+        assert_eq!(combine(&ConfigEntries::new(), reset()).unwrap(), Changes::new());
+        let current = ConfigEntries::from([(name.clone(), "5".to_owned())]);
+        assert_eq!(combine(&current, reset()).unwrap(), Changes::from([(name.clone(), None)]));
+    }
 
     #[test]
     fn words_are_added_to_and_removed_from_lists_only() {
