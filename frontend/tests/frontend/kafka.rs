@@ -3,6 +3,7 @@
 //! metadata node.
 
 mod abandoned;
+mod batches;
 mod brokers;
 mod client;
 mod consumer_groups;
