@@ -1,4 +1,4 @@
-//! Limits log lines about failures that clients cause, and usually repeat in a loop.
+//! Limits log lines about failures that repeat, such as those of a client in a loop or of a background task.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -8,6 +8,21 @@ use tokio::time::Instant;
 
 const PERIOD: Duration = Duration::from_secs(60);
 const LINES_PER_PERIOD: usize = 20;
+
+/// Logs as the macro of `tracing` with the given name does, but at most once a minute from each place in the code.
+///
+/// The lines in between have the level `debug`. The next line counts them in the field `suppressed`.
+#[macro_export]
+macro_rules! log_repeated {
+    ($level:ident, $($line:tt)+) => {{
+        static RATE: ::std::sync::LazyLock<$crate::log_rate::LogRate<()>> =
+            ::std::sync::LazyLock::new(Default::default);
+        match RATE.admit(()) {
+            Some(count) => ::tracing::$level!(suppressed = (count > 0).then_some(count), $($line)+),
+            None => ::tracing::debug!($($line)+),
+        }
+    }};
+}
 
 /// Allows one line per minute for each key, such as the address of a client, and 20 lines in total.
 #[derive(Debug)]

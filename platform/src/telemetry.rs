@@ -10,7 +10,6 @@
 //! Other OpenTelemetry variables (`OTEL_SERVICE_NAME`, `OTEL_TRACES_SAMPLER`, `OTEL_RESOURCE_ATTRIBUTES` etc.) have
 //! their standard meaning.
 
-mod repeated;
 #[cfg(feature = "opentelemetry")]
 mod spans;
 
@@ -22,8 +21,6 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
-
-pub use repeated::RepeatedLine;
 
 const FILTER_VARIABLE: &str = "CARNAX_LOG";
 
