@@ -112,7 +112,8 @@ async fn restore(arguments: RestoreArguments) -> anyhow::Result<()> {
         object_store: carnax_object_store::open(&settings.object_store, &store_settings).await?,
         disk: Disk::Directory(settings.dir.clone()),
     };
-    let restored = carnax_metadata_node::restore(&settings, &components).await.context("restore failed")?;
+    let restored =
+        Box::pin(carnax_metadata_node::restore(&settings, &components)).await.context("restore failed")?;
     let text = match arguments.output {
         Output::Text => restored.to_string(),
         Output::Json => serde_json::to_string(&restored)?,
