@@ -3,10 +3,13 @@
 mod cleanup;
 mod guarantees;
 mod kafka;
+mod offsets;
+mod service;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use cleanup::count_compacted;
+pub(crate) use service::longest_waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -48,6 +51,12 @@ pub(crate) enum Promise {
     ExactlyOnce,
     /// A message becomes one record, in order, and every record has an event.
     Queues,
+    /// Committed offsets never go back without a reset.
+    CommittedOffsets,
+    /// Clients are served in time while a majority of the nodes and one frontend are healthy, and can retry all errors.
+    Service,
+    /// Small appends are moved to the object store in time.
+    Backlog,
 }
 
 impl fmt::Display for Breach {
@@ -65,6 +74,9 @@ impl fmt::Display for Breach {
             Promise::Ownership => "groups",
             Promise::ExactlyOnce => "exactly once",
             Promise::Queues => "queues",
+            Promise::CommittedOffsets => "committed offsets",
+            Promise::Service => "service",
+            Promise::Backlog => "backlog",
         };
         write!(f, "{promise}: {}", self.evidence)
     }
@@ -97,6 +109,8 @@ pub(crate) fn check(history: &History) -> Vec<Breach> {
     cleanup::check_retention(history, &mut breaches);
     check_queues(history, &mut breaches);
     kafka::check(history, &mut breaches);
+    offsets::check(history, &mut breaches);
+    service::check(history, &mut breaches);
     breaches.sort_by_key(|breach| breach.promise);
     breaches
 }

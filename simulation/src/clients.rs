@@ -11,7 +11,8 @@ use carnax::{
 };
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::http::AppendResponse;
-use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord};
+use carnax_core::limits;
+use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord, RecordRefused};
 use carnax_core::time::Timestamp;
 use carnax_platform::entropy::Entropy;
 use carnax_platform::network::Network;
@@ -23,6 +24,7 @@ use crate::scenario::{
     CLUSTER_SETTINGS, FIRST_OUTPUT_PARTITION, FRONTENDS, INPUT, INPUT_PARTITIONS, PARTITIONS,
     RECOVERY_TIMEOUT, TOPICS, topic_partition,
 };
+use crate::streams;
 use crate::world::{SeededEntropy, SimulatedNetwork, SplitMix, faults_end, has_quorum, now};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -71,14 +73,18 @@ pub(crate) async fn retry<T, E: std::fmt::Display>(mut request: impl AsyncFnMut(
 /// Creates the topics and changes the cluster settings, as soon as the cluster works.
 pub(crate) async fn set_up(seed: u64) -> HostResult {
     let client = client(&FRONTENDS, seed)?;
-    for (topic, partitions) in TOPICS {
-        create_topic(&client, topic, partitions, &KEEP_ALL).await;
-    }
+    create_topics(&client).await;
     let settings =
         CLUSTER_SETTINGS.map(|(name, value)| (name.to_owned(), Some(ConfigValue(value.to_owned()))));
     let settings = AlterSettingsRequest { settings: settings.into() };
     retry(async || client.admin().alter_settings(&settings).await).await;
     Ok(())
+}
+
+async fn create_topics(client: &Client) {
+    for (topic, partitions) in TOPICS {
+        create_topic(client, topic, partitions, &KEEP_ALL).await;
+    }
 }
 
 /// Clocks leap by more than the default retention, but the checker needs all records.
@@ -99,17 +105,47 @@ pub(crate) async fn write(seed: u64, recorder: Recorder) -> HostResult {
     while now() < faults_end() {
         let partition = u32::try_from(random.below(u64::from(INPUT_PARTITIONS)))?;
         let values: Vec<Value> = (0..=random.below(3)).map(|_| random.next()).collect();
-        let client = &clients[usize::from(random.chance(500))];
-        let response = client.raw().append(INPUT, PartitionIndex(partition), encode(&values)?).await;
-        recorder.lock().appends.push(Append {
-            parts: [(partition, values)].into(),
-            outcome: append_outcome(partition, response),
-            ended: now(),
-            ..Append::default()
-        });
+        append(&clients[usize::from(random.chance(500))], partition, values, &recorder).await?;
         tokio::time::sleep(random.between(Duration::ZERO, Duration::from_millis(120))).await;
     }
     Ok(())
+}
+
+/// Appends about one value per second to the partition of the event streams, with the default settings of the cluster.
+/// The SDK selects the frontend.
+pub(crate) async fn write_slowly(seed: u64, recorder: Recorder) -> HostResult {
+    let mut random = SplitMix(seed);
+    let client = client(&FRONTENDS, seed)?;
+    create_topics(&client).await;
+    while now() < faults_end() {
+        let started = now();
+        while !append(&client, streams::PARTITION, vec![random.next()], &recorder).await?
+            && now() < faults_end()
+        {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        recorder.served("HTTP writer", started);
+        tokio::time::sleep(random.between(Duration::ZERO, Duration::from_secs(2))).await;
+    }
+    Ok(())
+}
+
+/// Appends to the input once. Returns whether the append was acknowledged.
+async fn append(
+    client: &Client,
+    partition: Partition,
+    values: Vec<Value>,
+    recorder: &Recorder,
+) -> Result<bool, RecordRefused> {
+    let response = client.raw().append(INPUT, PartitionIndex(partition), encode(&values)?).await;
+    let is_acknowledged = response.is_ok();
+    recorder.lock().appends.push(Append {
+        parts: [(partition, values)].into(),
+        outcome: append_outcome(partition, response),
+        ended: now(),
+        ..Append::default()
+    });
+    Ok(is_acknowledged)
 }
 
 /// Fetches from random offsets, most often from the end, until the faults end.
@@ -124,9 +160,10 @@ pub(crate) async fn read(seed: u64, recorder: Recorder) -> HostResult {
         let from = if random.chance(700) { *end } else { random.below(*end + 1) };
         let wait = Duration::from_millis(if random.chance(300) { random.below(2_000) } else { 0 });
         let client = &clients[usize::from(random.chance(500))];
-        if let Ok(fetch) = fetch(client, partition, from, wait).await {
+        let (topic, index) = topic_partition(partition);
+        if let Ok(fetch) = fetch(client, topic, index.0, from, wait).await {
             *end = fetch.next_offset.max(*end);
-            recorder.lock().fetches.push(fetch);
+            recorder.lock().fetches.push(Fetch { partition, ..fetch });
         }
         tokio::time::sleep(random.between(Duration::ZERO, Duration::from_millis(60))).await;
     }
@@ -136,33 +173,29 @@ pub(crate) async fn read(seed: u64, recorder: Recorder) -> HostResult {
 /// Reads all records after the faults have ended.
 pub(crate) async fn read_all(client: &Client, recorder: &Recorder) -> HostResult {
     for partition in 0..PARTITIONS {
-        let records = read_partition(client, partition, recorder).await?;
-        recorder.lock().final_records.insert(partition, records);
+        let (topic, index) = topic_partition(partition);
+        let fetches = read_to_end(client, topic, index.0, may_have_lost_topic(recorder, partition)).await?;
+        let mut history = recorder.lock();
+        let records = fetches.iter().flat_map(|fetch| &fetch.records).copied().collect();
+        history.final_records.insert(partition, records);
+        history.fetches.extend(fetches.into_iter().map(|fetch| Fetch { partition, ..fetch }));
     }
     Ok(())
 }
 
-async fn read_partition(
+/// Fetches a whole partition from the healed cluster.
+pub(crate) async fn read_to_end(
     client: &Client,
-    partition: Partition,
-    recorder: &Recorder,
-) -> Result<Vec<(u64, Value)>, Box<dyn std::error::Error>> {
-    let mut records = Vec::new();
-    let mut from = 0;
-    loop {
-        match fetch(client, partition, from, Duration::ZERO).await {
-            Ok(fetch) => {
-                records.extend(&fetch.records);
-                from = fetch.next_offset;
-                let is_last = fetch.next_offset == fetch.high_watermark;
-                recorder.lock().fetches.push(fetch);
-                if is_last {
-                    return Ok(records);
-                }
-            }
-            Err(error) if error.is(ErrorCode::TopicNotFound) && may_have_lost_topic(recorder, partition) => {
-                return Ok(records);
-            }
+    topic: &str,
+    index: u32,
+    may_be_lost: bool,
+) -> Result<Vec<Fetch>, Box<dyn std::error::Error>> {
+    let mut fetches: Vec<Fetch> = Vec::new();
+    while fetches.last().is_none_or(|last| last.next_offset != last.high_watermark) {
+        let from = fetches.last().map_or(0, |last| last.next_offset);
+        match fetch(client, topic, index, from, Duration::ZERO).await {
+            Ok(fetch) => fetches.push(fetch),
+            Err(error) if error.is(ErrorCode::TopicNotFound) && may_be_lost => break,
             Err(error) if error.retryable() && now() < faults_end() + RECOVERY_TIMEOUT => {
                 tracing::debug!(%error, "fetch failed, retrying");
                 tokio::time::sleep(RETRY_INTERVAL).await;
@@ -170,6 +203,7 @@ async fn read_partition(
             Err(error) => return Err(format!("healed cluster does not serve: {error:?}").into()),
         }
     }
+    Ok(fetches)
 }
 
 /// Whether a restore may have lost the topic of a partition.
@@ -193,15 +227,16 @@ fn append_outcome(partition: Partition, response: Result<AppendResponse, Request
     }
 }
 
+/// The partition of the result is the index in the topic.
 async fn fetch(
     client: &Client,
-    partition: Partition,
+    topic: &str,
+    partition: u32,
     from: u64,
     wait: Duration,
 ) -> Result<Fetch, RequestError> {
     let started = now();
-    let (topic, index) = topic_partition(partition);
-    let request = FetchRequest { wait, ..FetchRequest::new(index, Offset(from)) };
+    let request = FetchRequest { wait, ..FetchRequest::new(PartitionIndex(partition), Offset(from)) };
     let response = client.raw().fetch(topic, &request).await?;
     let records = decode(response.batches).into_iter().filter(|(offset, _)| *offset >= from).collect();
     Ok(Fetch {
@@ -215,12 +250,18 @@ async fn fetch(
     })
 }
 
-pub(crate) fn encode(values: &[Value]) -> Result<Bytes, carnax_core::record::RecordRefused> {
+pub(crate) fn encode(values: &[Value]) -> Result<Bytes, RecordRefused> {
+    encode_padded(values, false)
+}
+
+/// A large batch is uploaded even if the metadata nodes could store the others.
+pub(crate) fn encode_padded(values: &[Value], is_large: bool) -> Result<Bytes, RecordRefused> {
+    let mut padding = is_large.then(|| vec![0; limits::INLINE_SEGMENT_BYTES_MAX]);
     let mut builder = BatchBuilder::new(64 * 1_024);
     for value in values {
-        let value = value.to_be_bytes();
+        let (key, value) = (padding.take(), value.to_be_bytes());
         let timestamp = Timestamp::EPOCH;
-        builder.push(&NewRecord { timestamp, key: None, value: Some(&value), headers: &[] })?;
+        builder.push(&NewRecord { timestamp, key: key.as_deref(), value: Some(&value), headers: &[] })?;
     }
     Ok(builder.build(Compression::None))
 }
@@ -229,6 +270,9 @@ pub(crate) fn encode(values: &[Value]) -> Result<Bytes, carnax_core::record::Rec
 pub(crate) fn decode(mut batches: Bytes) -> Vec<(u64, Value)> {
     let mut records = Vec::new();
     while let Ok(Some(batch)) = Batch::parse_next(&mut batches) {
+        if batch.header().attributes.is_control() {
+            continue;
+        }
         let base = u64::try_from(batch.header().base_offset).unwrap_or(u64::MAX);
         let Ok(decoded) = batch.records() else { continue };
         for record in decoded.flatten() {

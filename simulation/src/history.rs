@@ -1,11 +1,18 @@
 //! What the clients of a simulation sent and received. The checker uses nothing else.
 
+mod kafka;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::time::Timestamp;
+
+pub(crate) use self::kafka::{
+    BatchOutcome, ClassicCommit, ClassicRead, Generation, KafkaBatch, KafkaHistory, OffsetCommit, OffsetRead,
+};
+use crate::world::now;
 
 /// An archive object contains all entries that were applied this long before it was stored.
 const ARCHIVE_DELAY_MAX: Duration = Duration::from_secs(1);
@@ -217,48 +224,37 @@ pub(crate) struct QueueHistory {
     pub(crate) notified: BTreeMap<u32, Vec<Range<u64>>>,
 }
 
-/// What Kafka clients did and saw.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct KafkaHistory {
-    pub(crate) batches: Vec<KafkaBatch>,
-    /// Refusals of the oldest batch of a partition.
-    pub(crate) refused: Vec<String>,
-    /// The values in each partition at the end.
-    pub(crate) stored: BTreeMap<u32, Vec<Value>>,
-    pub(crate) reads: Vec<ClassicRead>,
-    pub(crate) commits: Vec<ClassicCommit>,
-    /// The last generation and partitions of each member.
-    pub(crate) settled: BTreeMap<&'static str, (u32, Vec<u32>)>,
+/// What a client has received that follows a partition from its start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Subscription {
+    /// The index in its topic.
+    pub(crate) partition: u32,
+    pub(crate) delivered: Vec<Delivery>,
+    pub(crate) ended: Duration,
 }
 
-/// A batch of a Kafka producer.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct KafkaBatch {
-    /// A negative number for each connection without idempotence.
-    pub(crate) producer: i64,
-    pub(crate) partition: u32,
-    pub(crate) sequence: i32,
-    pub(crate) values: Vec<Value>,
-    pub(crate) is_acknowledged: bool,
-}
-
-/// The first read of a partition by a classic member in a generation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ClassicRead {
-    pub(crate) partition: u32,
-    pub(crate) generation: u32,
-    pub(crate) member: String,
-    /// The committed offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Delivery {
     pub(crate) offset: u64,
+    pub(crate) value: Value,
     pub(crate) at: Duration,
 }
 
-/// An accepted offset commit of a classic member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ClassicCommit {
-    pub(crate) partition: u32,
-    pub(crate) generation: u32,
-    pub(crate) sent: Duration,
+/// The time from the first attempt of an operation until its success, or until the client gave up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Wait {
+    pub(crate) client: &'static str,
+    pub(crate) from: Duration,
+    pub(crate) duration: Duration,
+}
+
+/// The last measurement of the small appends that the metadata nodes store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Backlog {
+    pub(crate) last_append: Duration,
+    pub(crate) measured: Duration,
+    /// None if no majority has responded.
+    pub(crate) bytes: Option<u64>,
 }
 
 /// The configuration by which the removal of records and objects is checked.
@@ -302,6 +298,12 @@ pub(crate) struct History {
     pub(crate) last_tenure: u64,
     pub(crate) queues: QueueHistory,
     pub(crate) kafka: KafkaHistory,
+    /// Event streams of the input.
+    pub(crate) streams: Vec<Subscription>,
+    /// Whether a majority of the nodes and one frontend were healthy all the time.
+    pub(crate) must_always_serve: bool,
+    pub(crate) waits: Vec<Wait>,
+    pub(crate) backlog: Option<Backlog>,
     /// The number of faults and operations by kind.
     pub(crate) events: BTreeMap<&'static str, u64>,
 }
@@ -359,6 +361,11 @@ pub(crate) struct Recorder(Arc<Mutex<History>>);
 impl Recorder {
     pub(crate) fn lock(&self) -> MutexGuard<'_, History> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that an operation ends now.
+    pub(crate) fn served(&self, client: &'static str, from: Duration) {
+        self.lock().waits.push(Wait { client, from, duration: now() - from });
     }
 
     /// Counts a fault or an operation.

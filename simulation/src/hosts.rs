@@ -14,6 +14,7 @@ use carnax_platform::tls::ClusterTlsSettings;
 use tokio_util::sync::CancellationToken;
 
 use crate::bucket::RemoteStore;
+use crate::kafka::CONSUMER_SESSION_TIMEOUT;
 use crate::queue::RemoteQueues;
 use crate::scenario::{BACKUP_INTERVAL_MS, NODES, Scenario};
 use crate::world::{SeededEntropy, SimulatedClock, SimulatedNetwork};
@@ -40,7 +41,7 @@ pub(crate) struct NodeHost {
 impl NodeHost {
     pub(crate) fn new(name: &'static str, seed: u64, scenario: &Scenario) -> Self {
         let mut backup = BackupSettings::off();
-        if scenario.disks_lost_at.is_some() || scenario.inline.is_some() {
+        if scenario.disks_lost_at.is_some() || scenario.inline.is_some() || scenario.has_backlog() {
             backup.backup = BackupMode::On;
             backup.backup_interval_ms = BACKUP_INTERVAL_MS;
             backup.backup_snapshot_bytes = 4 * scenario.log.snapshot_bytes;
@@ -132,7 +133,7 @@ impl FrontendHost {
             bug,
             roles,
             has_ingest: scenario.operations.has_queues,
-            has_kafka: scenario.kafka_connections > 0,
+            has_kafka: scenario.has_kafka,
         }
     }
 
@@ -143,6 +144,7 @@ impl FrontendHost {
         let kafka_address = self.has_kafka.then(|| format!("{}:9092", self.name));
         settings.kafka.kafka_listen.clone_from(&kafka_address);
         settings.kafka.kafka_advertise = kafka_address;
+        settings.kafka.session_timeout = CONSUMER_SESSION_TIMEOUT;
         settings.access = Some(AccessRule::OpenToTheNetwork);
         settings.tls = plaintext();
         settings.append.linger = (!self.linger.is_zero()).then_some(self.linger);

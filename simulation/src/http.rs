@@ -61,7 +61,7 @@ impl Call {
         host: &str,
         timeout: Duration,
     ) -> Result<T, Failure> {
-        let response = tokio::time::timeout(timeout, self.exchange(host)).await;
+        let response = tokio::time::timeout(timeout, self.exchange(host, 8080)).await;
         let Ok(Ok(response)) = response else { return Err(Failure::Unknown) };
         let end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n").ok_or(Failure::Unknown)?;
         let head = &response[..end];
@@ -74,9 +74,15 @@ impl Call {
         Err(Failure::Rejected(Box::new(problem)))
     }
 
-    async fn exchange(&self, host: &str) -> std::io::Result<Vec<u8>> {
+    /// Sends the request to a metadata node, and returns the whole response.
+    pub(crate) async fn send_to_node(&self, host: &str, timeout: Duration) -> Option<String> {
+        let response = tokio::time::timeout(timeout, self.exchange(host, 7101)).await.ok()?;
+        String::from_utf8(response.ok()?).ok()
+    }
+
+    async fn exchange(&self, host: &str, port: u16) -> std::io::Result<Vec<u8>> {
         let Self { method, path, headers, body } = self;
-        let mut connection = SimulatedNetwork.connect(&format!("{host}:8080")).await?;
+        let mut connection = SimulatedNetwork.connect(&format!("{host}:{port}")).await?;
         let head = format!(
             "{method} {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\
              content-type: application/json\r\ncontent-length: {}\r\n{headers}\r\n",

@@ -4,8 +4,8 @@
 //! ```text
 //! writers, producers, readers,              ┌─ node ×3 (Raft log in memory, loses data without an fsync)
 //! members of a group, standalone ─ frontend ×2 ──┤
-//! consumers, cleanup clients                │   observer: lists the objects that nodes refer to
-//!                                           │   operator: transfers leadership, upgrades
+//! consumers, cleanup clients,               │   observer: lists the objects that nodes refer to
+//! event streams, Kafka clients              │   operator: transfers leadership, upgrades
 //! queue client ── queues (in memory, with faults) ── records from messages, messages from commits
 //!                                           └─ bucket (in memory, with faults)
 //! ```
@@ -14,6 +14,7 @@
 //! history, byte for byte: no real clock and no real random numbers are used. `aws-sdk-s3`, disks and the kernel are
 //! not simulated.
 
+mod backlog;
 mod bucket;
 mod checker;
 mod cleanup;
@@ -26,13 +27,16 @@ mod kafka;
 mod members;
 mod observer;
 mod operator;
+mod process;
 mod producers;
 mod queue;
 mod queue_client;
 mod restore;
 mod run;
 mod scenario;
+mod streams;
 mod world;
 
 pub use counts::Counts;
 pub use run::{Bug, Verdict, run};
+pub use scenario::Feature;

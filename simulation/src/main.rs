@@ -11,7 +11,7 @@ use carnax_frontend::deliberate_bugs::DeliberateBug as FrontendBug;
 use carnax_metadata_state::deliberate_bugs::DeliberateBug as StateBug;
 use carnax_platform::entropy::{Entropy, SystemEntropy};
 use carnax_platform::telemetry::LogSettings;
-use carnax_simulation::{Bug, Counts};
+use carnax_simulation::{Bug, Counts, Feature};
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 
@@ -24,7 +24,7 @@ use clap::builder::PossibleValuesParser;
 )]
 struct Arguments {
     /// Run only this seed, in this process
-    #[arg(long, conflicts_with_all = ["from", "count"])]
+    #[arg(long, conflicts_with_all = ["from", "count", "with"])]
     seed: Option<u64>,
 
     /// First seed [default: random]
@@ -33,7 +33,11 @@ struct Arguments {
 
     /// Number of seeds
     #[arg(long, default_value_t = 10)]
-    count: u64,
+    count: usize,
+
+    /// Skip the seeds without this feature; they do not count
+    #[arg(long, value_name = "FEATURE")]
+    with: Option<Feature>,
 
     /// Start no more seeds after this time, in seconds
     #[arg(long)]
@@ -56,7 +60,7 @@ struct Arguments {
     tally: Option<PathBuf>,
 }
 
-const BUGS: [(&str, Bug); 34] = [
+const BUGS: [(&str, Bug); 38] = [
     ("acknowledge-before-commit", Bug::Frontend(FrontendBug::AcknowledgeBeforeCommit)),
     ("answer-from-old-plan", Bug::Frontend(FrontendBug::AnswerFromOldPlan)),
     ("take-unknown-for-failure", Bug::Frontend(FrontendBug::TakeUnknownForFailure)),
@@ -91,6 +95,10 @@ const BUGS: [(&str, Bug); 34] = [
     ("flush-drops-newer", Bug::State(StateBug::FlushDropsNewer)),
     ("note-before-archive", Bug::State(StateBug::NoteBeforeArchive)),
     ("merge-inline", Bug::State(StateBug::MergeInline)),
+    ("flush-falls-behind", Bug::State(StateBug::FlushFallsBehind)),
+    ("apply-abandoned-commit", Bug::Frontend(FrontendBug::ApplyAbandonedCommit)),
+    ("feed-stays-on-isolated-node", Bug::Frontend(FrontendBug::FeedStaysOnIsolatedNode)),
+    ("stay-broker-when-cut-off", Bug::Frontend(FrontendBug::StayBrokerWhenCutOff)),
 ];
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -117,19 +125,16 @@ fn run_seed(seed: u64, bug: Option<&str>) -> anyhow::Result<ExitCode> {
 #[expect(clippy::print_stdout, reason = "progress and verdicts are the output of this program")]
 fn run_seeds(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let from = arguments.from.unwrap_or_else(|| SystemEntropy.next_u64() >> 1);
-    let end = from.saturating_add(arguments.count);
     let deadline = arguments.seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    let next = AtomicU64::new(from);
+    let seeds = (from..=u64::MAX).filter(|seed| arguments.with.is_none_or(|feature| feature.is_in(*seed)));
+    let seeds = Mutex::new(seeds.take(arguments.count));
     let broken = AtomicU64::new(0);
     let sum = Mutex::new(Counts::default());
     let worker = || -> anyhow::Result<()> {
         while deadline.is_none_or(|deadline| Instant::now() < deadline)
             && (arguments.all || broken.load(Ordering::Relaxed) == 0)
         {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= end {
-                break;
-            }
+            let Some(seed) = seeds.lock().unwrap_or_else(PoisonError::into_inner).next() else { break };
             let output = run_in_new_process(seed, arguments.bug.as_deref())?;
             let text = String::from_utf8_lossy(&output.stdout);
             let mut sum = sum.lock().unwrap_or_else(PoisonError::into_inner);

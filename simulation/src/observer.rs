@@ -15,17 +15,15 @@ use crate::bucket::RemoteStore;
 use crate::history::{LastReference, Recorder};
 use crate::hosts::HostResult;
 use crate::scenario::{INPUT, NODES};
-use crate::world::{START, SimulatedNetwork, SplitMix, faults_end, has_quorum, now};
+use crate::world::{START, SimulatedNetwork, SplitMix, has_quorum, now, settled};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const ROWS_MAX: u32 = 1_000;
-/// The observer stops shortly before the final reads.
-const DURATION_AFTER_FAULTS: Duration = Duration::from_secs(19);
 
 pub(crate) async fn run(seed: u64, recorder: Recorder) -> HostResult {
     let mut random = SplitMix(seed);
     let mut observer = Observer { store: RemoteStore::new()?, page_segments: BTreeMap::new(), recorder };
-    while now() < faults_end() + DURATION_AFTER_FAULTS {
+    while now() < settled() {
         let node = NODES[random.index(NODES.len())];
         let settings = ChannelSettings::default();
         let channel = Channel::new(Arc::new(SimulatedNetwork), &format!("{node}:7001"), &settings)?;

@@ -48,7 +48,7 @@ pub(crate) async fn run(
             object_store: Arc::new(RemoteStore::new()?),
             disk: Disk::Memory(Box::new(disk.clone())),
         };
-        match restore(&settings, &components).await {
+        match Box::pin(restore(&settings, &components)).await {
             Ok(restored) => {
                 tracing::info!(?restored, "restored");
                 first.set_disk(disk);

@@ -1,7 +1,9 @@
 //! Runs one seed and returns the verdict.
 
+mod clients;
 mod faults;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,37 +11,23 @@ use carnax_frontend::deliberate_bugs::DeliberateBug;
 use carnax_metadata_node::MemoryNodeDisk;
 use carnax_metadata_state::{deliberate_bugs, invariant};
 use carnax_object_store::{FaultStore, MemoryStore};
-use futures::future::LocalBoxFuture;
-use tokio::task::JoinSet;
 use turmoil::Sim;
 
 use self::faults::{PendingRecovery, Recovery};
 use crate::bucket::{self, Objects, RecordingStore};
 use crate::checker::{self, Breach};
-use crate::cleanup;
-use crate::clients;
 use crate::counts::Counts;
 use crate::history::{AppendOutcome, CleanupTopic, History, Recorder};
-use crate::hosts::{FrontendHost, HostResult, NodeHost};
-use crate::kafka;
-use crate::members;
-use crate::observer;
-use crate::operator;
-use crate::producers;
-use crate::queue;
-use crate::queue_client;
-use crate::restore;
-use crate::scenario::{
-    FRONTENDS, KAFKA_CONSUMERS, KAFKA_MEMBERS, KAFKA_PRODUCERS, MEMBERS, NODES, PRODUCERS, READERS,
-    RECOVERY_TIMEOUT, Scenario, WRITERS,
-};
+use crate::hosts::{FrontendHost, NodeHost};
+use crate::process::{Process, Program};
+use crate::scenario::{FRONTENDS, NODES, RECOVERY_TIMEOUT, Scenario};
 use crate::world::{self, SeededEntropy, SplitMix};
 
 #[derive(Debug)]
 pub struct Verdict {
     /// The faults and clients of the seed.
     pub scenario: String,
-    /// Event counts and a digest of the history. The same seed gives the same text.
+    /// Event counts, a digest of the history, and the longest waits in an outage. The same seed gives the same text.
     pub summary: String,
     /// Broken promises and other errors.
     pub breaches: Vec<String>,
@@ -52,8 +40,6 @@ const BREACHES_MAX: usize = 5;
 /// After a restore, frontends keep the former incarnation for this time.
 const FRONTEND_RESTART_DELAY: Duration = Duration::from_secs(2);
 const FIRST_FAULT: Duration = Duration::from_secs(4);
-/// The time between the end of the faults and the final reads.
-const FINAL_READ_DELAY: Duration = Duration::from_secs(20);
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy)]
@@ -77,7 +63,7 @@ pub fn run(seed: u64, bug: Option<Bug>) -> anyhow::Result<Verdict> {
         None => None,
     };
     let scenario = Scenario::draw(seed);
-    world::set_faults_end(scenario.faults_end);
+    world::set_faults_end(scenario.faults_end, scenario.settling);
     if let Some(limits) = scenario.inline {
         world::select_quorum_topics(seed);
         deliberate_bugs::lower_inline_offsets_max(limits.offsets);
@@ -100,6 +86,8 @@ pub fn run(seed: u64, bug: Option<Bug>) -> anyhow::Result<Verdict> {
 struct Simulation<'a> {
     scenario: Scenario,
     sim: Sim<'a>,
+    /// The servers that are paused at some time. The others run directly on their hosts, which is faster.
+    processes: BTreeMap<&'static str, Process>,
     nodes: Vec<NodeHost>,
     objects: Objects,
     recorder: Recorder,
@@ -129,6 +117,7 @@ impl Simulation<'_> {
             .build();
         let recorder = Recorder::default();
         recorder.lock().rules = scenario.cleanup_rules();
+        recorder.lock().must_always_serve = scenario.outage.is_some();
         let store = RecordingStore {
             inner: MemoryStore::new(),
             recorder: recorder.clone(),
@@ -145,20 +134,27 @@ impl Simulation<'_> {
             .zip(NODES)
             .map(|(number, name)| NodeHost::new(name, seed.wrapping_add(number), scenario))
             .collect();
+        let mut processes = BTreeMap::new();
+        let mut seeds = SplitMix(seed ^ 0x9_0ce5);
+        let mut add_server = |name: &'static str, program: Program| {
+            if scenario.pauses_any(&[name]) {
+                processes.insert(name, Process::add(&mut sim, name, seeds.next(), program));
+            } else {
+                sim.host(name, program);
+            }
+        };
         for node in nodes.clone() {
-            sim.host(node.name, move || node.clone().run());
+            add_server(node.name, Box::new(move || Box::pin(node.clone().run())));
         }
         for name in FRONTENDS {
             let frontend = FrontendHost::new(name, scenario, bug);
-            sim.host(name, move || frontend.clone().run());
+            add_server(name, Box::new(move || Box::pin(frontend.clone().run())));
         }
-        let mut clients = Clients::default();
-        add_clients(&mut clients, scenario, &nodes, &recorder);
-        add_operations(&mut sim, &mut clients, scenario, &recorder);
-        sim.client("clients", clients.run());
+        clients::add(&mut sim, scenario, &nodes, &recorder);
         Self {
             scenario: scenario.clone(),
             sim,
+            processes,
             nodes,
             objects,
             recorder,
@@ -197,6 +193,9 @@ impl Simulation<'_> {
             if self.sim.step()? {
                 return Ok(());
             }
+            for process in self.processes.values_mut() {
+                process.step(now, self.scenario.tick)?;
+            }
         }
     }
 
@@ -211,116 +210,21 @@ impl Simulation<'_> {
                 Recovery::Restart { host } => !NODES.contains(&host),
                 _ => true,
             });
-            for node in &self.nodes {
-                self.sim.crash(node.name);
+            for node in self.nodes.clone() {
+                self.kill(node.name);
                 node.set_disk(MemoryNodeDisk::default());
             }
         }
         if self.disks == MetadataDisks::Lost && self.recorder.lock().restore.is_some() {
             self.disks = MetadataDisks::Restored;
-            for node in &self.nodes {
-                self.sim.bounce(node.name);
+            for node in NODES {
+                self.restart(node);
             }
             for host in FRONTENDS {
                 let recovery = Recovery::Restart { host };
                 pending.push(PendingRecovery { at: now + FRONTEND_RESTART_DELAY, recovery });
             }
         }
-    }
-}
-
-/// All clients run on one host, because every host makes each step of the simulation slower.
-#[derive(Default)]
-struct Clients(Vec<LocalBoxFuture<'static, HostResult>>);
-
-impl Clients {
-    fn add(&mut self, client: impl Future<Output = HostResult> + 'static) {
-        self.0.push(Box::pin(client));
-    }
-
-    /// Runs until all clients have finished or one has failed.
-    async fn run(self) -> HostResult {
-        let mut running = JoinSet::new();
-        for client in self.0 {
-            running.spawn_local(client);
-        }
-        while let Some(result) = running.join_next().await {
-            result??;
-        }
-        Ok(())
-    }
-}
-
-fn add_clients(clients: &mut Clients, scenario: &Scenario, nodes: &[NodeHost], recorder: &Recorder) {
-    let mut seeds = SplitMix(scenario.seed ^ 0xc11e);
-    for _ in scenario.producers..WRITERS {
-        clients.add(clients::write(seeds.next(), recorder.clone()));
-    }
-    for _ in 0..READERS {
-        clients.add(clients::read(seeds.next(), recorder.clone()));
-    }
-    for name in PRODUCERS.into_iter().take(scenario.producers) {
-        clients.add(producers::run(name, seeds.next(), scenario.key_window, recorder.clone()));
-    }
-    for name in MEMBERS.into_iter().take(scenario.members) {
-        clients.add(members::run_member(name, seeds.next(), recorder.clone()));
-    }
-    for _ in 0..scenario.standalone_consumers {
-        clients.add(members::run_standalone(seeds.next(), recorder.clone()));
-    }
-    clients.add(cleanup::write(seeds.next(), scenario.clone(), recorder.clone()));
-    clients.add(cleanup::read(seeds.next(), recorder.clone()));
-    clients.add(observer::run(seeds.next(), recorder.clone()));
-    if let (Some(lost_at), Some(first)) = (scenario.disks_lost_at, nodes.first()) {
-        let margin = scenario.offset_margin;
-        clients.add(restore::run(seeds.next(), lost_at, margin, first.clone(), recorder.clone()));
-    }
-    clients.add(read_everything(seeds.next(), scenario.has_kafka, recorder.clone()));
-    if scenario.has_kafka {
-        for _ in 0..KAFKA_PRODUCERS {
-            clients.add(kafka::run_producer(seeds.next(), scenario.operations.has_upgrade, recorder.clone()));
-        }
-        for name in KAFKA_MEMBERS {
-            clients.add(kafka::run_member(name, seeds.next(), recorder.clone()));
-        }
-        for name in KAFKA_CONSUMERS.into_iter().take(scenario.consumers) {
-            clients.add(kafka::run_consumer(name, seeds.next(), recorder.clone()));
-        }
-        for number in 1..=scenario.kafka_connections {
-            clients.add(kafka::run_connection(number, seeds.next(), recorder.clone()));
-        }
-    }
-}
-
-/// Reads all records and offsets after the faults have ended.
-async fn read_everything(seed: u64, has_kafka: bool, recorder: Recorder) -> HostResult {
-    tokio::time::sleep(world::faults_end() + FINAL_READ_DELAY).await;
-    let client = clients::client(&FRONTENDS, seed)?;
-    if has_kafka {
-        kafka::read_all(&client, &recorder).await?;
-    }
-    clients::read_all(&client, &recorder).await?;
-    cleanup::read_all(&client, &recorder).await?;
-    members::read_final_offsets(seed, &recorder).await
-}
-
-/// Adds the queues with their client, and the operator.
-fn add_operations(sim: &mut Sim<'_>, clients: &mut Clients, scenario: &Scenario, recorder: &Recorder) {
-    let operations = &scenario.operations;
-    let mut seeds = SplitMix(scenario.seed ^ 0x0be7);
-    if operations.has_queues {
-        let queues =
-            queue::create(&[queue_client::INBOX, queue_client::EVENTS]).expect("the names are valid");
-        let entropy = Arc::new(SeededEntropy::new(seeds.next()));
-        sim.host("queues", move || {
-            let queues = Arc::clone(&queues);
-            let entropy = Arc::clone(&entropy);
-            async move { Ok(queue::run(queues, entropy).await?) }
-        });
-        clients.add(queue_client::run(seeds.next(), recorder.clone()));
-    }
-    if operations.has_transfers || operations.has_upgrade {
-        clients.add(operator::run(seeds.next(), operations.clone(), recorder.clone()));
     }
 }
 
@@ -352,11 +256,23 @@ fn summarize(history: &History) -> String {
         ("messages carried", history.queues.sent.values().map(Vec::len).sum()),
         ("batches of Kafka producers", history.kafka.batches.len()),
         ("partitions read by classic members", history.kafka.reads.len()),
+        (
+            "offsets committed by Kafka clients",
+            history.kafka.offset_commits.iter().filter(|commit| commit.acknowledged.is_some()).count(),
+        ),
+        (
+            "records fetched by Kafka clients",
+            history.kafka.subscriptions.iter().map(|it| it.delivered.len()).sum(),
+        ),
+        ("records streamed", history.streams.iter().map(|stream| stream.delivered.len()).sum()),
+        ("outages", usize::from(history.must_always_serve)),
         ("events told", history.queues.notified.values().map(Vec::len).sum()),
     ];
     let mut counts = Counts::default();
     events.into_iter().for_each(|(event, count)| counts.add(event, count as u64));
     history.events.iter().for_each(|(event, count)| counts.add(event, *count));
     let digest = crc32c::crc32c(format!("{history:?}").as_bytes());
-    format!("{counts}; digest {digest:08x}")
+    let waits = checker::longest_waits(history).into_iter();
+    let waits: String = waits.map(|wait| format!("; {} waited {:.1?}", wait.client, wait.duration)).collect();
+    format!("{counts}; digest {digest:08x}{waits}")
 }

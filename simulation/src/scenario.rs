@@ -4,7 +4,10 @@
 //! et al., "Swarm testing", ISSTA 2012). The order of the random draws must not change: former failures are stored as
 //! seeds.
 
+mod fault;
+mod feature;
 mod operations;
+mod outage;
 
 use std::fmt;
 use std::time::Duration;
@@ -16,12 +19,21 @@ use carnax_object_store::FaultRates;
 use crate::history::{CleanupRules, CleanupTopic, Partition, Retention};
 use crate::world::SplitMix;
 
+pub(crate) use fault::Fault;
+pub use feature::Feature;
 pub(crate) use operations::Operations;
+use outage::Outage;
 
 /// The longest duration of the faults, also used for all small seeds.
 const FAULTS_DURATION_MAX: Duration = Duration::from_secs(40);
+/// Longer than [`WAIT_MAX`], so that a record which an event stream never delivers is overdue at the end.
+const SETTLING: Duration = Duration::from_secs(20);
 /// The maximum time after the faults until the cluster works and everything is read.
 pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The longest wait of a client while a majority of the nodes and one frontend are healthy.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(15);
+/// The time after the last small append in which all of them are moved to the object store.
+pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(90);
 /// The topic that all clients write to, and that groups read.
 pub(crate) const INPUT: &str = TOPICS[0].0;
 pub(crate) const INPUT_PARTITIONS: u32 = TOPICS[0].1;
@@ -63,6 +75,8 @@ const KAFKA_SEEDS: u64 = 8_000_000;
 const CONSUMER_PROTOCOL_SEEDS: u64 = 9_000_000;
 /// From this seed on, topics may have `append.durability=quorum`.
 const QUORUM_SEEDS: u64 = 10_000_000;
+/// From this seed on, there may be pauses, long outages, event streams, and Kafka clients during a restore.
+const OUTAGE_SEEDS: u64 = 12_000_000;
 /// A short `idempotency.window.ms`. Clients retry for less than half of it.
 const KEY_WINDOW: Duration = Duration::from_secs(4);
 const LOG_ENTRIES_KEPT: [u64; 3] = [8, 100, 200_000];
@@ -122,6 +136,8 @@ pub(crate) struct Scenario {
     pub(crate) seed: u64,
     /// When the faults end.
     pub(crate) faults_end: Duration,
+    /// The time between the end of the faults and the final reads.
+    pub(crate) settling: Duration,
     /// The resolution of simulated time.
     pub(crate) tick: Duration,
     pub(crate) latency_max_ms: u64,
@@ -156,12 +172,25 @@ pub(crate) struct Scenario {
     pub(crate) key_window: Option<Duration>,
     /// Whether there are Kafka clients.
     pub(crate) has_kafka: bool,
-    /// Kafka clients in the group of the members.
+    /// Members with Kafka's consumer protocol. They share the group of the other members, if there are any.
     pub(crate) consumers: usize,
-    /// Producers that use Kafka's protocol.
+    /// Kafka producers without idempotence.
     pub(crate) kafka_connections: i64,
     /// Limits of the small appends that the metadata nodes store; `None` if there are none.
     pub(crate) inline: Option<InlineLimits>,
+    /// Whether there are event streams.
+    pub(crate) has_streams: bool,
+    pub(crate) pacing: Pacing,
+    pub(crate) outage: Option<Outage>,
+}
+
+/// The timing of Kafka clients and event streams.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Pacing {
+    /// How long they wait for a response before they close the connection.
+    pub(crate) timeout: Duration,
+    /// Multiplies the time between their requests.
+    pub(crate) slowdown: u32,
 }
 
 /// Small enough to be exceeded.
@@ -175,61 +204,9 @@ pub(crate) struct InlineLimits {
     pub(crate) bytes_per_second: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fault {
-    Partition {
-        from: &'static str,
-        to: &'static str,
-        one_way: bool,
-        duration: Duration,
-    },
-    CrashNode {
-        node: usize,
-        downtime: Duration,
-        /// Writes without an fsync that are on the disk nevertheless.
-        writes_kept: usize,
-    },
-    CrashFrontend {
-        frontend: usize,
-        downtime: Duration,
-    },
-    StepClock {
-        node: usize,
-        millis: i64,
-    },
-    LeapClock {
-        node: usize,
-        duration: Duration,
-    },
-    SlowFsync {
-        node: usize,
-        millis: u64,
-    },
-    /// The node is replaced by a newer version.
-    ReplaceNode {
-        node: usize,
-        downtime: Duration,
-    },
-    /// The node restarts with an empty disk.
-    LoseDisk {
-        node: usize,
-        downtime: Duration,
-    },
-    FillDisk {
-        node: usize,
-        duration: Duration,
-        /// The disk reports free space, but a write fails after this many bytes.
-        unreported_after: Option<usize>,
-    },
-    /// An fsync fails once. The node exits and restarts, without a loss of power.
-    FailFsync {
-        node: usize,
-        downtime: Duration,
-    },
-}
-
 impl Scenario {
-    pub(crate) fn draw(seed: u64) -> Self {
+    /// The part that all seeds have.
+    fn draw_base(seed: u64) -> Self {
         let mut random = SplitMix(seed ^ 0x5ce7_a210);
         let mut below_or_zero =
             |per_mille: u64, bound: u64| if random.chance(per_mille) { random.below(bound) } else { 0 };
@@ -241,9 +218,10 @@ impl Scenario {
             after_per_mille: rate(below_or_zero(400, 40)),
             delay_max: Duration::from_millis(below_or_zero(600, 300)),
         };
-        let mut scenario = Self {
+        Self {
             seed,
             faults_end: FAULTS_DURATION_MAX,
+            settling: SETTLING,
             tick: Duration::from_millis(1),
             latency_max_ms: 2 + below_or_zero(500, 120),
             has_partitions: below_or_zero(600, 2) == 1,
@@ -277,7 +255,14 @@ impl Scenario {
             consumers: 0,
             kafka_connections: 0,
             inline: None,
-        };
+            has_streams: false,
+            pacing: Pacing { timeout: Duration::from_secs(2), slowdown: 1 },
+            outage: None,
+        }
+    }
+
+    pub(crate) fn draw(seed: u64) -> Self {
+        let mut scenario = Self::draw_base(seed);
         if scenario.disks_lost_at.is_some() {
             // The checker does not know which retries and group offsets are valid after a restore.
             scenario.producers = 0;
@@ -302,18 +287,34 @@ impl Scenario {
             let clocks_are_right = !scenario.has_clock_steps && !scenario.has_clock_leaps;
             scenario.key_window = (clocks_are_right && random.chance(700)).then_some(KEY_WINDOW);
         }
-        // The checker does not know which batches and group offsets are valid after a restore.
-        if seed >= KAFKA_SEEDS && scenario.disks_lost_at.is_none() {
+        if seed >= OUTAGE_SEEDS || (seed >= KAFKA_SEEDS && scenario.disks_lost_at.is_none()) {
             scenario.has_kafka = SplitMix(seed ^ 0x6a_f6a).chance(650);
         }
-        if seed >= CONSUMER_PROTOCOL_SEEDS && scenario.has_kafka && scenario.members > 0 {
+        let shares_group = seed >= CONSUMER_PROTOCOL_SEEDS && scenario.members > 0;
+        if scenario.has_kafka && (shares_group || seed >= OUTAGE_SEEDS) {
             scenario.consumers = KAFKA_CONSUMERS.len();
         }
         scenario.scale_planned_times();
         if seed >= QUORUM_SEEDS && !scenario.operations.has_upgrade {
             scenario.add_inline(SplitMix(seed ^ 0x900_12d));
         }
+        if seed >= OUTAGE_SEEDS {
+            let mut random = SplitMix(seed ^ 0x007_a6e);
+            if random.chance(150) {
+                return scenario.into_outage(&mut random);
+            }
+            if random.chance(800) {
+                scenario.settling /= 2;
+            }
+            scenario.has_streams = random.chance(400);
+            scenario.pacing.timeout = random.between(Duration::from_millis(800), Duration::from_secs(4));
+            scenario.add_disruptions(&mut random);
+        }
         scenario
+    }
+
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.outage.is_some_and(|outage| outage.has_backlog)
     }
 
     /// Lets the metadata nodes store small appends in most cases.

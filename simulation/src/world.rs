@@ -14,6 +14,8 @@ use carnax_platform::network::{Connection, Listener, Network};
 use futures::future::BoxFuture;
 use turmoil::net::{TcpListener, TcpStream};
 
+use crate::process;
+
 /// The wall clock time at the start of every simulation.
 pub(crate) const START: Timestamp = Timestamp::from_millis(1_700_000_000_000);
 
@@ -23,7 +25,12 @@ pub(crate) struct SimulatedNetwork;
 
 impl Network for SimulatedNetwork {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
-        Box::pin(async move { Ok(Connection::new(TcpStream::connect(address).await?)) })
+        Box::pin(async move {
+            match process::kernel() {
+                Some(kernel) => kernel.connect(address).await,
+                None => Ok(Connection::new(TcpStream::connect(address).await?)),
+            }
+        })
     }
 
     /// Listens on all addresses of the host. Only the port of `address` is used.
@@ -32,6 +39,9 @@ impl Network for SimulatedNetwork {
             let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
             let port: u16 =
                 port.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, address.to_owned()))?;
+            if let Some(kernel) = process::kernel() {
+                return kernel.listen(port).await;
+            }
             let listener = TcpListener::bind((IpAddr::V4(Ipv4Addr::UNSPECIFIED), port)).await?;
             let listener: Box<dyn Listener> = Box::new(SimulatedListener(listener));
             Ok(listener)
@@ -84,15 +94,22 @@ impl Clock for SimulatedClock {
 }
 
 static FAULTS_END: OnceLock<Duration> = OnceLock::new();
+static SETTLED: OnceLock<Duration> = OnceLock::new();
 
-/// Sets the end of the faults. There is one simulation per process.
-pub(crate) fn set_faults_end(faults_end: Duration) {
+/// Sets the end of the faults, and the time that the cluster gets afterwards. There is one simulation per process.
+pub(crate) fn set_faults_end(faults_end: Duration, settling: Duration) {
     FAULTS_END.get_or_init(|| faults_end);
+    SETTLED.get_or_init(|| faults_end + settling);
 }
 
 /// The time at which all faults end. Clients then finish their work.
 pub(crate) fn faults_end() -> Duration {
     FAULTS_END.get().copied().unwrap_or_default()
+}
+
+/// The time by which the requests that faults have delayed have ended. The final reads are not earlier.
+pub(crate) fn settled() -> Duration {
+    SETTLED.get().copied().unwrap_or_default()
 }
 
 static QUORUM_SEED: OnceLock<u64> = OnceLock::new();
@@ -110,7 +127,7 @@ pub(crate) fn has_quorum(topic: &str) -> bool {
 
 /// The simulated time since the start, the same on all hosts.
 pub(crate) fn now() -> Duration {
-    turmoil::sim_elapsed().unwrap_or_default()
+    turmoil::sim_elapsed().or_else(process::now).unwrap_or_default()
 }
 
 /// The random numbers of a host.

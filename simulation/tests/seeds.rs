@@ -13,6 +13,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 const THREADS: usize = 2;
 /// Random seeds in each run of this test. `.ci/run` runs many more.
 const FRESH_SEEDS: &str = "1";
+/// Seeds in which a deliberate bug may break only other promises than the expected one.
+const OTHER_ERRORS_MAX: usize = 10;
 /// Seeds that have found an error in the past.
 const FORMER_FAILURES: [u64; 9] = [
     1_000,
@@ -45,6 +47,17 @@ const EVENTS: [&str; 13] = [
     "small appends not in the bucket yet",
 ];
 
+/// Features, each with events that must occur in its first seed.
+const FEATURES: [(&str, &[&str]); 5] = [
+    ("pauses", &["pauses"]),
+    ("kafka-restore", &["batches of Kafka producers", "partitions read by classic members"]),
+    ("isolated-node", &["isolated nodes", "records streamed", "offsets committed by Kafka clients"]),
+    ("frontend-without-store", &["frontends without store", "records fetched by Kafka clients"]),
+    ("backlog", &["backlogs"]),
+];
+/// The first seed that can have any feature.
+const FEATURE_SEEDS: u64 = 12_000_000;
+
 /// A deliberate bug, which the checker must find.
 struct Bug {
     name: &'static str,
@@ -53,13 +66,20 @@ struct Bug {
     /// The first of up to 40 seeds. It should find the bug at once, and be fast: see `tick` and `faults_end` in its
     /// output.
     first_seed: u64,
+    /// Only seeds with this feature are run.
+    feature: Option<&'static str>,
 }
 
 const fn bug(name: &'static str, expected: &'static str, first_seed: u64) -> Bug {
-    Bug { name, expected, first_seed }
+    Bug { name, expected, first_seed, feature: None }
 }
 
-const BUGS: [Bug; 33] = [
+/// A bug that a large share of the seeds with a feature find, so that it needs no selected seed.
+const fn bug_with(name: &'static str, expected: &'static str, feature: &'static str) -> Bug {
+    Bug { name, expected, first_seed: FEATURE_SEEDS, feature: Some(feature) }
+}
+
+const BUGS: [Bug; 37] = [
     // In the metadata nodes.
     bug("forget-duplicates", "the state", 10_000_003),
     bug("skip-from-check", "exactly once", 2_000_034),
@@ -77,14 +97,18 @@ const BUGS: [Bug; 33] = [
     bug("leave-purge-undone", "the simulation did not end: healed cluster does not serve", 6_000_002),
     bug("accept-late-keys", "P5", 7_000_221),
     bug("rewrite-timestamps", "timestamps", 10_000_041),
-    bug("accept-batch-gaps", "P5", 8_005_939),
-    bug("forget-batches", "the state", 8_025_532),
-    bug("keep-generation", "groups", 8_002_765),
+    bug_with("accept-batch-gaps", "P5", "kafka"),
+    bug_with("forget-batches", "the state", "kafka"),
+    bug_with("keep-generation", "groups", "kafka"),
     bug("forget-inline", "the state", 10_000_003),
     bug("flush-drops-newer", "P1", 10_000_003),
     bug("merge-inline", "the state", 10_000_003),
     bug("note-before-archive", "P1", 10_000_167),
+    bug_with("flush-falls-behind", "backlog", "backlog"),
     // In the frontends and in maintenance.
+    bug_with("apply-abandoned-commit", "committed offsets", "paused-frontend"),
+    bug_with("feed-stays-on-isolated-node", "service: event stream", "isolated-node"),
+    bug_with("stay-broker-when-cut-off", "service: Kafka producer", "frontend-without-store"),
     bug("acknowledge-before-commit", "P1", 2_000_031),
     bug("answer-from-old-plan", "P3", 10_000_026),
     bug("take-unknown-for-failure", "P", 2_000_024),
@@ -161,11 +185,37 @@ fn selected_seeds_keep_all_promises_contain_all_events_and_repeat_byte_for_byte(
 }
 
 #[test]
+fn seeds_with_features_keep_all_promises_and_pauses_repeat_byte_for_byte() {
+    for_each(&FEATURES, |(feature, events)| {
+        let run = || simulate(&["--from", &FEATURE_SEEDS.to_string(), "--count", "1", "--with", feature]);
+        let output = run();
+        assert!(output.status.success(), "{}", text(&output));
+        for event in *events {
+            assert!(count(&text(&output), event) > 0, "no {event}: {}", text(&output));
+        }
+        // Paused servers have runtimes of their own.
+        if *feature == "pauses" {
+            assert_eq!(text(&output), text(&run()));
+        }
+    });
+}
+
+#[test]
 fn deliberate_bugs_are_found() {
-    for_each(&BUGS, |Bug { name, expected, first_seed }| {
-        let output = simulate(&["--from", &first_seed.to_string(), "--count", "40", "--bug", name]);
-        assert!(!output.status.success(), "{name} was not found:\n{}", text(&output));
-        let is_expected = expected.is_empty() || text(&output).contains(&format!("BROKEN {expected}"));
-        assert!(is_expected, "{name}, expected {expected}:\n{}", text(&output));
+    for_each(&BUGS, |Bug { name, expected, first_seed, feature }| {
+        let mut from = *first_seed;
+        for _ in 0..OTHER_ERRORS_MAX {
+            let first = from.to_string();
+            let mut arguments = vec!["--from", &first, "--count", "40", "--bug", name];
+            arguments.extend(feature.iter().flat_map(|feature| ["--with", *feature]));
+            let output = text(&simulate(&arguments));
+            let broken = output.lines().find_map(|line| line.split_once(" broke a promise; "));
+            let (seed, _) = broken.unwrap_or_else(|| panic!("{name} was not found:\n{output}"));
+            if expected.is_empty() || output.contains(&format!("BROKEN {expected}")) {
+                return;
+            }
+            from = seed.trim_start_matches("seed ").parse::<u64>().unwrap() + 1;
+        }
+        panic!("{name} was found before seed {from}, but never as {expected}");
     });
 }

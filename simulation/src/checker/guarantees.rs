@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Breach, Promise, acknowledged_parts, final_records};
+use super::{Breach, Promise, acknowledged_parts, final_records, lost_at};
 use crate::history::{
     Append, AppendOutcome, Attempt, AttemptResponse, History, Identity, Output, Partition, Tenure, Value,
 };
+use crate::kafka::CONSUMER_SESSION_TIMEOUT;
 
 /// P4: all values of a unit are stored, or none.
 pub(super) fn check_complete_units(history: &History, breaches: &mut Vec<Breach>) {
@@ -154,7 +155,12 @@ pub(super) fn check_sequences(history: &History, breaches: &mut Vec<Breach>) {
 pub(super) fn check_ownership(history: &History, breaches: &mut Vec<Breach>) {
     let mut add = |evidence| breaches.push(Breach { promise: Promise::Ownership, evidence });
     let mut tenures: BTreeMap<Partition, Vec<&Tenure>> = BTreeMap::new();
-    for tenure in &history.tenures {
+    // A restored cluster does not know the last assignments, which members use until their sessions end.
+    let lost_at = lost_at(history);
+    let spans_restore = |tenure: &Tenure| {
+        lost_at < tenure.until && tenure.from < lost_at.saturating_add(CONSUMER_SESSION_TIMEOUT)
+    };
+    for tenure in history.tenures.iter().filter(|tenure| !spans_restore(tenure)) {
         tenures.entry(tenure.partition).or_default().push(tenure);
     }
     for tenures in tenures.values_mut() {

@@ -1,5 +1,7 @@
 //! Goal: the checker accepts a correct history and reports the right promise for each incorrect one.
 
+mod kafka;
+
 use super::{Promise, check};
 use crate::history::{
     Append, AppendOutcome, Attempt, AttemptResponse, Fetch, History, Identity, MemberCommit, Output,

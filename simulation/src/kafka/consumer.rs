@@ -1,57 +1,79 @@
-//! Members that use Kafka's consumer protocol, in the group of the HTTP clients. One of them is static.
+//! Members that use Kafka's consumer protocol (KIP-848), in the group of the HTTP clients or in their own. One of them is
+//! static.
 
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::{
-    CommitOffsets, CommittedNow, FetchOffsets, Heartbeat, JoinGroup, KafkaHeartbeat, KafkaJoin, LeaveGroup,
-    MemberAssignment, OffsetCommit,
-};
-use carnax_core::name::{GroupName, InstanceId, MemberId};
-use carnax_core::problem::Problem;
+use carnax_kafka::KafkaError;
+use carnax_kafka::message::consumer_group::{ConsumerGroupHeartbeatRequest, TopicIdPartitions};
 
-use super::{Metadata, is_temporary, pause};
+use super::brokers::Brokers;
+use super::offsets;
+use super::requests::groups::{Caller, ConsumerHeartbeat, Group};
+use super::wire::Failure;
+use crate::clients;
 use crate::history::{MemberCommit, Partition, Recorder};
 use crate::hosts::HostResult;
-use crate::members::{GROUP, Ownership};
-use crate::scenario::{INPUT, KAFKA_CONSUMERS};
-use crate::world::{SplitMix, faults_end, now};
+use crate::members::{self, Ownership};
+use crate::scenario::{FRONTENDS, INPUT, INPUT_PARTITIONS, KAFKA_CONSUMERS, Pacing};
+use crate::world::{faults_end, now};
 
-const SESSION_TIMEOUT_MILLIS: u64 = 3_000;
-const REBALANCE_TIMEOUT_MILLIS: u64 = 4_000;
+/// `--kafka-session-ms`
+pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const OWN_GROUP: Group = Group { name: "consumers", topic: INPUT, partitions: INPUT_PARTITIONS };
+const SHARED_GROUP: Group = Group { name: members::GROUP, ..OWN_GROUP };
 const HEARTBEAT_INTERVAL_MILLIS: u64 = 400;
 
 /// Joins the group again and again until the faults end.
-pub(crate) async fn run(name: &'static str, seed: u64, recorder: Recorder) -> HostResult {
-    let mut random = SplitMix(seed);
-    let instance = (name == KAFKA_CONSUMERS[0]).then(|| name.parse().expect("a valid instance id"));
+pub(crate) async fn run(
+    name: &'static str,
+    shares_group: bool,
+    seed: u64,
+    pacing: Pacing,
+    recorder: Recorder,
+) -> HostResult {
+    let client = clients::client(&FRONTENDS, seed)?;
+    clients::create_topic(&client, INPUT, INPUT_PARTITIONS, &clients::KEEP_ALL).await;
+    let mut brokers = Brokers::new(seed, pacing, recorder.clone());
     while now() < faults_end() {
-        let id = format!("{name}-{:x}", random.next()).parse().expect("a valid member id");
-        let partitions = Ownership::new(recorder.clone());
-        let metadata = Metadata::new()?;
-        let random = SplitMix(random.next());
-        let mut consumer =
-            Consumer { id, instance: instance.clone(), epoch: 0, topic: None, partitions, metadata, random };
-        if let Err(problem) = consumer.run_session().await {
-            tracing::debug!(%problem, name, "consumer stopped");
+        let mut consumer = Consumer {
+            group: if shares_group { SHARED_GROUP } else { OWN_GROUP },
+            id: format!("{name}-{:x}", brokers.random.next()),
+            instance: (name == KAFKA_CONSUMERS[0]).then_some(name),
+            epoch: ConsumerGroupHeartbeatRequest::JOIN,
+            assigned: Vec::new(),
+            unsent: Unsent::Everything,
+            partitions: Ownership::new(recorder.clone()),
+            brokers: &mut brokers,
+        };
+        if let Err(failure) = consumer.run_session().await {
+            tracing::debug!(?failure, name, "consumer stopped");
         }
         consumer.partitions.release_except(&[]);
-        pause(&mut consumer.random, SESSION_TIMEOUT_MILLIS).await;
+        brokers.disconnect();
+        tokio::time::sleep(brokers.random.between(Duration::ZERO, SESSION_TIMEOUT)).await;
     }
     Ok(())
 }
 
-struct Consumer {
-    id: MemberId,
-    instance: Option<InstanceId>,
+struct Consumer<'a> {
+    group: Group,
+    id: String,
+    instance: Option<&'static str>,
     /// The epoch of its assignment.
-    epoch: u32,
-    /// The topic, once it has partitions of it.
-    topic: Option<TopicId>,
+    epoch: i32,
+    assigned: Vec<TopicIdPartitions>,
+    unsent: Unsent,
     partitions: Ownership,
-    metadata: Metadata,
-    random: SplitMix,
+    brokers: &'a mut Brokers,
+}
+
+/// What the next heartbeat must contain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Unsent {
+    Nothing,
+    Partitions,
+    /// At the start, and after a failure.
+    Everything,
 }
 
 /// A partition as the consumer saw it at some time.
@@ -59,25 +81,26 @@ struct Consumer {
 struct Seen {
     partition: Partition,
     tenure: u64,
-    epoch: u32,
+    epoch: i32,
 }
 
-impl Consumer {
+impl Consumer<'_> {
     /// Runs until the member leaves, crashes or is expelled, or the faults end.
-    async fn run_session(&mut self) -> Result<(), Problem> {
-        self.join().await?;
-        let mut has_changed = true;
+    async fn run_session(&mut self) -> Result<(), Failure> {
+        self.heartbeat().await?;
         while now() < faults_end() {
             let seen = self.choose();
-            match self.random.below(100) {
+            match self.brokers.random.below(100) {
                 // A crash.
                 0 => return Ok(()),
-                1..4 => return self.leave().await,
+                1..4 => break,
                 // A pause, after which the member continues with its former partitions.
-                4 => pause(&mut self.random, SESSION_TIMEOUT_MILLIS * 2).await,
-                _ => pause(&mut self.random, HEARTBEAT_INTERVAL_MILLIS).await,
+                4 => {
+                    tokio::time::sleep(self.brokers.random.between(Duration::ZERO, SESSION_TIMEOUT * 2)).await
+                }
+                _ => self.brokers.idle(HEARTBEAT_INTERVAL_MILLIS).await,
             }
-            has_changed = self.heartbeat(has_changed).await?;
+            self.heartbeat().await?;
             // The partition may have been released since it was chosen.
             if let Some(seen) = seen {
                 self.commit(seen).await?;
@@ -87,121 +110,69 @@ impl Consumer {
     }
 
     fn choose(&mut self) -> Option<Seen> {
-        let index = self.random.index(2 * self.partitions.owned.len());
+        let index = self.brokers.random.index(2 * self.partitions.owned.len());
         let (partition, owned) = self.partitions.owned.iter().nth(index)?;
         Some(Seen { partition: *partition, tenure: owned.tenure, epoch: self.epoch })
     }
 
-    async fn join(&mut self) -> Result<(), Problem> {
-        let kafka = KafkaJoin {
-            instance: self.instance.clone(),
-            rebalance_timeout_millis: Some(REBALANCE_TIMEOUT_MILLIS),
-            ..KafkaJoin::default()
-        };
-        let request = JoinGroup {
-            group: group(),
-            member: self.id.clone(),
-            client: String::new(),
-            topics: vec![INPUT.parse().expect("a valid name")],
-            patterns: Vec::new(),
-            assignor: None,
-            session_timeout_millis: SESSION_TIMEOUT_MILLIS,
-            kafka: Some(kafka),
-        };
-        while now() < faults_end() {
-            let sent = now();
-            match self.metadata.call(request.clone()).await {
-                Ok(assignment) => {
-                    self.adopt(sent, &assignment);
-                    return Ok(());
-                }
-                // The former process of the static member has crashed.
-                Err(problem) if is_temporary(&problem) || problem.code == ErrorCode::InstanceFenced => {
-                    pause(&mut self.random, 500).await;
-                }
-                Err(problem) => return Err(problem),
+    /// Joins, or stays a member, and adopts the assignment.
+    async fn heartbeat(&mut self) -> Result<(), Failure> {
+        let request = self.group.consumer_heartbeat(ConsumerHeartbeat {
+            caller: Caller { member: &self.id, generation: self.epoch },
+            instance: self.instance,
+            is_full: self.unsent == Unsent::Everything,
+            owned: (self.unsent != Unsent::Nothing).then_some(self.assigned.as_slice()),
+        });
+        let sent = now();
+        let response = match self.brokers.ask_coordinator(self.group, request).await {
+            Ok(response) => response,
+            // The instance id is in use if the former process of the static member has crashed.
+            Err(failure) if failure.is_temporary() || failure.is(KafkaError::UnreleasedInstanceId) => {
+                self.unsent = Unsent::Everything;
+                return Ok(());
             }
+            Err(failure) => return Err(failure),
+        };
+        self.epoch = response.epoch;
+        self.unsent = if response.partitions.is_some() { Unsent::Partitions } else { Unsent::Nothing };
+        if let Some(assigned) = response.partitions {
+            self.assigned = assigned;
         }
+        let assigned = self.assigned.iter().flat_map(|topic| &topic.partitions);
+        self.partitions.adopt(assigned.map(|index| index.cast_unsigned()).collect(), sent + SESSION_TIMEOUT);
         Ok(())
     }
 
-    /// Names the owned partitions if they have changed. Returns whether the assignment is a new one.
-    async fn heartbeat(&mut self, names_owned: bool) -> Result<bool, Problem> {
-        let on = |partition: &Partition| {
-            Some(TopicPartition { topic: self.topic?, partition: PartitionIndex(*partition) })
-        };
-        let owned = names_owned.then(|| self.partitions.owned.keys().filter_map(on).collect());
-        let request = Heartbeat {
-            group: group(),
-            member: self.id.clone(),
-            epoch: self.epoch,
-            assignment_epoch: self.epoch.into(),
-            kafka: Some(KafkaHeartbeat { owned }),
-        };
+    /// Commits the next offset. In the shared group it is the current one, because offsets there belong to outputs.
+    async fn commit(&mut self, seen: Seen) -> Result<(), Failure> {
+        let Seen { partition, epoch, .. } = seen;
+        let Ok(committed) = offsets::fetch(self.brokers, self.group).await else { return Ok(()) };
+        let offset = committed.get(&partition).copied().unwrap_or(0) + u64::from(self.group == OWN_GROUP);
+        let caller = Caller { member: &self.id, generation: epoch };
         let sent = now();
-        match self.metadata.call(request).await {
-            Ok(assignment) => Ok(self.adopt(sent, &assignment)),
-            Err(problem) if is_temporary(&problem) => Ok(names_owned),
-            Err(problem) => Err(problem),
-        }
-    }
-
-    fn adopt(&mut self, sent: Duration, assignment: &MemberAssignment) -> bool {
-        let input = assignment.partitions.iter().find(|topic| topic.topic.as_str() == INPUT);
-        self.topic = input.map(|topic| topic.topic_id).or(self.topic);
-        let partitions = input.map_or(&[][..], |topic| &topic.partitions);
-        let session_end = sent + Duration::from_millis(assignment.session_timeout_millis);
-        self.partitions.adopt(partitions.iter().map(|partition| partition.0).collect(), session_end);
-        let before = self.epoch;
-        self.epoch = u32::try_from(assignment.assignment_epoch).unwrap_or(u32::MAX);
-        self.epoch != before
-    }
-
-    /// Commits the current offset again.
-    async fn commit(&mut self, seen: Seen) -> Result<(), Problem> {
-        let Some(topic) = self.topic else { return Ok(()) };
-        let query = FetchOffsets { group: group(), topics: Vec::new(), after: None, limit: 100 };
-        let Ok(page) = self.metadata.call(query).await else { return Ok(()) };
-        let on = TopicPartition { topic, partition: PartitionIndex(seen.partition) };
-        let offset = page.offsets.iter().find(|row| row.on == on).and_then(|row| row.offset);
-        let from = offset.map_or(CommittedNow::Nothing, CommittedNow::Offset);
-        let request = CommitOffsets {
-            group: group(),
-            member: Some((self.id.clone(), seen.epoch)),
-            instance: None,
-            number: None,
-            only_if_empty: false,
-            past_end: true,
-            offsets: vec![OffsetCommit { on, offset, from, metadata: String::new() }],
-        };
-        let sent = now();
-        match self.metadata.call(request).await {
-            Ok(_) => {
+        match offsets::commit(self.brokers, self.group, caller, vec![(partition, offset)]).await {
+            Ok(()) => {
                 // It may have received the same partition again after its session had ended.
-                let Seen { partition, .. } = seen;
                 let tenure = self.partitions.owned.get(&partition).map_or(seen.tenure, |owned| owned.tenure);
                 let commit = MemberCommit { partition, tenure, sent, acknowledged: now() };
                 self.partitions.recorder.lock().member_commits.push(commit);
+                self.partitions.recorder.count("commits with the consumer protocol");
                 Ok(())
             }
-            Err(problem) if is_temporary(&problem) => Ok(()),
-            Err(problem) if matches!(problem.code, ErrorCode::NotOwner | ErrorCode::ConditionFailed) => {
-                Ok(())
-            }
-            Err(problem) => Err(problem),
+            Err(failure) if failure.is_temporary() || failure.is(KafkaError::StaleMemberEpoch) => Ok(()),
+            Err(failure) => Err(failure),
         }
     }
 
-    async fn leave(&mut self) -> Result<(), Problem> {
+    /// If the request fails, the session times out.
+    async fn leave(&mut self) -> Result<(), Failure> {
         self.partitions.release_except(&[]);
-        let returns = self.instance.is_some() && self.random.chance(700);
-        let (group, member) = (group(), self.id.clone());
-        // If the request fails, the session times out.
-        let _ = self.metadata.call(LeaveGroup { group, member, epoch: None, instance: None, returns }).await;
-        Ok(())
+        let generation = match self.instance.is_some() && self.brokers.random.chance(700) {
+            true => ConsumerGroupHeartbeatRequest::LEAVE_FOR_RESTART,
+            false => ConsumerGroupHeartbeatRequest::LEAVE,
+        };
+        let caller = Caller { member: &self.id, generation };
+        let heartbeat = ConsumerHeartbeat { caller, instance: self.instance, is_full: false, owned: None };
+        self.brokers.ask_coordinator(self.group, self.group.consumer_heartbeat(heartbeat)).await.map(drop)
     }
-}
-
-fn group() -> GroupName {
-    GROUP.parse().expect("a valid name")
 }

@@ -26,6 +26,14 @@ pub(super) enum Recovery {
     Restart {
         host: &'static str,
     },
+    /// Repairs the links of a host to others.
+    Reconnect {
+        host: &'static str,
+        others: Vec<&'static str>,
+    },
+    Resume {
+        host: &'static str,
+    },
     CorrectClock {
         node: usize,
     },
@@ -104,6 +112,22 @@ impl Simulation<'_> {
                 self.nodes[node].disk().raft.fail_fsync();
                 ("failed fsyncs", Some((downtime, Recovery::RestartProcess { node })))
             }
+            Fault::Pause { host, duration } => {
+                if !self.set_paused(host, true) {
+                    return;
+                }
+                ("pauses", Some((duration, Recovery::Resume { host })))
+            }
+            Fault::IsolateNode { node, from_all, duration } => {
+                let others = FRONTENDS.into_iter().chain(["bucket"]).filter(|_| from_all).chain(NODES);
+                ("isolated nodes", Some((duration, self.cut_off(NODES[node], others))))
+            }
+            Fault::CutOffFromStore { frontend, duration } => {
+                ("frontends without store", Some((duration, self.cut_off(FRONTENDS[frontend], ["bucket"]))))
+            }
+            Fault::CutOffFromNodes { frontend, duration } => {
+                ("frontends without nodes", Some((duration, self.cut_off(FRONTENDS[frontend], NODES))))
+            }
         };
         self.recorder.count(event);
         pending.extend(recovery.map(|(after, recovery)| PendingRecovery { at: now + after, recovery }));
@@ -112,9 +136,35 @@ impl Simulation<'_> {
     /// Crashes a host and returns its recovery. Returns `None` if the host is not running.
     fn crash(&mut self, host: &'static str) -> Option<Recovery> {
         self.sim.is_host_running(host).then(|| {
-            self.sim.crash(host);
+            self.kill(host);
             Recovery::Restart { host }
         })
+    }
+
+    /// Cuts the links of a host to others, and returns its recovery.
+    fn cut_off(&self, host: &'static str, others: impl IntoIterator<Item = &'static str>) -> Recovery {
+        let others: Vec<_> = others.into_iter().filter(|other| *other != host).collect();
+        others.iter().for_each(|other| self.sim.partition(host, *other));
+        Recovery::Reconnect { host, others }
+    }
+
+    /// Returns whether this has changed anything.
+    fn set_paused(&mut self, host: &str, is_paused: bool) -> bool {
+        self.processes.get_mut(host).is_some_and(|process| process.set_paused(is_paused))
+    }
+
+    pub(super) fn kill(&mut self, host: &'static str) {
+        if let Some(process) = self.processes.get_mut(host) {
+            process.kill();
+        }
+        self.sim.crash(host);
+    }
+
+    pub(super) fn restart(&mut self, host: &'static str) {
+        if let Some(process) = self.processes.get_mut(host) {
+            process.start(self.sim.elapsed());
+        }
+        self.sim.bounce(host);
     }
 
     pub(super) fn recover_from_all(&mut self, pending: &mut Vec<PendingRecovery>) {
@@ -132,18 +182,24 @@ impl Simulation<'_> {
         match recovery {
             Recovery::CorrectClock { node } => self.nodes[*node].clock.set_skew(0),
             Recovery::RepairLink { from, to } => self.sim.repair(*from, *to),
-            Recovery::Restart { host } => self.sim.bounce(*host),
+            Recovery::Reconnect { host, others } => {
+                others.iter().for_each(|other| self.sim.repair(*host, *other));
+            }
+            Recovery::Restart { host } => self.restart(host),
+            Recovery::Resume { host } => {
+                self.set_paused(host, false);
+            }
             Recovery::FreeDisk { node } => {
                 self.nodes[*node].disk().set_space(Space { free: DISK_BYTES, total: DISK_BYTES });
             }
             Recovery::RestartProcess { node } => {
-                self.sim.crash(NODES[*node]);
-                self.sim.bounce(NODES[*node]);
+                self.kill(NODES[*node]);
+                self.restart(NODES[*node]);
             }
             Recovery::FreeDiskAndRestart { node } => {
-                self.sim.crash(NODES[*node]);
+                self.kill(NODES[*node]);
                 self.nodes[*node].disk().raft.crash(0);
-                self.sim.bounce(NODES[*node]);
+                self.restart(NODES[*node]);
             }
         }
     }

@@ -86,6 +86,6 @@ impl Operations {
 }
 
 /// A duration between two numbers of seconds.
-fn seconds(random: &mut SplitMix, from: u64, to: u64) -> Duration {
+pub(super) fn seconds(random: &mut SplitMix, from: u64, to: u64) -> Duration {
     random.between(Duration::from_secs(from), Duration::from_secs(to))
 }

@@ -1,0 +1,148 @@
+//! The connections of a client, and its knowledge of leaders and coordinators.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use carnax_platform::network::{Connection, Network};
+
+use super::requests::{self, groups::Group};
+use super::wire::{Failure, Request};
+use crate::history::Recorder;
+use crate::scenario::{FRONTENDS, Pacing};
+use crate::world::{SimulatedNetwork, SplitMix, now};
+
+/// The delay after a failure. It exceeds the latency of the network, so that the end of a connection reaches its frontend
+/// before the next request reaches the other one.
+const RETRY_BACKOFF: Duration = Duration::from_millis(150);
+
+/// After a temporary failure of one frontend, the client asks the other one where to go.
+pub(super) struct Brokers {
+    pub(super) random: SplitMix,
+    pub(super) pacing: Pacing,
+    pub(super) recorder: Recorder,
+    /// By host.
+    connections: BTreeMap<String, Connection>,
+    /// The host for requests that any broker answers.
+    bootstrap: &'static str,
+    /// Hosts by partition.
+    leaders: BTreeMap<u32, String>,
+    coordinator: Option<String>,
+}
+
+impl Brokers {
+    pub(super) fn new(seed: u64, pacing: Pacing, recorder: Recorder) -> Self {
+        let mut random = SplitMix(seed);
+        let bootstrap = FRONTENDS[random.index(FRONTENDS.len())];
+        let (connections, leaders) = Default::default();
+        Self { random, pacing, recorder, connections, bootstrap, leaders, coordinator: None }
+    }
+
+    pub(super) fn starting_at(self, bootstrap: &'static str) -> Self {
+        Self { bootstrap, ..self }
+    }
+
+    /// Waits between two actions of the client.
+    pub(super) async fn idle(&mut self, millis_max: u64) {
+        let max = Duration::from_millis(millis_max) * self.pacing.slowdown;
+        tokio::time::sleep(self.random.between(Duration::ZERO, max)).await;
+    }
+
+    /// Closes all connections, as a crash of the client does.
+    pub(super) fn disconnect(&mut self) {
+        self.connections.clear();
+    }
+
+    pub(super) async fn ask_any<T>(&mut self, request: Request<T>) -> Result<T, Failure> {
+        self.exchange(self.bootstrap, &[request]).await.remove(0)
+    }
+
+    /// Sends requests to the leader of a partition, without waiting in between. Returns a result for each.
+    pub(super) async fn send_to_leader<T>(
+        &mut self,
+        partition: u32,
+        requests: &[Request<T>],
+    ) -> Vec<Result<T, Failure>> {
+        if !self.leaders.contains_key(&partition) {
+            self.leaders = self.ask_any(requests::metadata()).await.unwrap_or_default();
+        }
+        match self.leaders.get(&partition).cloned() {
+            Some(leader) => self.exchange(&leader, requests).await,
+            None => unanswered(Vec::new(), requests.len()),
+        }
+    }
+
+    /// Sends requests to the coordinator, without waiting in between. Returns a result for each.
+    pub(super) async fn send_to_coordinator<T>(
+        &mut self,
+        group: Group,
+        requests: &[Request<T>],
+    ) -> Vec<Result<T, Failure>> {
+        if self.coordinator.is_none() {
+            self.coordinator = self.ask_any(group.find_coordinator()).await.ok();
+        }
+        match self.coordinator.clone() {
+            Some(coordinator) => self.exchange(&coordinator, requests).await,
+            None => unanswered(Vec::new(), requests.len()),
+        }
+    }
+
+    pub(super) async fn ask_coordinator<T>(
+        &mut self,
+        group: Group,
+        request: Request<T>,
+    ) -> Result<T, Failure> {
+        self.send_to_coordinator(group, &[request]).await.remove(0)
+    }
+
+    async fn exchange<T>(&mut self, host: &str, requests: &[Request<T>]) -> Vec<Result<T, Failure>> {
+        let timeout = self.pacing.timeout + requests.iter().map(|request| request.wait).sum::<Duration>();
+        let mut responses = Vec::new();
+        let transferred = tokio::time::timeout(timeout, self.transfer(host, requests, &mut responses)).await;
+        let results = unanswered(responses, requests.len());
+        let mut needs_lookup = false;
+        for (request, result) in requests.iter().zip(&results) {
+            let (api, Err(failure)) = (request.api, result) else { continue };
+            tracing::debug!(?api, ?failure, ?transferred, host, now = ?now(), "Kafka request failed");
+            if failure.is_fatal() {
+                let error = format!("{api:?} at {host} after {:?}: {failure:?}", now());
+                self.recorder.lock().kafka.fatal_errors.push(error);
+            }
+            needs_lookup |= failure.is_temporary() || failure.is_fatal();
+        }
+        if needs_lookup {
+            self.leaders.clear();
+            self.coordinator = None;
+            self.bootstrap = FRONTENDS[usize::from(host == FRONTENDS[0])];
+            tokio::time::sleep(self.random.between(RETRY_BACKOFF, 2 * RETRY_BACKOFF)).await;
+        }
+        results
+    }
+
+    /// Cancellation: closes the connection, as an error does.
+    async fn transfer<T>(
+        &mut self,
+        host: &str,
+        requests: &[Request<T>],
+        responses: &mut Vec<Result<T, Failure>>,
+    ) -> io::Result<()> {
+        let mut connection = match self.connections.remove(host) {
+            Some(connection) => connection,
+            None => SimulatedNetwork.connect(&format!("{host}:9092")).await?,
+        };
+        for request in requests {
+            request.send(&mut connection).await?;
+        }
+        for request in requests {
+            responses.push(request.receive(&mut connection).await?);
+        }
+        self.connections.insert(host.to_owned(), connection);
+        Ok(())
+    }
+}
+
+/// Adds failures for the requests without a response.
+fn unanswered<T>(mut responses: Vec<Result<T, Failure>>, requests: usize) -> Vec<Result<T, Failure>> {
+    responses.resize_with(requests, || Err(Failure::NoResponse));
+    responses
+}

@@ -1,0 +1,158 @@
+//! Selects the clients of a seed.
+
+use std::sync::Arc;
+
+use futures::future::LocalBoxFuture;
+use tokio::task::JoinSet;
+use turmoil::Sim;
+
+use crate::history::Recorder;
+use crate::hosts::{HostResult, NodeHost};
+use crate::scenario::{
+    FRONTENDS, KAFKA_CONSUMERS, KAFKA_MEMBERS, KAFKA_PRODUCERS, MEMBERS, PRODUCERS, READERS, Scenario,
+    WRITERS,
+};
+use crate::world::{self, SeededEntropy, SplitMix};
+use crate::{
+    backlog, cleanup, clients, kafka, members, observer, operator, producers, queue, queue_client, restore,
+    streams,
+};
+
+/// Adds the host of the clients, and that of the queues.
+pub(super) fn add(sim: &mut Sim<'_>, scenario: &Scenario, nodes: &[NodeHost], recorder: &Recorder) {
+    let mut clients = Clients::default();
+    let mut seeds = SplitMix(scenario.seed ^ 0xc11e);
+    if scenario.outage.is_some() {
+        clients.add(clients::write_slowly(seeds.next(), recorder.clone()));
+    } else {
+        add_http_clients(&mut clients, &mut seeds, scenario, nodes, recorder);
+    }
+    let final_reads = read_everything(seeds.next(), scenario.clone(), recorder.clone());
+    if scenario.has_kafka {
+        add_kafka_clients(&mut clients, &mut seeds, scenario, recorder);
+    }
+    if scenario.has_streams {
+        for frontend in 0..FRONTENDS.len() {
+            clients.add(streams::run(frontend, scenario.pacing, recorder.clone()));
+        }
+    }
+    if scenario.has_backlog() {
+        clients.add(backlog::run(seeds.next(), recorder.clone()));
+    }
+    add_operations(sim, &mut clients, scenario, recorder);
+    sim.client("clients", async {
+        clients.run().await?;
+        final_reads.await
+    });
+}
+
+/// All clients run on one host, because every host makes each step of the simulation slower.
+#[derive(Default)]
+struct Clients(Vec<LocalBoxFuture<'static, HostResult>>);
+
+impl Clients {
+    fn add(&mut self, client: impl Future<Output = HostResult> + 'static) {
+        self.0.push(Box::pin(client));
+    }
+
+    /// Runs until all clients have finished or one has failed.
+    async fn run(self) -> HostResult {
+        let mut running = JoinSet::new();
+        for client in self.0 {
+            running.spawn_local(client);
+        }
+        while let Some(result) = running.join_next().await {
+            result??;
+        }
+        Ok(())
+    }
+}
+
+fn add_http_clients(
+    clients: &mut Clients,
+    seeds: &mut SplitMix,
+    scenario: &Scenario,
+    nodes: &[NodeHost],
+    recorder: &Recorder,
+) {
+    for _ in scenario.producers..WRITERS {
+        clients.add(clients::write(seeds.next(), recorder.clone()));
+    }
+    for _ in 0..READERS {
+        clients.add(clients::read(seeds.next(), recorder.clone()));
+    }
+    for name in PRODUCERS.into_iter().take(scenario.producers) {
+        clients.add(producers::run(name, seeds.next(), scenario.key_window, recorder.clone()));
+    }
+    for name in MEMBERS.into_iter().take(scenario.members) {
+        clients.add(members::run_member(name, seeds.next(), recorder.clone()));
+    }
+    for _ in 0..scenario.standalone_consumers {
+        clients.add(members::run_standalone(seeds.next(), recorder.clone()));
+    }
+    clients.add(cleanup::write(seeds.next(), scenario.clone(), recorder.clone()));
+    clients.add(cleanup::read(seeds.next(), recorder.clone()));
+    clients.add(observer::run(seeds.next(), recorder.clone()));
+    if let (Some(lost_at), Some(first)) = (scenario.disks_lost_at, nodes.first()) {
+        let margin = scenario.offset_margin;
+        clients.add(restore::run(seeds.next(), lost_at, margin, first.clone(), recorder.clone()));
+    }
+}
+
+fn add_kafka_clients(clients: &mut Clients, seeds: &mut SplitMix, scenario: &Scenario, recorder: &Recorder) {
+    let pacing = scenario.pacing;
+    for _ in 0..if scenario.outage.is_some() { 1 } else { KAFKA_PRODUCERS } {
+        clients.add(kafka::run_producer(seeds.next(), pacing, recorder.clone()));
+    }
+    if scenario.outage.is_none_or(|outage| outage.has_members) {
+        for name in KAFKA_MEMBERS {
+            clients.add(kafka::run_member(name, seeds.next(), pacing, recorder.clone()));
+        }
+    }
+    for name in KAFKA_CONSUMERS.into_iter().take(scenario.consumers) {
+        clients.add(kafka::run_consumer(name, scenario.members > 0, seeds.next(), pacing, recorder.clone()));
+    }
+    for number in 1..=scenario.kafka_connections {
+        clients.add(kafka::run_connection(number, seeds.next(), recorder.clone()));
+    }
+    for frontend in 0..FRONTENDS.len() {
+        clients.add(kafka::run_committer(frontend, seeds.next(), pacing, recorder.clone()));
+    }
+    clients.add(kafka::run_watcher(seeds.next(), pacing, recorder.clone()));
+    clients.add(kafka::run_reader(seeds.next(), pacing, recorder.clone()));
+}
+
+/// Reads all records and offsets when the cluster has settled.
+async fn read_everything(seed: u64, scenario: Scenario, recorder: Recorder) -> HostResult {
+    tokio::time::sleep(world::settled().saturating_sub(world::now())).await;
+    let client = clients::client(&FRONTENDS, seed)?;
+    if scenario.has_kafka {
+        kafka::read_all(&client, &recorder).await?;
+    }
+    clients::read_all(&client, &recorder).await?;
+    if scenario.outage.is_some() {
+        return Ok(());
+    }
+    cleanup::read_all(&client, &recorder).await?;
+    members::read_final_offsets(seed, &recorder).await
+}
+
+/// Adds the queues with their client, and the operator.
+fn add_operations(sim: &mut Sim<'_>, clients: &mut Clients, scenario: &Scenario, recorder: &Recorder) {
+    let operations = &scenario.operations;
+    let mut seeds = SplitMix(scenario.seed ^ 0x0be7);
+    if operations.has_queues {
+        let queues =
+            queue::create(&[queue_client::INBOX, queue_client::EVENTS]).expect("the names are valid");
+        let entropy = Arc::new(SeededEntropy::new(seeds.next()));
+        sim.host("queues", move || {
+            let queues = Arc::clone(&queues);
+            let entropy = Arc::clone(&entropy);
+            async move { Ok(queue::run(queues, entropy).await?) }
+        });
+        clients.add(queue_client::run(seeds.next(), recorder.clone()));
+    }
+    if operations.has_transfers || operations.has_upgrade {
+        clients.add(operator::run(seeds.next(), operations.clone(), recorder.clone()));
+    }
+}

@@ -1,0 +1,49 @@
+//! Selects seeds by what happens in them.
+
+use super::{FRONTENDS, Fault, NODES, Scenario};
+
+/// A property of a seed that is known before it runs, and that changes of the servers do not affect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Feature {
+    /// Servers are paused for seconds, among other faults
+    Pauses,
+    /// Kafka clients run during short faults
+    Kafka,
+    /// Kafka clients run during a restore
+    KafkaRestore,
+    /// Kafka clients run during an upgrade
+    KafkaUpgrade,
+    /// A long outage of a node, a frontend or both, with a bound on all waiting times
+    Outage,
+    /// An outage: a node loses the other nodes for more than a minute, but not the frontends
+    IsolatedNode,
+    /// An outage: a frontend loses only the object store
+    FrontendWithoutStore,
+    /// An outage: a frontend loses only the nodes
+    FrontendWithoutNodes,
+    /// An outage: a frontend is paused
+    PausedFrontend,
+    /// An outage with a backlog of small appends
+    Backlog,
+}
+
+impl Feature {
+    /// Whether a seed has the feature.
+    pub fn is_in(self, seed: u64) -> bool {
+        let scenario = Scenario::draw(seed);
+        let has_outage = scenario.outage.is_some();
+        let outage = |is_wanted: fn(Fault) -> bool| has_outage && scenario.plans(is_wanted);
+        match self {
+            Self::Pauses => !has_outage && (scenario.pauses_any(&NODES) || scenario.pauses_any(&FRONTENDS)),
+            Self::Kafka => scenario.has_kafka && !has_outage,
+            Self::KafkaRestore => scenario.has_kafka && scenario.disks_lost_at.is_some(),
+            Self::KafkaUpgrade => scenario.has_kafka && scenario.operations.has_upgrade,
+            Self::Outage => has_outage,
+            Self::IsolatedNode => outage(|fault| matches!(fault, Fault::IsolateNode { from_all: false, .. })),
+            Self::FrontendWithoutStore => outage(|fault| matches!(fault, Fault::CutOffFromStore { .. })),
+            Self::FrontendWithoutNodes => outage(|fault| matches!(fault, Fault::CutOffFromNodes { .. })),
+            Self::PausedFrontend => has_outage && scenario.pauses_any(&FRONTENDS),
+            Self::Backlog => scenario.has_backlog(),
+        }
+    }
+}
