@@ -18,6 +18,7 @@ use carnax_core::metadata::{Call, DescribeCluster};
 use carnax_core::problem::Problem;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use futures::stream::{FuturesUnordered, Stream};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -250,6 +251,21 @@ impl MetadataClient {
             return Err(CallError::NotSent { address: address.to_owned(), reason });
         };
         node.call(query, self.settings.try_timeout).await
+    }
+
+    /// Sends a query to all configured nodes at once, without retries. The results come in the order of their arrival, each
+    /// with the address of its node.
+    pub(crate) fn query_all<C: Call + Clone>(
+        &self,
+        query: &C,
+    ) -> impl Stream<Item = (String, Result<C::Reply, CallError>)> + Unpin + use<C> {
+        let timeout = self.settings.try_timeout;
+        let call = |node: Channel| {
+            let query = query.clone();
+            async move { (node.address().to_owned(), node.call(query, timeout).await) }
+        };
+        let nodes = self.nodes().configured.clone();
+        nodes.into_iter().map(call).collect::<FuturesUnordered<_>>()
     }
 
     fn current(&self) -> (usize, Channel) {

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::ReportHealth;
+use carnax_core::metadata::{DescribeCluster, ReportHealth};
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::CallError;
-use tokio::time::{Instant, sleep, timeout};
+use futures::StreamExt;
+use tokio::time::{sleep, timeout};
 
 use super::{NodesOutage, ObservedStore, Status};
 use crate::config::{CallSettings, Role};
 use crate::deliberate_bugs::DeliberateBug;
 use crate::http::Api;
-use crate::metadata_client::{Backoff, is_node_error};
+use crate::metadata_client::{CommandError, is_node_error};
 
 /// Time between two reports to the metadata leader.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,9 +59,10 @@ impl Monitor {
                 && !self.api.draining.is_cancelled()
                 && health.get(Status::store_lost).is_none();
             let report = ReportHealth { process, works, serves_kafka: self.serves_kafka };
-            let (others_work, outage) = match self.report(report).await {
-                Ok(others_work) => (others_work, None),
-                Err(outage) => (None, Some(outage)),
+            let (others_work, outage) = tokio::select! {
+                biased;
+                others_work = self.report(report) => (others_work, None),
+                outage = self.outage_at_deadline() => (None, Some(outage)),
             };
             self.api.metrics.health.leader_unreachable.set(outage.is_some().into());
             let before = health.update(|status| {
@@ -77,53 +79,44 @@ impl Monitor {
             if outage.is_some() {
                 // Long polls get no commits now. Their next query reports the outage.
                 self.api.fetch.feed.wake_all();
-                sleep(RETRY_DELAY).await;
             } else {
                 let _ = timeout(REPORT_INTERVAL, health.changes().changed()).await;
             }
         }
     }
 
-    /// Sends a report, with retries for as long as those of a client's request. Returns whether another frontend works,
-    /// if that is known.
-    async fn report(&self, report: ReportHealth) -> Result<Option<bool>, NodesOutage> {
-        let CallSettings { deadline, try_timeout, .. } = self.api.settings.calls;
-        let mut end = Instant::now() + deadline;
-        let mut backoff = Backoff::new(self.api.settings.metadata.len());
-        let mut is_first_attempt = true;
-        let mut refusal = None;
-        let mut silent = BTreeMap::new();
+    /// Sends a report until it is answered. Returns whether another frontend works, if that is known.
+    async fn report(&self, report: ReportHealth) -> Option<bool> {
         loop {
-            let timeout = end.duration_since(Instant::now()).min(try_timeout);
-            match self.api.client.try_command(report.clone(), timeout).await {
-                Ok(reported) => return Ok(reported.others_work),
-                Err(CallError::Refused(problem)) if is_node_error(problem.code) => refusal = Some(problem),
+            match self.api.client.idempotent_command(report.clone()).await.map_err(CommandError::into_problem)
+            {
+                Ok(reported) => return reported.others_work,
+                Err(problem) if is_node_error(problem.code) => sleep(RETRY_DELAY).await,
                 // The node has an earlier version, and cannot say that this frontend is the last one.
-                Err(CallError::Refused(_)) => return Ok(Some(true)),
-                Err(CallError::NotSent { address, reason } | CallError::NoAnswer { address, reason, .. }) => {
-                    silent.insert(address, reason);
-                }
-            }
-            // If one attempt has taken all the time, this process was paused, and the nodes had no chance to answer.
-            if std::mem::take(&mut is_first_attempt) && Instant::now() >= end {
-                end = Instant::now() + deadline;
-            }
-            if !backoff.wait_until(end).await {
-                return Err(NodesOutage::new(refusal.as_ref(), &silent));
+                Err(_) => return Some(true),
             }
         }
     }
-}
 
-impl NodesOutage {
-    /// An outage with the last refusal of any node, and the reasons why others did not answer, by address.
-    fn new(refusal: Option<&Problem>, silent: &BTreeMap<String, String>) -> Self {
-        let mut detail = match refusal {
-            Some(refusal) => format!("no metadata leader reachable: {}", refusal.detail),
-            None => "no metadata node reachable".to_owned(),
-        };
-        detail.extend(silent.iter().map(|(address, reason)| format!("; {address}: {reason}")));
-        Self { problem: outage(ErrorCode::NoQuorum, &detail), is_silent: refusal.is_none() }
+    /// Waits as long as a client's request would, and describes the outage by what each node answers at the end.
+    async fn outage_at_deadline(&self) -> NodesOutage {
+        let CallSettings { deadline, try_timeout, .. } = self.api.settings.calls;
+        sleep(deadline.saturating_sub(try_timeout)).await;
+        // The second wait starts only now, so that the report has time to succeed after a pause of this process.
+        let answers = self.api.client.query_all(&DescribeCluster {}).collect::<BTreeMap<_, _>>();
+        let (answers, ()) = tokio::join!(answers, sleep(try_timeout));
+        let is_silent = answers.values().all(Result::is_err);
+        let mut detail = format!("no metadata {} reachable", if is_silent { "node" } else { "leader" });
+        for (address, answer) in answers {
+            let state = match answer.map(|status| status.leader) {
+                Ok(Some(leader)) => format!("reports node {leader} as the leader"),
+                Ok(None) => "runs without a leader".to_owned(),
+                Err(CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. }) => reason,
+                Err(CallError::Refused(problem)) => problem.to_string(),
+            };
+            detail.push_str(&format!("; {address}: {state}"));
+        }
+        NodesOutage { problem: outage(ErrorCode::NoQuorum, &detail), is_silent }
     }
 }
 

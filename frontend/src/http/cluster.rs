@@ -4,6 +4,7 @@ mod states;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
@@ -30,6 +31,10 @@ use super::parameters;
 use super::problem::Failure;
 use crate::health::Status;
 use crate::metadata_client::{CommandError, MetadataClient};
+
+/// Time after which all nodes are asked for the status. Waiting for paused nodes in turn would take longer than
+/// `carnax cluster status` and load balancers wait.
+const SLOW_STATUS: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -80,7 +85,7 @@ pub(super) struct ClusterView {
 ///
 /// Without a leader, returns the status of the node that answered first.
 pub(super) async fn view(client: &MetadataClient) -> Result<ClusterView, Problem> {
-    let mut metadata = client.query(DescribeCluster {}).await?;
+    let mut metadata = query_any_node(client).await?;
     if metadata.leader.is_none() {
         match query_other_nodes(client, &metadata).await {
             Ok(with_leader) => metadata = with_leader,
@@ -100,6 +105,25 @@ pub(super) async fn view(client: &MetadataClient) -> Result<ClusterView, Problem
             );
             Ok(ClusterView { metadata, findings: vec![finding] })
         }
+    }
+}
+
+/// Returns the status of the current node or, if it is slow, of the first one that answers.
+async fn query_any_node(client: &MetadataClient) -> Result<ClusterStatus, Problem> {
+    let first_answer = async {
+        tokio::time::sleep(SLOW_STATUS).await;
+        let mut answers = client.query_all(&DescribeCluster {});
+        while let Some((_, answer)) = answers.next().await {
+            if answer.is_ok() {
+                return answer.ok();
+            }
+        }
+        None
+    };
+    tokio::select! {
+        biased;
+        status = client.query(DescribeCluster {}) => status,
+        Some(status) = first_answer => Ok(status),
     }
 }
 

@@ -47,7 +47,8 @@ impl Worker {
                     failures = failures.saturating_add(1);
                     match error.downcast_ref() {
                         // The health monitor logs this outage once.
-                        Some(MaintenanceError::Metadata(problem)) if problem.code == ErrorCode::NoQuorum => {}
+                        Some(MaintenanceError::Metadata(problem))
+                            if matches!(problem.code, ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown) => {}
                         _ => tracing::warn!(%error, ?pause, "maintenance failed, retrying"),
                     }
                     pause

@@ -14,7 +14,8 @@ use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::rpc::{Router, serve};
 use http::StatusCode;
 
-use super::support::{Frontend, start_with};
+use super::fake_metadata::FakeMetadata;
+use super::support::{DEADLINE, Frontend, start_with};
 
 const ENTRY: LogIndex = LogIndex(40);
 
@@ -131,6 +132,20 @@ async fn the_status_of_the_leader_counts_not_that_of_a_disconnected_node() {
         "{cluster}"
     );
     assert_eq!(frontend.get("/healthz").await.status, StatusCode::OK, "the process itself is healthy");
+}
+
+#[tokio::test]
+async fn the_status_does_not_wait_for_a_paused_node() {
+    // Accepts connections, but does not answer.
+    let paused = TcpNetwork.listen("127.0.0.1:0").await.unwrap();
+    let mut addresses = vec![paused.local_address().unwrap().to_string(); 3];
+    addresses.push(FakeMetadata::start().await.address);
+    let frontend = start_with(|settings| {
+        settings.metadata = addresses;
+        settings.calls.try_timeout = DEADLINE;
+    })
+    .await;
+    assert_eq!(frontend.get("/readyz").await.status, StatusCode::OK);
 }
 
 #[tokio::test]
