@@ -27,6 +27,8 @@ use findings::Findings;
 
 const PROBE: &str = "carnax doctor was here";
 const READ_ONLY: &str = "requires writes, and --read-only is set";
+const START_FRONTEND: &str =
+    "start a frontend at this address, correct --endpoint, or check the log of the frontend";
 const START_NODES: &str = "start the missing metadata nodes; a majority of the voters must run and reach each other, \
     and the frontends must reach them";
 /// For each check of an unreachable frontend. A deployment is expected to run.
@@ -59,15 +61,18 @@ impl Doctor {
         let global = &GlobalOptions { connect_timeout, ..global.clone() };
         wait_for_formation(global).await;
         let mut findings = Findings::new(out);
+        let mut has_running_frontend = false;
         for endpoint in &global.endpoint {
             let ready = check_ready(global, endpoint).await;
-            let advice = advice_for(ready.as_ref().err().and_then(anyhow::Error::downcast_ref));
-            findings.add(&format!("endpoint {endpoint}"), ready, advice)?;
+            let advice = ready.as_ref().err().and_then(anyhow::Error::downcast_ref).and_then(advice_for);
+            has_running_frontend |= ready.is_ok() || advice.is_some();
+            findings.add(&format!("endpoint {endpoint}"), ready, advice.unwrap_or(START_FRONTEND))?;
         }
         let cluster = global.with_timeout_max(READY_TIMEOUT_MAX).client()?.admin().cluster().await;
         let quorum = cluster.as_ref().map_err(|error| error.clone().into()).and_then(check_quorum);
-        let advice = cluster.as_ref().map_or_else(|error| advice_for(Some(error)), |_| START_NODES);
-        findings.add("metadata quorum", quorum, advice)?;
+        let missing = if has_running_frontend { START_NODES } else { START_FRONTEND };
+        let quorum_advice = cluster.as_ref().err().and_then(advice_for).unwrap_or(missing);
+        findings.add("metadata quorum", quorum, quorum_advice)?;
         if let Ok(cluster) = &cluster
             && cluster.metadata.leader.is_some()
             && !cluster.reasons.is_empty()
@@ -78,7 +83,7 @@ impl Doctor {
             self.check_store(url, &mut findings).await?;
             self.check_versions(url, &mut findings).await?;
             let advice = "use the same object store for the frontends and this command";
-            let advice = cluster.as_ref().map_or_else(|error| advice_for(Some(error)), |_| advice);
+            let advice = if cluster.is_ok() { advice } else { quorum_advice };
             let same = cluster.map_err(Into::into).and_then(|cluster| check_same_store(&cluster, url));
             findings.add("object store of the frontends", same, advice)?;
         }
@@ -150,19 +155,18 @@ impl Doctor {
     }
 }
 
-/// What to do about a failed request. A frontend that answers with a problem is running.
-fn advice_for(error: Option<&RequestError>) -> &'static str {
-    match error.filter(|error| error.problem().is_some()) {
-        None => "start a frontend at this address, correct --endpoint, or check the log of the frontend",
-        Some(error) if error.is(ErrorCode::NoQuorum) => START_NODES,
-        Some(error) if error.is(ErrorCode::ObjectStoreUnavailable) => {
-            "check the network, credentials and permissions with which this frontend reaches the object store"
-        }
-        Some(error) if error.is(ErrorCode::Unauthenticated) || error.is(ErrorCode::Forbidden) => {
-            "set CARNAX_TOKEN to a token that may describe the cluster"
-        }
-        Some(_) => "the frontend is running: check its log",
-    }
+/// What to do about the problem that a running frontend has reported; `None` if it has not answered.
+fn advice_for(error: &RequestError) -> Option<&'static str> {
+    error.problem()?;
+    Some(if error.is(ErrorCode::NoQuorum) {
+        START_NODES
+    } else if error.is(ErrorCode::ObjectStoreUnavailable) {
+        "check the network, credentials and permissions with which this frontend reaches the object store"
+    } else if error.is(ErrorCode::Unauthenticated) || error.is(ErrorCode::Forbidden) {
+        "set CARNAX_TOKEN to a token that may describe the cluster"
+    } else {
+        "the frontend is running: check its log"
+    })
 }
 
 /// Reads the bootstrap document, which every cluster has.
