@@ -3,8 +3,8 @@
 #   docker compose -f infra/compose.yaml up --build
 #   docker compose -f infra/compose.yaml run --rm carnax cluster status
 #
-# The frontends listen on 127.0.0.1:8081 and 127.0.0.1:8082, for Kafka clients on 127.0.0.1:9091 and 127.0.0.1:9092. The access keys below are
-# valid only for the S3 server in this file (docker/s3.json).
+# The frontends listen on 127.0.0.1:8081 and 127.0.0.1:8082, for Kafka clients on 127.0.0.1:9091 and 127.0.0.1:9092. Other containers use
+# frontends:8080 and frontends:9094. The access keys below are valid only for the S3 server in this file (docker/s3.json).
 # This file was parsed and linted, but not yet tested with a container engine.
 
 x-object-store: &object-store
@@ -40,11 +40,14 @@ x-frontend: &frontend
   # Longer than a shutdown: 3 s until Kafka clients know other frontends, and up to 30 s for requests (CARNAX_DRAIN_MS).
   stop_grace_period: 45s
   depends_on: [node-1, node-2, node-3]
+  networks: { default: { aliases: [frontends] } }
 
 x-frontend-environment: &frontend-environment
   <<: *object-store
   CARNAX_LISTEN: 0.0.0.0:8080
   CARNAX_KAFKA_LISTEN: 0.0.0.0:9092
+  CARNAX_KAFKA_EXTERNAL_LISTEN: 0.0.0.0:9094
+  CARNAX_KAFKA_EXTERNAL_ADVERTISE: frontends:9094
   # The ports are published only on this machine. `tokens` also requires CARNAX_ADMIN_TOKEN at the nodes: docs/security.md.
   CARNAX_ACCESS: open-to-the-network
   CARNAX_METADATA: *nodes

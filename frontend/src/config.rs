@@ -262,6 +262,13 @@ pub struct KafkaSettings {
     /// Address that Kafka clients connect to [default: the listen address]
     #[arg(long, env = "CARNAX_KAFKA_ADVERTISE", value_name = "HOST:PORT", requires = "kafka_listen")]
     pub kafka_advertise: Option<String>,
+    /// Second listen address, for Kafka clients in another network, which reach all frontends at one address.
+    #[arg(long, env = "CARNAX_KAFKA_EXTERNAL_LISTEN", value_name = "HOST:PORT", requires = "kafka_listen")]
+    pub kafka_external_listen: Option<String>,
+    /// Address that the clients of the second listener connect to [default: its listen address]
+    #[arg(long, env = "CARNAX_KAFKA_EXTERNAL_ADVERTISE", value_name = "HOST:PORT")]
+    #[arg(requires = "kafka_external_listen")]
+    pub kafka_external_advertise: Option<String>,
     /// Zone of the frontend. Kafka clients that name their zone use the frontends in it.
     #[arg(long, env = "CARNAX_ZONE", value_name = "NAME")]
     pub zone: Option<String>,

@@ -117,9 +117,9 @@ async fn run_until(
     let listen_error = |source| RunError::Listen { address: settings.listen.clone(), source };
     let listener = components.network.listen(&settings.listen).await.map_err(listen_error)?;
     let address = listener.local_address().map_err(listen_error)?;
-    let kafka_listener = kafka::listen(&settings, &*components.network).await?;
+    let kafka_listeners = kafka::listen(&settings, &*components.network).await?;
     let frontend = Frontend::new(&settings, components, &address.to_string())?;
-    let kafka = kafka_listener.map(|listener| frontend.serve_kafka(listener)).transpose()?;
+    let kafka = kafka_listeners.map(|listeners| frontend.serve_kafka(listeners));
     tracing::info!(%address, object_store = %settings.object_store, "frontend started");
     let (api, store) = (Arc::clone(&frontend.api), Arc::clone(&frontend.store));
     let monitor = Monitor { api, store, serves_kafka: kafka.is_some() };
@@ -164,6 +164,7 @@ fn validate(settings: &Settings) -> Result<TokenRequirement, RunError> {
         settings.token_requirement_on(listen).ok_or_else(refused)
     };
     settings.kafka.kafka_listen.as_deref().map(requirement_on).transpose()?;
+    settings.kafka.kafka_external_listen.as_deref().map(requirement_on).transpose()?;
     requirement_on(&settings.listen)
 }
 

@@ -81,6 +81,7 @@ spec:
           ports:
             - { name: http, containerPort: 8080 }
             - { name: kafka, containerPort: 9092 }
+            - { name: kafka-external, containerPort: 9094 }
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 5
@@ -91,8 +92,8 @@ spec:
             # New connections arrive until all machines have learned that this frontend stops.
             preStop: { exec: { command: [sleep, "5"] } }
           resources:
-            requests: { cpu: "1", memory: 2Gi }
-            limits: { memory: 2Gi }
+            requests: { cpu: "1", memory: 3Gi }
+            limits: { memory: 3Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -22,5 +22,8 @@ configMapGenerator:
       # - CARNAX_S3_PATH_STYLE=true
       - CARNAX_BOOTSTRAP=metadata-0.metadata:7001,metadata-1.metadata:7001,metadata-2.metadata:7001
       - CARNAX_METADATA=metadata-0.metadata:7001,metadata-1.metadata:7001,metadata-2.metadata:7001
+      # For Kafka clients outside Kubernetes, with the address of a load balancer for the port kafka-external:
+      # - CARNAX_KAFKA_EXTERNAL_LISTEN=0.0.0.0:9094
+      # - CARNAX_KAFKA_EXTERNAL_ADVERTISE=kafka.example.com:9094
       # A network policy keeps other pods away from the metadata nodes. For encryption, see docs/security.md.
       - CARNAX_PLAINTEXT_BETWEEN_MACHINES=true

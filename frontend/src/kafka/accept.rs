@@ -15,8 +15,13 @@ use super::server::{KafkaServer, Shutdown};
 /// Delay after a failed accept, usually because no file descriptors are left.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Serves clients until shutdown, and returns when all connections are closed.
-pub(crate) async fn serve(server: KafkaServer, listener: Box<dyn Listener>) {
+/// Serves clients until shutdown, and returns when all connections are closed. The listeners share the limit of
+/// connections.
+pub(crate) async fn serve(
+    server: KafkaServer,
+    listener: Box<dyn Listener>,
+    external: Option<(KafkaServer, Box<dyn Listener>)>,
+) {
     let server = Arc::new(server);
     let connections = TaskTracker::new();
     let Shutdown { leaving, closing, abort } = &server.shutdown;
@@ -27,7 +32,13 @@ pub(crate) async fn serve(server: KafkaServer, listener: Box<dyn Listener>) {
         }
         closing.cancel();
     };
-    tokio::join!(announcing, accept(&server, listener, &connections));
+    let permits = Arc::new(Semaphore::new(server.api.settings.http.connections_max));
+    let accept_external = async {
+        if let Some((server, listener)) = external {
+            accept(&Arc::new(server), listener, &permits, &connections).await;
+        }
+    };
+    tokio::join!(announcing, accept(&server, listener, &permits, &connections), accept_external);
     connections.close();
     let drain = server.api.settings.http.drain;
     if tokio::time::timeout(drain, connections.wait()).await.is_err() {
@@ -38,9 +49,13 @@ pub(crate) async fn serve(server: KafkaServer, listener: Box<dyn Listener>) {
 }
 
 /// Accepts connections until shutdown. Above the limit, new ones are closed at once.
-async fn accept(server: &Arc<KafkaServer>, mut listener: Box<dyn Listener>, connections: &TaskTracker) {
+async fn accept(
+    server: &Arc<KafkaServer>,
+    mut listener: Box<dyn Listener>,
+    permits: &Arc<Semaphore>,
+    connections: &TaskTracker,
+) {
     let settings = &server.api.settings.http;
-    let permits = Arc::new(Semaphore::new(settings.connections_max));
     loop {
         let accepted = tokio::select! {
             () = server.shutdown.closing.cancelled() => return,
@@ -54,7 +69,7 @@ async fn accept(server: &Arc<KafkaServer>, mut listener: Box<dyn Listener>, conn
                 continue;
             }
         };
-        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
             server.client_log.warn(CLOSED, peer.ip(), "", &"too many connections (--connections-max)");
             continue;
         };

@@ -19,7 +19,9 @@ pub(crate) struct AdvertisedAddress {
 
 /// An address that clients cannot connect to.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid address for Kafka clients {0:?}: set --kafka-advertise to HOST:PORT as seen by clients")]
+#[error(
+    "invalid address for Kafka clients {0:?}: set --kafka-advertise (for the second listener, --kafka-external-advertise) to HOST:PORT as seen by clients"
+)]
 pub struct InvalidAddress(String);
 
 impl AdvertisedAddress {

@@ -55,12 +55,23 @@ impl Brokers {
         }
     }
 
+    /// One broker at an address that all frontends share. It needs no announcements.
+    pub(super) fn single(address: &AdvertisedAddress, health: Health) -> Self {
+        let brokers = Self::new(address, None, 0, health);
+        brokers.list.send_replace(Some(brokers.only_own()));
+        brokers
+    }
+
     /// The current brokers. At the start, waits for the first announcement: a client that learned only this frontend
     /// would send it the records of all partitions.
     pub(super) async fn get(&self) -> Arc<BrokerList> {
         let mut list = self.list.subscribe();
         let known = list.wait_for(Option::is_some).await.ok().and_then(|list| list.clone());
-        known.unwrap_or_else(|| Arc::new(BrokerList::new(&self.own, false, Vec::new())))
+        known.unwrap_or_else(|| self.only_own())
+    }
+
+    fn only_own(&self) -> Arc<BrokerList> {
+        Arc::new(BrokerList::new(&self.own, false, Vec::new()))
     }
 
     pub(super) fn zone(&self) -> Option<&str> {
@@ -114,7 +125,7 @@ impl Brokers {
             failed => {
                 tracing::debug!(?failed, "failed to announce frontend to the metadata leader");
                 if self.list.borrow().is_none() {
-                    self.list.send_replace(Some(Arc::new(BrokerList::new(&self.own, false, Vec::new()))));
+                    self.list.send_replace(Some(self.only_own()));
                 }
                 return false;
             }

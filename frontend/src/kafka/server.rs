@@ -25,14 +25,14 @@ pub(crate) struct KafkaServer {
     pub(super) token_requirement: TokenRequirement,
     /// Memory for requests that contain no records, in bytes.
     pub(super) request_memory: Arc<Semaphore>,
-    pub(super) handling_memory: HandlingMemory,
+    pub(super) handling_memory: Arc<HandlingMemory>,
     pub(super) client_log: ClientLog,
     pub(super) cluster: Cluster,
     pub(super) shutdown: Shutdown,
 }
 
 /// The steps of the shutdown.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Shutdown {
     /// Other frontends learn that this one leaves, so that clients find them. All requests are still served.
     pub(crate) leaving: CancellationToken,
@@ -58,7 +58,7 @@ impl KafkaServer {
         let zone = api.settings.kafka.zone.clone();
         let brokers = Brokers::new(address, zone, api.entropy.next_u64(), api.health.clone());
         let request_memory = Arc::new(Semaphore::new(REQUEST_MEMORY_BYTES));
-        let handling_memory = HandlingMemory::new(api.settings.fetch.fetch_memory_bytes);
+        let handling_memory = Arc::new(HandlingMemory::new(api.settings.fetch.fetch_memory_bytes));
         Self {
             api,
             brokers,
@@ -68,6 +68,20 @@ impl KafkaServer {
             client_log: ClientLog::default(),
             cluster: Cluster::default(),
             shutdown,
+        }
+    }
+
+    /// The server for a second listener, whose clients reach all frontends at one address. Memory limits are shared.
+    pub(crate) fn external(&self, address: &AdvertisedAddress, token_requirement: TokenRequirement) -> Self {
+        Self {
+            api: Arc::clone(&self.api),
+            brokers: Brokers::single(address, self.api.health.clone()),
+            token_requirement,
+            request_memory: Arc::clone(&self.request_memory),
+            handling_memory: Arc::clone(&self.handling_memory),
+            client_log: ClientLog::default(),
+            cluster: Cluster::default(),
+            shutdown: self.shutdown.clone(),
         }
     }
 

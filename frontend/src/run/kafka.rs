@@ -12,20 +12,56 @@ use super::{Frontend, RunError, log_task_failure};
 use crate::config::{Role, Settings, TokenRequirement};
 use crate::kafka::{self, AdvertisedAddress, KafkaServer, Shutdown};
 
-/// Opens the listener for Kafka clients, if it is configured and the frontend serves clients.
+/// The listeners for Kafka clients.
+pub(super) struct Listeners {
+    main: Port,
+    external: Option<Port>,
+}
+
+struct Port {
+    listener: Box<dyn Listener>,
+    address: SocketAddr,
+    advertised: AdvertisedAddress,
+    requirement: TokenRequirement,
+}
+
+/// Opens the listeners for Kafka clients, if they are configured and the frontend serves clients.
 pub(super) async fn listen(
     settings: &Settings,
     network: &dyn Network,
-) -> Result<Option<Box<dyn Listener>>, RunError> {
-    let address = settings.kafka.kafka_listen.as_ref().filter(|_| settings.roles.contains(&Role::Serve));
+) -> Result<Option<Listeners>, RunError> {
+    let kafka = &settings.kafka;
+    let address = kafka.kafka_listen.as_ref().filter(|_| settings.roles.contains(&Role::Serve));
     let Some(address) = address else { return Ok(None) };
-    match network.listen(address).await {
-        Ok(listener) => Ok(Some(listener)),
-        Err(error) if settings.kafka.kafka_is_optional && error.kind() == io::ErrorKind::AddrInUse => {
-            Ok(None)
+    let main = match open(settings, network, address, kafka.kafka_advertise.as_deref()).await {
+        Err(RunError::Listen { source, .. })
+            if kafka.kafka_is_optional && source.kind() == io::ErrorKind::AddrInUse =>
+        {
+            return Ok(None);
         }
-        Err(source) => Err(RunError::Listen { address: address.clone(), source }),
-    }
+        opened => opened?,
+    };
+    let external = match &kafka.kafka_external_listen {
+        Some(address) => {
+            Some(open(settings, network, address, kafka.kafka_external_advertise.as_deref()).await?)
+        }
+        None => None,
+    };
+    Ok(Some(Listeners { main, external }))
+}
+
+async fn open(
+    settings: &Settings,
+    network: &dyn Network,
+    listen: &str,
+    advertise: Option<&str>,
+) -> Result<Port, RunError> {
+    let listen_error = |source| RunError::Listen { address: listen.to_owned(), source };
+    let listener = network.listen(listen).await.map_err(listen_error)?;
+    let address = listener.local_address().map_err(listen_error)?;
+    let advertised = AdvertisedAddress::new(advertise, address)?;
+    let requirement = settings.token_requirement_on(listen).unwrap_or(TokenRequirement::Always);
+    Ok(Port { listener, address, advertised, requirement })
 }
 
 /// A running server for Kafka clients.
@@ -46,22 +82,20 @@ impl Serving {
 
 impl Frontend {
     /// Serves Kafka clients.
-    pub(super) fn serve_kafka(&self, listener: Box<dyn Listener>) -> Result<Serving, RunError> {
-        let settings = &self.api.settings;
-        let listen = settings.kafka.kafka_listen.as_deref().unwrap_or_default();
-        let listen_error = |source| RunError::Listen { address: listen.to_owned(), source };
-        let address = listener.local_address().map_err(listen_error)?;
-        let advertised = AdvertisedAddress::new(settings.kafka.kafka_advertise.as_deref(), address)?;
-        let requirement = settings.token_requirement_on(listen).unwrap_or(TokenRequirement::Always);
+    pub(super) fn serve_kafka(&self, Listeners { main, external }: Listeners) -> Serving {
         let leaving = self.draining.child_token();
         let shutdown = Shutdown {
             leaving: leaving.clone(),
             closing: self.closing.child_token(),
             abort: self.abort.child_token(),
         };
-        let server = KafkaServer::new(Arc::clone(&self.api), &advertised, requirement, shutdown);
-        tracing::info!(%address, "serving Kafka clients");
-        let task = tokio::spawn(kafka::serve(server, self.tls.listener(listener)));
-        Ok(Serving { address, leaving, task })
+        let server = KafkaServer::new(Arc::clone(&self.api), &main.advertised, main.requirement, shutdown);
+        tracing::info!(address = %main.address, "serving Kafka clients");
+        let external = external.map(|port| {
+            tracing::info!(address = %port.address, "serving external Kafka clients");
+            (server.external(&port.advertised, port.requirement), self.tls.listener(port.listener))
+        });
+        let task = tokio::spawn(kafka::serve(server, self.tls.listener(main.listener), external));
+        Serving { address: main.address, leaving, task }
     }
 }

@@ -81,3 +81,36 @@ async fn frontends_share_the_partitions_and_leave_without_losing_responses() {
     second.wait_for_exit().await;
     first.stop().await;
 }
+
+#[tokio::test]
+async fn clients_of_the_external_listener_see_one_broker_at_its_address() {
+    let first = start_in("a", None).await;
+    first.metadata.list_frontends();
+    first.create_topic("t", 4).await;
+    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let change = |settings: &mut carnax_frontend::Settings| {
+        on_any_port(settings);
+        settings.kafka.kafka_external_listen = Some(free.to_string());
+        settings.kafka.kafka_external_advertise = Some("kafka.example:19092".to_owned());
+    };
+    let second = start_on_cluster(first.metadata.clone(), Arc::clone(&first.store), change).await;
+    let mut inside = KafkaClient::connect(&second).await;
+    wait_until("the frontends know each other", async || metadata(&mut inside, "").await.brokers.len() == 2)
+        .await;
+    assert!(metadata(&mut inside, "").await.brokers.iter().all(|broker| broker.host == text("127.0.0.1")));
+
+    let stream = tokio::net::TcpStream::connect(free).await.unwrap();
+    let mut outside = KafkaClient { stream, client_id: None };
+    let seen = metadata(&mut outside, "x,carnax_az=a").await;
+    let [broker] = seen.brokers.as_slice() else { panic!("{:?}", seen.brokers) };
+    assert_eq!((broker.host.as_str(), broker.port), ("kafka.example", 19092));
+    assert_eq!(leaders(&seen), [broker.node_id.0; 4]);
+    let coordinator = outside.call(2, &FindCoordinatorRequest::default().with_key(text("group"))).await;
+    assert_eq!(coordinator.host, broker.host);
+    let produced = outside.call(9, &produce("t", batch(&["from outside"], Compression::None))).await;
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+
+    second.stop().await;
+    outside.assert_closed().await;
+    first.stop().await;
+}
