@@ -57,7 +57,7 @@ enum Backlog {
 enum FlushError {
     #[error("failed to upload segment")]
     Upload(#[from] ObjectStoreError),
-    #[error("failed to replace slices: {0}")]
+    #[error("failed to replace slices")]
     Replace(#[from] Problem),
     #[error("{0}")]
     Plan(String),
