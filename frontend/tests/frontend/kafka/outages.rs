@@ -1,9 +1,15 @@
 //! Goal: Kafka clients continue after an outage of the metadata nodes: until then, they get no answer that they would take
 //! for permanent.
 
+use std::future::{pending, ready};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use carnax_core::metadata::{ClusterStatus, DescribeCluster};
 use carnax_frontend::{AccessRule, Settings};
+use carnax_platform::network::TcpNetwork;
+use carnax_platform::rpc::{Channel, ChannelSettings, Router, serve};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ListGroupsRequest, MetadataRequest, SaslAuthenticateRequest,
 };
@@ -12,6 +18,8 @@ use tokio::net::TcpListener;
 use super::client::KafkaClient;
 use super::{on_any_port, start_with};
 use crate::frontend::access::Tokens;
+use crate::frontend::fake_metadata::FakeMetadata;
+use crate::frontend::support::DEADLINE;
 
 const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 
@@ -78,4 +86,30 @@ async fn clients_do_not_learn_that_there_are_no_topics() {
         let listed = kafka.call(9, &all).await;
         assert_eq!((listed.brokers.len(), listed.topics.len()), (count, count), "{listed:?}");
     }
+}
+
+#[tokio::test]
+async fn requests_wait_for_the_feature_level_of_a_cluster_that_is_starting() {
+    let started = FakeMetadata::start().await;
+    let started = Channel::new(Arc::new(TcpNetwork), &started.address, &ChannelSettings::default()).unwrap();
+    let status = started.call(DescribeCluster {}, DEADLINE).await.unwrap();
+    let answers = Arc::new(AtomicU32::new(0));
+    let describe = move |_: DescribeCluster| {
+        // The first answers come from an empty state. The level is too low for idempotent producers, which clients see.
+        let feature_level = (answers.fetch_add(1, Ordering::SeqCst) >= 3).then_some(7);
+        ready(Ok(ClusterStatus { feature_level, ..status.clone() }))
+    };
+    let starting = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = starting.local_addr().unwrap().to_string();
+    tokio::spawn(serve(Box::new(starting), Router::new().unary(describe), pending()));
+    let frontend = start_with(|settings| {
+        on_any_port(settings);
+        settings.metadata = vec![address];
+        settings.access = Some(AccessRule::Open);
+    })
+    .await;
+    let offered =
+        KafkaClient::connect(&frontend).await.call(3, &ApiVersionsRequest::default()).await.api_keys;
+    let init_producer_id = 22;
+    assert!(offered.iter().all(|api| api.api_key != init_producer_id), "{offered:?}");
 }
