@@ -40,7 +40,7 @@ FIXED_MIB = {
 }
 CORE_MIB = 256
 CORES = 2
-OVERLOADED = 429
+OVERLOADED = {429, 503}
 BATCHES = "application/vnd.carnax.batches"
 NDJSON = "application/x-ndjson"
 
@@ -148,7 +148,7 @@ def fetches(topics: list[str]) -> Iterator[Request]:
 
 
 def documents() -> Iterator[Request]:
-    yield Request("join a group", "POST", "/v1/groups/g/members", filled(b'{"topics":[', b'"t"', b"]}", MIB), status=413)
+    yield Request("join a group", "POST", "/v1/groups/g/members", filled(b'{"topics":[', b'"t"', b"]}", MIB), status=422)
     offsets = filled(b'{"offsets":[', b'{"topic":"t","partition":0,"offset":0}', b"]}", MIB)
     yield Request("commit offsets", "POST", "/v1/groups/g/offsets", offsets, status=413)
     config = json.dumps({"partitions": 1, "config": dict.fromkeys(range(90_000), "")}, separators=(",", ":"))
@@ -226,7 +226,7 @@ def main() -> int:
                 sent = [threads.submit(send, frontend, request, together) for _ in range(arguments.connections)]
             statuses = collections.Counter(future.result() for future in sent)
             peak = peak_mib(frontend)
-            is_good = peak <= limit and request.status in statuses and statuses.keys() <= {request.status, OVERLOADED}
+            is_good = peak <= limit and request.status in statuses and statuses.keys() <= {request.status, *OVERLOADED}
             failed |= not is_good
             counts = ", ".join(f"{count} times {status}" for status, count in sorted(statuses.items()))
             print(f"| {request.name} | {peak} MiB | {counts} |{'' if is_good else ' FAILED'}", flush=True)

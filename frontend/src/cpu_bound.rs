@@ -14,6 +14,8 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Bytes that are processed on the current thread, which takes a few milliseconds.
 pub(crate) const INLINE_BYTES_MAX: usize = 1024 * 1024;
+/// A record counts with at least this size, because small ones take more time than their bytes.
+const RECORD_BYTES_MIN: usize = 128;
 
 static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, NonZero::get));
 static BLOCKING: BlockingLimit = BlockingLimit { running: Mutex::new(0), finished: Condvar::new() };
@@ -33,9 +35,11 @@ impl Budget {
     /// As [`Batch::record_stream`], and if the records exceed the budget.
     pub(crate) fn records(&mut self, batch: &Batch) -> Result<RecordStream, BatchError> {
         let Some(left) = self.left else { return batch.record_stream() };
-        let records = batch.records_within(left);
+        let least = (batch.record_count() as usize).saturating_mul(RECORD_BYTES_MIN);
+        let records =
+            if least <= left { batch.records_within(left) } else { Err(BatchError::DecompressedTooLong) };
         match &records {
-            Ok(records) => self.left = Some(left - records.bytes()),
+            Ok(records) => self.left = Some(left - records.bytes().max(least)),
             Err(error) => self.exceeded |= *error == BatchError::DecompressedTooLong,
         }
         records.map(RecordStream::from)

@@ -36,6 +36,8 @@ use timestamp::RequestTime;
 
 /// How often a request is routed before it fails.
 const ROUTINGS_MAX: usize = 4;
+/// A byte of JSON counts as this many, because text with small records takes long to parse.
+const JSON_WEIGHT: usize = 8;
 /// Concurrent topic queries per request.
 const TOPIC_QUERIES_MAX: usize = 16;
 
@@ -207,7 +209,7 @@ impl AppendRequest {
     fn encoded_bytes(&self) -> usize {
         match &self.records {
             AppendRecords::Topic(TopicAppend { body: AppendBody::Batches(..), .. }) => 0,
-            AppendRecords::Topic(records) => records.body.length(),
+            AppendRecords::Topic(records) => records.body.length() * JSON_WEIGHT,
             AppendRecords::Atomic(records) => records.encoded_bytes(),
         }
     }

@@ -158,11 +158,12 @@ impl TopicAppend {
         if partitions.len() > limits::UNIT_PARTITIONS_MAX {
             return Err(too_many_partitions());
         }
-        // Parsed records can take many times their text. Without memory for them, they are encoded at once.
+        // Parsed records can take many times their text. If they are many, or there is no memory for them, they are encoded
+        // here instead of in the task of the pipeline.
+        let parsed_bytes: usize = routed.iter().map(|record| PARSED_RECORD_BYTES + record.bytes()).sum();
         if !deduplication.is_some()
-            && self.body.length() <= INLINE_BYTES_MAX
-            && let Ok(permit) =
-                reserve(memory, routed.iter().map(|record| PARSED_RECORD_BYTES + record.bytes()).sum())
+            && parsed_bytes <= INLINE_BYTES_MAX
+            && let Ok(permit) = reserve(memory, parsed_bytes)
         {
             let topic = Arc::clone(topic);
             return Ok(Content::Shared(SharedRecords {
