@@ -5,6 +5,8 @@ use crate::tree::{TextFile, Violation, assert_none, files_ending};
 
 const FILE_LINES_MAX: usize = 500;
 const FUNCTION_LINES_MAX: usize = 100;
+/// Exempts the function in the next line. Splitting such a match would let a forgotten variant compile.
+const EXHAUSTIVE_MATCH: &str = "#[expect(clippy::too_many_lines, reason = \"an exhaustive match";
 
 fn check_file_size(file: &TextFile) -> Vec<Violation> {
     let lines = file.text.lines().count();
@@ -20,7 +22,11 @@ fn check_file_size(file: &TextFile) -> Vec<Violation> {
 fn check_function_sizes(file: &TextFile) -> Vec<Violation> {
     let bare = without_comments_and_literals(&file.text);
     let functions = functions(&bare);
-    let too_long = functions.iter().filter(|function| function.lines > FUNCTION_LINES_MAX);
+    let is_exempt = |function: &Function| {
+        file.lines().any(|(number, line)| number + 1 == function.line && line.contains(EXHAUSTIVE_MATCH))
+    };
+    let too_long =
+        functions.iter().filter(|function| function.lines > FUNCTION_LINES_MAX && !is_exempt(function));
     too_long
         .map(|function| {
             let message = format!(
@@ -96,6 +102,8 @@ fn a_long_file_and_a_long_function_are_found() {
     assert_eq!(violations[0].line, 2);
     assert!(violations[0].message.starts_with("function `f` has 101 lines"), "{}", violations[0].message);
     assert!(check_function_sizes(&TextFile::new("a.rs", &function(FUNCTION_LINES_MAX))).is_empty());
+    let exempt = function(FUNCTION_LINES_MAX + 1).replace("fn f", &format!("{EXHAUSTIVE_MATCH}\")]\nfn f"));
+    assert!(check_function_sizes(&TextFile::new("a.rs", &exempt)).is_empty());
 }
 
 #[test]
