@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use carnax_core::access::Operation;
+use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::metadata::{
     ClassicGeneration, ClassicProtocol, DescribeGroup, HeartbeatClassicGroup, JoinClassicGroup, LeaveGroup,
@@ -104,6 +105,14 @@ fn join_command(
     let allowed = limits::MEMBER_SESSION_MIN..=limits::MEMBER_SESSION_MAX;
     if !allowed.contains(&Duration::from_millis(session_timeout_millis)) {
         return Err(KafkaError::InvalidSessionTimeout);
+    }
+    // The state machine refuses these too, but only after all nodes have stored the request.
+    let metadata_bytes: usize = request.protocols.iter().map(|protocol| protocol.metadata.len()).sum();
+    if request.protocols.len() > limits::CLASSIC_PROTOCOLS_MAX {
+        return Err(error::group(ErrorCode::InvalidValue));
+    }
+    if metadata_bytes > limits::CLASSIC_METADATA_BYTES_MAX {
+        return Err(error::group(ErrorCode::TooLarge));
     }
     let entropy = &server.api.entropy;
     let (member, is_new) = if request.member_id.is_empty() {

@@ -1,12 +1,13 @@
 //! Goal: a response about groups does not grow with repeated names, and has a limit.
 
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId, LeaveGroupRequest,
-    OffsetCommitRequest, OffsetFetchRequest, leave_group_request,
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId, JoinGroupRequest,
+    LeaveGroupRequest, OffsetCommitRequest, OffsetFetchRequest, leave_group_request,
 };
 
 use super::{KafkaClient, join, name, start, text};
@@ -114,6 +115,24 @@ async fn groups_beyond_the_limit_of_a_response_are_not_described() {
     let described =
         kafka.call(1, &ConsumerGroupDescribeRequest::default().with_group_ids(names)).await.groups;
     assert_eq!([0, 50, 59].map(|index| described[index].error_code), [0, 0, ASK_AGAIN]);
+}
+
+#[tokio::test]
+async fn a_join_beyond_the_limits_is_refused_before_it_gets_a_member_id() {
+    let frontend = start().await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for (count, bytes, is_allowed) in [(32, 1, true), (33, 1, false), (1, 2 << 20, false)] {
+        let protocol =
+            JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(vec![0; bytes].into());
+        let request = JoinGroupRequest::default()
+            .with_group_id(id("g"))
+            .with_session_timeout_ms(10_000)
+            .with_protocol_type(text("consumer"))
+            .with_protocols(vec![protocol; count]);
+        let joined = kafka.call(5, &request).await;
+        assert_ne!(joined.error_code, 0);
+        assert_eq!(!joined.member_id.is_empty(), is_allowed, "{count} protocols of {bytes} bytes");
+    }
 }
 
 /// A frontend that waits for large answers of the metadata node.
