@@ -190,7 +190,7 @@ class Load:
             for group in GROUP_PROTOCOLS:
                 for row in endpoints.retry(functools.partial(offsets, group)):
                     place, offset = (group, row["topic"], row["partition"]), row.get("offset") or 0
-                    assert offset >= self.committed.get(place, 0), f"offset of {place} went from {self.committed[place]} to {offset}"
+                    assert offset >= self.committed.get(place, 0), f"offset of {place} went from {self.committed[place]} to {row}"
                     if offset:
                         self.committed[place] = offset
 
