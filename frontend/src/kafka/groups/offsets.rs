@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use carnax_core::access::{Operation, Resource};
+use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicPartition};
 use carnax_core::limits;
 use carnax_core::metadata::{CommitOffsets, CommittedNow, DescribeGroup, OffsetCommit};
@@ -24,7 +25,7 @@ use super::check_group;
 use super::membership::{Client, Member};
 use crate::access::Caller;
 use crate::metadata_client::topics::Topic;
-use crate::offset_commit::{self, Request};
+use crate::offset_commit::{self, KnownOffsets, Request};
 pub(in crate::kafka) use fetch::fetch;
 
 /// Stands for no committed offset.
@@ -165,7 +166,13 @@ async fn commit_all(
     let mut offsets = offsets.into_values();
     while offsets.len() > 0 {
         command.offsets = offsets.by_ref().take(limits::GROUP_COMMIT_OFFSETS_MAX).collect();
-        match offset_commit::commit(&server.api, &command, &known, &request).await {
+        let mut result = offset_commit::commit(&server.api, &command, &known, &request).await;
+        // This is usual when the metadata leader changes. After an error, librdkafka repeats the commit itself, and
+        // may send it after a newer one.
+        if result.as_ref().is_err_and(|problem| problem.code == ErrorCode::OutcomeUnknown) {
+            result = offset_commit::commit(&server.api, &command, &KnownOffsets::new(), &request).await;
+        }
+        match result {
             Ok(_) => {
                 known.extend(command.offsets.iter().map(|offset| (offset.on, offset.offset)));
                 // The time that a large request takes is no delay.

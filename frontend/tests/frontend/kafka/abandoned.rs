@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use super::client::{KafkaClient, name, text};
 use super::{on_any_port, start};
+use crate::frontend::fake_metadata::Lost;
 use crate::frontend::support::{DEADLINE, Frontend, start_on_cluster, wait_until};
 
 const SEND_AGAIN: i16 = 15;
@@ -155,6 +156,18 @@ async fn delayed_commits_move_no_offset_back_while_the_connection_seems_open() {
     // A client that is still there sends it again.
     commit_now(&mut first, &[(0, 12)]).await;
     assert_eq!(cluster.committed().await, 12);
+}
+
+#[tokio::test]
+async fn a_commit_that_is_lost_with_the_leader_needs_no_retry_by_the_client() {
+    let frontend = start().await;
+    frontend.create_topic("a", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for (lost, offset) in [(Lost::Request, 10), (Lost::Reply, 20)] {
+        frontend.metadata.lose_group_command(lost);
+        commit_now(&mut kafka, &[(0, offset)]).await;
+        assert_eq!(frontend.get(OFFSETS).await.ok()["offsets"][0]["offset"], offset);
+    }
 }
 
 #[tokio::test]
