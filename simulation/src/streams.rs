@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use carnax_platform::network::Network;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
@@ -12,7 +11,7 @@ use tokio::time::timeout;
 use crate::history::{Delivery, Partition, Recorder, Subscription, Value};
 use crate::hosts::HostResult;
 use crate::scenario::{FRONTENDS, INPUT, Pacing};
-use crate::world::{SimulatedNetwork, now, settled};
+use crate::world::{connect_with_timeout, now, settled};
 
 /// The partition that streams follow.
 pub(crate) const PARTITION: Partition = 0;
@@ -54,7 +53,7 @@ struct Stream {
 impl Stream {
     /// Receives events on one connection.
     async fn follow(&mut self, frontend: &str) -> HostResult {
-        let mut connection = SimulatedNetwork.connect(&format!("{frontend}:8080")).await?;
+        let mut connection = connect_with_timeout(frontend, 8080).await?;
         let resume = self.last_id.as_ref().map(|id| format!("last-event-id: {id}\r\n")).unwrap_or_default();
         // With HTTP/1.0, the body is not chunked.
         let request = format!(

@@ -19,6 +19,8 @@ use crate::process;
 /// The wall clock time at the start of every simulation.
 pub(crate) const START: Timestamp = Timestamp::from_millis(1_700_000_000_000);
 
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// TCP over simulated links.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SimulatedNetwork;
@@ -47,6 +49,12 @@ impl Network for SimulatedNetwork {
             Ok(listener)
         })
     }
+}
+
+/// Connects as a client does. The host of a crashed server does not refuse connections, but leaves them unanswered.
+pub(crate) async fn connect_with_timeout(host: &str, port: u16) -> io::Result<Connection> {
+    let address = format!("{host}:{port}");
+    tokio::time::timeout(CONNECT_TIMEOUT, SimulatedNetwork.connect(&address)).await?
 }
 
 struct SimulatedListener(TcpListener);

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use carnax_platform::network::{Connection, Network};
+use carnax_platform::network::Connection;
 
 use super::requests::{self, groups::Group};
 use super::wire::{Failure, Request};
 use crate::history::Recorder;
 use crate::scenario::{FRONTENDS, Pacing};
-use crate::world::{SimulatedNetwork, SplitMix, now};
+use crate::world::{SplitMix, connect_with_timeout, now};
 
 /// The delay after a failure. It exceeds the latency of the network, so that the end of a connection reaches its frontend
 /// before the next request reaches the other one.
@@ -128,7 +128,7 @@ impl Brokers {
     ) -> io::Result<()> {
         let mut connection = match self.connections.remove(host) {
             Some(connection) => connection,
-            None => SimulatedNetwork.connect(&format!("{host}:9092")).await?,
+            None => connect_with_timeout(host, 9092).await?,
         };
         for request in requests {
             request.send(&mut connection).await?;
