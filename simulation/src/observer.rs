@@ -12,12 +12,13 @@ use carnax_object_store::{GetRange, ObjectStore};
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 
 use crate::bucket::RemoteStore;
-use crate::history::{LastReference, Recorder};
+use crate::history::{Fetch, LastReference, Recorder};
 use crate::hosts::HostResult;
 use crate::scenario::{INPUT, NODES};
-use crate::world::{START, SimulatedNetwork, SplitMix, has_quorum, now, settled};
+use crate::world::{START, SimulatedNetwork, SplitMix, faults_end, has_quorum, now, settled};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 const ROWS_MAX: u32 = 1_000;
 
 pub(crate) async fn run(seed: u64, recorder: Recorder) -> HostResult {
@@ -33,6 +34,38 @@ pub(crate) async fn run(seed: u64, recorder: Recorder) -> HostResult {
         tokio::time::sleep(random.between(Duration::from_millis(50), Duration::from_millis(250))).await;
     }
     Ok(())
+}
+
+/// Asks each node in turn for the high watermarks of the input, and records them as fetches without records. Unlike a
+/// frontend, it keeps asking a node that has lost the others.
+pub(crate) async fn watch_ends(recorder: Recorder) -> HostResult {
+    for node in NODES.into_iter().cycle().take_while(|_| now() < faults_end()) {
+        tokio::time::sleep(WATCH_INTERVAL).await;
+        let settings = ChannelSettings::default();
+        let channel = Channel::new(Arc::new(SimulatedNetwork), &format!("{node}:7001"), &settings)?;
+        let started = now();
+        let Ok(described) = channel.call(describe_input(), RPC_TIMEOUT).await else { continue };
+        for (partition, offsets) in (0..).zip(&described.offsets) {
+            let end = offsets.high_watermark.0;
+            recorder.lock().fetches.push(Fetch {
+                partition,
+                from: end,
+                started,
+                ended: now(),
+                high_watermark: end,
+                next_offset: end,
+                records: Vec::new(),
+            });
+        }
+    }
+    Ok(())
+}
+
+fn describe_input() -> DescribeTopic {
+    DescribeTopic {
+        topic: TopicRef { name: INPUT.parse().expect("a valid name"), id: None },
+        with_offsets: true,
+    }
 }
 
 struct Observer {
@@ -69,8 +102,7 @@ impl Observer {
             objects.insert(key);
         }
         if has_quorum(INPUT) {
-            let topic = TopicRef { name: INPUT.parse().expect("a valid name"), id: None };
-            let described = channel.call(DescribeTopic { topic, with_offsets: true }, RPC_TIMEOUT).await?;
+            let described = channel.call(describe_input(), RPC_TIMEOUT).await?;
             if described.offsets.iter().any(|offsets| offsets.archived_until.is_some()) {
                 self.recorder.count("small appends not in the bucket yet");
             }

@@ -129,8 +129,12 @@ pub(crate) fn select_quorum_topics(seed: u64) {
 
 /// Whether a topic has `append.durability=quorum`.
 pub(crate) fn has_quorum(topic: &str) -> bool {
-    let name = u64::from(crc32c::crc32c(topic.as_bytes()));
-    QUORUM_SEED.get().is_some_and(|seed| SplitMix(seed ^ name).chance(500))
+    QUORUM_SEED.get().is_some_and(|seed| is_quorum_topic(*seed, topic))
+}
+
+/// Whether [`select_quorum_topics`] selects a topic.
+pub(crate) fn is_quorum_topic(seed: u64, topic: &str) -> bool {
+    SplitMix(seed ^ u64::from(crc32c::crc32c(topic.as_bytes()))).chance(500)
 }
 
 /// The simulated time since the start, the same on all hosts.

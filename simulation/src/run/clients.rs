@@ -24,6 +24,7 @@ pub(super) fn add(sim: &mut Sim<'_>, scenario: &Scenario, nodes: &[NodeHost], re
     let mut seeds = SplitMix(scenario.seed ^ 0xc11e);
     if scenario.outage.is_some() {
         clients.add(clients::write_slowly(seeds.next(), recorder.clone()));
+        clients.add(observer::watch_ends(recorder.clone()));
     } else {
         add_http_clients(&mut clients, &mut seeds, scenario, nodes, recorder);
     }

@@ -1,14 +1,21 @@
 //! Selects seeds by what happens in them.
 
-use super::{FRONTENDS, Fault, NODES, Scenario};
+use super::{FRONTENDS, Fault, KAFKA_TOPIC, NODES, Scenario};
+use crate::world::is_quorum_topic;
 
 /// A property of a seed that is known before it runs, and that changes of the servers do not affect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Feature {
     /// Servers are paused for seconds, among other faults
     Pauses,
+    /// A restore loses many small appends, because the archive is behind
+    LateArchive,
+    /// A frontend delays requests until their idempotency keys have expired
+    LateRequests,
     /// Kafka clients run during short faults
     Kafka,
+    /// Kafka clients mix small and large appends in a topic with `append.durability=quorum`
+    KafkaSmallAppends,
     /// Kafka clients run during a restore
     KafkaRestore,
     /// Kafka clients run during an upgrade
@@ -35,6 +42,9 @@ impl Feature {
         let outage = |is_wanted: fn(Fault) -> bool| has_outage && scenario.plans(is_wanted);
         match self {
             Self::Pauses => !has_outage && (scenario.pauses_any(&NODES) || scenario.pauses_any(&FRONTENDS)),
+            Self::LateArchive => scenario.disks_lost_at.is_some() && scenario.offset_margin == 0,
+            Self::KafkaSmallAppends => scenario.kafka_connections > 0 && is_quorum_topic(seed, KAFKA_TOPIC),
+            Self::LateRequests => scenario.has_late_requests(),
             Self::Kafka => scenario.has_kafka && !has_outage,
             Self::KafkaRestore => scenario.has_kafka && scenario.disks_lost_at.is_some(),
             Self::KafkaUpgrade => scenario.has_kafka && scenario.operations.has_upgrade,

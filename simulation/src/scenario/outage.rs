@@ -8,7 +8,7 @@ use std::time::Duration;
 use carnax_object_store::FaultRates;
 
 use super::operations::{Operations, PlannedFault, seconds};
-use super::{FRONTENDS, Fault, KAFKA_CONSUMERS, NODES, Pacing, STARTUP, Scenario};
+use super::{FRONTENDS, Fault, KAFKA_CONSUMERS, NODES, OUTAGE_SEEDS, Pacing, STARTUP, Scenario};
 use crate::world::SplitMix;
 
 /// `request.timeout.ms` of Kafka's clients.
@@ -52,7 +52,19 @@ impl Scenario {
             let at = random.between(STARTUP / 2, self.faults_end);
             self.operations.planned.push(PlannedFault { at, fault });
         }
+        // A frontend retries its commits for longer than the keys of their requests are remembered.
+        if self.has_late_requests() {
+            let (frontend, duration) = (random.index(FRONTENDS.len()), seconds(random, 5, 7));
+            let at = random.between(STARTUP / 2, self.faults_end - duration);
+            self.operations
+                .planned
+                .push(PlannedFault { at, fault: Fault::CutOffFromNodes { frontend, duration } });
+        }
         self.operations.planned.sort_by_key(|planned| planned.at);
+    }
+
+    pub(super) fn has_late_requests(&self) -> bool {
+        self.seed >= OUTAGE_SEEDS && self.key_window.is_some() && self.producers > 0
     }
 
     /// Replaces all faults by the long outage of a node, of a frontend, or of both.
