@@ -74,7 +74,7 @@ const fn bug(name: &'static str, expected: &'static str, first_seed: u64) -> Bug
     Bug { name, expected, first_seed, feature: None }
 }
 
-/// A bug that a large share of the seeds with a feature find, so that it needs no selected seed.
+/// A bug that a large share of the seeds with a feature find, so that its first seed only saves time.
 const fn bug_with(name: &'static str, expected: &'static str, feature: &'static str) -> Bug {
     Bug { name, expected, first_seed: FEATURE_SEEDS, feature: Some(feature) }
 }
@@ -87,7 +87,7 @@ const BUGS: [Bug; 37] = [
     bug("follow-any-clock", "P5", 2_000_006),
     // With debug assertions, openraft finds this bug itself.
     bug("skip-fsync", "", 2_000_001),
-    bug_with("answer-without-quorum", "P3", "isolated-node"),
+    Bug { first_seed: 12_000_110, ..bug_with("answer-without-quorum", "P3", "isolated-node") },
     bug("retire-too-much", "retention", 10_000_014),
     bug("reuse-offsets", "P", 2_000_056),
     bug("skip-conditions", "P4", 2_000_011),
@@ -97,7 +97,7 @@ const BUGS: [Bug; 37] = [
     bug("leave-purge-undone", "the simulation did not end: healed cluster does not serve", 6_000_007),
     Bug { first_seed: 12_000_117, ..bug_with("accept-late-keys", "P5", "late-requests") },
     bug("rewrite-timestamps", "timestamps", 10_000_041),
-    bug_with("accept-batch-gaps", "P5", "kafka"),
+    Bug { first_seed: 12_000_002, ..bug_with("accept-batch-gaps", "P5", "kafka") },
     bug_with("forget-batches", "P5", "kafka"),
     bug_with("keep-generation", "groups", "kafka"),
     bug("forget-inline", "the state", 10_000_005),
@@ -107,8 +107,14 @@ const BUGS: [Bug; 37] = [
     bug_with("flush-falls-behind", "backlog", "backlog"),
     // In the frontends and in maintenance.
     bug_with("apply-abandoned-commit", "committed offsets", "paused-frontend"),
-    bug_with("feed-stays-on-isolated-node", "service: event stream", "isolated-node"),
-    bug_with("stay-broker-when-cut-off", "service: Kafka", "frontend-without-store"),
+    Bug {
+        first_seed: 12_000_044,
+        ..bug_with("feed-stays-on-isolated-node", "service: event stream", "isolated-node")
+    },
+    Bug {
+        first_seed: 12_000_070,
+        ..bug_with("stay-broker-when-cut-off", "service: Kafka", "frontend-without-store")
+    },
     bug("acknowledge-before-commit", "P1", 2_000_031),
     bug("answer-from-old-plan", "P3", 10_000_026),
     bug("take-unknown-for-failure", "P", 2_000_042),
