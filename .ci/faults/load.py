@@ -61,6 +61,7 @@ class Load:
         self.readers: list[threading.Thread] = []
         self.failures: list[BaseException] = []
         self.endpoints: list[Endpoints] = []
+        self.kafka_clients: list[confluent_kafka.Producer | confluent_kafka.Consumer] = []
         self.committed: dict[tuple[str, str, int], int] = {}
 
     def start(self) -> None:
@@ -84,9 +85,16 @@ class Load:
         wait_for("delivery of all records", lambda: self.check() and self.ledger.is_settled(now))
 
     def return_home(self) -> None:
-        """Spreads the HTTP clients over the frontends again."""
+        """Spreads the clients over the frontends again. By themselves, Kafka clients look for new brokers every five minutes."""
+        for client in self.kafka_clients:
+            wait_for("all brokers", functools.partial(self.knows_all_brokers, client))
         for endpoints in self.endpoints:
             endpoints.current = endpoints.home
+
+    def knows_all_brokers(self, client: confluent_kafka.Producer | confluent_kafka.Consumer) -> bool:
+        with contextlib.suppress(confluent_kafka.KafkaException):
+            return len(client.list_topics(timeout=5).brokers) == len(self.cluster.frontends)
+        return False
 
     def finish(self) -> int:
         """Stops the writers, checks the topics and the groups, and returns the number of records."""
@@ -132,6 +140,7 @@ class Load:
             self.ledger.acknowledge(message.value().decode(), message.partition(), message.offset())
 
         producer = confluent_kafka.Producer({**self.cluster.kafka_settings(), "enable.idempotence": True})
+        self.kafka_clients.append(producer)
         for key, value in self.records("Kafka producers", topic):
             producer.produce(topic, value, key, on_delivery=on_delivery)
             producer.poll(0)
@@ -172,6 +181,7 @@ class Load:
         settings = {"group.id": protocol, "group.protocol": protocol, "auto.offset.reset": "earliest"}
         with contextlib.closing(confluent_kafka.Consumer({**self.cluster.kafka_settings(), **settings})) as consumer:
             consumer.subscribe(TOPICS)
+            self.kafka_clients.append(consumer)
             while not self.readers_stop.is_set():
                 if (message := consumer.poll(0.5)) is not None:
                     assert message.error() is None, f"group {protocol}: {message.error()}"
