@@ -61,7 +61,7 @@ class Load:
         self.readers: list[threading.Thread] = []
         self.failures: list[BaseException] = []
         self.endpoints: list[Endpoints] = []
-        self.kafka_clients: list[confluent_kafka.Producer | confluent_kafka.Consumer] = []
+        self.broker_lookups: list[threading.Event] = []
         self.committed: dict[tuple[str, str, int], int] = {}
 
     def start(self) -> None:
@@ -86,15 +86,17 @@ class Load:
 
     def return_home(self) -> None:
         """Spreads the clients over the frontends again. By themselves, Kafka clients look for new brokers every five minutes."""
-        for client in self.kafka_clients:
-            wait_for("all brokers", functools.partial(self.knows_all_brokers, client))
+        for is_due in self.broker_lookups:
+            is_due.set()
+        wait_for("Kafka clients that know all brokers", lambda: self.check() and not any(is_due.is_set() for is_due in self.broker_lookups))
         for endpoints in self.endpoints:
             endpoints.current = endpoints.home
 
-    def knows_all_brokers(self, client: confluent_kafka.Producer | confluent_kafka.Consumer) -> bool:
+    def look_up_brokers(self, client: confluent_kafka.Producer | confluent_kafka.Consumer, is_due: threading.Event) -> None:
+        """Runs in the thread of the client."""
         with contextlib.suppress(confluent_kafka.KafkaException):
-            return len(client.list_topics(timeout=5).brokers) == len(self.cluster.frontends)
-        return False
+            if is_due.is_set() and len(client.list_topics(timeout=5).brokers) == len(self.cluster.frontends):
+                is_due.clear()
 
     def finish(self) -> int:
         """Stops the writers, checks the topics and the groups, and returns the number of records."""
@@ -140,10 +142,11 @@ class Load:
             self.ledger.acknowledge(message.value().decode(), message.partition(), message.offset())
 
         producer = confluent_kafka.Producer({**self.cluster.kafka_settings(), "enable.idempotence": True})
-        self.kafka_clients.append(producer)
+        self.broker_lookups.append(is_due := threading.Event())
         for key, value in self.records("Kafka producers", topic):
             producer.produce(topic, value, key, on_delivery=on_delivery)
             producer.poll(0)
+            self.look_up_brokers(producer, is_due)
         assert producer.flush(DEADLINE_SECONDS) == 0, "a producer has unsent records"
 
     def append(self, endpoints: Endpoints, topic: str) -> None:
@@ -181,8 +184,9 @@ class Load:
         settings = {"group.id": protocol, "group.protocol": protocol, "auto.offset.reset": "earliest"}
         with contextlib.closing(confluent_kafka.Consumer({**self.cluster.kafka_settings(), **settings})) as consumer:
             consumer.subscribe(TOPICS)
-            self.kafka_clients.append(consumer)
+            self.broker_lookups.append(is_due := threading.Event())
             while not self.readers_stop.is_set():
+                self.look_up_brokers(consumer, is_due)
                 if (message := consumer.poll(0.5)) is not None:
                     assert message.error() is None, f"group {protocol}: {message.error()}"
                     self.ledger.receive(f"Kafka consumers {protocol}", (message.value() or b"").decode())
