@@ -302,6 +302,8 @@ pub(crate) struct History {
     pub(crate) streams: Vec<Subscription>,
     /// Whether a majority of the nodes and one frontend were healthy all the time.
     pub(crate) must_always_serve: bool,
+    /// How long their own timeouts may hold Kafka clients at a paused frontend, in addition to the usual wait.
+    pub(crate) kafka_held: Duration,
     pub(crate) waits: Vec<Wait>,
     pub(crate) backlog: Option<Backlog>,
     /// The number of faults and operations by kind.

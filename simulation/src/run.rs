@@ -118,6 +118,7 @@ impl Simulation<'_> {
         let recorder = Recorder::default();
         recorder.lock().rules = scenario.cleanup_rules();
         recorder.lock().must_always_serve = scenario.outage.is_some();
+        recorder.lock().kafka_held = scenario.kafka_held();
         let store = RecordingStore {
             inner: MemoryStore::new(),
             recorder: recorder.clone(),

@@ -15,10 +15,12 @@ pub(super) fn check(history: &History, breaches: &mut Vec<Breach>) {
         let stored = history.kafka.stored.get(&subscription.partition).map_or(&[][..], Vec::as_slice);
         check_deliveries(history, KAFKA_TOPIC, subscription, stored, breaches);
     }
-    for wait in longest_waits(history).into_iter().filter(|wait| wait.duration > WAIT_MAX) {
-        let Wait { client, from, duration } = wait;
-        let evidence = format!("{client} waited {duration:?} from {from:?} on, limit {WAIT_MAX:?}");
-        breaches.push(Breach { promise: Promise::Service, evidence });
+    for Wait { client, from, duration } in longest_waits(history) {
+        let limit = if client.starts_with("Kafka") { WAIT_MAX + history.kafka_held } else { WAIT_MAX };
+        if duration > limit {
+            let evidence = format!("{client} waited {duration:?} from {from:?} on, limit {limit:?}");
+            breaches.push(Breach { promise: Promise::Service, evidence });
+        }
     }
     if let Some(backlog) = history.backlog.filter(|backlog| backlog.bytes != Some(0)) {
         let evidence = format!("small appends were not flushed: {backlog:?}");

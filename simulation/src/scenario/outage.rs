@@ -114,6 +114,12 @@ impl Scenario {
         scenario
     }
 
+    /// The time that a Kafka client loses at a paused frontend: a timeout before it asks for the brokers, and another
+    /// one if a new metadata leader still lists that frontend.
+    pub(crate) fn kafka_held(&self) -> Duration {
+        if self.pauses_any(&FRONTENDS) { 2 * SHORT_TIMEOUT } else { Duration::ZERO }
+    }
+
     /// Whether one of these servers is paused at some time.
     pub(crate) fn pauses_any(&self, servers: &[&str]) -> bool {
         self.plans(|fault| matches!(fault, Fault::Pause { host, .. } if servers.contains(&host)))
