@@ -14,7 +14,8 @@ class Entry:
     writer: str
     sent: float
     acknowledged: float | None = None
-    place: tuple[int, int] | None = None
+    # Partition and offset. librdkafka reports no offset for some batches that it has sent twice.
+    place: tuple[int, int | None] | None = None
     received: dict[str, float] = dataclasses.field(default_factory=dict)
 
 
@@ -30,7 +31,7 @@ class Ledger:
         with self.lock:
             self.entries[value] = Entry(topic, writer, time.monotonic())
 
-    def acknowledge(self, value: str, partition: int, offset: int) -> None:
+    def acknowledge(self, value: str, partition: int, offset: int | None) -> None:
         with self.lock:
             entry = self.entries[value]
             entry.acknowledged, entry.place = time.monotonic(), (partition, offset)
@@ -62,7 +63,8 @@ class Ledger:
             last: dict[str, int] = {}
             for offset, value in enumerate(values):
                 entry = self.entries[value]
-                assert (entry.topic, entry.place) == (topic, (partition, offset)), f"{value} is at {topic}/{partition}/{offset}: {entry}"
+                is_in_place = entry.topic == topic and entry.place in [(partition, offset), (partition, None)]
+                assert is_in_place, f"{value} is at {topic}/{partition}/{offset}: {entry}"
                 key, number = value.split("/")
                 assert int(number) > last.get(key, -1), f"{value} is stored after {key}/{last[key]}"
                 last[key] = int(number)
