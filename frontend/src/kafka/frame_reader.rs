@@ -25,8 +25,11 @@ const UNAUTHENTICATED_BYTES_MAX: usize = 64 * 1024;
 const UNCOUNTED_BYTES_MAX: usize = 4 * 1024;
 /// The first bytes of a TLS handshake.
 const TLS_START: [u8; 2] = [0x16, 0x03];
+/// Maximum size of an append request (Kafka's default). A client learns that its records are too large only from a
+/// response, so more is received than can be appended.
+const PRODUCE_BYTES_MAX: u64 = 100 * 1024 * 1024;
 /// What an append request contains in addition to its records.
-const PRODUCE_OVERHEAD_BYTES: u64 = 256 * 1024;
+pub(super) const PRODUCE_OVERHEAD_BYTES: u64 = 256 * 1024;
 
 /// A received request.
 #[derive(Debug)]
@@ -106,7 +109,8 @@ fn limits(server: &KafkaServer, is_append: bool, may_be_large: bool) -> (&Arc<Se
         return (&server.request_memory, REQUEST_BYTES_MAX);
     }
     let settings = &server.api.settings;
-    let bytes_max = settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES);
+    let bytes_max =
+        settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES).max(PRODUCE_BYTES_MAX);
     let bytes_max = bytes_max.min(settings.append.append_memory_bytes);
     (&server.api.append_memory, usize::try_from(bytes_max).unwrap_or(usize::MAX))
 }

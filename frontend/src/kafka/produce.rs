@@ -14,6 +14,7 @@ use carnax_kafka::message::produce::{
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::error;
+use super::frame_reader::PRODUCE_OVERHEAD_BYTES;
 use super::server::{KafkaServer, report};
 use super::throttle::AppendThrottle;
 use crate::access::Caller;
@@ -49,8 +50,9 @@ pub(super) async fn submit(
     let mut failures = Failures { server: Arc::clone(server), detail_bytes_left: DETAIL_BYTES_MAX };
     let mut pending = Vec::with_capacity(request.topics.len());
     let mut appends = Vec::new();
+    let size = check_size(server, memory.num_permits() as u64);
     for topic in request.topics {
-        let found = find_topic(server, caller, &topic).await;
+        let found = find_topic(server, caller, &topic).await.and_then(|topic| size.clone().map(|()| topic));
         let ProduceTopic { name, partitions } = topic;
         let check = |ProducePartition { index, records }| -> Result<i32, ProducedPartition> {
             let mut refuse = |problem: &Problem| failures.describe(&name, index, problem, Vec::new());
@@ -148,6 +150,15 @@ impl Failures {
             error_message,
         }
     }
+}
+
+fn check_size(server: &KafkaServer, request_bytes: u64) -> Result<(), Problem> {
+    let bytes_max = server.api.settings.http.body_bytes_max;
+    if request_bytes <= bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES) {
+        return Ok(());
+    }
+    let detail = format!("request too large: {request_bytes} bytes, limit {bytes_max} (--body-bytes-max)");
+    Err(Problem::new(ErrorCode::TooLarge, detail))
 }
 
 async fn find_topic(

@@ -157,6 +157,18 @@ async fn each_partition_of_an_append_succeeds_or_fails_alone() {
 }
 
 #[tokio::test]
+async fn an_append_above_the_limit_for_requests_is_refused_and_its_connection_stays_open() {
+    let frontend = start().await;
+    frontend.create_topic("a", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for (records, error) in [(vec![0; 20_000_000].into(), TOO_LARGE), (batch(&["x"], Compression::None), 0)] {
+        let produced = kafka.call(9, &produce("a", records)).await;
+        assert_eq!(produced.responses[0].partition_responses[0].error_code, error);
+    }
+    frontend.stop().await;
+}
+
+#[tokio::test]
 async fn a_fetch_waits_for_records() {
     let frontend = start().await;
     frontend.create_topic("a", 1).await;
