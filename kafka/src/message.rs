@@ -51,6 +51,13 @@ pub trait Response {
     fn encode(&self, writer: &mut Writer);
 }
 
+/// A response to Produce or Fetch that tells the client how long it should wait because of a quota.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Throttled<R> {
+    pub response: R,
+    pub throttle_time_ms: i32,
+}
+
 /// Decodes the body of a request and drops it, for tests of the decoders.
 ///
 /// # Errors

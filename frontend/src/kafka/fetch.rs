@@ -15,6 +15,7 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_kafka::KafkaError;
+use carnax_kafka::message::Throttled;
 use carnax_kafka::message::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchedPartition, FetchedTopic,
 };
@@ -66,16 +67,17 @@ pub(super) async fn fetch(
     caller: &Caller,
     mut request: FetchRequest,
     interrupt: impl Future<Output = ()>,
-) -> (FetchResponse, Option<MemoryPermit>) {
+) -> (Throttled<FetchResponse>, Option<MemoryPermit>) {
     if !FULL_FETCH_EPOCHS.contains(&request.session_epoch) {
         let error = KafkaError::FetchSessionIdNotFound;
-        return (FetchResponse { error, topics: Vec::new() }, None);
+        let response = FetchResponse { error, topics: Vec::new() };
+        return (Throttled { response, throttle_time_ms: 0 }, None);
     }
     remove_repeated(&mut request.topics);
     let started = Instant::now();
     let topics = find_topics(server, caller, &request).await;
     if let Some(response) = refer_to_zone(server, &request, &topics).await {
-        return (response, None);
+        return (Throttled { response, throttle_time_ms: 0 }, None);
     }
     let (results, memory) = fetch_all(server, caller, &request, &topics, interrupt).await;
     // The permissions may have been revoked during a long poll.
@@ -87,6 +89,9 @@ pub(super) async fn fetch(
         Ok(caller) => caller.check(Operation::Read, Resource::Topic(topic)),
         Err(problem) => Err(problem.clone()),
     };
+    let quota = |topic: &Arc<Topic>| server.api.fetch.quotas.fetch_bytes_max(caller.token(), topic).err();
+    let exceeded = topics.values().flatten().filter_map(quota);
+    let throttle_time_ms = exceeded.map(|problem| throttle::time_ms(&problem)).max().unwrap_or(0);
     let mut results = results.into_iter();
     let topic = |FetchTopic { topic, partitions }| {
         let partition = |partition: &FetchPartition| {
@@ -100,7 +105,7 @@ pub(super) async fn fetch(
         FetchedTopic { topic, partitions }
     };
     let topics = request.topics.into_iter().map(topic).collect();
-    (FetchResponse { error: KafkaError::None, topics }, memory)
+    (Throttled { response: FetchResponse { error: KafkaError::None, topics }, throttle_time_ms }, memory)
 }
 
 fn remove_repeated(topics: &mut Vec<FetchTopic>) {

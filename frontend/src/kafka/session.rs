@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use carnax_core::problem::Problem;
 use carnax_kafka::frame::{self, LENGTH_BYTES, Request, RequestStart};
-use carnax_kafka::message::Message;
 use carnax_kafka::message::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use carnax_kafka::message::produce::ProduceRequest;
 use carnax_kafka::message::sasl::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
+use carnax_kafka::message::{Message, Throttled};
 use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -198,8 +198,9 @@ impl Session {
             false => Some(submitting.await),
         };
         let Some(produced) = submitted else { return Reply::Abandoned };
+        let throttle_time_ms = throttle.time_ms();
         Reply::Pending(Box::pin(async move {
-            let response = produced.await;
+            let response = Throttled { response: produced.await, throttle_time_ms };
             expects_response.then(|| envelope.reply(&response).with_reservation(reservation))
         }))
     }

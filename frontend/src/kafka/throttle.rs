@@ -40,6 +40,12 @@ pub(super) async fn wait(
     }
 }
 
+/// How long a client should wait before its next request, if a quota has refused it with `problem`.
+pub(super) fn time_ms(problem: &Problem) -> i32 {
+    let delay = Duration::from_secs(problem.facts.retry_after_seconds.unwrap_or(0)).min(WAIT_MAX);
+    i32::try_from(delay.as_millis()).unwrap_or(i32::MAX)
+}
+
 /// Delays the appends of a connection that exceeds a quota.
 ///
 /// The connection waits before it receives the next append: one that waits in memory would take the place of other
@@ -54,13 +60,14 @@ struct QuotaOwners {
     topics: Vec<Arc<Topic>>,
     /// Clients repeat an append after their timeout. It must not be stored after that as well.
     wait_max: Duration,
+    time_ms: i32,
 }
 
 impl AppendThrottle {
     /// Waits until the quotas that the last append has exceeded allow another one, up to a time limit.
     pub(super) async fn wait(&self, quotas: &QuotaLimiter) {
         let exceeded = self.exceeded().clone();
-        let Some(QuotaOwners { token, topics, wait_max }) = exceeded else { return };
+        let Some(QuotaOwners { token, topics, wait_max, .. }) = exceeded else { return };
         let check = || quotas.check_append(token.as_ref(), topics.iter().map(|topic| &**topic));
         // After the time limit, the append is received, and refused if necessary.
         let _ = wait(wait_max, check).await;
@@ -80,13 +87,18 @@ impl AppendThrottle {
         let charged = accept.charge_partitions(appends, token, WAIT_MAX);
         let topics = || appends.iter().map(|append| &append.topic);
         let checked = accept.context.quotas.check_append(token, topics().map(|topic| &**topic));
-        *self.exceeded() = checked.is_err().then(|| {
+        *self.exceeded() = checked.err().map(|problem| {
             let mut topics: Vec<Arc<Topic>> = topics().cloned().collect();
             topics.dedup_by_key(|topic| topic.id);
             let wait_max = Duration::from_millis(u64::try_from(timeout_ms / 2).unwrap_or(0));
-            QuotaOwners { token: token.cloned(), topics, wait_max }
+            QuotaOwners { token: token.cloned(), topics, wait_max, time_ms: time_ms(&problem) }
         });
         charged
+    }
+
+    /// The delay that the last append has caused, in milliseconds.
+    pub(super) fn time_ms(&self) -> i32 {
+        self.exceeded().as_ref().map_or(0, |exceeded| exceeded.time_ms)
     }
 
     fn exceeded(&self) -> MutexGuard<'_, Option<QuotaOwners>> {
@@ -109,7 +121,7 @@ mod tests {
             let quotas = Quotas { produce_bytes_per_second: Some(1_000), ..Quotas::default() };
             let topic = Arc::new(Topic { quotas, ..Topic::missing("t".parse().unwrap()) });
             limiter.charge_append(None, [(&*topic, bytes)]).unwrap();
-            let owners = QuotaOwners { token: None, topics: vec![topic], wait_max: WAIT_MAX };
+            let owners = QuotaOwners { token: None, topics: vec![topic], wait_max: WAIT_MAX, time_ms: 0 };
             let started = Instant::now();
             AppendThrottle(Mutex::new(Some(owners))).wait(&limiter).await;
             assert_eq!(started.elapsed().as_secs(), seconds, "{bytes}");

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Message, Response};
+use super::{Message, Response, Throttled};
 use crate::error_code::KafkaError;
 use crate::read::{DecodeError, Reader};
 use crate::write::Writer;
@@ -107,7 +107,19 @@ fn partition(reader: &mut Reader) -> Result<FetchPartition, DecodeError> {
 
 impl Response for FetchResponse {
     fn encode(&self, writer: &mut Writer) {
-        writer.i32(0);
+        self.encode_with(writer, 0);
+    }
+}
+
+impl Response for Throttled<FetchResponse> {
+    fn encode(&self, writer: &mut Writer) {
+        self.response.encode_with(writer, self.throttle_time_ms);
+    }
+}
+
+impl FetchResponse {
+    fn encode_with(&self, writer: &mut Writer, throttle_time_ms: i32) {
+        writer.i32(throttle_time_ms);
         writer.since(7, |writer| {
             writer.i16(self.error.code());
             writer.i32(0);

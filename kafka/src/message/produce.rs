@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Message, Response};
+use super::{Message, Response, Throttled};
 use crate::error_code::KafkaError;
 use crate::read::{DecodeError, Reader};
 use crate::write::Writer;
@@ -86,6 +86,18 @@ impl Message for ProduceRequest {
 
 impl Response for ProduceResponse {
     fn encode(&self, writer: &mut Writer) {
+        self.encode_with(writer, 0);
+    }
+}
+
+impl Response for Throttled<ProduceResponse> {
+    fn encode(&self, writer: &mut Writer) {
+        self.response.encode_with(writer, self.throttle_time_ms);
+    }
+}
+
+impl ProduceResponse {
+    fn encode_with(&self, writer: &mut Writer, throttle_time_ms: i32) {
         writer.structs(&self.topics, |writer, topic| {
             writer.string(&topic.name);
             writer.structs(&topic.partitions, |writer, partition| {
@@ -103,6 +115,6 @@ impl Response for ProduceResponse {
                 });
             });
         });
-        writer.since(1, |writer| writer.i32(0));
+        writer.since(1, |writer| writer.i32(throttle_time_ms));
     }
 }

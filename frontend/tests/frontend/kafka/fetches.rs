@@ -84,6 +84,22 @@ async fn a_hole_at_the_end_of_a_response_ends_with_a_marker() {
 }
 
 #[tokio::test]
+async fn responses_have_the_delay_that_a_quota_causes() {
+    let frontend = start().await;
+    let config = json!({"quota.produce.bytes.per.second": "10000", "quota.fetch.bytes.per.second": "10000"});
+    let topic = json!({"partitions": 1, "config": config}).to_string();
+    assert_eq!(frontend.call("PUT", "/v1/topics/t", &[], topic).await.status, StatusCode::CREATED);
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for (offset, bytes, delay_ms) in [(0, 1, 0), (1, 900_000, 20_000)] {
+        let produced = kafka.call(9, &produce("t", batch(&[&"x".repeat(bytes)], Compression::None))).await;
+        let fetched = kafka.call(12, &fetch("t", offset, 1 << 20, 0)).await;
+        assert_eq!(batches(&fetched)[0].len(), 1);
+        assert_eq!((produced.throttle_time_ms, fetched.throttle_time_ms), (delay_ms, delay_ms));
+    }
+    frontend.stop().await;
+}
+
+#[tokio::test]
 async fn the_epoch_decides_whether_a_fetch_needs_a_session() {
     let frontend = start().await;
     frontend.create_topic("t", 1).await;
