@@ -50,11 +50,11 @@ apis! {
     /// Reads record batches. Later versions name topics only by id.
     Fetch = 1, 4..=12, flexible from 12;
     /// Finds offsets by time.
-    ListOffsets = 2, 1..=10, flexible from 6;
+    ListOffsets = 2, 0..=10, flexible from 6;
     /// Describes brokers and topics, and can create topics.
     Metadata = 3, 0..=12, flexible from 9;
     /// Commits the offsets of a group.
-    OffsetCommit = 8, 2..=9, flexible from 8;
+    OffsetCommit = 8, 1..=9, flexible from 8;
     /// Reads the offsets of groups.
     OffsetFetch = 9, 1..=9, flexible from 6;
     /// Finds the broker for a group.
@@ -76,15 +76,15 @@ apis! {
     /// Lists the APIs of a broker.
     ApiVersions = 18, 0..=4, flexible from 3;
     /// Creates topics.
-    CreateTopics = 19, 2..=7, flexible from 5;
+    CreateTopics = 19, 0..=7, flexible from 5;
     /// Deletes topics.
-    DeleteTopics = 20, 1..=6, flexible from 4;
+    DeleteTopics = 20, 0..=6, flexible from 4;
     /// Deletes records before an offset.
     DeleteRecords = 21, 0..=2, flexible from 2;
     /// Assigns an id to an idempotent producer.
     InitProducerId = 22, 0..=4, flexible from 2;
     /// Describes the configuration of topics.
-    DescribeConfigs = 32, 1..=4, flexible from 4;
+    DescribeConfigs = 32, 0..=4, flexible from 4;
     /// Replaces the configuration of topics.
     AlterConfigs = 33, 0..=2, flexible from 2;
     /// Transfers SASL credentials.

@@ -10,6 +10,7 @@ mod consumer_groups;
 mod fetches;
 mod logins;
 mod metadata;
+mod old_versions;
 mod outages;
 mod quotas;
 mod repeated;

@@ -147,7 +147,7 @@ impl Message for DescribeConfigsRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let resources = reader
             .structs(|reader| Ok((ConfigResource::read(reader)?, reader.nullable_array(Reader::string)?)))?;
-        let include_synonyms = reader.bool()?;
+        let include_synonyms = reader.since(1, Reader::bool)?;
         // Whether to include the documentation.
         reader.since(3, Reader::bool)?;
         Ok(Self { resources, include_synonyms })
@@ -163,6 +163,11 @@ impl Response for DescribeConfigsResponse {
                 writer.string(&config.name);
                 writer.string(&config.value);
                 writer.bool(config.read_only);
+                if writer.version() == 0 {
+                    // Whether it is the default, and not sensitive.
+                    writer.bool(!config.is_set);
+                    return writer.bool(false);
+                }
                 writer.i8(config.source());
                 // Not sensitive.
                 writer.bool(false);

@@ -102,7 +102,7 @@ impl Message for OffsetCommitRequest {
             member_id: reader.string()?,
             group_instance_id: reader.since(7, Reader::nullable_string)?,
         };
-        if version <= 4 {
+        if (2..=4).contains(&version) {
             // The retention time, which is a setting of the cluster.
             reader.i64()?;
         }
@@ -110,6 +110,10 @@ impl Message for OffsetCommitRequest {
             let (partition_index, committed_offset) = (reader.i32()?, reader.i64()?);
             // The leader epoch.
             reader.since(6, Reader::i32)?;
+            if version == 1 {
+                // The time of the commit.
+                reader.i64()?;
+            }
             let committed_metadata = reader.nullable_string()?;
             Ok(CommitPartition { partition_index, committed_offset, committed_metadata })
         };

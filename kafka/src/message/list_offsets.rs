@@ -71,7 +71,12 @@ impl Message for ListOffsetsRequest {
             let partition_index = reader.i32()?;
             // The leader epoch.
             reader.since(4, Reader::i32)?;
-            Ok(ListOffsetsPartition { partition_index, timestamp: reader.i64()? })
+            let timestamp = reader.i64()?;
+            if reader.version() == 0 {
+                // The most offsets in the response, which has one.
+                reader.i32()?;
+            }
+            Ok(ListOffsetsPartition { partition_index, timestamp })
         };
         let topics = reader.structs(|reader| {
             Ok(ListOffsetsTopic { name: reader.string()?, partitions: reader.structs(partition)? })
@@ -90,6 +95,10 @@ impl Response for ListOffsetsResponse {
             writer.structs(&topic.partitions, |writer, partition| {
                 writer.i32(partition.partition_index);
                 writer.i16(partition.error.code());
+                if writer.version() == 0 {
+                    let found = (partition.offset >= 0).then_some(partition.offset);
+                    return writer.array(found.as_slice(), |writer, offset| writer.i64(*offset));
+                }
                 writer.i64(partition.timestamp);
                 writer.i64(partition.offset);
                 // The leader epoch.

@@ -106,18 +106,18 @@ impl Message for CreateTopicsRequest {
         })?;
         // The timeout.
         reader.i32()?;
-        Ok(Self { topics, validate_only: reader.bool()? })
+        Ok(Self { topics, validate_only: reader.since(1, Reader::bool)? })
     }
 }
 
 impl Response for CreateTopicsResponse {
     fn encode(&self, writer: &mut Writer) {
-        writer.i32(0);
+        writer.since(2, |writer| writer.i32(0));
         writer.structs(&self.topics, |writer, topic| {
             writer.string(&topic.name);
             writer.since(7, |writer| writer.uuid(&topic.topic_id));
             writer.i16(topic.error.code());
-            writer.nullable_string(topic.error_message.as_deref());
+            writer.since(1, |writer| writer.nullable_string(topic.error_message.as_deref()));
             writer.since(5, |writer| {
                 writer.i32(topic.num_partitions);
                 // The replication factor.
@@ -153,7 +153,7 @@ impl Message for DeleteTopicsRequest {
 
 impl Response for DeleteTopicsResponse {
     fn encode(&self, writer: &mut Writer) {
-        writer.i32(0);
+        writer.since(1, |writer| writer.i32(0));
         writer.structs(&self.topics, |writer, topic| {
             if writer.version() >= 6 {
                 writer.nullable_string(topic.name.as_deref());
