@@ -15,6 +15,7 @@
 //! quotas are concerned: the connection waits instead. Responses have the order of the requests.
 
 mod accept;
+mod acls;
 mod broker;
 mod broker_list;
 mod brokers;
@@ -24,6 +25,7 @@ mod cluster;
 mod configs;
 mod connection;
 mod connection_state;
+mod describe_cluster;
 mod dispatch;
 mod error;
 mod fetch;

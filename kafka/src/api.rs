@@ -83,10 +83,14 @@ apis! {
     DeleteRecords = 21, 0..=2, flexible from 2;
     /// Assigns an id to an idempotent producer.
     InitProducerId = 22, 0..=4, flexible from 2;
+    /// Lists permissions.
+    DescribeAcls = 29, 0..=3, flexible from 2;
     /// Describes the configuration of topics.
     DescribeConfigs = 32, 0..=4, flexible from 4;
     /// Replaces the configuration of topics.
     AlterConfigs = 33, 0..=2, flexible from 2;
+    /// Lists the sizes of partitions.
+    DescribeLogDirs = 35, 0..=4, flexible from 2;
     /// Transfers SASL credentials.
     SaslAuthenticate = 36, 0..=2, flexible from 2;
     /// Adds partitions to topics.
@@ -95,12 +99,20 @@ apis! {
     DeleteGroups = 42, 0..=2, flexible from 2;
     /// Changes entries of the configuration of topics.
     IncrementalAlterConfigs = 44, 0..=1, flexible from 1;
+    /// Lists the partitions that move between brokers.
+    ListPartitionReassignments = 46, 0..=0, flexible from 0;
     /// Removes committed offsets of a group.
     OffsetDelete = 47, 0..=0, flexible from 32767;
+    /// Lists the quotas of users and client ids.
+    DescribeClientQuotas = 48, 0..=1, flexible from 1;
+    /// Describes the brokers.
+    DescribeCluster = 60, 0..=2, flexible from 0;
     /// Joins a group whose assignments the broker computes, and keeps its members alive.
     ConsumerGroupHeartbeat = 68, 0..=1, flexible from 0;
     /// Describes such groups.
     ConsumerGroupDescribe = 69, 0..=1, flexible from 0;
+    /// Describes topics in pages.
+    DescribeTopicPartitions = 75, 0..=0, flexible from 0;
 }
 
 impl ApiKey {

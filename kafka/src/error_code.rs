@@ -87,6 +87,10 @@ errors! {
     DuplicateSequenceNumber = 46;
     /// A newer epoch of the producer exists.
     InvalidProducerEpoch = 47;
+    /// The transactional id cannot be used.
+    TransactionalIdAuthorizationFailed = 53;
+    /// There are no permissions.
+    SecurityDisabled = 54;
     /// The SASL credentials are invalid.
     SaslAuthenticationFailed = 58;
     /// The group has members.
@@ -115,6 +119,8 @@ errors! {
     UnsupportedAssignor = 112;
     /// The epoch of a member is outdated.
     StaleMemberEpoch = 113;
+    /// The request is for controllers, not for brokers.
+    MismatchedEndpointType = 114;
     /// The regular expression is invalid or not supported.
     InvalidRegularExpression = 128;
 }

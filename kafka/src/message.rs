@@ -3,7 +3,9 @@
 //! Requests contain only the fields that a broker needs; the others are read and dropped. Responses omit fields that
 //! always have their default. Field names are those of Kafka's message definitions.
 
+pub mod acls;
 pub mod api_versions;
+pub mod cluster;
 pub mod configs;
 pub mod consumer_group;
 pub mod coordinator;
@@ -17,6 +19,7 @@ pub mod partitions;
 pub mod produce;
 pub mod producer_id;
 pub mod sasl;
+pub mod topic_partitions;
 pub mod topics;
 
 use crate::api::ApiKey;
@@ -105,6 +108,12 @@ pub fn measure(api: ApiKey, body: Reader) -> Result<DecodedSize, DecodeError> {
         ApiKey::OffsetDelete => decode::<group_offsets::OffsetDeleteRequest>,
         ApiKey::ConsumerGroupHeartbeat => decode::<consumer_group::ConsumerGroupHeartbeatRequest>,
         ApiKey::ConsumerGroupDescribe => decode::<consumer_group::ConsumerGroupDescribeRequest>,
+        ApiKey::DescribeAcls => decode::<acls::DescribeAclsRequest>,
+        ApiKey::DescribeLogDirs => decode::<cluster::DescribeLogDirsRequest>,
+        ApiKey::ListPartitionReassignments => decode::<cluster::ListPartitionReassignmentsRequest>,
+        ApiKey::DescribeClientQuotas => decode::<cluster::DescribeClientQuotasRequest>,
+        ApiKey::DescribeCluster => decode::<cluster::DescribeClusterRequest>,
+        ApiKey::DescribeTopicPartitions => decode::<topic_partitions::DescribeTopicPartitionsRequest>,
     };
     decode(body)
 }

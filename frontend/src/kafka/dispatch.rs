@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use carnax_kafka::message::Message;
+use carnax_kafka::message::acls::DescribeAclsRequest;
+use carnax_kafka::message::cluster::{DescribeClusterRequest, DescribeLogDirsRequest};
 use carnax_kafka::message::configs::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
 };
@@ -18,6 +20,7 @@ use carnax_kafka::message::membership::{
 use carnax_kafka::message::metadata::MetadataRequest;
 use carnax_kafka::message::partitions::{CreatePartitionsRequest, DeleteRecordsRequest};
 use carnax_kafka::message::producer_id::InitProducerIdRequest;
+use carnax_kafka::message::topic_partitions::DescribeTopicPartitionsRequest;
 use carnax_kafka::message::topics::{CreateTopicsRequest, DeleteTopicsRequest};
 use carnax_kafka::{ApiKey, DecodeError, Reader};
 use tokio_util::sync::CancellationToken;
@@ -27,7 +30,7 @@ use super::groups::{admin, consumer, consumer_describe, coordinator, membership,
 use super::memory::Reservation;
 use super::reply::{EncodedResponse, Envelope};
 use super::server::KafkaServer;
-use super::{configs, fetch, list_offsets, metadata, partitions, topics};
+use super::{acls, configs, describe_cluster, fetch, list_offsets, metadata, partitions, topics};
 use crate::access::Caller;
 use crate::deliberate_bugs::DeliberateBug;
 
@@ -181,6 +184,25 @@ impl Call<'_> {
             ApiKey::OffsetDelete => {
                 let request = OffsetDeleteRequest::decode(body)?;
                 envelope.reply(&offsets::delete(server, caller, client, request).await)
+            }
+            ApiKey::DescribeCluster => {
+                let request = DescribeClusterRequest::decode(body)?;
+                envelope.reply(&describe_cluster::brokers(server, client.id, request).await)
+            }
+            ApiKey::DescribeLogDirs => {
+                let request = DescribeLogDirsRequest::decode(body)?;
+                envelope.reply(&describe_cluster::log_dirs(server, caller, request).await)
+            }
+            ApiKey::ListPartitionReassignments | ApiKey::DescribeClientQuotas => {
+                envelope.reply(&describe_cluster::empty_list(server, caller, envelope.api.name()))
+            }
+            ApiKey::DescribeAcls => {
+                let request = DescribeAclsRequest::decode(body)?;
+                envelope.reply(&acls::describe(server, caller, &request).await)
+            }
+            ApiKey::DescribeTopicPartitions => {
+                let request = DescribeTopicPartitionsRequest::decode(body)?;
+                envelope.reply(&metadata::pages::describe(server, caller, client.id, request).await)
             }
             api => unreachable!("{api:?} is handled by the callers"),
         })

@@ -56,7 +56,12 @@ pub(super) fn estimate(api: ApiKey, body: &Reader) -> Result<usize, DecodeError>
     let DecodedSize { elements, text_bytes } = message::measure(api, body.clone())?;
     let described = (elements * 8 * KIB).min(LISTING_BYTES);
     let from_cluster = match api {
-        ApiKey::ListGroups | ApiKey::DescribeGroups | ApiKey::ConsumerGroupDescribe => LISTING_BYTES,
+        ApiKey::DescribeAcls
+        | ApiKey::DescribeLogDirs
+        | ApiKey::DescribeTopicPartitions
+        | ApiKey::ListGroups
+        | ApiKey::DescribeGroups
+        | ApiKey::ConsumerGroupDescribe => LISTING_BYTES,
         ApiKey::Metadata if MetadataRequest::decode(body.clone())?.topics.is_none() => LISTING_BYTES,
         ApiKey::OffsetFetch
             if OffsetFetchRequest::decode(body.clone())?

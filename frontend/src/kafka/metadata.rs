@@ -1,5 +1,7 @@
 //! Metadata: frontends as brokers, and topics, which can be created on first use.
 
+pub(super) mod pages;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -66,7 +68,7 @@ async fn with_leaders(
     leaders: Leaders<'_>,
 ) -> MetadataResponse {
     let topics = match request.topics {
-        None => match all_topics(server, caller, leaders).await {
+        None => match all_topics(server, caller, |topic| topic_metadata(topic, leaders)).await {
             Ok(topics) => topics,
             Err(problem) => {
                 report(server, "Metadata", &problem);
@@ -99,11 +101,11 @@ fn without_brokers() -> MetadataResponse {
 }
 
 /// All topics that are visible to the caller.
-async fn all_topics(
+pub(super) async fn all_topics<T>(
     server: &KafkaServer,
     caller: &Caller,
-    leaders: Leaders<'_>,
-) -> Result<Vec<TopicMetadata>, Problem> {
+    keep: impl Fn(&TopicDescription) -> T,
+) -> Result<Vec<T>, Problem> {
     let mut query = ListTopics { prefix: String::new(), after: None, limit: PAGE_TOPICS, ids: Vec::new() };
     let mut topics = Vec::new();
     loop {
@@ -113,7 +115,7 @@ async fn all_topics(
             .topics
             .iter()
             .filter(|topic| caller.may(Operation::Describe, Resource::Topic(topic.name.as_str())));
-        topics.extend(visible.map(|topic| topic_metadata(topic, leaders)));
+        topics.extend(visible.map(&keep));
         if !page.more {
             return Ok(topics);
         }
@@ -154,7 +156,7 @@ async fn named_topic(
 }
 
 /// The topic with an id, if the caller may see it. Members of groups learn only the ids of their topics.
-async fn topic_with_id(
+pub(super) async fn topic_with_id(
     server: &KafkaServer,
     caller: &Caller,
     id: TopicId,

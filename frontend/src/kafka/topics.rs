@@ -2,6 +2,7 @@
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
+use carnax_core::id::TopicId;
 use carnax_core::metadata::{CreateTopic, DeleteTopic, TopicDescription, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::topic::{TopicConfig, TopicName};
@@ -15,7 +16,7 @@ use futures::StreamExt;
 use super::error::{self, Refusal};
 use super::repeated::{self, TOPIC_REPEATED};
 use super::server::{KafkaServer, report};
-use super::topic_config;
+use super::{metadata, topic_config};
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
@@ -134,12 +135,16 @@ pub(super) async fn delete(
             _ if repeated.contains(&(name.clone(), topic_id)) => {
                 Err(Refusal::new(KafkaError::InvalidRequest, TOPIC_REPEATED))
             }
-            Some(name) => delete_one(server, caller, name).await,
-            None => Err(Refusal::new(KafkaError::UnknownTopicId, "topics can be deleted only by name")),
+            Some(_) if topic_id != Uuid::default() => Err(Refusal::new(
+                KafkaError::InvalidRequest,
+                "expected the name or the id of a topic, not both",
+            )),
+            Some(name) => delete_one(server, caller, name, None).await,
+            None => delete_with_id(server, caller, TopicId::from_bytes(topic_id)).await,
         };
-        let (topic_id, error, error_message) = match result {
-            Ok(topic_id) => (topic_id, KafkaError::None, None),
-            Err(Refusal { error, message }) => (topic_id, error, Some(message)),
+        let (name, topic_id, error, error_message) = match result {
+            Ok((name, topic_id)) => (Some(name.to_string()), topic_id.to_bytes(), KafkaError::None, None),
+            Err(Refusal { error, message }) => (name, topic_id, error, Some(message)),
         };
         DeletedTopic { name, topic_id, error, error_message }
     });
@@ -147,16 +152,33 @@ pub(super) async fn delete(
     DeleteTopicsResponse { topics: topics.collect().await }
 }
 
-async fn delete_one(server: &KafkaServer, caller: &Caller, name: &str) -> Result<Uuid, Refusal> {
+async fn delete_with_id(
+    server: &KafkaServer,
+    caller: &Caller,
+    id: TopicId,
+) -> Result<(TopicName, TopicId), Refusal> {
+    let found = metadata::topic_with_id(server, caller, id).await;
+    match found.map_err(|problem| refused(server, "DeleteTopics", problem))? {
+        Some(topic) => delete_one(server, caller, topic.name.as_str(), Some(id)).await,
+        None => Err(Refusal::new(KafkaError::UnknownTopicId, "no topic has this id")),
+    }
+}
+
+async fn delete_one(
+    server: &KafkaServer,
+    caller: &Caller,
+    name: &str,
+    id: Option<TopicId>,
+) -> Result<(TopicName, TopicId), Refusal> {
     let refused = |problem: Problem| refused(server, "DeleteTopics", problem);
     caller.check(Operation::Alter, Resource::Topic(name)).map_err(refused)?;
     let name: TopicName =
         name.parse().map_err(|error| Refusal::new(KafkaError::UnknownTopicOrPartition, &error))?;
-    let command = DeleteTopic { topic: TopicRef { name: name.clone(), id: None } };
+    let command = DeleteTopic { topic: TopicRef { name: name.clone(), id } };
     let deleted =
         server.api.client.command(command).await.map_err(CommandError::into_problem).map_err(refused)?;
     server.api.topics.remove(&name);
-    Ok(deleted.topic_id.to_bytes())
+    Ok((name, deleted.topic_id))
 }
 
 fn refused(server: &KafkaServer, api: &str, problem: Problem) -> Refusal {

@@ -15,6 +15,7 @@ mod outages;
 mod quotas;
 mod repeated;
 mod stalled;
+mod tools;
 
 use std::time::Duration;
 

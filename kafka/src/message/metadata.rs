@@ -68,6 +68,15 @@ pub struct WithFollowers<F> {
     pub followers: F,
 }
 
+impl PartitionMetadata {
+    pub(super) fn write_replicas(self, writer: &mut Writer, mut followers: Vec<i32>) {
+        followers.insert(0, self.leader_id);
+        for _ in ["replicas", "in-sync replicas"] {
+            writer.array(&followers, |writer, id| writer.i32(*id));
+        }
+    }
+}
+
 impl Message for MetadataRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let version = reader.version();
@@ -134,11 +143,7 @@ fn topic(writer: &mut Writer, topic: &TopicMetadata, followers: Followers<'_>) {
         writer.i32(partition.leader_id);
         // Without a leader epoch, clients do not validate their offsets.
         writer.since(7, |writer| writer.i32(-1));
-        let mut replicas = followers(topic.topic_id, *partition);
-        replicas.insert(0, partition.leader_id);
-        for _ in ["replicas", "in-sync replicas"] {
-            writer.array(&replicas, |writer, id| writer.i32(*id));
-        }
+        partition.write_replicas(writer, followers(topic.topic_id, *partition));
         // Offline replicas.
         writer.since(5, Writer::empty_array);
     });
