@@ -46,19 +46,19 @@ macro_rules! apis {
 
 apis! {
     /// Appends record batches. librdkafka before 2.11 sends uncompressed batches unless version 0 is offered.
-    Produce = 0, 0..=11, flexible from 9;
-    /// Reads record batches. Later versions name topics only by id.
-    Fetch = 1, 4..=12, flexible from 12;
+    Produce = 0, 0..=13, flexible from 9;
+    /// Reads record batches. Earlier versions are for the message formats before Kafka 0.11.
+    Fetch = 1, 4..=18, flexible from 12;
     /// Finds offsets by time.
-    ListOffsets = 2, 0..=10, flexible from 6;
+    ListOffsets = 2, 0..=11, flexible from 6;
     /// Describes brokers and topics, and can create topics.
-    Metadata = 3, 0..=12, flexible from 9;
+    Metadata = 3, 0..=13, flexible from 9;
     /// Commits the offsets of a group.
     OffsetCommit = 8, 1..=9, flexible from 8;
     /// Reads the offsets of groups.
     OffsetFetch = 9, 1..=9, flexible from 6;
     /// Finds the broker for a group.
-    FindCoordinator = 10, 0..=4, flexible from 3;
+    FindCoordinator = 10, 0..=6, flexible from 3;
     /// Joins a group.
     JoinGroup = 11, 0..=9, flexible from 6;
     /// Keeps a member of a group alive.
@@ -82,7 +82,9 @@ apis! {
     /// Deletes records before an offset.
     DeleteRecords = 21, 0..=2, flexible from 2;
     /// Assigns an id to an idempotent producer.
-    InitProducerId = 22, 0..=4, flexible from 2;
+    InitProducerId = 22, 0..=5, flexible from 2;
+    /// Finds the end of a leader epoch.
+    OffsetForLeaderEpoch = 23, 0..=4, flexible from 4;
     /// Lists permissions.
     DescribeAcls = 29, 0..=3, flexible from 2;
     /// Describes the configuration of topics.

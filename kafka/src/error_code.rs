@@ -39,6 +39,8 @@ errors! {
     MessageTooLarge = 10;
     /// The metadata of an offset commit is too large.
     OffsetMetadataTooLarge = 12;
+    /// A producer id cannot be assigned at the moment.
+    CoordinatorLoadInProgress = 14;
     /// The groups cannot be served at the moment.
     CoordinatorNotAvailable = 15;
     /// The frontend stops serving groups.
@@ -47,6 +49,8 @@ errors! {
     InvalidTopic = 17;
     /// The records were not written; retry.
     NotEnoughReplicas = 19;
+    /// `acks` is not −1, 0 or 1.
+    InvalidRequiredAcks = 21;
     /// The generation or epoch of a member is outdated.
     IllegalGeneration = 22;
     /// The member's protocols do not match those of the group.
@@ -65,6 +69,8 @@ errors! {
     GroupAuthorizationFailed = 30;
     /// No permission on the cluster.
     ClusterAuthorizationFailed = 31;
+    /// The timestamp of a record is out of range.
+    InvalidTimestamp = 32;
     /// The SASL mechanism is not supported.
     UnsupportedSaslMechanism = 33;
     /// The request is not allowed before or after authentication.
@@ -99,6 +105,8 @@ errors! {
     GroupIdNotFound = 69;
     /// The fetch session does not exist.
     FetchSessionIdNotFound = 70;
+    /// The version of the request does not allow the codec.
+    UnsupportedCompressionType = 76;
     /// The client has to join again, with the member id in the response.
     MemberIdRequired = 79;
     /// The group is full or its data is too large.

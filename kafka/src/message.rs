@@ -12,6 +12,7 @@ pub mod coordinator;
 pub mod fetch;
 pub mod group_admin;
 pub mod group_offsets;
+pub mod leader_epoch;
 pub mod list_offsets;
 pub mod membership;
 pub mod metadata;
@@ -22,10 +23,13 @@ pub mod sasl;
 pub mod topic_partitions;
 pub mod topics;
 
+use crate::Uuid;
 use crate::api::ApiKey;
 use crate::read::{DecodeError, DecodedSize, Reader};
 use crate::write::Writer;
 
+/// The first version of Produce and Fetch that has the ids of topics in place of their names.
+pub const TOPIC_IDS_VERSION: i16 = 13;
 /// No information about authorized operations.
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
@@ -99,6 +103,7 @@ pub fn measure(api: ApiKey, body: Reader) -> Result<DecodedSize, DecodeError> {
         ApiKey::DeleteTopics => decode::<topics::DeleteTopicsRequest>,
         ApiKey::DeleteRecords => decode::<partitions::DeleteRecordsRequest>,
         ApiKey::InitProducerId => decode::<producer_id::InitProducerIdRequest>,
+        ApiKey::OffsetForLeaderEpoch => decode::<leader_epoch::OffsetForLeaderEpochRequest>,
         ApiKey::DescribeConfigs => decode::<configs::DescribeConfigsRequest>,
         ApiKey::AlterConfigs => decode::<configs::AlterConfigsRequest>,
         ApiKey::SaslAuthenticate => decode::<sasl::SaslAuthenticateRequest>,
@@ -116,4 +121,19 @@ pub fn measure(api: ApiKey, body: Reader) -> Result<DecodedSize, DecodeError> {
         ApiKey::DescribeTopicPartitions => decode::<topic_partitions::DescribeTopicPartitionsRequest>,
     };
     decode(body)
+}
+
+/// Reads the name of a topic in Produce and Fetch, or its id with an empty name.
+fn read_topic(reader: &mut Reader) -> Result<(String, Option<Uuid>), DecodeError> {
+    match reader.version() {
+        TOPIC_IDS_VERSION.. => Ok((String::new(), Some(reader.uuid()?))),
+        _ => Ok((reader.string()?, None)),
+    }
+}
+
+fn write_topic(writer: &mut Writer, name: &str, id: Option<Uuid>) {
+    match writer.version() {
+        TOPIC_IDS_VERSION.. => writer.uuid(&id.unwrap_or_default()),
+        _ => writer.string(name),
+    }
 }

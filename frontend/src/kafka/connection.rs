@@ -143,7 +143,9 @@ async fn write(
     while let Some(Queued { reply, _sent }) = replies.recv().await {
         let response = match reply {
             Reply::Complete(response) => Some(response),
-            Reply::Pending(response) => response.await,
+            Reply::Pending(response) => {
+                response.await.map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))?
+            }
             Reply::Abandoned => None,
         };
         let Some(response) = response else { continue };

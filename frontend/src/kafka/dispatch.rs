@@ -13,6 +13,7 @@ use carnax_kafka::message::coordinator::FindCoordinatorRequest;
 use carnax_kafka::message::fetch::FetchRequest;
 use carnax_kafka::message::group_admin::{DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest};
 use carnax_kafka::message::group_offsets::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
+use carnax_kafka::message::leader_epoch::OffsetForLeaderEpochRequest;
 use carnax_kafka::message::list_offsets::ListOffsetsRequest;
 use carnax_kafka::message::membership::{
     HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest,
@@ -30,7 +31,10 @@ use super::groups::{admin, consumer, consumer_describe, coordinator, membership,
 use super::memory::Reservation;
 use super::reply::{EncodedResponse, Envelope};
 use super::server::KafkaServer;
-use super::{acls, configs, describe_cluster, fetch, list_offsets, metadata, partitions, topics};
+use super::{
+    acls, configs, describe_cluster, fetch, leader_epoch, list_offsets, metadata, partitions, producer_id,
+    topics,
+};
 use crate::access::Caller;
 use crate::deliberate_bugs::DeliberateBug;
 
@@ -74,19 +78,24 @@ impl Call<'_> {
             }
             ApiKey::ListOffsets => {
                 let request = ListOffsetsRequest::decode(body)?;
-                envelope.reply(&list_offsets::list(server, caller, request).await)
+                envelope.reply(&list_offsets::list(server, caller, envelope.version, request).await)
+            }
+            ApiKey::OffsetForLeaderEpoch => {
+                let request = OffsetForLeaderEpochRequest::decode(body)?;
+                envelope.reply(&leader_epoch::end_offsets(server, caller, request).await)
             }
             ApiKey::Metadata => {
                 let request = MetadataRequest::decode(body)?;
-                envelope.reply(&metadata::describe(server, caller, client.id, request).await)
+                envelope
+                    .reply(&metadata::describe(server, caller, client.id, envelope.version, request).await)
             }
             ApiKey::FindCoordinator => {
                 let request = FindCoordinatorRequest::decode(body)?;
-                envelope.reply(&coordinator::find(server, client.id, request).await)
+                envelope.reply(&coordinator::find(server, caller, client.id, envelope.version, request).await)
             }
             ApiKey::InitProducerId => {
                 let request = InitProducerIdRequest::decode(body)?;
-                envelope.reply(&coordinator::open_producer(server, caller, &request).await)
+                envelope.reply(&producer_id::open(server, caller, &request).await)
             }
             ApiKey::JoinGroup
             | ApiKey::SyncGroup

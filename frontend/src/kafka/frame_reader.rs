@@ -42,7 +42,7 @@ pub(super) struct Frame {
     pub(super) memory: OwnedSemaphorePermit,
 }
 
-/// Reads the next request; `None` if the client closed the connection, or has not used it for a long time.
+/// Reads the next request; `None` if the client closed the connection.
 ///
 /// Waits until quotas allow an append, and there is memory for the request, before its bytes are read.
 ///
@@ -57,7 +57,8 @@ pub(super) async fn read_frame(
     match timeout(IDLE_TIMEOUT, stream.read_exact(&mut length)).await {
         Ok(Ok(_)) => {}
         Ok(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
-        Ok(Err(_)) | Err(_) => return Ok(None),
+        Ok(Err(_)) => return Ok(None),
+        Err(_) => return Err(timed_out(format!("no request for {} s", IDLE_TIMEOUT.as_secs()))),
     }
     if length.starts_with(&TLS_START) {
         return Err(invalid("TLS handshake on a port without TLS".to_owned()));
@@ -69,7 +70,7 @@ pub(super) async fn read_frame(
         return Err(invalid(format!("invalid request length {length}")));
     } else {
         let mut start = [0; REQUEST_BYTES_MIN];
-        receive(server, stream, &mut start).await?;
+        receive(server, stream, None, &mut start).await?;
         Some(RequestStart::parse(start))
     };
     let may_be_large = length <= UNAUTHENTICATED_BYTES_MAX
@@ -78,7 +79,7 @@ pub(super) async fn read_frame(
     let is_append = start.and_then(RequestStart::supported) == Some(ApiKey::Produce);
     let (memory, bytes_max) = limits(server, is_append, may_be_large);
     if length > bytes_max {
-        return Err(invalid(format!("request too large: {length} bytes, limit {bytes_max}")));
+        return Err(invalid(format!("{} too large: {length} bytes, limit {bytes_max}", name(start))));
     }
     if is_append {
         state.append_throttle.wait(&server.api.accept.context.quotas).await;
@@ -87,17 +88,18 @@ pub(super) async fn read_frame(
     let permits = if is_counted { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
     let memory = Arc::clone(memory).acquire_many_owned(permits).await.map_err(io::Error::other)?;
     let mut rest = vec![0; length - start.map_or(0, |_| REQUEST_BYTES_MIN)];
-    receive(server, stream, &mut rest).await?;
+    receive(server, stream, start, &mut rest).await?;
     Ok(Some(Frame { start, rest: rest.into(), memory }))
 }
 
 async fn receive(
     server: &KafkaServer,
     stream: &mut (impl AsyncRead + Unpin),
+    start: Option<RequestStart>,
     bytes: &mut [u8],
 ) -> io::Result<()> {
     let received = timeout(server.api.settings.http.body_timeout, stream.read_exact(bytes)).await;
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timeout while receiving a request");
+    let late = |_| timed_out(format!("{} not received in time", name(start)));
     received.map_err(late)?.map(drop)
 }
 
@@ -113,6 +115,16 @@ fn limits(server: &KafkaServer, is_append: bool, may_be_large: bool) -> (&Arc<Se
         settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES).max(PRODUCE_BYTES_MAX);
     let bytes_max = bytes_max.min(settings.append.append_memory_bytes);
     (&server.api.append_memory, usize::try_from(bytes_max).unwrap_or(usize::MAX))
+}
+
+/// A request in the log.
+fn name(start: Option<RequestStart>) -> String {
+    let api = start.and_then(|start| ApiKey::from_key(start.api_key));
+    api.map_or_else(|| "request".to_owned(), |api| format!("{} request", api.name()))
+}
+
+fn timed_out(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, reason)
 }
 
 fn invalid(reason: String) -> io::Error {

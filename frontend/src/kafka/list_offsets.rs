@@ -25,18 +25,19 @@ use crate::fetch::FetchRequest;
 use crate::fetch::resolve::Position;
 
 /// Concurrent lookups per request.
-const CONCURRENT_LOOKUPS: usize = 8;
+pub(super) const CONCURRENT_LOOKUPS: usize = 8;
 
 pub(super) async fn list(
     server: &KafkaServer,
     caller: &Caller,
+    version: i16,
     mut request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
     let mut named = NamedPartitions::default();
     request
         .topics
         .retain_mut(|topic| named.retain_new(&topic.name, &mut topic.partitions, |one| one.partition_index));
-    let topics = request.topics.into_iter().map(|topic| list_topic(server, caller, topic, &named));
+    let topics = request.topics.into_iter().map(|topic| list_topic(server, caller, version, topic, &named));
     let topics = futures::stream::iter(topics).buffered(CONCURRENT_LOOKUPS).boxed();
     ListOffsetsResponse { topics: topics.collect().await }
 }
@@ -44,26 +45,29 @@ pub(super) async fn list(
 async fn list_topic(
     server: &KafkaServer,
     caller: &Caller,
+    version: i16,
     topic: ListOffsetsTopic,
     named: &NamedPartitions,
 ) -> ListedOffsetsTopic {
     let ListOffsetsTopic { name, partitions } = topic;
-    let described = describe(server, caller, &name).await;
+    let reported = |problem: Problem| {
+        report(server, "ListOffsets", &problem);
+        error::fetch(problem.code)
+    };
+    let described = describe(server, caller, &name).await.map_err(reported);
     let lookups = partitions.into_iter().map(async |partition: ListOffsetsPartition| {
         let found = match &described {
-            Ok(_) if named.is_repeated(&name, partition.partition_index) => {
-                Err(Problem::new(ErrorCode::InvalidValue, "partition named more than once"))
+            Err(error @ KafkaError::TopicAuthorizationFailed) => Err(*error),
+            _ if version > 0 && named.is_repeated(&name, partition.partition_index) => {
+                Err(KafkaError::InvalidRequest)
             }
-            Ok(topic) => find(server, caller, topic, partition).await,
-            Err(problem) => Err(problem.clone()),
-        };
-        let (error, position) = match found {
-            Ok(position) => (KafkaError::None, position),
-            Err(problem) => {
-                report(server, "ListOffsets", &problem);
-                (error::fetch(problem.code), None)
+            _ if !ListOffsetsRequest::allows(version, partition.timestamp) => {
+                Err(KafkaError::UnsupportedVersion)
             }
+            Err(error) => Err(*error),
+            Ok(topic) => find(server, caller, version, topic, partition).await.map_err(reported),
         };
+        let (error, position) = (found.err().unwrap_or(KafkaError::None), found.ok().flatten());
         ListedOffset {
             partition_index: partition.partition_index,
             error,
@@ -76,7 +80,12 @@ async fn list_topic(
     ListedOffsetsTopic { name, partitions }
 }
 
-async fn describe(server: &KafkaServer, caller: &Caller, name: &str) -> Result<TopicDescription, Problem> {
+/// A topic with the bounds of its partitions.
+pub(super) async fn describe(
+    server: &KafkaServer,
+    caller: &Caller,
+    name: &str,
+) -> Result<TopicDescription, Problem> {
     caller.check(Operation::Describe, Resource::Topic(name))?;
     let name: TopicName = name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))?;
     server.api.client.query(DescribeTopic { topic: TopicRef { name, id: None }, with_offsets: true }).await
@@ -86,6 +95,7 @@ async fn describe(server: &KafkaServer, caller: &Caller, name: &str) -> Result<T
 async fn find(
     server: &KafkaServer,
     caller: &Caller,
+    version: i16,
     topic: &TopicDescription,
     wanted: ListOffsetsPartition,
 ) -> Result<Option<Position>, Problem> {
@@ -115,7 +125,7 @@ async fn find(
         ListOffsetsRequest::EARLIEST | ListOffsetsRequest::EARLIEST_LOCAL => {
             Ok(without_time(bounds.log_start))
         }
-        ListOffsetsRequest::LATEST_TIERED => Ok(None),
+        ListOffsetsRequest::LATEST_TIERED | ListOffsetsRequest::EARLIEST_PENDING_UPLOAD => Ok(None),
         ListOffsetsRequest::MAX_TIMESTAMP => {
             if bounds.log_start >= bounds.high_watermark {
                 return Ok(None);
@@ -131,10 +141,11 @@ async fn find(
             let first = position(FetchFrom::Timestamp(search.largest)).await?;
             Ok(first.map(|(position, _)| position))
         }
-        time if time < 0 => Err(Problem::new(ErrorCode::InvalidValue, format!("invalid time {time}"))),
         time => {
             let found = position(FetchFrom::Timestamp(Timestamp::from_millis(time))).await?;
-            Ok(found.map(|(position, _)| position))
+            // Clients of version 0 take a response without an offset for an error.
+            let end = without_time(bounds.high_watermark).filter(|_| version == 0);
+            Ok(found.map(|(position, _)| position).or(end))
         }
     }
 }

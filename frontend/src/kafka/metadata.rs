@@ -28,6 +28,8 @@ use crate::metadata_client::CommandError;
 const CONCURRENT_TOPICS: usize = 16;
 /// Topics per page of a listing.
 const PAGE_TOPICS: u32 = 1_000;
+/// The first version that finds topics by id. The two before it already have the field.
+const IDS_VERSION: i16 = 12;
 /// In place of the node id of a broker.
 const NO_BROKER: i32 = -1;
 
@@ -42,11 +44,15 @@ pub(super) async fn describe(
     server: &KafkaServer,
     caller: &Caller,
     client_id: &str,
+    version: i16,
     request: MetadataRequest,
 ) -> impl Response + use<> {
     let brokers = server.brokers.get().await;
     let leaders = Leaders { brokers: &brokers, zone: client_zone::of_client(client_id) };
-    let response = with_leaders(server, caller, request, leaders).await;
+    let response = match request.topics.as_deref() {
+        Some(topics) if version < IDS_VERSION && topics.iter().any(needs_ids) => all_invalid(topics),
+        _ => with_leaders(server, caller, request, leaders).await,
+    };
     WithFollowers { response, followers: followers(brokers) }
 }
 
@@ -100,6 +106,19 @@ fn without_brokers() -> MetadataResponse {
     MetadataResponse { controller_id: NO_BROKER, brokers: Vec::new(), cluster_id: None, topics: Vec::new() }
 }
 
+fn needs_ids(topic: &MetadataRequestTopic) -> bool {
+    topic.name.is_none() || topic.topic_id != Uuid::default()
+}
+
+fn all_invalid(topics: &[MetadataRequestTopic]) -> MetadataResponse {
+    let topics = topics.iter().map(|topic| without_partitions(topic.clone(), KafkaError::InvalidRequest));
+    MetadataResponse { topics: topics.collect(), ..without_brokers() }
+}
+
+fn without_partitions(topic: MetadataRequestTopic, error: KafkaError) -> TopicMetadata {
+    TopicMetadata { error, name: topic.name, topic_id: topic.topic_id, partitions: Vec::new() }
+}
+
 /// All topics that are visible to the caller.
 pub(super) async fn all_topics<T>(
     server: &KafkaServer,
@@ -129,30 +148,34 @@ async fn named_topic(
     create: bool,
     leaders: Leaders<'_>,
 ) -> TopicMetadata {
-    let MetadataRequestTopic { topic_id, name } = topic;
-    let failed = |error, name| TopicMetadata { error, name, topic_id, partitions: Vec::new() };
-    let Some(name) = name else {
-        let found = topic_with_id(server, caller, TopicId::from_bytes(topic_id)).await;
-        return match found {
-            Ok(Some(description)) => topic_metadata(&description, leaders),
-            Ok(None) => failed(KafkaError::UnknownTopicId, None),
-            Err(problem) => {
-                report(server, "Metadata", &problem);
-                failed(error::topic_metadata(problem.code), None)
-            }
-        };
-    };
-    let Ok(topic) = name.parse::<TopicName>() else { return failed(KafkaError::InvalidTopic, Some(name)) };
-    match find_or_create(server, caller, &topic, create).await {
+    match find(server, caller, &topic, create).await {
         Ok(description) => {
             server.api.topics.insert(&description);
             topic_metadata(&description, leaders)
         }
-        Err(problem) => {
-            report(server, "Metadata", &problem);
-            failed(error::topic_metadata(problem.code), Some(name))
-        }
+        Err(error) => without_partitions(topic, error),
     }
+}
+
+async fn find(
+    server: &KafkaServer,
+    caller: &Caller,
+    topic: &MetadataRequestTopic,
+    create: bool,
+) -> Result<TopicDescription, KafkaError> {
+    let failed = |problem: Problem| {
+        report(server, "Metadata", &problem);
+        error::topic_metadata(problem.code)
+    };
+    let check = |name: &str| caller.check(Operation::Describe, Resource::Topic(name)).map_err(failed);
+    let Some(name) = &topic.name else {
+        let found = any_topic_with_id(server, TopicId::from_bytes(topic.topic_id)).await;
+        let found = found.map_err(failed)?.ok_or(KafkaError::UnknownTopicId)?;
+        return check(found.name.as_str()).map(|()| found);
+    };
+    check(name)?;
+    let name: TopicName = name.parse().map_err(|_| KafkaError::InvalidTopic)?;
+    find_or_create(server, caller, &name, create).await.map_err(failed)
 }
 
 /// The topic with an id, if the caller may see it. Members of groups learn only the ids of their topics.
@@ -161,12 +184,14 @@ pub(super) async fn topic_with_id(
     caller: &Caller,
     id: TopicId,
 ) -> Result<Option<TopicDescription>, Problem> {
+    let found = any_topic_with_id(server, id).await?;
+    Ok(found.filter(|topic| caller.may(Operation::Describe, Resource::Topic(topic.name.as_str()))))
+}
+
+async fn any_topic_with_id(server: &KafkaServer, id: TopicId) -> Result<Option<TopicDescription>, Problem> {
     let query = ListTopics { prefix: String::new(), after: None, limit: 1, ids: vec![id] };
     let found = server.api.client.query(query).await?.topics;
-    let is_visible = |topic: &TopicDescription| {
-        topic.topic_id == id && caller.may(Operation::Describe, Resource::Topic(topic.name.as_str()))
-    };
-    Ok(found.into_iter().find(is_visible))
+    Ok(found.into_iter().find(|topic| topic.topic_id == id))
 }
 
 async fn find_or_create(
@@ -175,17 +200,16 @@ async fn find_or_create(
     name: &TopicName,
     create: bool,
 ) -> Result<TopicDescription, Problem> {
-    let resource = Resource::Topic(name.as_str());
-    caller.check(Operation::Describe, resource)?;
     let describe = DescribeTopic { topic: TopicRef { name: name.clone(), id: None }, with_offsets: false };
     let missing = match server.api.client.query(describe.clone()).await {
         Err(problem) if problem.code == ErrorCode::TopicNotFound => problem,
         described => return described,
     };
     let partitions = server.api.settings.kafka.kafka_auto_create_partitions;
-    if !create || partitions == 0 || !caller.may(Operation::Create, resource) {
+    if !create || partitions == 0 {
         return Err(missing);
     }
+    caller.check(Operation::Create, Resource::Topic(name.as_str()))?;
     let command = CreateTopic { name: name.clone(), partitions, config: ConfigEntries::new() };
     match server.api.client.command(command).await.map_err(CommandError::into_problem) {
         // Another client has created it with other settings.

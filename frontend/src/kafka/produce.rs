@@ -1,25 +1,28 @@
 //! Produce: appends batches to partitions, each independently of the others.
 
+mod rules;
+
 use std::sync::Arc;
 
-use carnax_core::access::{Operation, Resource};
+use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::problem::Problem;
-use carnax_core::topic::TopicName;
-use carnax_kafka::KafkaError;
 use carnax_kafka::message::produce::{
     ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic, ProducedPartition, ProducedTopic,
 };
+use carnax_kafka::{KafkaError, Uuid};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::error;
 use super::frame_reader::PRODUCE_OVERHEAD_BYTES;
 use super::server::{KafkaServer, report};
 use super::throttle::AppendThrottle;
+use super::topic_lookup::TopicKey;
 use crate::access::Caller;
-use crate::append::accept::partitions::{PartitionAppend, RefusedAppend, SubmittedAppend};
+use crate::append::accept::partitions::{AppendedPartition, PartitionAppend, RefusedAppend, SubmittedAppend};
 use crate::metadata_client::topics::Topic;
+use rules::Rules;
 
 /// Bytes of error messages and positions of invalid records in one response. Further errors have only their code.
 const DETAIL_BYTES_MAX: usize = 1024 * 1024;
@@ -29,8 +32,19 @@ const POSITION_BYTES: usize = 10;
 /// The partitions of a request whose results are pending.
 struct PendingTopic {
     name: String,
+    topic_id: Option<Uuid>,
+    found: Option<Arc<Topic>>,
     /// The error of each partition that was refused before its append was submitted.
     partitions: Vec<Result<i32, ProducedPartition>>,
+}
+
+/// Why the records of a partition were not appended.
+#[derive(Debug)]
+struct Failure {
+    error: KafkaError,
+    problem: Problem,
+    /// The positions of the invalid records.
+    record_errors: Vec<i32>,
 }
 
 /// Describes the errors of one request.
@@ -44,26 +58,27 @@ pub(super) async fn submit(
     server: &Arc<KafkaServer>,
     caller: &Caller,
     throttle: &AppendThrottle,
+    version: i16,
     request: ProduceRequest,
     memory: OwnedSemaphorePermit,
 ) -> impl Future<Output = ProduceResponse> + Send + use<> {
     let mut failures = Failures { server: Arc::clone(server), detail_bytes_left: DETAIL_BYTES_MAX };
+    let bytes_max = server.api.settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES);
+    let mut rules = Rules { version, acks: request.acks, bytes_max, accepted_bytes: 0 };
     let mut pending = Vec::with_capacity(request.topics.len());
     let mut appends = Vec::new();
-    let size = check_size(server, memory.num_permits() as u64);
-    for topic in request.topics {
-        let found = find_topic(server, caller, &topic).await.and_then(|topic| size.clone().map(|()| topic));
-        let ProduceTopic { name, partitions } = topic;
-        let check = |ProducePartition { index, records }| -> Result<i32, ProducedPartition> {
-            let mut refuse = |problem: &Problem| failures.describe(&name, index, problem, Vec::new());
-            let topic = Arc::clone(found.as_ref().map_err(&mut refuse)?);
-            let partition = PartitionIndex(u32::try_from(index).unwrap_or(u32::MAX));
-            topic.check_partition(partition).map_err(|problem| refuse(&problem))?;
-            appends.push(PartitionAppend { topic, partition, records: records.unwrap_or_default() });
+    for ProduceTopic { name, topic_id, partitions } in request.topics {
+        let key = TopicKey::new(&name, topic_id);
+        let last = partitions.iter().map(|partition| partition.index).fold(0, i32::max);
+        let found = key.find(server, caller, Operation::Write, last).await;
+        let check = |partition: ProducePartition| {
+            let index = partition.index;
+            let append = checked_append(&found, &mut rules, partition);
+            appends.push(append.map_err(|failure| failures.describe(key, index, failure))?);
             Ok(index)
         };
         let partitions = partitions.into_iter().map(check).collect();
-        pending.push(PendingTopic { name, partitions });
+        pending.push(PendingTopic { name, topic_id, found: found.ok(), partitions });
     }
     let accept = &server.api.accept;
     let submitted = match throttle.charge(accept, &appends, caller.token(), request.timeout_ms) {
@@ -76,6 +91,27 @@ pub(super) async fn submit(
     results(pending, submitted, failures)
 }
 
+/// Why a connection is closed after an append without a response, if it is. Its client learns of an error in no other way.
+pub(super) fn reason_to_close(response: &ProduceResponse) -> Option<String> {
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let failed = partitions.find(|partition| partition.error != KafkaError::None)?;
+    let detail = failed.error_message.clone().unwrap_or_else(|| format!("{:?}", failed.error));
+    Some(format!("Produce request with acks=0 failed: {detail}"))
+}
+
+fn checked_append(
+    topic: &Result<Arc<Topic>, Problem>,
+    rules: &mut Rules,
+    ProducePartition { index, records }: ProducePartition,
+) -> Result<PartitionAppend, Failure> {
+    let topic = topic.clone()?;
+    let partition = PartitionIndex(u32::try_from(index).unwrap_or(u32::MAX));
+    topic.check_partition(partition)?;
+    let records = records.unwrap_or_default();
+    rules.check(&records)?;
+    Ok(PartitionAppend { topic, partition, records })
+}
+
 async fn results(
     pending: Vec<PendingTopic>,
     submitted: Vec<Result<SubmittedAppend, RefusedAppend>>,
@@ -83,7 +119,7 @@ async fn results(
 ) -> ProduceResponse {
     let mut submitted = submitted.into_iter();
     let mut topics = Vec::with_capacity(pending.len());
-    for PendingTopic { name, partitions: pending } in pending {
+    for PendingTopic { name, topic_id, found, partitions: pending } in pending {
         let mut partitions = Vec::with_capacity(pending.len());
         for partition in pending {
             let index = match partition {
@@ -94,87 +130,73 @@ async fn results(
                 }
             };
             let result = match submitted.next().unwrap_or_else(|| Err(no_result().into())) {
-                Ok(append) => append.result().await.map_err(RefusedAppend::from),
-                Err(refused) => Err(refused),
+                Ok(append) => append.result().await.map_err(Failure::from),
+                Err(refused) => Err(refused.into()),
             };
+            if let (Err(Failure { error: KafkaError::UnknownTopicOrPartition, .. }), Some(outdated)) =
+                (&result, &found)
+            {
+                failures.server.api.topics.remove(&outdated.name);
+            }
             partitions.push(match result {
-                Ok(appended) => ProducedPartition {
-                    index,
-                    error: match appended.base_offset {
-                        None if appended.is_duplicate => KafkaError::DuplicateSequenceNumber,
-                        _ => KafkaError::None,
-                    },
-                    base_offset: appended.base_offset.map_or(-1, |offset| offset.as_i64()),
-                    log_append_time_ms: appended.log_append_time.map_or(-1, |time| time.millis()),
-                    log_start_offset: -1,
-                    record_errors: Vec::new(),
-                    error_message: None,
-                },
-                Err(RefusedAppend { problem, records_without_key }) => {
-                    failures.describe(&name, index, &problem, records_without_key)
-                }
+                Ok(appended) => produced(index, &appended),
+                Err(failure) => failures.describe(TopicKey::new(&name, topic_id), index, failure),
             });
         }
-        topics.push(ProducedTopic { name, partitions });
+        topics.push(ProducedTopic { name, topic_id, partitions });
     }
     ProduceResponse { topics }
 }
 
+fn produced(index: i32, appended: &AppendedPartition) -> ProducedPartition {
+    ProducedPartition {
+        index,
+        error: match appended.base_offset {
+            None if appended.is_duplicate => KafkaError::DuplicateSequenceNumber,
+            _ => KafkaError::None,
+        },
+        base_offset: appended.base_offset.map_or(-1, |offset| offset.as_i64()),
+        log_append_time_ms: appended.log_append_time.map_or(-1, |time| time.millis()),
+        log_start_offset: -1,
+        record_errors: Vec::new(),
+        error_message: None,
+    }
+}
+
+impl From<Problem> for Failure {
+    fn from(problem: Problem) -> Self {
+        Self { error: error::produce(problem.code), problem, record_errors: Vec::new() }
+    }
+}
+
+impl From<RefusedAppend> for Failure {
+    fn from(refused: RefusedAppend) -> Self {
+        let error = match refused.has_invalid_timestamp {
+            true => KafkaError::InvalidTimestamp,
+            false => error::produce(refused.problem.code),
+        };
+        Self { error, problem: refused.problem, record_errors: refused.records_without_key }
+    }
+}
+
 impl Failures {
-    fn describe(
-        &mut self,
-        topic: &str,
-        index: i32,
-        problem: &Problem,
-        mut record_errors: Vec<i32>,
-    ) -> ProducedPartition {
-        report(&self.server, "Produce", problem);
-        let error = error::produce(problem.code);
-        if error == KafkaError::UnknownTopicOrPartition
-            && let Ok(topic) = topic.parse()
-        {
-            // The cached metadata may be outdated.
-            self.server.api.topics.remove(&topic);
-        }
-        let error_message = (self.detail_bytes_left > 0).then(|| problem.detail.clone());
+    fn describe(&mut self, topic: TopicKey<'_>, index: i32, failure: Failure) -> ProducedPartition {
+        let Failure { error, problem, mut record_errors } = failure;
+        report(&self.server, "Produce", &problem);
+        let has_room = self.detail_bytes_left > 0;
         record_errors.truncate(self.detail_bytes_left / POSITION_BYTES);
         let detail_bytes = problem.detail.len() + record_errors.len() * POSITION_BYTES;
         self.detail_bytes_left = self.detail_bytes_left.saturating_sub(detail_bytes);
         ProducedPartition {
             index,
-            error,
+            error: topic.error(problem.code, error),
             base_offset: -1,
             log_append_time_ms: -1,
             log_start_offset: -1,
             record_errors,
-            error_message,
+            error_message: has_room.then_some(problem.detail),
         }
     }
-}
-
-fn check_size(server: &KafkaServer, request_bytes: u64) -> Result<(), Problem> {
-    let bytes_max = server.api.settings.http.body_bytes_max;
-    if request_bytes <= bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES) {
-        return Ok(());
-    }
-    let detail = format!("request too large: {request_bytes} bytes, limit {bytes_max} (--body-bytes-max)");
-    Err(Problem::new(ErrorCode::TooLarge, detail))
-}
-
-async fn find_topic(
-    server: &KafkaServer,
-    caller: &Caller,
-    wanted: &ProduceTopic,
-) -> Result<Arc<Topic>, Problem> {
-    let name: TopicName =
-        wanted.name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))?;
-    caller.check(Operation::Write, Resource::Topic(name.as_str()))?;
-    let topic = server.api.topics.get(&name).await?;
-    // A partition may have been added since the topic was cached.
-    if wanted.partitions.iter().any(|partition| partition.index.unsigned_abs() >= topic.partition_count) {
-        return server.api.topics.refresh(&name).await;
-    }
-    Ok(topic)
 }
 
 fn no_result() -> Problem {

@@ -11,8 +11,9 @@ use crate::fetch::memory::MemoryPermit;
 /// What a client gets for a request.
 pub(super) enum Reply {
     Complete(EncodedResponse),
-    /// The response to an append, as soon as it is complete; `None` if the client expects none.
-    Pending(BoxFuture<'static, Option<EncodedResponse>>),
+    /// The response to an append, as soon as it is complete; `None` if the client expects none. An error is the reason
+    /// to close the connection.
+    Pending(BoxFuture<'static, Result<Option<EncodedResponse>, String>>),
     /// The client has closed the connection.
     Abandoned,
 }

@@ -12,7 +12,7 @@ use carnax_kafka::frame::{self, LENGTH_BYTES, Request, RequestStart};
 use carnax_kafka::message::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use carnax_kafka::message::produce::ProduceRequest;
 use carnax_kafka::message::sasl::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
-use carnax_kafka::message::{Message, Throttled};
+use carnax_kafka::message::{Message, TOPIC_IDS_VERSION, Throttled};
 use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -59,6 +59,8 @@ pub(super) enum CloseReason {
     Invalid { api: &'static str, error: DecodeError },
     #[error("{0}")]
     Unauthenticated(Problem),
+    #[error("{} request refused: {problem}", .api.name())]
+    Refused { api: ApiKey, problem: Problem },
     /// It was logged already.
     #[error("login failed")]
     LoginFailed,
@@ -114,8 +116,8 @@ impl Session {
             return self.open(envelope, body).await.map(Reply::Complete);
         }
         let server = &self.server;
-        let caller =
-            server.authenticate_again(self.caller.as_ref()).await.map_err(CloseReason::Unauthenticated)?;
+        let refused = |problem| CloseReason::Refused { api, problem };
+        let caller = server.authenticate_again(self.caller.as_ref()).await.map_err(refused)?;
         self.state.set_authenticated();
         let reservation =
             server.handling_memory.reserve(memory::estimate(api, &body).map_err(invalid)?).await;
@@ -191,7 +193,8 @@ impl Session {
     ) -> Reply {
         let expects_response = request.acks != 0;
         let throttle = &self.state.append_throttle;
-        let submitting = Box::pin(produce::submit(&self.server, caller, throttle, request, received));
+        let submitting =
+            Box::pin(produce::submit(&self.server, caller, throttle, envelope.version, request, received));
         // A client that has given up sends the records again elsewhere. This copy could follow its later records.
         let submitted = match expects_response {
             true => self.state.incoming.unless_closed(submitting).await,
@@ -201,7 +204,10 @@ impl Session {
         let throttle_time_ms = throttle.time_ms();
         Reply::Pending(Box::pin(async move {
             let response = Throttled { response: produced.await, throttle_time_ms };
-            expects_response.then(|| envelope.reply(&response).with_reservation(reservation))
+            match expects_response {
+                true => Ok(Some(envelope.reply(&response).with_reservation(reservation))),
+                false => produce::reason_to_close(&response.response).map_or(Ok(None), Err),
+            }
         }))
     }
 
@@ -225,7 +231,13 @@ impl Session {
         let api = |api: &ApiKey| ApiVersion {
             api_key: api.key(),
             min_version: api.first_version(),
-            max_version: api.last_version(),
+            max_version: match api {
+                // Metadata nodes find topics by id since this level.
+                ApiKey::Produce | ApiKey::Fetch if !cluster.may_have_level(CONSUMER_PROTOCOL) => {
+                    TOPIC_IDS_VERSION - 1
+                }
+                _ => api.last_version(),
+            },
         };
         ApiVersionsResponse { error, api_keys: ApiKey::ALL.iter().filter(is_offered).map(api).collect() }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{DescribeTopic, TopicDescription, TopicRef};
+use carnax_core::metadata::{DescribeTopic, ListTopics, TopicDescription, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_core::topic::{AppendDurability, TimestampType, TopicConfig, TopicName};
@@ -50,7 +50,14 @@ pub(crate) struct Topics {
     client: Arc<MetadataClient>,
     clock: Arc<dyn Clock>,
     age_max: Duration,
-    entries: Mutex<BTreeMap<TopicName, Entry>>,
+    entries: Mutex<Entries>,
+}
+
+#[derive(Debug, Default)]
+struct Entries {
+    by_name: BTreeMap<TopicName, Entry>,
+    /// The key of each entry.
+    names: BTreeMap<TopicId, TopicName>,
 }
 
 #[derive(Debug, Clone)]
@@ -70,12 +77,29 @@ impl Topics {
     /// # Errors
     /// `topic_not_found`, `no_quorum`.
     pub(crate) async fn get(&self, name: &TopicName) -> Result<Arc<Topic>, Problem> {
-        let now = self.clock.monotonic();
-        let entry = self.entries().get(name).cloned();
-        match entry {
-            Some(entry) if now.saturating_sub(entry.updated) < self.age_max => Ok(entry.topic),
-            _ => self.refresh(name).await,
+        let entry = self.entries().by_name.get(name).cloned();
+        match self.if_recent(entry) {
+            Some(topic) => Ok(topic),
+            None => self.refresh(name).await,
         }
+    }
+
+    /// As [`get`](Self::get), for the topic with an id. Needs feature level 9.
+    pub(crate) async fn get_by_id(&self, id: TopicId) -> Result<Arc<Topic>, Problem> {
+        let entry = self.entries().with_id(id).cloned();
+        match self.if_recent(entry) {
+            Some(topic) => Ok(topic),
+            None => self.refresh_by_id(id).await,
+        }
+    }
+
+    /// As [`refresh`](Self::refresh), for the topic with an id. Needs feature level 9.
+    pub(crate) async fn refresh_by_id(&self, id: TopicId) -> Result<Arc<Topic>, Problem> {
+        let query = ListTopics { prefix: String::new(), after: None, limit: 1, ids: vec![id] };
+        let page = self.client.query(query).await?;
+        let found = page.topics.iter().find(|topic| topic.topic_id == id);
+        let missing = || Problem::new(ErrorCode::TopicNotFound, format!("topic with id {id} not found"));
+        found.map(|description| self.insert(description)).ok_or_else(missing)
     }
 
     /// Queries the topic and updates the cache.
@@ -98,11 +122,13 @@ impl Topics {
     pub(crate) fn insert(&self, description: &TopicDescription) -> Arc<Topic> {
         let topic = Arc::new(Topic::from_description(description));
         let mut entries = self.entries();
-        if entries.len() >= TOPICS_MAX {
-            entries.clear();
+        entries.remove(&topic.name);
+        if entries.by_name.len() >= TOPICS_MAX {
+            *entries = Entries::default();
         }
         let entry = Entry { updated: self.clock.monotonic(), topic: Arc::clone(&topic) };
-        entries.insert(topic.name.clone(), entry);
+        entries.by_name.insert(topic.name.clone(), entry);
+        entries.names.insert(topic.id, topic.name.clone());
         topic
     }
 
@@ -110,8 +136,25 @@ impl Topics {
         self.entries().remove(name);
     }
 
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<TopicName, Entry>> {
+    fn if_recent(&self, entry: Option<Entry>) -> Option<Arc<Topic>> {
+        let now = self.clock.monotonic();
+        entry.filter(|entry| now.saturating_sub(entry.updated) < self.age_max).map(|entry| entry.topic)
+    }
+
+    fn entries(&self) -> MutexGuard<'_, Entries> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Entries {
+    fn with_id(&self, id: TopicId) -> Option<&Entry> {
+        self.by_name.get(self.names.get(&id)?)
+    }
+
+    fn remove(&mut self, name: &TopicName) {
+        if let Some(entry) = self.by_name.remove(name) {
+            self.names.remove(&entry.topic.id);
+        }
     }
 }
 

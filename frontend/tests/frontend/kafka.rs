@@ -13,9 +13,11 @@ mod metadata;
 mod old_versions;
 mod outages;
 mod quotas;
+mod refusals;
 mod repeated;
 mod stalled;
 mod tools;
+mod topic_ids;
 
 use std::time::Duration;
 
@@ -131,7 +133,7 @@ async fn each_partition_of_an_append_succeeds_or_fails_alone() {
         (produce("a", large), TOO_LARGE),
         (produce("a", Bytes::from_static(b"short")), 87),
         (produce("missing", batch(&["x"], Compression::None)), UNKNOWN_TOPIC),
-        (produce("a", Bytes::new()), 0),
+        (produce("a", Bytes::new()), 87),
     ];
     for (mut request, error) in errors {
         request.topic_data.extend(produce("a", batch(&["valid"], Compression::None)).topic_data);
@@ -159,14 +161,15 @@ async fn each_partition_of_an_append_succeeds_or_fails_alone() {
 }
 
 #[tokio::test]
-async fn an_append_above_the_limit_for_requests_is_refused_and_its_connection_stays_open() {
+async fn records_above_the_limit_for_requests_are_refused_alone() {
     let frontend = start().await;
     frontend.create_topic("a", 1).await;
     let mut kafka = KafkaClient::connect(&frontend).await;
-    for (records, error) in [(vec![0; 20_000_000].into(), TOO_LARGE), (batch(&["x"], Compression::None), 0)] {
-        let produced = kafka.call(9, &produce("a", records)).await;
-        assert_eq!(produced.responses[0].partition_responses[0].error_code, error);
-    }
+    let mut request = produce("a", vec![0; 20_000_000].into());
+    request.topic_data.extend(produce("a", batch(&["x"], Compression::None)).topic_data);
+    let topics = kafka.call(9, &request).await.responses;
+    let errors: Vec<_> = topics.iter().map(|topic| topic.partition_responses[0].error_code).collect();
+    assert_eq!(errors, [TOO_LARGE, 0]);
     frontend.stop().await;
 }
 

@@ -8,7 +8,7 @@ use crate::write::Writer;
 /// Asks for the broker of groups or transactional producers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FindCoordinatorRequest {
-    /// [`GROUP`](Self::GROUP), or 1 for transactional producers.
+    /// [`GROUP`](Self::GROUP), [`TRANSACTION`](Self::TRANSACTION), or another type.
     pub key_type: i8,
     /// The names; exactly one before version 4.
     pub keys: Vec<String>,
@@ -39,6 +39,8 @@ pub struct Coordinator {
 impl FindCoordinatorRequest {
     /// The key type of groups.
     pub const GROUP: i8 = 0;
+    /// The key type of transactional producers.
+    pub const TRANSACTION: i8 = 1;
 }
 
 impl Message for FindCoordinatorRequest {

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use super::{Message, Response, Throttled};
+use super::{Message, Response, Throttled, read_topic, write_topic};
+use crate::Uuid;
 use crate::error_code::KafkaError;
 use crate::read::{DecodeError, Reader};
 use crate::write::Writer;
@@ -30,6 +31,8 @@ pub struct FetchRequest {
 pub struct FetchTopic {
     /// The name.
     pub topic: String,
+    /// The id, since version 13. The name is empty then.
+    pub topic_id: Option<Uuid>,
     pub partitions: Vec<FetchPartition>,
 }
 
@@ -57,6 +60,8 @@ pub struct FetchResponse {
 pub struct FetchedTopic {
     /// The name.
     pub topic: String,
+    /// The id, since version 13. The name is empty then.
+    pub topic_id: Option<Uuid>,
     pub partitions: Vec<FetchedPartition>,
 }
 
@@ -77,18 +82,22 @@ pub struct FetchedPartition {
 
 impl Message for FetchRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
-        // The replica id.
-        reader.i32()?;
+        if reader.version() < 15 {
+            // The replica id.
+            reader.i32()?;
+        }
         let (max_wait_ms, min_bytes, max_bytes) = (reader.i32()?, reader.i32()?, reader.i32()?);
         // The isolation level: without transactions, both levels are the same.
         reader.i8()?;
         let (session_id, session_epoch) = (reader.since(7, Reader::i32)?, reader.since(7, Reader::i32)?);
         let topics = reader.structs(|reader| {
-            Ok(FetchTopic { topic: reader.string()?, partitions: reader.structs(partition)? })
+            let (topic, topic_id) = read_topic(reader)?;
+            Ok(FetchTopic { topic, topic_id, partitions: reader.structs(partition)? })
         })?;
         // The partitions that are removed from the session.
-        reader
-            .since(7, |reader| reader.structs(|reader| Ok((reader.string()?, reader.array(Reader::i32)?))))?;
+        reader.since(7, |reader| {
+            reader.structs(|reader| Ok((read_topic(reader)?, reader.array(Reader::i32)?)))
+        })?;
         let rack_id = reader.since(11, Reader::string)?;
         Ok(Self { max_wait_ms, min_bytes, max_bytes, session_id, session_epoch, topics, rack_id })
     }
@@ -125,7 +134,7 @@ impl FetchResponse {
             writer.i32(0);
         });
         writer.structs(&self.topics, |writer, topic| {
-            writer.string(&topic.topic);
+            write_topic(writer, &topic.topic, topic.topic_id);
             writer.structs(&topic.partitions, |writer, partition| {
                 writer.i32(partition.partition_index);
                 writer.i16(partition.error.code());

@@ -60,6 +60,20 @@ impl ListOffsetsRequest {
     pub const EARLIEST_LOCAL: i64 = -4;
     /// The last offset that is in remote storage, for brokers that move records there.
     pub const LATEST_TIERED: i64 = -5;
+    /// The first offset that such a broker has yet to move.
+    pub const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+    /// Whether a version of the request allows a time, or a constant in its place.
+    pub const fn allows(version: i16, timestamp: i64) -> bool {
+        match timestamp {
+            Self::EARLIEST.. => true,
+            Self::MAX_TIMESTAMP => version >= 7,
+            Self::EARLIEST_LOCAL => version >= 8,
+            Self::LATEST_TIERED => version >= 9,
+            Self::EARLIEST_PENDING_UPLOAD => version >= 11,
+            _ => false,
+        }
+    }
 }
 
 impl Message for ListOffsetsRequest {

@@ -125,6 +125,7 @@ fn response(writer: &mut Writer, response: &MetadataResponse, followers: Followe
     if (8..=10).contains(&writer.version()) {
         writer.i32(OPERATIONS_UNKNOWN);
     }
+    writer.since(13, |writer| writer.i16(KafkaError::None.code()));
 }
 
 fn topic(writer: &mut Writer, topic: &TopicMetadata, followers: Followers<'_>) {

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use super::{Message, Response, Throttled};
+use super::{Message, Response, Throttled, read_topic, write_topic};
+use crate::Uuid;
 use crate::error_code::KafkaError;
 use crate::read::{DecodeError, Reader};
 use crate::write::Writer;
@@ -12,7 +13,7 @@ use crate::write::Writer;
 pub struct ProduceRequest {
     /// The transactional producer.
     pub transactional_id: Option<String>,
-    /// 0 if no response is expected. All other values mean the same: the records are durable.
+    /// 0 if no response is expected. 1 and −1 mean the same: the records are durable.
     pub acks: i16,
     /// How long the client waits.
     pub timeout_ms: i32,
@@ -23,6 +24,8 @@ pub struct ProduceRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProduceTopic {
     pub name: String,
+    /// The id, since version 13. The name is empty then.
+    pub topic_id: Option<Uuid>,
     pub partitions: Vec<ProducePartition>,
 }
 
@@ -46,6 +49,8 @@ pub struct ProduceResponse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducedTopic {
     pub name: String,
+    /// The id, since version 13. The name is empty then.
+    pub topic_id: Option<Uuid>,
     pub partitions: Vec<ProducedPartition>,
 }
 
@@ -73,7 +78,8 @@ impl Message for ProduceRequest {
             Ok(ProducePartition { index: reader.i32()?, records: reader.nullable_bytes()? })
         };
         let topic = |reader: &mut Reader| {
-            Ok(ProduceTopic { name: reader.string()?, partitions: reader.structs(partition)? })
+            let (name, topic_id) = read_topic(reader)?;
+            Ok(ProduceTopic { name, topic_id, partitions: reader.structs(partition)? })
         };
         Ok(Self {
             transactional_id: reader.since(3, Reader::nullable_string)?,
@@ -99,7 +105,7 @@ impl Response for Throttled<ProduceResponse> {
 impl ProduceResponse {
     fn encode_with(&self, writer: &mut Writer, throttle_time_ms: i32) {
         writer.structs(&self.topics, |writer, topic| {
-            writer.string(&topic.name);
+            write_topic(writer, &topic.name, topic.topic_id);
             writer.structs(&topic.partitions, |writer, partition| {
                 writer.i32(partition.index);
                 writer.i16(partition.error.code());

@@ -63,6 +63,11 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
+/// The topic `a` in Produce and Fetch, as its name or its id.
+fn name_or_id(version: i16) -> (String, Option<Uuid>) {
+    if version >= 13 { (String::new(), Some(TOPIC_ID)) } else { ("a".to_owned(), None) }
+}
+
 fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
@@ -133,12 +138,14 @@ fn produce_messages() {
             .with_records(Some(Bytes::from_static(b"records")));
         let topic = messages::produce_request::TopicProduceData::default()
             .with_name(topic_name("a"))
+            .with_topic_id(TOPIC_ID.to_vec().try_into().unwrap())
             .with_partition_data(vec![partition]);
         let request =
             messages::ProduceRequest::default().with_acks(-1).with_timeout_ms(9).with_topic_data(vec![topic]);
         let decoded: produce::ProduceRequest = decode(api, version, &request);
         assert_eq!((decoded.acks, decoded.timeout_ms, decoded.transactional_id), (-1, 9, None));
-        assert_eq!(decoded.topics[0].name, "a");
+        let (name, topic_id) = name_or_id(version);
+        assert_eq!((&decoded.topics[0].name, decoded.topics[0].topic_id), (&name, topic_id));
         let partition = &decoded.topics[0].partitions[0];
         assert_eq!((partition.index, partition.records.as_deref()), (4, Some(b"records".as_slice())));
 
@@ -151,7 +158,7 @@ fn produce_messages() {
             record_errors: vec![2],
             error_message: Some("why".to_owned()),
         };
-        let topics = vec![produce::ProducedTopic { name: "a".to_owned(), partitions: vec![partition] }];
+        let topics = vec![produce::ProducedTopic { name, topic_id, partitions: vec![partition] }];
         let decoded: messages::ProduceResponse = encode(api, version, &produce::ProduceResponse { topics });
         let partition = &decoded.responses[0].partition_responses[0];
         assert_eq!((partition.index, partition.error_code, partition.base_offset), (4, 87, 41));
@@ -173,6 +180,7 @@ fn fetch_messages() {
             .with_partition_max_bytes(42);
         let topic = messages::fetch_request::FetchTopic::default()
             .with_topic(topic_name("a"))
+            .with_topic_id(TOPIC_ID.to_vec().try_into().unwrap())
             .with_partitions(vec![partition]);
         let request = messages::FetchRequest::default()
             .with_max_wait_ms(1)
@@ -182,9 +190,10 @@ fn fetch_messages() {
         let decoded: fetch::FetchRequest = decode(api, version, &request);
         assert_eq!((decoded.max_wait_ms, decoded.min_bytes, decoded.max_bytes), (1, 2, 3));
         let partition = fetch::FetchPartition { partition: 4, fetch_offset: 41, partition_max_bytes: 42 };
+        let (topic, topic_id) = name_or_id(version);
         assert_eq!(
             decoded.topics,
-            [fetch::FetchTopic { topic: "a".to_owned(), partitions: vec![partition] }]
+            [fetch::FetchTopic { topic: topic.clone(), topic_id, partitions: vec![partition] }]
         );
 
         let parts = [Bytes::from_static(b"header"), vec![1; 100_000].into(), Bytes::from_static(b"end")];
@@ -196,7 +205,7 @@ fn fetch_messages() {
             preferred_broker: Some(7),
             records: parts.to_vec(),
         };
-        let topics = vec![fetch::FetchedTopic { topic: "a".to_owned(), partitions: vec![partition] }];
+        let topics = vec![fetch::FetchedTopic { topic, topic_id, partitions: vec![partition] }];
         let response = fetch::FetchResponse { error: KafkaError::None, topics };
         let decoded: messages::FetchResponse = encode(api, version, &response);
         let partition = &decoded.responses[0].partitions[0];

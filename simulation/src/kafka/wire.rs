@@ -8,11 +8,12 @@ use carnax_platform::network::Connection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Errors after which clients look up the broker again, and retry.
-const TEMPORARY_ERRORS: [KafkaError; 7] = [
+const TEMPORARY_ERRORS: [KafkaError; 8] = [
     KafkaError::UnknownTopicOrPartition,
     KafkaError::LeaderNotAvailable,
     KafkaError::NotLeaderOrFollower,
     KafkaError::RequestTimedOut,
+    KafkaError::CoordinatorLoadInProgress,
     KafkaError::CoordinatorNotAvailable,
     KafkaError::NotCoordinator,
     KafkaError::NotEnoughReplicas,

@@ -78,17 +78,30 @@ impl ValidBatches {
 
     /// Checks the batches against the topic configuration: size, timestamps and, for compacted topics, keys.
     pub(super) fn check(&self, topic: &Topic, log_time: Timestamp) -> Result<(), Problem> {
+        self.check_sizes(topic)?;
+        self.check_timestamps(topic, log_time)?;
+        self.check_keys(topic)
+    }
+
+    pub(super) fn check_sizes(&self, topic: &Topic) -> Result<(), Problem> {
+        let lengths = self.batches.iter().map(|batch| batch.bytes().len());
+        match lengths.max().filter(|length| *length > topic.message_bytes_max) {
+            Some(length) => Err(too_long(topic, &format!("batch of {length} bytes"))),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn check_timestamps(&self, topic: &Topic, log_time: Timestamp) -> Result<(), Problem> {
         let partition = self.partition;
         for (index, (batch, min_timestamp)) in self.batches.iter().zip(&self.min_timestamps).enumerate() {
             let subject = format_args!("batch {index} of partition {partition}");
             check_batch_timestamps(topic, subject, batch, *min_timestamp, log_time)?;
         }
-        let lengths = self.batches.iter().map(|batch| batch.bytes().len());
-        match lengths.max().filter(|length| *length > topic.message_bytes_max) {
-            Some(length) => Err(too_long(topic, &format!("batch of {length} bytes"))),
-            None if topic.compacted && !self.has_all_keys => Err(no_key(topic)),
-            None => Ok(()),
-        }
+        Ok(())
+    }
+
+    pub(super) fn check_keys(&self, topic: &Topic) -> Result<(), Problem> {
+        if topic.compacted && !self.has_all_keys { Err(no_key(topic)) } else { Ok(()) }
     }
 }
 

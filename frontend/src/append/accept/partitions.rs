@@ -46,11 +46,13 @@ pub(crate) struct RefusedAppend {
     pub(crate) problem: Problem,
     /// The positions of the first records without a key, which a compacted topic requires.
     pub(crate) records_without_key: Vec<i32>,
+    /// Whether a timestamp is outside of the limits of the topic.
+    pub(crate) has_invalid_timestamp: bool,
 }
 
 impl From<Problem> for RefusedAppend {
     fn from(problem: Problem) -> Self {
-        Self { problem, records_without_key: Vec::new() }
+        Self { problem, records_without_key: Vec::new(), has_invalid_timestamp: false }
     }
 }
 
@@ -154,8 +156,12 @@ impl Accept {
             producers.clone()?;
         }
         let log_time = self.context.log_time().unwrap_or_else(|| self.context.clock.wall());
-        if let Err(problem) = valid.check(topic, log_time) {
-            return Err(RefusedAppend { problem, records_without_key: valid.missing_keys });
+        valid.check_sizes(topic)?;
+        if let Err(problem) = valid.check_timestamps(topic, log_time) {
+            return Err(RefusedAppend { has_invalid_timestamp: true, ..problem.into() });
+        }
+        if let Err(problem) = valid.check_keys(topic) {
+            return Err(RefusedAppend { records_without_key: valid.missing_keys, ..problem.into() });
         }
         let ValidBatches { partition, batches, .. } = valid;
         if batches.is_empty() {

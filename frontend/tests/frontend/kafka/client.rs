@@ -2,7 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{
-    FetchRequest, ProduceRequest, RequestHeader, ResponseHeader, TopicName, fetch_request, produce_request,
+    FetchRequest, ProduceRequest, RequestHeader, ResponseHeader, SaslAuthenticateRequest,
+    SaslHandshakeRequest, TopicName, fetch_request, produce_request,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -20,6 +21,14 @@ impl KafkaClient {
     pub(super) async fn connect(frontend: &Frontend) -> Self {
         let stream = TcpStream::connect(frontend.kafka.unwrap()).await.unwrap();
         Self { stream, client_id: None }
+    }
+
+    pub(super) async fn logged_in(frontend: &Frontend, token: &str) -> Self {
+        let mut kafka = Self::connect(frontend).await;
+        kafka.call(1, &SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))).await;
+        let login = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0user\0{token}").into());
+        assert_eq!(kafka.call(2, &login).await.error_code, 0);
+        kafka
     }
 
     pub(super) async fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {

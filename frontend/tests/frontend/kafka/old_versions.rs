@@ -5,6 +5,7 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::client::KafkaClient;
+use super::refusals::changed;
 use super::start;
 
 const ONE: &[u8] = &1i32.to_be_bytes();
@@ -43,6 +44,15 @@ async fn a_topic_is_created_described_read_and_deleted() {
     let (none, latest, offset) = ((-1i32).to_be_bytes(), (-1i64).to_be_bytes(), 1i64.to_be_bytes());
     let listed = call(&mut kafka, list_offsets, 0, &[&none, partition, &latest, ONE]).await;
     assert_eq!(listed, [partition, NO_ERROR, ONE, &offset].concat());
+
+    let listed = call(&mut kafka, list_offsets, 0, &[&none, partition, &i64::MAX.to_be_bytes(), ONE]).await;
+    assert_eq!(listed, [partition, NO_ERROR, ONE, &offset].concat(), "no record is as late");
+
+    let (produce, magic, unsupported_for_message_format) = (0, 16, 43i16.to_be_bytes());
+    let messages = changed(magic, 1);
+    let length = i32::try_from(messages.len()).unwrap().to_be_bytes();
+    let produced = call(&mut kafka, produce, 0, &[NULL, ONE, partition, &length, &messages]).await;
+    assert_eq!(produced, [partition, &unsupported_for_message_format, &latest].concat());
 
     let commit: [&[u8]; 7] = [b"\0\x01g", &none, b"\0\0", partition, &offset, &latest, b"\0\x01m"];
     assert_eq!(call(&mut kafka, offset_commit, 1, &commit).await, [partition, NO_ERROR].concat());

@@ -112,4 +112,5 @@ async fn requests_wait_for_the_feature_level_of_a_cluster_that_is_starting() {
         KafkaClient::connect(&frontend).await.call(3, &ApiVersionsRequest::default()).await.api_keys;
     let init_producer_id = 22;
     assert!(offered.iter().all(|api| api.api_key != init_producer_id), "{offered:?}");
+    assert_eq!([offered[0].max_version, offered[1].max_version], [12, 12], "Produce and Fetch name topics");
 }

@@ -46,5 +46,5 @@ async fn a_new_producer_counts_as_an_append_request() {
     let login = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0user\0{token}").into());
     assert_eq!(kafka.call(2, &login).await.error_code, 0);
     let opened = kafka.call(4, &InitProducerIdRequest::default().with_transactional_id(None)).await;
-    assert_eq!(opened.error_code, 15, "clients ask again");
+    assert_eq!(opened.error_code, 14, "clients ask again");
 }
