@@ -31,6 +31,7 @@ mod error;
 mod fetch;
 mod frame_reader;
 mod groups;
+mod hand_over;
 mod incoming;
 mod leader_epoch;
 mod list_offsets;

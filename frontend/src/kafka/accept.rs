@@ -26,10 +26,11 @@ pub(crate) async fn serve(
     let connections = TaskTracker::new();
     let Shutdown { leaving, closing, abort } = &server.shutdown;
     let announcing = async {
-        tokio::select! {
-            () = server.brokers.run(&server.api.client, leaving) => {}
-            () = abort.cancelled() => {}
-        }
+        let until_left = async {
+            server.brokers.run(&server.api.client, leaving).await;
+            server.hand_over.run(&server.brokers, &server.api.client, &connections).await;
+        };
+        abort.run_until_cancelled(until_left).await;
         closing.cancel();
     };
     let permits = Arc::new(Semaphore::new(server.api.settings.http.connections_max));
@@ -80,7 +81,6 @@ async fn accept(
             gauge.inc();
             tokio::select! {
                 biased;
-                () = server.brokers.dismissed() => {}
                 () = server.shutdown.abort.cancelled() => {}
                 () = connection::serve(Arc::clone(&server), stream, peer.ip()) => {}
             }

@@ -72,6 +72,10 @@ impl BrokerList {
         self.brokers.len() > 1
     }
 
+    pub(super) fn has_node(&self, node_id: i32) -> bool {
+        self.brokers.iter().any(|listed| listed.broker.node_id == node_id)
+    }
+
     pub(super) fn has_zone(&self, zone: &str) -> bool {
         self.brokers.iter().any(|listed| listed.broker.rack.as_deref() == Some(zone))
     }

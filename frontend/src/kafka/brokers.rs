@@ -17,8 +17,8 @@ use crate::metadata_client::{CommandError, MetadataClient};
 
 /// Timeout of an announcement.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time until all frontends have learned that another one leaves.
-const LEAVE_WAIT: Duration = ANNOUNCE_INTERVAL.saturating_add(Duration::from_secs(1));
+/// Timeout of the last announcement of a frontend that knows no others.
+const LAST_ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a connection lasts while the frontend is withdrawn because of the object store. Meanwhile, the client can ask
 /// for the other brokers, and they learn of the withdrawal.
 const WITHDRAWN_CONNECTION_TIME: Duration = ANNOUNCE_INTERVAL;
@@ -95,8 +95,7 @@ impl Brokers {
         }
     }
 
-    /// Repeats the announcement until `leaving` is cancelled. Then tells the other frontends, so that clients that ask
-    /// them no longer learn this one, and waits until they know. A withdrawn frontend is not listed either.
+    /// Repeats the announcement until `leaving` is cancelled. A withdrawn frontend is not listed.
     pub(super) async fn run(&self, client: &MetadataClient, leaving: &CancellationToken) {
         while !leaving.is_cancelled() {
             let mut health = self.health.changes();
@@ -107,17 +106,25 @@ impl Brokers {
                 () = leaving.cancelled() => {}
             }
         }
-        let has_others = self.list.borrow().as_ref().is_some_and(|list| list.has_others());
-        if has_others && self.announce(client, true).await {
-            sleep(LEAVE_WAIT).await;
-        }
     }
 
-    /// Returns whether the metadata leader has answered.
-    async fn announce(&self, client: &MetadataClient, is_leaving: bool) -> bool {
+    /// Tells the metadata leader that this frontend stops. Returns whether its clients have to use another address.
+    pub(super) async fn leave(&self, client: &MetadataClient) -> bool {
+        // Even a frontend that seems to be the last one asks: in a rolling restart, another one has just started.
+        let has_others = self.list.borrow().as_ref().is_some_and(|list| list.has_others());
+        let wait = if has_others { ANNOUNCE_TIMEOUT } else { LAST_ANNOUNCE_TIMEOUT };
+        let _ = timeout(wait, self.announce(client, true)).await;
+        self.list.borrow().as_ref().is_some_and(|list| !list.has_node(self.node_id))
+    }
+
+    async fn announce(&self, client: &MetadataClient, is_leaving: bool) {
         let LiveFrontend { address, zone } = self.own.clone();
         let request = AnnounceFrontend { process: self.process, address, zone, leaving: is_leaving };
         let reply = timeout(ANNOUNCE_TIMEOUT, client.idempotent_command(request)).await;
+        // Behind a load balancer, the address stays with the other processes.
+        let is_own = |other: &LiveFrontend| other.address == self.own.address;
+        let is_leaving =
+            is_leaving && !matches!(&reply, Ok(Ok(report)) if report.frontends.iter().any(is_own));
         let frontends = match reply.map(|reply| reply.map_err(CommandError::into_problem)) {
             Ok(Ok(report)) => self.known.lock().unwrap_or_else(PoisonError::into_inner).update(report),
             // The metadata nodes have an earlier version.
@@ -127,11 +134,10 @@ impl Brokers {
                 if self.list.borrow().is_none() {
                     self.list.send_replace(Some(self.only_own()));
                 }
-                return false;
+                return;
             }
         };
         self.list.send_replace(Some(Arc::new(BrokerList::new(&self.own, is_leaving, frontends))));
-        true
     }
 }
 

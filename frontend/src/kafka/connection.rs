@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
 
 use super::client_log::CLOSED;
 use super::connection_state::ConnectionState;
@@ -59,6 +60,7 @@ pub(super) async fn serve(
     let (replies, completed) = mpsc::channel(REPLIES_MAX);
     let state = Arc::new(ConnectionState::new(Incoming::new(reader)));
     let mut reader = &state.incoming;
+    let closing = server.hand_over.end_of_new_connection();
     let report = |error: io::Error| match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::TimedOut => {
             server.client_log.warn(CLOSED, peer, state.client(), &error);
@@ -66,7 +68,7 @@ pub(super) async fn serve(
         _ => tracing::debug!(%error, "Kafka connection lost"),
     };
     let reading = async {
-        if let Err(error) = read(&server, &mut reader, &state, frames).await {
+        if let Err(error) = read(&server, &mut reader, &state, closing, frames).await {
             report(error);
         }
         state.hung_up.cancel();
@@ -75,12 +77,17 @@ pub(super) async fn serve(
     let responding = respond(session, received, replies);
     let writing = write(&server, &mut writer, completed);
     let written = tokio::select! {
+        biased;
+        () = server.brokers.dismissed() => {
+            let reason = "frontend withdrawn: object store or metadata nodes unreachable";
+            return server.client_log.warn(CLOSED, peer, state.client(), &reason);
+        }
         // Ends after the last reply.
         result = writing => result,
         () = async { tokio::join!(reading, responding); std::future::pending().await } => return,
     };
     match written {
-        Ok(()) if server.shutdown.closing.is_cancelled() => linger(&mut reader).await,
+        Ok(()) if closing.is_cancelled() => linger(&mut reader).await,
         Ok(()) => {}
         Err(error) => report(error),
     }
@@ -98,12 +105,13 @@ async fn read(
     server: &KafkaServer,
     reader: &mut (impl AsyncRead + Unpin),
     state: &ConnectionState,
+    closing: &CancellationToken,
     frames: mpsc::Sender<Frame>,
 ) -> io::Result<()> {
     loop {
         let frame = tokio::select! {
             frame = read_frame(server, reader, state) => frame?,
-            () = server.shutdown.closing.cancelled() => return Ok(()),
+            () = closing.cancelled() => return Ok(()),
         };
         let Some(frame) = frame else { return Ok(()) };
         if frames.send(frame).await.is_err() {

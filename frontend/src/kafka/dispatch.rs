@@ -122,7 +122,8 @@ impl Call<'_> {
             }
             ApiKey::Heartbeat => {
                 let request = HeartbeatRequest::decode(body)?;
-                envelope.reply(&membership::heartbeat(server, caller, request).await)
+                let response = membership::heartbeat(server, caller, request).await;
+                envelope.reply(&server.hand_over.redirect_member(response))
             }
             ApiKey::LeaveGroup => {
                 let request = LeaveGroupRequest::decode(body)?;
@@ -130,7 +131,10 @@ impl Call<'_> {
             }
             ApiKey::ConsumerGroupHeartbeat => {
                 let request = ConsumerGroupHeartbeatRequest::decode(body)?;
-                envelope.reply(&consumer::heartbeat(server, caller, client, request).await)
+                match server.hand_over.redirect_consumer(&request) {
+                    Some(response) => envelope.reply(&response),
+                    None => envelope.reply(&consumer::heartbeat(server, caller, client, request).await),
+                }
             }
             ApiKey::OffsetCommit => {
                 let request = OffsetCommitRequest::decode(body)?;

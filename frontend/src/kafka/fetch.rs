@@ -54,11 +54,18 @@ pub(super) async fn fetch(
         return without_records(FetchResponse { error, topics: Vec::new() });
     }
     let wanted = without_repeated(&request.topics);
+    let redirecting = &server.hand_over.redirecting;
+    if redirecting.is_cancelled() {
+        return without_records(response(&wanted, |_, index| empty(index, KafkaError::NotLeaderOrFollower)));
+    }
     let started = Instant::now();
     let topics = find_topics(server, caller, &wanted).await;
     if let Some(response) = refer_to_zone(server, &request.rack_id, &wanted, &topics).await {
         return without_records(response);
     }
+    let interrupt = async {
+        redirecting.run_until_cancelled(interrupt).await;
+    };
     let (results, memory) = fetch_all(server, caller, &request, &wanted, &topics, interrupt).await;
     // The permissions may have been revoked during a long poll.
     let current = match started.elapsed() >= CACHE_TTL {

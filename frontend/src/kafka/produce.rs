@@ -21,6 +21,7 @@ use super::throttle::AppendThrottle;
 use super::topic_lookup::TopicKey;
 use crate::access::Caller;
 use crate::append::accept::partitions::{AppendedPartition, PartitionAppend, RefusedAppend, SubmittedAppend};
+use crate::append::draining;
 use crate::metadata_client::topics::Topic;
 use rules::Rules;
 
@@ -65,12 +66,17 @@ pub(super) async fn submit(
     let mut failures = Failures { server: Arc::clone(server), detail_bytes_left: DETAIL_BYTES_MAX };
     let bytes_max = server.api.settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES);
     let mut rules = Rules { version, acks: request.acks, bytes_max, accepted_bytes: 0 };
+    // A client that expects no response would not send the records again.
+    let is_redirected = server.hand_over.redirecting.is_cancelled() && request.acks != 0;
     let mut pending = Vec::with_capacity(request.topics.len());
     let mut appends = Vec::new();
     for ProduceTopic { name, topic_id, partitions } in request.topics {
         let key = TopicKey::new(&name, topic_id);
         let last = partitions.iter().map(|partition| partition.index).fold(0, i32::max);
-        let found = key.find(server, caller, Operation::Write, last).await;
+        let found = match is_redirected {
+            true => Err(draining()),
+            false => key.find(server, caller, Operation::Write, last).await,
+        };
         let check = |partition: ProducePartition| {
             let index = partition.index;
             let append = checked_append(&found, &mut rules, partition);

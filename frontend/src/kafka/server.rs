@@ -10,6 +10,7 @@ use super::broker::AdvertisedAddress;
 use super::brokers::Brokers;
 use super::client_log::ClientLog;
 use super::cluster::{Cluster, Known};
+use super::hand_over::HandOver;
 use super::memory::HandlingMemory;
 use crate::access::Caller;
 use crate::config::TokenRequirement;
@@ -28,13 +29,14 @@ pub(crate) struct KafkaServer {
     pub(super) handling_memory: Arc<HandlingMemory>,
     pub(super) client_log: ClientLog,
     pub(super) cluster: Cluster,
+    pub(super) hand_over: HandOver,
     pub(super) shutdown: Shutdown,
 }
 
 /// The steps of the shutdown.
 #[derive(Debug, Clone)]
 pub(crate) struct Shutdown {
-    /// Other frontends learn that this one leaves, so that clients find them. All requests are still served.
+    /// Clients are [moved](super::hand_over) to the other frontends.
     pub(crate) leaving: CancellationToken,
     /// No new connections and requests. Each connection is closed after the responses to its last requests.
     pub(crate) closing: CancellationToken,
@@ -67,6 +69,7 @@ impl KafkaServer {
             handling_memory,
             client_log: ClientLog::default(),
             cluster: Cluster::default(),
+            hand_over: HandOver::new(&shutdown.closing),
             shutdown,
         }
     }
@@ -81,6 +84,7 @@ impl KafkaServer {
             handling_memory: Arc::clone(&self.handling_memory),
             client_log: ClientLog::default(),
             cluster: Cluster::default(),
+            hand_over: HandOver::new(&self.shutdown.closing),
             shutdown: self.shutdown.clone(),
         }
     }

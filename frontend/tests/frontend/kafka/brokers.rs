@@ -1,6 +1,7 @@
 //! Goal: several frontends are the brokers of a cluster, and one can stop without an error for its clients. A
 //! frontend that cannot work sends its clients to the others.
 
+mod hand_over;
 mod withdrawal;
 
 use std::collections::BTreeSet;

@@ -1,0 +1,108 @@
+//! Moves clients to the other frontends before this one stops.
+//!
+//! A client refreshes its list of brokers only after an error or after minutes, so this frontend may be the only one that
+//! it knows. It has to ask for the others while it still gets an answer.
+//!
+//! ```text
+//! 0 s   unlisted        Metadata names only the others. Heartbeats get NOT_COORDINATOR
+//! 3 s   redirecting     the others know as well. Produce and Fetch get NOT_LEADER_OR_FOLLOWER
+//! 5 s   disconnecting   open connections are closed, which idle clients notice. New ones are served as before
+//! 8 s                   the server closes
+//! ```
+//!
+//! All other requests are served until the end. An error for an offset commit would reach the application.
+
+use std::time::Duration;
+
+use carnax_core::limits::ANNOUNCE_INTERVAL;
+use carnax_kafka::KafkaError;
+use carnax_kafka::message::consumer_group::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use carnax_kafka::message::membership::HeartbeatResponse;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::brokers::Brokers;
+use crate::append::draining;
+use crate::metadata_client::MetadataClient;
+
+/// Time until all frontends have learned that another one leaves. Until then, they would send its clients back.
+const UNLISTED_TIME: Duration = ANNOUNCE_INTERVAL.saturating_add(Duration::from_secs(1));
+/// Time for active clients to move by themselves.
+const REDIRECT_TIME: Duration = Duration::from_secs(2);
+/// Time for the other clients to connect again and ask for the brokers.
+const RECONNECT_TIME: Duration = Duration::from_secs(3);
+
+/// The steps of the hand-over; each token is cancelled when its step begins.
+#[derive(Debug)]
+pub(super) struct HandOver {
+    unlisted: CancellationToken,
+    pub(super) redirecting: CancellationToken,
+    disconnecting: CancellationToken,
+    closing: CancellationToken,
+}
+
+impl HandOver {
+    /// `closing` ends all connections, with or without a hand-over.
+    pub(super) fn new(closing: &CancellationToken) -> Self {
+        Self {
+            unlisted: CancellationToken::new(),
+            redirecting: CancellationToken::new(),
+            disconnecting: closing.child_token(),
+            closing: closing.clone(),
+        }
+    }
+
+    /// Takes all steps. Returns early if there is no other broker, or no client is left.
+    pub(super) async fn run(&self, brokers: &Brokers, client: &MetadataClient, connections: &TaskTracker) {
+        if !brokers.leave(client).await {
+            return;
+        }
+        tracing::info!(connections = connections.len(), "moving Kafka clients to other frontends");
+        self.unlisted.cancel();
+        sleep(UNLISTED_TIME).await;
+        // The others may have stopped meanwhile.
+        if !brokers.leave(client).await {
+            return;
+        }
+        self.redirecting.cancel();
+        // A closed tracker still accepts new tasks.
+        connections.close();
+        if timeout(REDIRECT_TIME, connections.wait()).await.is_err() {
+            self.disconnecting.cancel();
+            sleep(RECONNECT_TIME).await;
+        }
+    }
+
+    /// The token that ends a connection that is opened now.
+    pub(super) fn end_of_new_connection(&self) -> &CancellationToken {
+        if self.disconnecting.is_cancelled() { &self.closing } else { &self.disconnecting }
+    }
+
+    /// Sends a member of a classic group to another coordinator. Its heartbeat has counted, because its session may be
+    /// short.
+    pub(super) fn redirect_member(&self, response: HeartbeatResponse) -> HeartbeatResponse {
+        match response.error {
+            KafkaError::None if self.unlisted.is_cancelled() => {
+                HeartbeatResponse { error: KafkaError::NotCoordinator }
+            }
+            _ => response,
+        }
+    }
+
+    /// The response that sends a member with the consumer protocol to another coordinator, unless it joins or leaves.
+    pub(super) fn redirect_consumer(
+        &self,
+        request: &ConsumerGroupHeartbeatRequest,
+    ) -> Option<ConsumerGroupHeartbeatResponse> {
+        let is_member = request.member_epoch > ConsumerGroupHeartbeatRequest::JOIN;
+        (is_member && self.unlisted.is_cancelled()).then(|| ConsumerGroupHeartbeatResponse {
+            error: KafkaError::NotCoordinator,
+            error_message: Some(draining().detail),
+            member_id: None,
+            member_epoch: request.member_epoch,
+            heartbeat_interval_ms: 0,
+            assignment: None,
+        })
+    }
+}
