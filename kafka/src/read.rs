@@ -17,7 +17,7 @@ pub enum DecodeError {
     /// A length is negative or too large.
     #[error("invalid length")]
     Length,
-    /// A string is not valid UTF-8.
+    /// A string is not valid UTF-8. A [`Reader`] replaces such bytes instead, as Kafka does.
     #[error("string is not UTF-8")]
     Text,
     /// A field that must not be null is null.
@@ -135,7 +135,7 @@ impl Reader {
     /// Reads a string.
     ///
     /// # Errors
-    /// `Null`, `Length`, `Truncated`, `Text`.
+    /// `Null`, `Length`, `Truncated`.
     pub fn string(&mut self) -> Result<String> {
         self.nullable_string()?.ok_or(DecodeError::Null)
     }
@@ -143,7 +143,7 @@ impl Reader {
     /// Reads a string or null.
     ///
     /// # Errors
-    /// `Length`, `Truncated`, `Text`.
+    /// `Length`, `Truncated`.
     pub fn nullable_string(&mut self) -> Result<Option<String>> {
         let length = if self.flexible { self.compact_length()? } else { length(self.i16()?.into())? };
         self.text(length)
@@ -247,9 +247,9 @@ impl Reader {
     fn text(&mut self, length: Option<usize>) -> Result<Option<String>> {
         let Some(length) = length else { return Ok(None) };
         let bytes = self.take(length)?;
-        let text = std::str::from_utf8(&bytes).map_err(|_| DecodeError::Text)?;
-        self.size.text_bytes += length;
-        Ok(Some(text.to_owned()))
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        self.size.text_bytes += text.len();
+        Ok(Some(text))
     }
 
     fn take(&mut self, length: usize) -> Result<Bytes> {

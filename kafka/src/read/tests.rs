@@ -20,7 +20,7 @@ fn null_and_empty_values_differ() {
     assert_eq!(reader(&[0, 0], false).string(), Ok(String::new()));
     assert_eq!(reader(&[0], true).string(), Err(DecodeError::Null));
     assert_eq!(reader(&[0xff, 0xfe], false).nullable_string(), Err(DecodeError::Length));
-    assert_eq!(reader(&[2, 0xff], true).string(), Err(DecodeError::Text));
+    assert_eq!(reader(&[2, 0xff], true).string(), Ok(char::REPLACEMENT_CHARACTER.to_string()));
 }
 
 #[test]
