@@ -172,9 +172,9 @@ async fn fetch_all(
     if let Err(problem) = throttle::wait(Duration::MAX, charge).await {
         return (all_fail(&problem), None);
     }
-    let wait = match requests.len() == checked.len() {
+    let wait = match requests.len() == checked.len() && request.min_bytes > 0 {
         true => Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
-        // Errors are reported at once.
+        // Errors are reported at once, and no bytes are enough for a minimum of 0.
         false => Duration::ZERO,
     };
     let size = ResponseSize {

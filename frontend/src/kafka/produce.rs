@@ -71,6 +71,9 @@ pub(super) async fn submit(
     let mut pending = Vec::with_capacity(request.topics.len());
     let mut appends = Vec::new();
     for ProduceTopic { name, topic_id, partitions } in request.topics {
+        if partitions.is_empty() {
+            continue;
+        }
         let key = TopicKey::new(&name, topic_id);
         let last = partitions.iter().map(|partition| partition.index).fold(0, i32::max);
         let found = match is_redirected {

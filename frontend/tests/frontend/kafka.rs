@@ -180,6 +180,8 @@ async fn a_fetch_waits_for_records() {
     let mut kafka = KafkaClient::connect(&frontend).await;
     let empty = kafka.call(11, &fetch("a", 0, 1 << 20, 1)).await;
     assert!(empty.responses[0].partitions[0].records.as_ref().is_none_or(Bytes::is_empty));
+    let at_once = kafka.call(11, &fetch("a", 0, 1 << 20, i32::MAX).with_min_bytes(0)).await;
+    assert_eq!(at_once, empty);
     kafka.send(11, &fetch("a", 0, 1 << 20, 25_000)).await;
     frontend.append("a", "new").await.unwrap();
     let fetched = kafka.receive::<kafka_protocol::messages::FetchRequest>(11).await;
