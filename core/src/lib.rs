@@ -26,6 +26,7 @@ pub mod quota;
 pub mod record;
 pub mod request_hash;
 pub mod rewrite;
+pub mod scram;
 pub mod segment;
 pub mod time;
 pub mod topic;

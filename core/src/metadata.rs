@@ -85,8 +85,9 @@ pub use replace::{
 };
 pub use settings::{AlterSettings, ClusterSettings, DescribeSettings, InvalidSetting, SettingsDescription};
 pub use token::{
-    AlterToken, CreateToken, FindToken, KnownToken, ListTokens, RevokeToken, RevokedToken, TokenDescription,
-    TokenFound, TokenPage, TokenTouched, TouchToken, Validity,
+    AlterToken, CreateScramToken, CreateToken, FindScramKeys, FindToken, KnownToken, ListTokens, RevokeToken,
+    RevokedToken, ScramKeysFound, TokenDescription, TokenFound, TokenPage, TokenTouched, TouchToken,
+    Validity,
 };
 pub use usage::{
     DescribeUsage, ReportUsage, TokenUsage, TopicUsage, UsageDescription, UsageMonth, UsageReported,
@@ -190,11 +191,13 @@ calls! {
     ListPages => PageList;
     DescribeMaintenance => MaintenanceDescription;
     CreateToken => TokenDescription;
+    CreateScramToken => TokenDescription;
     AlterToken => TokenDescription;
     RevokeToken => RevokedToken;
     TouchToken => TokenTouched;
     ListTokens => TokenPage;
     FindToken => TokenFound;
+    FindScramKeys => ScramKeysFound;
     DescribeUsage => UsageDescription;
     RemoveNode => MembershipChanged;
     TransferLeadership => MembershipChanged;

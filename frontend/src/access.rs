@@ -9,6 +9,7 @@
 //! for resources in the body with the [`Caller`].
 
 mod credentials;
+mod scram;
 mod token_cache;
 
 use std::fmt;
@@ -35,6 +36,7 @@ use credentials::Credentials;
 use token_cache::{CachedToken, TokenCache};
 
 pub(crate) use credentials::SignedRead;
+pub(crate) use scram::ScramProof;
 pub(crate) use token_cache::CACHE_TTL;
 
 /// Timeout for recording that a token was used. A failure has no effect on the request.
@@ -142,14 +144,18 @@ impl Access {
     }
 
     fn counted(&self, authenticated: Result<Caller, Problem>) -> Result<Caller, Problem> {
-        let outcome = match &authenticated {
+        self.count(authenticated.as_ref());
+        authenticated
+    }
+
+    fn count(&self, authenticated: Result<&Caller, &Problem>) {
+        let outcome = match authenticated {
             Ok(Caller(Some(_))) => "token",
             Ok(Caller(None)) => "anonymous",
             Err(problem) if problem.code == ErrorCode::Unauthenticated => "refused",
             Err(_) => "unavailable",
         };
         self.metrics.access.authentications.with_label_values(&[outcome]).inc();
-        authenticated
     }
 
     /// Authenticates a caller again, with its current permissions.

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use carnax_core::access::{Grant, Token};
 use carnax_core::limits;
-use carnax_core::metadata::{AddNode, CreateToken};
+use carnax_core::metadata::{AddNode, CreateScramToken, CreateToken};
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
+use carnax_core::scram::ScramKeys;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::RaftStatus;
 use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
@@ -155,7 +156,8 @@ impl Duties {
             quotas: Quotas::default(),
             only_without_admin: true,
         };
-        self.handle.propose(Command::CreateToken(request)).await?;
+        let request = CreateScramToken { token: request, keys: ScramKeys::of(token) };
+        self.handle.propose(Command::CreateScramToken(request)).await?;
         self.handle.finish_admin_token();
         tracing::info!(token = %token.id(), "configured administrator token created");
         Ok(())

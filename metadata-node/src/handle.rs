@@ -242,6 +242,7 @@ fn may_be_proposed(command: &Command, state: &State) -> Result<(), Problem> {
             | Command::CommitSegments(_)
             | Command::CreateTopic { .. }
             | Command::CreateToken(_)
+            | Command::CreateScramToken(_)
             | Command::OpenKafkaProducer(_)
     );
     if needs_time && !is_time_known(state.log_time()) {

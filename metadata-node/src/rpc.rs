@@ -2,14 +2,14 @@
 
 use carnax_core::metadata::{
     AddNode, AlterSettings, AlterToken, AlterTopic, AnnounceFrontend, CheckpointState, CommitOffsets,
-    CommitSegments, CreateToken, CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup, DescribeCluster,
-    DescribeFencingToken, DescribeGroup, DescribeMaintenance, DescribeProducer, DescribeSettings,
-    DescribeTopic, DescribeUsage, FetchOffsets, FindDead, FindOrphans, FindToken, FinishCompaction,
-    ForgetDead, Heartbeat, HeartbeatClassicGroup, JoinClassicGroup, JoinGroup, LeaveGroup, ListDead,
-    ListGroups, ListManifests, ListPages, ListTokens, ListTopics, ListWakeups, OpenKafkaProducer,
-    OpenSession, PlanCompaction, PlanFetch, PlanFetches, PlanMerge, PlanPage, PutWakeup, RaiseProducerEpoch,
-    RemoveNode, ReplaceByPage, ReplaceSlices, ReportHealth, ReportJob, ReportUsage, RevokeToken,
-    SetFencingToken, SyncClassicGroup, TakeJob, TouchToken, TransferLeadership, TrimPartition,
+    CommitSegments, CreateScramToken, CreateToken, CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup,
+    DescribeCluster, DescribeFencingToken, DescribeGroup, DescribeMaintenance, DescribeProducer,
+    DescribeSettings, DescribeTopic, DescribeUsage, FetchOffsets, FindDead, FindOrphans, FindScramKeys,
+    FindToken, FinishCompaction, ForgetDead, Heartbeat, HeartbeatClassicGroup, JoinClassicGroup, JoinGroup,
+    LeaveGroup, ListDead, ListGroups, ListManifests, ListPages, ListTokens, ListTopics, ListWakeups,
+    OpenKafkaProducer, OpenSession, PlanCompaction, PlanFetch, PlanFetches, PlanMerge, PlanPage, PutWakeup,
+    RaiseProducerEpoch, RemoveNode, ReplaceByPage, ReplaceSlices, ReportHealth, ReportJob, ReportUsage,
+    RevokeToken, SetFencingToken, SyncClassicGroup, TakeJob, TouchToken, TransferLeadership, TrimPartition,
     UpgradeCluster, WatchCommits, WatchPartitions,
 };
 use carnax_platform::rpc::Router;
@@ -66,6 +66,7 @@ fn commands(router: Router, handle: &Handle) -> Router {
         PutWakeup,
         DeleteWakeup,
         CreateToken,
+        CreateScramToken,
         AlterToken,
         RevokeToken,
         TouchToken,
@@ -135,6 +136,7 @@ fn jobs(router: Router, handle: &Handle) -> Router {
 fn access(router: Router, handle: &Handle) -> Router {
     let router = unary!(router, handle, ListTokens, list_tokens);
     let router = unary!(router, handle, FindToken, find_token);
+    let router = unary!(router, handle, FindScramKeys, find_scram_keys);
     let router = unary!(router, handle, DescribeUsage, describe_usage);
     unary!(router, handle, DescribeSettings, describe_settings)
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::{Grant, TokenHash, TokenId};
 use crate::quota::Quotas;
+use crate::scram::ScramKeys;
 use crate::time::Timestamp;
 
 /// Creates a token. Only the hash of the secret is sent.
@@ -30,6 +31,15 @@ pub struct CreateToken {
     /// Whether to create the token only if there is no valid admin token; used to create the first token of a cluster.
     #[serde(default)]
     pub only_without_admin: bool,
+}
+
+/// Creates a token as [`CreateToken`] does, with the keys for SCRAM logins. Below feature level 12, the keys are dropped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateScramToken {
+    /// The token.
+    pub token: CreateToken,
+    /// The keys that were derived from its secret.
+    pub keys: ScramKeys,
 }
 
 /// Changes a token. Absent fields and the secret remain unchanged.
@@ -148,6 +158,20 @@ pub struct TokenFound {
     pub count: u64,
     /// Current log time, used to check the expiry.
     pub log_time: Timestamp,
+}
+
+/// Returns the keys for a SCRAM login (linearizable read).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindScramKeys {
+    /// The token id.
+    pub id: TokenId,
+}
+
+/// The reply to [`FindScramKeys`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScramKeysFound {
+    /// The keys; `None` if the token does not exist or has none.
+    pub keys: Option<ScramKeys>,
 }
 
 /// A token with the hash of its secret.

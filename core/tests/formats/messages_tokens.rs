@@ -3,6 +3,7 @@
 use carnax_core::access::{Grant, Names, Operation, Token, TokenId};
 use carnax_core::metadata::*;
 use carnax_core::quota::Quotas;
+use carnax_core::scram::ScramKeys;
 
 use crate::messages::{check, time};
 
@@ -61,18 +62,20 @@ fn description() -> TokenDescription {
 
 #[test]
 fn token_calls_match_their_golden_files() {
-    check(
-        "CreateToken",
-        &CreateToken {
-            id: id(),
-            hash: token().hash(),
-            description: "of ops".to_owned(),
-            grants: grants(),
-            expires: Some(time(1_800_000_000_000)),
-            quotas: quotas(),
-            only_without_admin: true,
-        },
-    );
+    let create = CreateToken {
+        id: id(),
+        hash: token().hash(),
+        description: "of ops".to_owned(),
+        grants: grants(),
+        expires: Some(time(1_800_000_000_000)),
+        quotas: quotas(),
+        only_without_admin: true,
+    };
+    check("CreateToken", &create);
+    let keys = ScramKeys::of(&token());
+    check("CreateScramToken", &CreateScramToken { token: create, keys: keys.clone() });
+    check("FindScramKeys", &FindScramKeys { id: id() });
+    check("ScramKeysFound", &ScramKeysFound { keys: Some(keys) });
     check(
         "AlterToken",
         &AlterToken {

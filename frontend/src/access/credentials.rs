@@ -1,4 +1,4 @@
-//! What a caller proves its identity with: an access token, or a URL that was signed with one.
+//! What a caller proves its identity with: an access token, a SCRAM login with one, or a URL that was signed with one.
 
 use carnax_core::access::{
     self, Grant, Names, Operation, ReadSignature, ReadUrl, Resource, Token, TokenHash,
@@ -13,6 +13,11 @@ use super::unauthenticated;
 #[derive(Debug, Clone)]
 pub(super) enum Credentials {
     Token(Token),
+    /// The caller has proved that it knows the secret with this hash.
+    Proven {
+        id: TokenId,
+        hash: TokenHash,
+    },
     Url(SignedRead),
 }
 
@@ -27,6 +32,7 @@ impl Credentials {
     pub(super) fn token(&self) -> &TokenId {
         match self {
             Self::Token(token) => token.id(),
+            Self::Proven { id, .. } => id,
             Self::Url(read) => read.signature.token(),
         }
     }
@@ -35,6 +41,7 @@ impl Credentials {
     pub(super) fn match_hash(&self, hash: &TokenHash) -> bool {
         match self {
             Self::Token(token) => hash.is_of(token),
+            Self::Proven { hash: proven, .. } => proven == hash,
             Self::Url(SignedRead { url, signature }) => url.is_signed_by(signature, hash),
         }
     }
@@ -42,7 +49,7 @@ impl Credentials {
     /// The error for an unknown token, and for credentials that do not match it.
     pub(super) fn refusal(&self) -> Problem {
         unauthenticated(match self {
-            Self::Token(_) => "access token unknown or revoked",
+            Self::Token(_) | Self::Proven { .. } => "access token unknown or revoked",
             Self::Url(_) => "invalid signature of the URL, or its access token is unknown or revoked",
         })
     }

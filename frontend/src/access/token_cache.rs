@@ -7,11 +7,12 @@ use std::time::Duration;
 use carnax_core::access::TokenId;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{FindToken, KnownToken, TokenFound};
+use carnax_core::metadata::{FindScramKeys, FindToken, KnownToken, TokenFound};
 use carnax_core::problem::Problem;
+use carnax_core::scram::ScramKeys;
 use carnax_core::time::Timestamp;
 use carnax_platform::clock::Clock;
-use tokio::sync::{Mutex as AsyncMutex, Semaphore};
+use tokio::sync::{Mutex as AsyncMutex, OnceCell, Semaphore};
 
 use crate::metadata_client::MetadataClient;
 use crate::metrics::Metrics;
@@ -47,7 +48,11 @@ pub(super) struct CachedToken {
     pub(super) log_time: Timestamp,
     /// Whether this result comes from a new query, not from the cache.
     is_new: bool,
+    scram_keys: LazyScramKeys,
 }
+
+/// Queried at the first SCRAM login, and kept as long as the answer for the token.
+type LazyScramKeys = Arc<OnceCell<Option<ScramKeys>>>;
 
 /// Queries and caches tokens. Concurrent lookups of a token share one query.
 #[derive(Debug)]
@@ -83,6 +88,7 @@ struct Answer {
     token: Option<Arc<KnownToken>>,
     count: u64,
     log_time: Timestamp,
+    scram_keys: LazyScramKeys,
 }
 
 #[derive(Debug)]
@@ -148,6 +154,25 @@ impl TokenCache {
                 entry.offline(answered).ok_or(problem)
             }
         }
+    }
+
+    /// The keys of a token that exists; `None` if it was created without them.
+    ///
+    /// # Errors
+    /// No metadata node answered.
+    pub(super) async fn scram_keys(
+        &self,
+        id: &TokenId,
+        cached: &CachedToken,
+    ) -> Result<Option<ScramKeys>, Problem> {
+        let query = || async {
+            match self.client.query(FindScramKeys { id: id.clone() }).await {
+                // The node runs a version without SCRAM. No token has keys in a cluster with such a node.
+                Err(problem) if problem.code == ErrorCode::RouteNotFound => Ok(None),
+                found => found.map(|found| found.keys),
+            }
+        };
+        cached.scram_keys.get_or_try_init(query).await.cloned()
     }
 
     /// Whether the last answer said that the cluster has tokens.
@@ -235,7 +260,7 @@ impl Entry {
 impl Answer {
     fn new(queried: Duration, found: TokenFound) -> Self {
         let TokenFound { token, count, log_time } = found;
-        Self { queried, token: token.map(Arc::new), count, log_time }
+        Self { queried, token: token.map(Arc::new), count, log_time, scram_keys: LazyScramKeys::default() }
     }
 
     fn ttl(&self) -> Duration {
@@ -249,6 +274,7 @@ impl Answer {
             count: self.count,
             log_time: self.log_time.saturating_add(age),
             is_new,
+            scram_keys: Arc::clone(&self.scram_keys),
         }
     }
 }

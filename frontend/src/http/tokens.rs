@@ -8,14 +8,16 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use carnax_core::access::{Token, TokenId};
+use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{
     AlterTokenRequest, CreateTokenRequest, CreatedTokenResponse, RevokedTokenResponse, TokensResponse,
 };
 use carnax_core::limits;
 use carnax_core::metadata::{
-    AlterToken, CreateToken, FindToken, ListTokens, RevokeToken, TokenDescription, Validity,
+    AlterToken, CreateScramToken, CreateToken, FindToken, ListTokens, RevokeToken, TokenDescription, Validity,
 };
 use carnax_core::problem::Problem;
+use carnax_core::scram::ScramKeys;
 use carnax_core::time::Timestamp;
 use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri};
@@ -77,8 +79,15 @@ pub(super) async fn create(
         quotas: request.quotas,
         only_without_admin: false,
     };
-    let description: TokenDescription =
-        api.client.idempotent_command(command).await.map_err(CommandError::into_problem)?;
+    let with_keys = CreateScramToken { token: command.clone(), keys: ScramKeys::of(&token) };
+    let description = match api.client.idempotent_command(with_keys).await.map_err(CommandError::into_problem)
+    {
+        // The node runs a version without SCRAM.
+        Err(problem) if problem.code == ErrorCode::RouteNotFound => {
+            api.client.idempotent_command(command).await.map_err(CommandError::into_problem)?
+        }
+        created => created?,
+    };
     let created = CreatedTokenResponse { token: token.reveal(), description };
     let never_stored = [(CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     Ok((StatusCode::CREATED, never_stored, Json(created)).into_response())

@@ -7,11 +7,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_kafka::frame::{self, LENGTH_BYTES, Request, RequestStart};
+use carnax_kafka::frame::{self, Request, RequestStart};
 use carnax_kafka::message::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use carnax_kafka::message::produce::ProduceRequest;
-use carnax_kafka::message::sasl::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
+use carnax_kafka::message::sasl::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
 use carnax_kafka::message::{Message, TOPIC_IDS_VERSION, Throttled};
 use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader};
 use tokio::sync::OwnedSemaphorePermit;
@@ -37,6 +40,7 @@ pub(super) struct Session {
     state: Arc<ConnectionState>,
     /// The caller, after SASL authentication.
     caller: Option<Caller>,
+    login: sasl::Login,
     /// The name that the client gives itself.
     client: String,
     peer: IpAddr,
@@ -72,6 +76,7 @@ impl Session {
             server,
             state,
             caller: None,
+            login: sasl::Login::default(),
             client: String::new(),
             peer,
             arrived: Duration::ZERO,
@@ -97,9 +102,7 @@ impl Session {
     pub(super) async fn respond(&mut self, frame: Frame) -> Result<Reply, CloseReason> {
         let Frame { start, rest, memory: received } = frame;
         let Some(start) = start else {
-            // This exchange has no errors: the response is empty, or the connection closes.
-            self.log_in(&rest).await?.map_err(|_| CloseReason::LoginFailed)?;
-            return Ok(Reply::Complete(EncodedResponse::new(vec![Bytes::from_static(&[0; LENGTH_BYTES])])));
+            return self.log_in_without_headers(&rest).await.map(Reply::Complete);
         };
         self.state.client.get_or_init(|| frame::client_id(rest.clone()).unwrap_or_default());
         let Some(api) = start.supported() else { return self.unsupported(start).await };
@@ -146,21 +149,16 @@ impl Session {
         match envelope.api {
             ApiKey::SaslHandshake => {
                 let request = SaslHandshakeRequest::decode(body).map_err(invalid)?;
-                let response = sasl::handshake(&request);
-                if response.error != KafkaError::None {
-                    let reason = format!("unsupported SASL mechanism {}, expected PLAIN", request.mechanism);
-                    self.warn(LOGIN_FAILED, &reason);
-                } else if envelope.version == 0 {
-                    self.state.expects_bare_credentials.store(true, Ordering::Relaxed);
-                }
-                Ok(envelope.reply(&response))
+                let error = self.begin_login(&request.mechanism, envelope.version);
+                Ok(envelope.reply(&SaslHandshakeResponse { error, mechanisms: sasl::MECHANISMS }))
             }
             ApiKey::SaslAuthenticate => {
                 let request = SaslAuthenticateRequest::decode(body).map_err(invalid)?;
-                let error_message = self.log_in(&request.auth_bytes).await?.err();
-                let error =
-                    error_message.as_ref().map_or(KafkaError::None, |_| KafkaError::SaslAuthenticationFailed);
-                Ok(envelope.reply(&SaslAuthenticateResponse { error, error_message }))
+                let (error, error_message, auth_bytes) = match self.log_in(&request.auth_bytes).await? {
+                    Ok(message) => (KafkaError::None, None, message),
+                    Err(reason) => (KafkaError::SaslAuthenticationFailed, Some(reason), Bytes::new()),
+                };
+                Ok(envelope.reply(&SaslAuthenticateResponse { error, error_message, auth_bytes }))
             }
             _ => {
                 let ApiVersionsRequest { client_software_name, client_software_version } =
@@ -171,16 +169,42 @@ impl Session {
         }
     }
 
-    /// Replaces the caller. Returns why the credentials are refused, if they are.
-    async fn log_in(&mut self, credentials: &Bytes) -> Result<Result<(), String>, CloseReason> {
-        let caller =
-            sasl::authenticate(&self.server, credentials).await.map_err(CloseReason::Unauthenticated)?;
-        self.caller = caller.as_ref().ok().cloned();
-        match &caller {
-            Ok(_) => self.state.set_authenticated(),
-            Err(reason) => self.warn(LOGIN_FAILED, reason),
+    fn begin_login(&mut self, mechanism: &str, handshake_version: i16) -> KafkaError {
+        let Some(login) = sasl::Login::with(mechanism) else {
+            let expected = sasl::MECHANISMS.join(", ");
+            self.warn(LOGIN_FAILED, &format!("unsupported SASL mechanism {mechanism}, expected {expected}"));
+            return KafkaError::UnsupportedSaslMechanism;
+        };
+        self.login = login;
+        self.state.expects_bare_credentials.store(handshake_version == 0, Ordering::Relaxed);
+        KafkaError::None
+    }
+
+    /// Handles a SASL message, which replaces the caller. Returns the message of the server, or why the login is refused.
+    async fn log_in(&mut self, message: &[u8]) -> Result<Result<Bytes, String>, CloseReason> {
+        self.caller = None;
+        match self.login.step(&self.server, message).await {
+            Ok(sasl::Step { message, caller }) => {
+                if caller.is_some() {
+                    self.state.set_authenticated();
+                }
+                self.caller = caller;
+                Ok(Ok(message))
+            }
+            Err(problem) if problem.code == ErrorCode::Unauthenticated => {
+                self.warn(LOGIN_FAILED, &problem.detail);
+                Ok(Err(problem.detail))
+            }
+            Err(problem) => Err(CloseReason::Unauthenticated(problem)),
         }
-        Ok(caller.map(drop))
+    }
+
+    /// After SaslHandshake 0, messages have only their length in front, and a refusal closes the connection.
+    async fn log_in_without_headers(&mut self, message: &[u8]) -> Result<EncodedResponse, CloseReason> {
+        let response = self.log_in(message).await?.map_err(|_| CloseReason::LoginFailed)?;
+        self.state.expects_bare_credentials.store(self.caller.is_none(), Ordering::Relaxed);
+        let length = u32::try_from(response.len()).expect("SASL messages are small");
+        Ok(EncodedResponse::new(vec![Bytes::copy_from_slice(&length.to_be_bytes()), response]))
     }
 
     async fn produce(

@@ -3,6 +3,7 @@
 mod feed;
 mod frontends;
 mod status;
+mod tokens;
 
 use std::collections::VecDeque;
 use std::future::{Ready, pending, ready};
@@ -13,8 +14,8 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, CommitNumber, Incarnation, LogIndex, NodeId, SessionId, TopicId};
 use carnax_core::metadata::{
-    AfterReport, AlterSettings, AlterToken, AlterTopic, CommitOffsets, CommitSegments, CreateToken,
-    CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup, DescribeMaintenance, DescribeSettings,
+    AfterReport, AlterSettings, AlterToken, AlterTopic, CommitOffsets, CommitSegments, CreateScramToken,
+    CreateToken, CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup, DescribeMaintenance, DescribeSettings,
     DescribeUsage, FetchPlan, FetchPlans, FindDead, FindToken, FinishCompaction, ForgetDead, Heartbeat,
     JobTaken, JoinGroup, LeaveGroup, MemberAssignment, OpenSession, PlanFetch, PlanFetches, PutWakeup,
     RaiseProducerEpoch, ReplaceByPage, ReplaceSlices, ReportJob, ReportUsage, RevokeToken, SetFencingToken,
@@ -486,6 +487,8 @@ fn job_routes(router: Router, inner: &Arc<Inner>) -> Router {
 fn token_routes(router: Router, inner: &Arc<Inner>) -> Router {
     router
         .unary(command!(inner, CreateToken => TokenCreated))
+        .unary(command!(inner, CreateScramToken => TokenCreated))
+        .unary(query(inner, |state, request| Ok(answer::find_scram_keys(state, request))))
         .unary(command!(inner, AlterToken => TokenAltered))
         .unary(command!(inner, RevokeToken => TokenRevoked))
         .unary(command!(inner, TouchToken => TokenTouched))

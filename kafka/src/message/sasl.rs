@@ -38,6 +38,8 @@ pub struct SaslAuthenticateResponse {
     pub error: KafkaError,
     /// The reason of the error.
     pub error_message: Option<String>,
+    /// The message of the server, which is empty with PLAIN.
+    pub auth_bytes: Bytes,
 }
 
 impl fmt::Debug for SaslAuthenticateRequest {
@@ -69,7 +71,7 @@ impl Response for SaslAuthenticateResponse {
     fn encode(&self, writer: &mut Writer) {
         writer.i16(self.error.code());
         writer.nullable_string(self.error_message.as_deref());
-        writer.bytes(&Bytes::new());
+        writer.bytes(&self.auth_bytes);
         // The lifetime of the session: unlimited.
         writer.since(1, |writer| writer.i64(0));
     }

@@ -55,7 +55,7 @@ pub use merge::{due_retention, plan_merge};
 pub use offsets::fetch_offsets;
 pub use page::{pages_to_page_in, plan_page};
 pub use producer::{describe_fencing_token, describe_producer, describe_settings};
-pub use token::{find_token, has_admin, list_tokens};
+pub use token::{find_scram_keys, find_token, has_admin, list_tokens};
 pub use usage::{describe_usage, has_usage_report};
 pub use wakeup::{Announcement, announcement, list_wakeups, wakeups};
 

@@ -246,7 +246,12 @@ impl State {
             Command::FinishCompaction(request) => {
                 self.finish_compaction(at, request).map(Reply::CompactionFinished)
             }
-            Command::CreateToken(request) => self.tokens.create(request, at.time).map(Reply::TokenCreated),
+            Command::CreateToken(request) => {
+                self.tokens.create(request, None, at.time).map(Reply::TokenCreated)
+            }
+            Command::CreateScramToken(request) => {
+                self.tokens.create(&request.token, Some(&request.keys), at.time).map(Reply::TokenCreated)
+            }
             Command::AlterToken(request) => self.tokens.alter(request, at.time).map(Reply::TokenAltered),
             Command::RevokeToken(request) => self.revoke_token(at, request).map(Reply::TokenRevoked),
             Command::TouchToken(request) => {

@@ -32,14 +32,14 @@ use carnax_core::id::{
 };
 use carnax_core::metadata::{
     AlterSettings, AlterToken, AlterTopic, Call, ClassicJoin, ClassicPhase, ClassicSync, CommitOffsets,
-    CommitSegments, CompactionFinished, CreateToken, CreateTopic, DeadForgotten, DeleteGroup, DeleteTopic,
-    DeleteWakeup, DeletedGroup, DeletedTopic, DeletedWakeup, FinishCompaction, ForgetDead, Heartbeat,
-    JobReported, JobTaken, JoinClassicGroup, JoinGroup, KafkaProducerOpened, LeaveGroup, LeftGroup,
-    MemberAssignment, OffsetsCommitted, OpenKafkaProducer, OpenSession, PageReplaced, PartitionFence,
-    ProducerDescription, PutWakeup, RaiseProducerEpoch, ReplaceByPage, ReplaceSlices, ReportJob, ReportUsage,
-    RevokeToken, RevokedToken, SegmentsCommitted, SessionOpened, SetFencingToken, SettingsDescription,
-    SlicesReplaced, SyncClassicGroup, TakeJob, TokenDescription, TokenTouched, TopicDescription, TouchToken,
-    TrimPartition, TrimmedPartition, UsageReported, WakeupDescription,
+    CommitSegments, CompactionFinished, CreateScramToken, CreateToken, CreateTopic, DeadForgotten,
+    DeleteGroup, DeleteTopic, DeleteWakeup, DeletedGroup, DeletedTopic, DeletedWakeup, FinishCompaction,
+    ForgetDead, Heartbeat, JobReported, JobTaken, JoinClassicGroup, JoinGroup, KafkaProducerOpened,
+    LeaveGroup, LeftGroup, MemberAssignment, OffsetsCommitted, OpenKafkaProducer, OpenSession, PageReplaced,
+    PartitionFence, ProducerDescription, PutWakeup, RaiseProducerEpoch, ReplaceByPage, ReplaceSlices,
+    ReportJob, ReportUsage, RevokeToken, RevokedToken, SegmentsCommitted, SessionOpened, SetFencingToken,
+    SettingsDescription, SlicesReplaced, SyncClassicGroup, TakeJob, TokenDescription, TokenTouched,
+    TopicDescription, TouchToken, TrimPartition, TrimmedPartition, UsageReported, WakeupDescription,
 };
 use carnax_core::name::{GroupName, MemberId, WakeupName};
 use carnax_core::offset::Offset;
@@ -194,6 +194,8 @@ pub enum Command {
     FinishCompaction(FinishCompaction),
     /// Creates an access token.
     CreateToken(CreateToken),
+    /// Creates an access token that can also log in with SCRAM.
+    CreateScramToken(CreateScramToken),
     /// Changes an access token.
     AlterToken(AlterToken),
     /// Revokes an access token.
@@ -320,7 +322,7 @@ pub enum Reply {
     DeadForgotten(DeadForgotten),
     /// To [`Command::FinishCompaction`].
     CompactionFinished(CompactionFinished),
-    /// To [`Command::CreateToken`].
+    /// To [`Command::CreateToken`] and [`Command::CreateScramToken`].
     TokenCreated(TokenDescription),
     /// To [`Command::AlterToken`].
     TokenAltered(TokenDescription),
@@ -390,6 +392,7 @@ requests! {
     ForgetDead => DeadForgotten;
     FinishCompaction => CompactionFinished;
     CreateToken => TokenCreated;
+    CreateScramToken => TokenCreated;
     AlterToken => TokenAltered;
     RevokeToken => TokenRevoked;
     TouchToken => TokenTouched;

@@ -11,6 +11,7 @@ use carnax_core::limits;
 use carnax_core::metadata::{AlterToken, CreateToken, KnownToken, TokenDescription, Validity};
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
+use carnax_core::scram::ScramKeys;
 use carnax_core::time::Timestamp;
 use imbl::OrdMap;
 
@@ -18,6 +19,8 @@ use imbl::OrdMap;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Token {
     pub(crate) hash: TokenHash,
+    /// Absent if the token was created below feature level 12.
+    pub(crate) scram: Option<Arc<ScramKeys>>,
     pub(crate) description: Arc<str>,
     pub(crate) grants: Arc<[Grant]>,
     pub(crate) created: Timestamp,
@@ -33,9 +36,10 @@ pub(crate) struct Tokens {
 }
 
 impl Token {
-    fn new(request: &CreateToken, now: Timestamp) -> Self {
+    fn new(request: &CreateToken, scram: Option<&ScramKeys>, now: Timestamp) -> Self {
         Self {
             hash: request.hash,
+            scram: scram.cloned().map(Arc::new),
             description: request.description.as_str().into(),
             grants: request.grants.as_slice().into(),
             created: now,
@@ -65,6 +69,7 @@ impl Token {
     /// Checks the limits, which every stored token respects.
     pub(crate) fn is_valid(&self) -> bool {
         check(&self.description, &self.grants).is_ok()
+            && self.scram.as_deref().is_none_or(ScramKeys::is_valid)
             && self.last_used.is_none_or(|used| self.created <= used)
     }
 }
@@ -94,13 +99,21 @@ impl Tokens {
         Some(KnownToken { hash: token.hash, description: token.describe(id) })
     }
 
+    pub(crate) fn scram_keys(&self, id: &TokenId) -> Option<&ScramKeys> {
+        self.by_id.get(id)?.scram.as_deref()
+    }
+
     /// Adds a token. Idempotent for the same id, hash and grants.
     pub(crate) fn create(
         &mut self,
         request: &CreateToken,
+        scram: Option<&ScramKeys>,
         now: Timestamp,
     ) -> Result<TokenDescription, Problem> {
         check(&request.description, &request.grants)?;
+        if !scram.is_none_or(ScramKeys::is_valid) {
+            return Err(Problem::new(ErrorCode::InvalidValue, "SCRAM keys have the wrong length"));
+        }
         if let Some(known) = self.by_id.get(&request.id) {
             if known.hash == request.hash && *known.grants == *request.grants {
                 return Ok(known.describe(&request.id));
@@ -109,7 +122,7 @@ impl Tokens {
             return Err(Problem::new(ErrorCode::Conflict, detail));
         }
         check_expiry(request.expires, now)?;
-        let token = Token::new(request, now);
+        let token = Token::new(request, scram, now);
         let has_admin = self.has_admin_at(now);
         if request.only_without_admin && has_admin {
             return Err(Problem::new(ErrorCode::Conflict, "an administrator token already exists"));

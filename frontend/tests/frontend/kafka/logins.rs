@@ -87,8 +87,8 @@ async fn a_failure_that_repeats_leaves_one_line_with_the_name_of_the_client() {
     for _ in 0..3 {
         let wrong = SaslAuthenticateRequest::default().with_auth_bytes("\0user\0secret".into());
         connect(&frontend, "wrong\npassword").await.call(2, &wrong).await;
-        let scram = SaslHandshakeRequest::default().with_mechanism(text("SCRAM-SHA-256"));
-        connect(&frontend, "scram").await.call(1, &scram).await;
+        let kerberos = SaslHandshakeRequest::default().with_mechanism(text("GSSAPI"));
+        connect(&frontend, "kerberos").await.call(1, &kerberos).await;
 
         let mut kafka = connect(&frontend, "without token").await;
         kafka.send(9, &MetadataRequest::default()).await;
@@ -106,7 +106,7 @@ async fn a_failure_that_repeats_leaves_one_line_with_the_name_of_the_client() {
     }
     for (client_id, expected) in [
         ("wrong\npassword", "invalid password"),
-        ("scram", "unsupported SASL mechanism SCRAM-SHA-256"),
+        ("kerberos", "unsupported SASL mechanism GSSAPI"),
         ("without token", "unauthenticated"),
         ("old", "unsupported request: Fetch version 0"),
         ("large", "request too large"),

@@ -1,7 +1,7 @@
 //! Access tokens.
 
 use carnax_core::limits;
-use carnax_core::metadata::{FindToken, ListTokens, TokenFound, TokenPage};
+use carnax_core::metadata::{FindScramKeys, FindToken, ListTokens, ScramKeysFound, TokenFound, TokenPage};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 
@@ -22,6 +22,11 @@ pub fn list_tokens(state: &State, request: &ListTokens) -> Result<TokenPage, Pro
 /// Whether a valid administrator token exists at a time.
 pub fn has_admin(state: &State, now: Timestamp) -> bool {
     state.tokens.has_admin_at(now)
+}
+
+/// Returns what is needed to verify a SCRAM login with a token.
+pub fn find_scram_keys(state: &State, request: &FindScramKeys) -> ScramKeysFound {
+    ScramKeysFound { keys: state.tokens.scram_keys(&request.id).cloned() }
 }
 
 /// Returns what is needed to authenticate a request with a token.

@@ -2,12 +2,12 @@
 
 use carnax_core::metadata::{
     AlterSettings, AlterToken, AlterTopic, BatchStamp, ClassicProtocol, CommitOffsets, CommitSegments,
-    Condition, CreateToken, CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup, FinishCompaction,
-    ForgetDead, GroupOffset, GroupOffsets, Heartbeat, IdempotencyStamp, JoinClassicGroup, JoinGroup,
-    KafkaHeartbeat, KafkaJoin, LeaveGroup, OffsetCommit, OpenKafkaProducer, OpenSession, ProducerStamp,
-    PutWakeup, RaiseProducerEpoch, ReplaceByPage, ReplaceSlices, ReplacedPart, ReportJob, ReportUsage,
-    RevokeToken, Routing, SegmentCommit, SetFencingToken, SyncClassicGroup, TakeJob, TopicRef, TouchToken,
-    TrimPartition, UnitCommit, UnitSlice,
+    Condition, CreateScramToken, CreateToken, CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup,
+    FinishCompaction, ForgetDead, GroupOffset, GroupOffsets, Heartbeat, IdempotencyStamp, JoinClassicGroup,
+    JoinGroup, KafkaHeartbeat, KafkaJoin, LeaveGroup, OffsetCommit, OpenKafkaProducer, OpenSession,
+    ProducerStamp, PutWakeup, RaiseProducerEpoch, ReplaceByPage, ReplaceSlices, ReplacedPart, ReportJob,
+    ReportUsage, RevokeToken, Routing, SegmentCommit, SetFencingToken, SyncClassicGroup, TakeJob, TopicRef,
+    TouchToken, TrimPartition, UnitCommit, UnitSlice,
 };
 
 /// Names every field of the RPC messages inside commands, which are fields of the log as well. A new field does not
@@ -27,6 +27,7 @@ fields! {
     CommitOffsets { group, member, instance, number, only_if_empty, past_end, offsets }
     CommitSegments { incarnation, session, number, segments }
     Condition { on, kind }
+    CreateScramToken { token, keys }
     CreateToken { id, hash, description, grants, expires, quotas, only_without_admin }
     CreateTopic { name, partitions, config }
     DeleteGroup { group }

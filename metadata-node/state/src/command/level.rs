@@ -37,7 +37,7 @@ impl Command {
             | Self::EndGroupPhase { .. }
             | Self::OpenKafkaProducer(_) => FeatureLevel::KAFKA.0,
             Self::NoteArchived { .. } => FeatureLevel::INLINE.0,
-            Self::PageIn { .. } => FeatureLevel::V0_3.0,
+            Self::PageIn { .. } | Self::CreateScramToken(_) => FeatureLevel::V0_3.0,
             Self::AlterSettings(request) => settings_level(request),
             Self::PutWakeup(_) | Self::DeleteWakeup(_) | Self::ConfirmAnnouncement { .. } => 3,
             Self::TakeJob(request) => request.kind.map_or(4, job_level),
@@ -59,6 +59,11 @@ impl Command {
     /// Removes optional fields that an entry of this level may not contain. Frontends always send them, since they do
     /// not know the level of the cluster.
     pub fn drop_newer_hints(&mut self, level: FeatureLevel) {
+        if let Self::CreateScramToken(request) = self
+            && level < FeatureLevel::V0_3
+        {
+            *self = Self::CreateToken(request.token.clone());
+        }
         let Self::CommitSegments(request) = self else { return };
         if level >= FeatureLevel::ARRIVALS {
             return;

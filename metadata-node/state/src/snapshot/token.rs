@@ -1,7 +1,10 @@
 //! Access tokens in a snapshot.
 
+use std::sync::Arc;
+
 use carnax_core::access::{Grant, TokenHash, TokenId};
 use carnax_core::quota::Quotas;
+use carnax_core::scram::ScramKeys;
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -19,11 +22,13 @@ pub(super) struct TokenRow {
     expires: Option<Timestamp>,
     last_used: Option<Timestamp>,
     quotas: Quotas,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    scram: Option<ScramKeys>,
 }
 
 pub(super) fn rows(tokens: &Tokens) -> impl Iterator<Item = TokenRow> {
     tokens.iter().map(|(id, token)| {
-        let Token { hash, description, grants, created, expires, last_used, quotas } = token;
+        let Token { hash, scram, description, grants, created, expires, last_used, quotas } = token;
         TokenRow {
             id: id.clone(),
             hash: *hash,
@@ -33,16 +38,18 @@ pub(super) fn rows(tokens: &Tokens) -> impl Iterator<Item = TokenRow> {
             expires: *expires,
             last_used: *last_used,
             quotas: *quotas,
+            scram: scram.as_deref().cloned(),
         }
     })
 }
 
 pub(super) fn add(state: &mut State, row: TokenRow) -> Checked {
-    let TokenRow { id, hash, description, grants, created, expires, last_used, quotas } = row;
+    let TokenRow { id, hash, description, grants, created, expires, last_used, quotas, scram } = row;
     let is_past = created <= state.log_time && last_used.is_none_or(|used| used <= state.log_time);
     require(is_past, "an access token from the future")?;
     let token = Token {
         hash,
+        scram: scram.map(Arc::new),
         description: description.into(),
         grants: grants.into(),
         created,

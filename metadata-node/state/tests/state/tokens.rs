@@ -6,10 +6,12 @@ use carnax_core::access::{Grant, Names, Operation, Token, TokenId};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::metadata::{
-    AlterToken, CreateToken, FindToken, ListTokens, RevokeToken, TokenDescription, TouchToken, Validity,
+    AlterToken, CreateScramToken, CreateToken, FindScramKeys, FindToken, ListTokens, RevokeToken,
+    TokenDescription, TouchToken, Validity,
 };
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
+use carnax_core::scram::ScramKeys;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
 
@@ -88,6 +90,23 @@ fn revoke(cluster: &mut Cluster, id: &TokenId) -> Result<Reply, Problem> {
 fn ids(cluster: &Cluster) -> Vec<TokenId> {
     let page = answer::list_tokens(&cluster.state, &ListTokens { after: None, limit: 1_000 }).unwrap();
     page.tokens.into_iter().map(|token| token.id).collect()
+}
+
+#[test]
+fn the_keys_for_scram_are_stored_from_level_12_on_and_survive_changes_and_snapshots() {
+    let admin = token(1);
+    let keys = ScramKeys::of(&admin);
+    let create = CreateScramToken { token: request(&admin, vec![Grant::admin()]), keys: keys.clone() };
+    for (level, expected) in [(FeatureLevel(11), None), (FeatureLevel::V0_3, Some(keys))] {
+        let mut cluster = Cluster::of_level(level);
+        let mut command = Command::CreateScramToken(create.clone());
+        assert_eq!(command.level(), FeatureLevel::V0_3);
+        command.drop_newer_hints(level);
+        cluster.apply(command).unwrap();
+        alter(&mut cluster, admin.id(), |change| change.description = Some("other".to_owned())).unwrap();
+        let state = read_snapshot(&snapshot_bytes(&cluster.state)).unwrap();
+        assert_eq!(answer::find_scram_keys(&state, &FindScramKeys { id: admin.id().clone() }).keys, expected);
+    }
 }
 
 #[test]
