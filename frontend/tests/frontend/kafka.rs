@@ -15,6 +15,7 @@ mod outages;
 mod quotas;
 mod refusals;
 mod repeated;
+mod scram;
 mod stalled;
 mod tools;
 mod topic_ids;
@@ -302,9 +303,12 @@ async fn a_token_is_the_password_and_grants_the_same_permissions() {
 
     let mut kafka = KafkaClient::connect(&frontend).await;
     let handshake = |mechanism| SaslHandshakeRequest::default().with_mechanism(text(mechanism));
-    assert_eq!(kafka.call(1, &handshake("SCRAM-SHA-256")).await.error_code, 33);
+    assert_eq!(kafka.call(1, &handshake("GSSAPI")).await.error_code, 33);
     let accepted = kafka.call(1, &handshake("PLAIN")).await;
-    assert_eq!((accepted.error_code, accepted.mechanisms), (0, vec![text("PLAIN")]));
+    assert_eq!(
+        (accepted.error_code, accepted.mechanisms),
+        (0, ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].map(text).into())
+    );
     let authenticate = |password: &str| {
         SaslAuthenticateRequest::default().with_auth_bytes(format!("\0user\0{password}").into())
     };
