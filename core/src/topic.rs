@@ -1,6 +1,7 @@
 //! Topic names and topic configuration.
 
 mod ignored;
+mod kafka_value;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::ignored::{IgnoredEntry, IgnoredValues};
+pub use self::kafka_value::{KafkaValue, nearest_entries};
 use crate::limits;
 use crate::quota::Quotas;
 
@@ -79,6 +81,8 @@ pub const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
 pub const TIMESTAMP_BEFORE_MAX: &str = "message.timestamp.before.max.ms";
 /// The name of the configuration entry that limits how long records wait for key compaction.
 pub const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
+/// The smallest `max.message.bytes`, unless it is a [`KafkaValue`].
+const MESSAGE_BYTES_MIN: usize = 1_024;
 
 /// Explicitly set topic configuration entries by Kafka's names; absent entries have their default.
 pub type ConfigEntries = BTreeMap<String, String>;
@@ -180,7 +184,7 @@ impl fmt::Display for Ratio {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidConfig {
     /// The entry does not exist.
-    #[error("unknown topic configuration {name:?}, expected one of {known}", known = TopicConfig::NAMES.join(", "))]
+    #[error("unknown topic configuration {name:?}, expected one of {known}", known = TopicConfig::names().join(", "))]
     UnknownName {
         /// The given name.
         name: String,
@@ -221,15 +225,13 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
-    /// The names of all entries that have an effect, as in Kafka if it has them.
-    pub const NAMES: [&str; 16] = [
+    /// The [names](Self::names) that exist below feature level 12.
+    pub const NAMES: [&str; 14] = [
         "append.durability",
         "cleanup.policy",
         "delete.retention.ms",
-        MAX_COMPACTION_LAG,
         "max.message.bytes",
         TIMESTAMP_AFTER_MAX,
-        TIMESTAMP_BEFORE_MAX,
         "message.timestamp.type",
         "min.cleanable.dirty.ratio",
         "min.compaction.lag.ms",
@@ -241,16 +243,23 @@ impl TopicConfig {
         "retention.ms",
     ];
 
+    /// The names of all entries that have an effect, as in Kafka if it has them, in order.
+    pub fn names() -> Vec<&'static str> {
+        let mut names = [Self::NAMES.as_slice(), &[MAX_COMPACTION_LAG, TIMESTAMP_BEFORE_MAX]].concat();
+        names.sort_unstable();
+        names
+    }
+
     /// The feature level that introduced an entry; `None` if it does not exist.
     pub fn level_of(name: &str) -> Option<u32> {
-        let level = || match name {
-            MAX_COMPACTION_LAG | TIMESTAMP_BEFORE_MAX => 12,
-            "append.durability" => 10,
-            TIMESTAMP_AFTER_MAX => 7,
-            _ if name.starts_with("quota.") => 6,
-            _ => 1,
-        };
-        Self::NAMES.contains(&name).then(level).or_else(|| IgnoredEntry::find(name).map(|_| 12))
+        match name {
+            MAX_COMPACTION_LAG | TIMESTAMP_BEFORE_MAX => Some(12),
+            _ if !Self::NAMES.contains(&name) => IgnoredEntry::find(name).map(|_| 12),
+            "append.durability" => Some(10),
+            TIMESTAMP_AFTER_MAX => Some(7),
+            _ if name.starts_with("quota.") => Some(6),
+            _ => Some(1),
+        }
     }
 
     /// Applies entries to the defaults.
@@ -272,9 +281,12 @@ impl TopicConfig {
     /// Applies entries that a cluster has stored to the defaults. Names and values of a later version are skipped.
     pub fn from_known_entries(entries: &ConfigEntries) -> Self {
         let mut config = Self::default();
-        for (name, value) in entries {
-            let _unknown = config.set(name, value);
+        for (name, value) in nearest_entries(entries) {
+            let _unknown = config.set(&name, &value);
         }
+        // Kafka clients can set a limit below the usual minimum.
+        let given = entries.get("max.message.bytes").and_then(|bytes| bytes.parse().ok());
+        config.max_message_bytes = config.max_message_bytes.min(given.unwrap_or(u32::MAX));
         config
     }
 
@@ -429,7 +441,7 @@ fn parse_max_lag(value: &str) -> Result<Option<Duration>, InvalidConfig> {
 
 fn parse_message_bytes(value: &str) -> Result<u32, InvalidConfig> {
     let allowed = |bytes: &u32| {
-        (1_024..=limits::BATCH_BYTES_MAX).contains(&usize::try_from(*bytes).unwrap_or(usize::MAX))
+        (MESSAGE_BYTES_MIN..=limits::BATCH_BYTES_MAX).contains(&usize::try_from(*bytes).unwrap_or(usize::MAX))
     };
     value
         .parse()

@@ -1,6 +1,6 @@
 //! Topic names and configurations in JSON.
 
-use carnax_core::topic::{ConfigEntries, TopicConfig, TopicName};
+use carnax_core::topic::{ConfigEntries, KafkaValue, TopicConfig, TopicName};
 
 pub(crate) fn fuzz(data: &[u8]) {
     if let Ok(name) = serde_json::from_slice::<TopicName>(data) {
@@ -11,8 +11,12 @@ pub(crate) fn fuzz(data: &[u8]) {
     }
     // Valid names are unlikely in random inputs, so each is also tried with the whole input as its value.
     if let Ok(value) = str::from_utf8(data) {
-        for name in TopicConfig::NAMES {
+        for name in TopicConfig::names() {
             check(&[(name.to_owned(), value.to_owned())].into());
+            if let Some(parsed) = KafkaValue::parse(name, value) {
+                assert_eq!(KafkaValue::parse(name, &parsed.stored).as_ref(), Some(&parsed));
+                assert!(TopicConfig::from_entries(&[(name.to_owned(), parsed.nearest)].into()).is_ok());
+            }
         }
     }
 }

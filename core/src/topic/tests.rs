@@ -14,7 +14,7 @@ fn topic_names_follow_kafkas_rules() {
 fn entries_round_trip_and_invalid_ones_are_rejected() {
     assert_eq!(TopicConfig::from_entries(&TopicConfig::default().to_entries()), Ok(TopicConfig::default()));
     let names: Vec<String> = TopicConfig::default().to_entries().into_keys().collect();
-    assert_eq!(names, TopicConfig::NAMES);
+    assert_eq!(names, TopicConfig::names());
     let read =
         |name: &str, value: &str| TopicConfig::from_entries(&[(name.to_owned(), value.to_owned())].into());
     assert_eq!(read("retention.ms", "-1").unwrap().retention, None);
@@ -73,7 +73,12 @@ fn ignored_entries_are_checked_and_returned() {
         assert_eq!(TopicConfig { ignored: ConfigEntries::new(), ..config }, TopicConfig::default());
         assert_eq!(TopicConfig::level_of(name), Some(12));
     }
-    for (name, given, stored) in [("segment.ms", "+007", "7"), ("preallocate", "TRUE", "true")] {
+    for (name, given, stored) in [
+        ("segment.ms", "+007", "7"),
+        ("preallocate", "TRUE", "true"),
+        ("leader.replication.throttled.replicas", "0:1, 2:3", "0:1,2:3"),
+        ("leader.replication.throttled.replicas", "*", "*"),
+    ] {
         assert_eq!(read(&[(name, given)]).unwrap().ignored[name], stored);
     }
     for (name, value) in [
@@ -81,6 +86,8 @@ fn ignored_entries_are_checked_and_returned() {
         ("segment.bytes", "2147483648"),
         ("segment.ms", "1h"),
         ("compression.type", "brotli"),
+        ("compression.lz4.level", "18"),
+        ("leader.replication.throttled.replicas", "0:1,*"),
         ("preallocate", "yes"),
         ("message.format.version", &"9".repeat(limits::TOPIC_CONFIG_TEXT_BYTES_MAX + 1)),
     ] {
@@ -92,4 +99,46 @@ fn ignored_entries_are_checked_and_returned() {
 fn an_entry_of_a_later_version_does_not_hide_the_others() {
     let entries = owned(&[("a.later.entry", "1"), ("cleanup.policy", "compact")]);
     assert_eq!(TopicConfig::from_known_entries(&entries), read(&[("cleanup.policy", "compact")]).unwrap());
+}
+
+#[test]
+fn kafkas_values_are_stored_as_given_and_have_a_nearest_valid_one() {
+    for (name, given, stored, nearest) in [
+        ("cleanup.policy", "delete , compact,delete", "delete,compact", "compact,delete"),
+        ("cleanup.policy", "compact,compact", "compact", "compact"),
+        ("max.message.bytes", "010485760", "10485760", "8388608"),
+        ("max.message.bytes", "0", "0", "1024"),
+        ("min.cleanable.dirty.ratio", ".5", "0.5", "0.5"),
+        ("min.cleanable.dirty.ratio", "1.0", "1", "1"),
+        ("min.cleanable.dirty.ratio", "1.0E-4", "0.0001", "0.0001"),
+        ("min.cleanable.dirty.ratio", "0.00001", "0.00001", "0"),
+        ("retention.bytes", "-5", "-5", "-1"),
+    ] {
+        let value = KafkaValue::parse(name, given).unwrap();
+        assert_eq!((value.stored.as_str(), value.nearest.as_str()), (stored, nearest), "{name}={given}");
+        assert_eq!(read(&[(name, nearest)]).unwrap().to_entries()[name], nearest);
+    }
+    for (name, value) in [
+        ("cleanup.policy", ""),
+        ("cleanup.policy", "compact,keep"),
+        ("max.message.bytes", "-1"),
+        ("max.message.bytes", "2147483648"),
+        ("min.cleanable.dirty.ratio", "NaN"),
+        ("min.cleanable.dirty.ratio", "1.1"),
+    ] {
+        assert_eq!(KafkaValue::parse(name, value), None, "{name}={value}");
+    }
+    for (given, effective) in [("100", 100), ("10485760", 8_388_608)] {
+        let config = TopicConfig::from_known_entries(&owned(&[("max.message.bytes", given)]));
+        assert_eq!(config.max_message_bytes, effective);
+    }
+}
+
+/// Otherwise, reading a snapshot would change the state.
+#[test]
+fn ratios_of_lower_feature_levels_keep_their_spelling() {
+    for ratio in (0..=Ratio::ONE).map(|parts| Ratio(parts).to_string()) {
+        let value = KafkaValue::parse("min.cleanable.dirty.ratio", &ratio).unwrap();
+        assert_eq!([&value.stored, &value.nearest], [&ratio, &ratio]);
+    }
 }

@@ -9,7 +9,8 @@ use carnax_core::metadata::{AlterTopic, CreateTopic, PartitionOffsets, TopicDesc
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{
-    AppendDurability, ConfigEntries, TIMESTAMP_AFTER_MAX, TimestampType, TopicConfig, TopicName,
+    AppendDurability, ConfigEntries, KafkaValue, TIMESTAMP_AFTER_MAX, TimestampType, TopicConfig, TopicName,
+    nearest_entries,
 };
 use imbl::{OrdMap, Vector};
 
@@ -25,7 +26,7 @@ pub(crate) const FORMER_MAX: usize = limits::TOPICS_MAX;
 pub(crate) struct Topic {
     pub(crate) name: TopicName,
     pub(crate) created: Timestamp,
-    /// The entries that were set, with values normalized by [`TopicConfig::to_entries`].
+    /// The entries that were set, with values normalized by [`Config::read`].
     pub(crate) config: Arc<ConfigEntries>,
     /// The complete configuration, including defaults.
     pub(crate) typed: TopicConfig,
@@ -127,7 +128,7 @@ impl Topics {
         at: Moment,
     ) -> Result<TopicDescription, Problem> {
         let CreateTopic { name, partitions, config: entries } = request;
-        let mut config = Config::read(entries)?;
+        let mut config = Config::read(entries, at.level)?;
         check_partition_count(*partitions)?;
         if let Some((known_id, known)) = self.by_name.get(name).and_then(|id| Some((*id, self.get(*id)?))) {
             if !entries.contains_key(TIMESTAMP_AFTER_MAX) {
@@ -156,7 +157,7 @@ impl Topics {
         self.check_room(u64::from(*partitions))?;
         if at.level >= FeatureLevel::TIMES && !entries.contains_key(TIMESTAMP_AFTER_MAX) {
             set_default_timestamp_limit(&mut config.entries);
-            config = Config::read(&config.entries)?;
+            config = Config::read(&config.entries, at.level)?;
         }
         let topic = Topic {
             name: name.clone(),
@@ -191,10 +192,10 @@ impl Topics {
                     entries.remove(name);
                 }
                 // Reading the unknown name returns the same error as setting it.
-                None => drop(Config::read(&[(name.clone(), String::new())].into())?),
+                None => drop(Config::read(&[(name.clone(), String::new())].into(), at.level)?),
             }
         }
-        let config = Config::read(&entries)?;
+        let config = Config::read(&entries, at.level)?;
         let partitions_now = topic.partition_count();
         let partitions = request.partitions.unwrap_or(partitions_now);
         check_partition_count(partitions)?;
@@ -395,7 +396,19 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    pub(crate) fn read(entries: &ConfigEntries) -> Result<Self, Problem> {
+    /// From level 12 on, each [`KafkaValue`] is valid and stays as it is. The typed configuration has the nearest value.
+    pub(crate) fn read(entries: &ConfigEntries, level: FeatureLevel) -> Result<Self, Problem> {
+        if level < FeatureLevel::V0_3 {
+            return Self::read_strictly(entries);
+        }
+        let mut config = Self::read_strictly(&nearest_entries(entries))?;
+        for (name, value) in entries {
+            config.entries.extend(KafkaValue::parse(name, value).map(|value| (name.clone(), value.stored)));
+        }
+        Ok(config)
+    }
+
+    fn read_strictly(entries: &ConfigEntries) -> Result<Self, Problem> {
         let typed = TopicConfig::from_entries(entries)
             .map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
         let mut all = typed.to_entries();

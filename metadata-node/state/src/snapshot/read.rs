@@ -355,7 +355,8 @@ impl StateReader {
         let TopicHead { id, name, created, config, partitions, former_types } = head;
         let forgets = deliberate_bugs::makes(DeliberateBug::SnapshotForgetsCreation);
         let created = if forgets { Timestamp::EPOCH } else { created };
-        let config = Config::read(&config).map_err(|_| "an invalid topic configuration")?;
+        let config =
+            Config::read(&config, FeatureLevel::CURRENT).map_err(|_| "an invalid topic configuration")?;
         let topics = &self.state.topics;
         require(topics.by_id.len() < limits::TOPICS_MAX, "too many topics")?;
         require(topics.by_id.get_max().is_none_or(|(last, _)| *last < id), "topics out of order")?;

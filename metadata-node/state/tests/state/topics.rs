@@ -8,10 +8,13 @@ use carnax_core::metadata::{
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::{Command, Reply, answer};
+use carnax_metadata_state::{Command, FeatureLevel, Reply, answer};
 
 use crate::segment_commits::{base_offset, units};
-use crate::support::{Cluster, START, code, create, delete, refusal, segment, slice, topic_id, topic_ref};
+use crate::support::{
+    Cluster, START, code, create, delete, read_snapshot, refusal, segment, slice, snapshot_bytes, topic_id,
+    topic_ref,
+};
 
 #[test]
 fn records_for_a_topic_that_was_created_again_are_refused() {
@@ -130,4 +133,23 @@ fn topics_are_listed_by_page_and_prefix() {
         (unknown.code, unknown.facts.partition),
         (ErrorCode::PartitionNotFound, Some(PartitionIndex(1)))
     );
+}
+
+#[test]
+fn values_that_only_kafka_allows_are_stored_from_level_12_on() {
+    for (name, value, at_level_11) in [
+        ("cleanup.policy", "delete,compact", Ok("compact,delete")),
+        ("max.message.bytes", "10485760", Err(ErrorCode::InvalidValue)),
+        ("min.cleanable.dirty.ratio", "0.00001", Err(ErrorCode::InvalidValue)),
+    ] {
+        for (level, expected) in [(11, at_level_11), (12, Ok(value))] {
+            let mut cluster = Cluster::of_level(FeatureLevel(level));
+            let created = cluster.apply(create("t", topic_id(1), 1, &[(name, value)]));
+            let state = read_snapshot(&snapshot_bytes(&cluster.state)).unwrap();
+            let request = DescribeTopic { topic: topic_ref("t"), with_offsets: false };
+            let topic = created.and_then(|_| answer::describe_topic(&state, &request));
+            let stored = topic.as_ref().map(|topic| topic.config[name].as_str());
+            assert_eq!(stored.map_err(|problem| problem.code), expected, "{name} at level {level}");
+        }
+    }
 }
