@@ -73,7 +73,10 @@ pub use job::{
     JobLease, JobReported, JobTaken, JobTask, MaintenanceDescription, Orphans, ReportJob, TakeJob,
 };
 pub use kafka_member::{KafkaHeartbeat, KafkaJoin, KafkaMemberDescription};
-pub use kafka_producer::{BatchStamp, KafkaProducerOpened, OpenKafkaProducer};
+pub use kafka_producer::{
+    BatchStamp, KafkaProducerOpened, KafkaProducerPage, KafkaProducerPartition, ListKafkaProducers,
+    OpenKafkaProducer,
+};
 pub use manifest::{
     DeadList, ListDead, ListManifests, ListPages, ListedPage, Manifest, ManifestList, ManifestSlice, PageList,
 };
@@ -168,6 +171,7 @@ calls! {
     SyncClassicGroup => ClassicSync;
     HeartbeatClassicGroup => ClassicHeartbeat;
     OpenKafkaProducer => KafkaProducerOpened;
+    ListKafkaProducers => KafkaProducerPage;
     AnnounceFrontend => LiveFrontends;
     ReportHealth => HealthReported;
     AlterSettings => SettingsDescription;

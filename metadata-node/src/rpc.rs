@@ -6,11 +6,11 @@ use carnax_core::metadata::{
     DescribeCluster, DescribeFencingToken, DescribeGroup, DescribeMaintenance, DescribeProducer,
     DescribeSettings, DescribeTopic, DescribeUsage, FetchOffsets, FindDead, FindOrphans, FindScramKeys,
     FindToken, FinishCompaction, ForgetDead, Heartbeat, HeartbeatClassicGroup, JoinClassicGroup, JoinGroup,
-    LeaveGroup, ListDead, ListGroups, ListManifests, ListPages, ListTokens, ListTopics, ListWakeups,
-    OpenKafkaProducer, OpenSession, PlanCompaction, PlanFetch, PlanFetches, PlanMerge, PlanPage, PutWakeup,
-    RaiseProducerEpoch, RemoveNode, ReplaceByPage, ReplaceSlices, ReportHealth, ReportJob, ReportUsage,
-    RevokeToken, SetFencingToken, SyncClassicGroup, TakeJob, TouchToken, TransferLeadership, TrimPartition,
-    UpgradeCluster, WatchCommits, WatchPartitions,
+    LeaveGroup, ListDead, ListGroups, ListKafkaProducers, ListManifests, ListPages, ListTokens, ListTopics,
+    ListWakeups, OpenKafkaProducer, OpenSession, PlanCompaction, PlanFetch, PlanFetches, PlanMerge, PlanPage,
+    PutWakeup, RaiseProducerEpoch, RemoveNode, ReplaceByPage, ReplaceSlices, ReportHealth, ReportJob,
+    ReportUsage, RevokeToken, SetFencingToken, SyncClassicGroup, TakeJob, TouchToken, TransferLeadership,
+    TrimPartition, UpgradeCluster, WatchCommits, WatchPartitions,
 };
 use carnax_platform::rpc::Router;
 use futures::stream::StreamExt;
@@ -87,6 +87,7 @@ fn topics(router: Router, handle: &Handle) -> Router {
     let router = unary!(router, handle, DescribeTopic, describe_topic);
     let router = unary!(router, handle, ListTopics, list_topics);
     let router = unary!(router, handle, DescribeProducer, describe_producer);
+    let router = unary!(router, handle, ListKafkaProducers, list_kafka_producers);
     let router = unary!(router, handle, DescribeFencingToken, describe_fencing_token);
     unary!(router, handle, ListWakeups, list_wakeups)
 }

@@ -5,7 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::KafkaProducerId;
+use super::fetch::TopicRef;
+use crate::id::{KafkaProducerId, PartitionIndex};
+use crate::time::Timestamp;
 
 /// Assigns an id to a new idempotent producer (Kafka's `InitProducerId`). Feature level 8.
 ///
@@ -40,4 +42,35 @@ pub struct BatchStamp {
     pub epoch: i16,
     /// The sequence number of the first record; at least 0. 2³¹ − 1 is followed by 0.
     pub sequence: i32,
+}
+
+/// Lists the idempotent producers with batches in a topic, in order of their ids (linearizable read). Versions before
+/// feature level 12 answer `route_not_found`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListKafkaProducers {
+    pub topic: TopicRef,
+    /// Returns only producers with a higher id.
+    #[serde(default)]
+    pub after: Option<KafkaProducerId>,
+}
+
+/// The answer to [`ListKafkaProducers`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KafkaProducerPage {
+    /// All partitions of some producers.
+    pub producers: Vec<KafkaProducerPartition>,
+    /// Whether there are more producers.
+    pub more: bool,
+}
+
+/// The last batch of a producer in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KafkaProducerPartition {
+    pub producer: KafkaProducerId,
+    pub partition: PartitionIndex,
+    pub epoch: i16,
+    /// The sequence number of the last record.
+    pub last_sequence: i32,
+    /// Log time of the last batch of the producer in any partition.
+    pub last_seen: Timestamp,
 }

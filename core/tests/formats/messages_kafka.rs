@@ -1,7 +1,7 @@
 //! Golden files of messages for Kafka clients.
 
 use bytes::Bytes;
-use carnax_core::id::KafkaProducerId;
+use carnax_core::id::{KafkaProducerId, PartitionIndex};
 use carnax_core::metadata::*;
 use carnax_core::name::{GroupName, InstanceId, MemberId};
 use carnax_core::offset::{ByteRange, Offset};
@@ -188,4 +188,19 @@ fn producer_and_frontend_calls_match_their_golden_files() {
     check("LiveFrontends", &LiveFrontends { frontends: vec![frontend], complete: true });
     check("ReportHealth", &ReportHealth { process: u64::MAX, works: true, serves_kafka: false });
     check("HealthReported", &HealthReported { others_work: Some(true) });
+}
+
+#[test]
+fn the_list_of_producers_matches_its_golden_files() {
+    let producer = KafkaProducerId(7);
+    let topic = TopicRef { name: "flights".parse().unwrap(), id: None };
+    check("ListKafkaProducers", &ListKafkaProducers { topic, after: Some(producer) });
+    let last = KafkaProducerPartition {
+        producer,
+        partition: PartitionIndex(2),
+        epoch: 3,
+        last_sequence: 41,
+        last_seen: time(5),
+    };
+    check("KafkaProducerPage", &KafkaProducerPage { producers: vec![last], more: true });
 }

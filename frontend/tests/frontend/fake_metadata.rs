@@ -421,6 +421,7 @@ fn router(inner: &Arc<Inner>) -> Router {
         })
         .unary(command!(inner, RaiseProducerEpoch => ProducerEpochRaised))
         .unary(query(inner, answer::describe_producer))
+        .unary(query(inner, answer::list_kafka_producers))
         .unary(handler(inner, Inner::plan_fetch))
         .unary(handler(inner, Inner::plan_fetches))
         .unary(handler(inner, Inner::describe_cluster))

@@ -1,8 +1,8 @@
 //! Producers, fencing tokens, and the settings for how long they are kept.
 
 use carnax_core::metadata::{
-    DescribeFencingToken, DescribeProducer, DescribeSettings, PartitionFence, ProducerDescription,
-    SettingsDescription,
+    DescribeFencingToken, DescribeProducer, DescribeSettings, KafkaProducerPage, ListKafkaProducers,
+    PartitionFence, ProducerDescription, SettingsDescription,
 };
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer;
@@ -16,6 +16,14 @@ impl Handle {
     ) -> Result<ProducerDescription, Problem> {
         let view = self.linearizable().await?;
         self.counted(answer::describe_producer(&view.state, &request))
+    }
+
+    pub(crate) async fn list_kafka_producers(
+        &self,
+        request: ListKafkaProducers,
+    ) -> Result<KafkaProducerPage, Problem> {
+        let view = self.linearizable().await?;
+        self.counted(answer::list_kafka_producers(&view.state, &request))
     }
 
     pub(crate) async fn describe_fencing_token(

@@ -54,7 +54,7 @@ pub use manifest::{list_dead, list_manifests, list_pages};
 pub use merge::{due_retention, plan_merge};
 pub use offsets::fetch_offsets;
 pub use page::{pages_to_page_in, plan_page};
-pub use producer::{describe_fencing_token, describe_producer, describe_settings};
+pub use producer::{describe_fencing_token, describe_producer, describe_settings, list_kafka_producers};
 pub use token::{find_scram_keys, find_token, has_admin, list_tokens};
 pub use usage::{describe_usage, has_usage_report};
 pub use wakeup::{Announcement, announcement, list_wakeups, wakeups};

@@ -26,7 +26,9 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, KafkaProducerId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{AppendedSlice, BatchStamp, ClusterSettings, UnitOutcome, UnitSlice};
+use carnax_core::metadata::{
+    AppendedSlice, BatchStamp, ClusterSettings, KafkaProducerPartition, UnitOutcome, UnitSlice,
+};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -153,6 +155,20 @@ impl KafkaProducers {
 
     pub(crate) fn last_id_at_deletion(&self) -> KafkaProducerId {
         self.last_id_at_deletion
+    }
+
+    /// The last batch of a producer in each partition of a topic.
+    pub(crate) fn describe(&self, producer: KafkaProducerId, topic: TopicId) -> Vec<KafkaProducerPartition> {
+        let Some(known) = self.by_id.get(&producer) else { return Vec::new() };
+        let key = |partition| (producer, TopicPartition { topic, partition: PartitionIndex(partition) });
+        let describe = |((_, on), sequences): (&PartitionKey, &Sequences)| KafkaProducerPartition {
+            producer,
+            partition: on.partition,
+            epoch: sequences.epoch,
+            last_sequence: (sequences.next().wrapping_sub(1) % SEQUENCES).cast_signed(),
+            last_seen: known.last_seen,
+        };
+        self.partitions.range(key(0)..=key(u32::MAX)).map(describe).collect()
     }
 
     /// Assigns an id. Each incarnation has its own ids, so that a restored cluster reuses none of a lost tail.

@@ -1,12 +1,17 @@
 //! Producers, fencing tokens and settings.
 
+use carnax_core::id::KafkaProducerId;
 use carnax_core::metadata::{
-    DescribeFencingToken, DescribeProducer, PartitionFence, ProducerDescription, SettingsDescription,
+    DescribeFencingToken, DescribeProducer, KafkaProducerPage, ListKafkaProducers, PartitionFence,
+    ProducerDescription, SettingsDescription,
 };
 use carnax_core::problem::Problem;
 
 use crate::State;
 use crate::producer::{Producer, unknown};
+
+/// Partitions of producers after which a page ends.
+const PAGE_PARTITIONS: usize = 10_000;
 
 /// Describes a producer.
 ///
@@ -15,6 +20,27 @@ use crate::producer::{Producer, unknown};
 pub fn describe_producer(state: &State, request: &DescribeProducer) -> Result<ProducerDescription, Problem> {
     let known = state.producers.get(&request.producer);
     known.map(Producer::describe).ok_or_else(|| unknown(&request.producer))
+}
+
+/// Lists the Kafka producers of a topic. The time depends on the page only.
+///
+/// # Errors
+/// `topic_not_found`, `topic_recreated`.
+pub fn list_kafka_producers(
+    state: &State,
+    request: &ListKafkaProducers,
+) -> Result<KafkaProducerPage, Problem> {
+    let (topic, _) = state.topics.resolve(&request.topic)?;
+    let first = (topic, request.after.unwrap_or(KafkaProducerId(i64::MIN)));
+    let from = state.kafka_producers.by_topic().range(first..).take_while(|(of, _)| *of == topic);
+    let mut producers = Vec::new();
+    for (_, id) in from.filter(|(_, id)| Some(*id) != request.after) {
+        if producers.len() >= PAGE_PARTITIONS {
+            return Ok(KafkaProducerPage { producers, more: true });
+        }
+        producers.extend(state.kafka_producers.describe(*id, topic));
+    }
+    Ok(KafkaProducerPage { producers, more: false })
 }
 
 /// Returns the fencing token of a partition.

@@ -2,12 +2,14 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, KafkaProducerId, TopicId};
-use carnax_core::metadata::{BatchStamp, OpenKafkaProducer, UnitCommit, UnitOutcome};
+use carnax_core::metadata::{BatchStamp, ListKafkaProducers, OpenKafkaProducer, UnitCommit, UnitOutcome};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::restore::{NewCluster, begin};
-use carnax_metadata_state::{Command, FeatureLevel, Reply};
+use carnax_metadata_state::{Command, FeatureLevel, Reply, answer};
 
-use crate::support::{Cluster, code, delete, read_snapshot, slice, snapshot_bytes, topic_id, unit};
+use crate::support::{
+    Cluster, code, delete, read_snapshot, slice, snapshot_bytes, topic_id, topic_ref, unit,
+};
 use crate::writer::{Writer, offsets};
 
 mod model;
@@ -205,4 +207,24 @@ fn ids_are_unique_across_incarnations_and_a_new_producer_has_no_batches() {
     };
     begin(&mut writer.cluster.state, &new).unwrap();
     assert_eq!(writer.open_kafka_producer().unwrap(), KafkaProducerId(5 << 40));
+}
+
+#[test]
+fn the_producers_of_a_topic_are_listed_with_their_last_sequences() {
+    let mut writer = writer();
+    writer.cluster.create("other", 2, 1);
+    let [first, second] = [(); 2].map(|()| writer.open_kafka_producer().unwrap());
+    for (producer, topic, partition, records) in [(first, 1, 0, 3), (first, 2, 0, 9), (second, 1, 1, 1)] {
+        writer.append(batch(producer, (topic_id(topic), partition), 0, 0, records));
+    }
+    let list = |after| {
+        let request = ListKafkaProducers { topic: topic_ref("t"), after };
+        let page = answer::list_kafka_producers(&writer.cluster.state, &request).unwrap();
+        page.producers
+            .iter()
+            .map(|one| (one.producer, one.partition.0, one.last_sequence))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(list(None), [(first, 0, 2), (second, 1, 0)]);
+    assert_eq!(list(Some(first)), [(second, 1, 0)]);
 }
