@@ -14,8 +14,10 @@
 //! Invariants: a request is never refused after a later one of the same connection was accepted, as far as memory and
 //! quotas are concerned: the connection waits instead. Responses have the order of the requests.
 
+mod absent;
 mod accept;
 mod acls;
+mod authorized;
 mod broker;
 mod broker_list;
 mod brokers;
@@ -37,10 +39,13 @@ mod leader_epoch;
 mod list_offsets;
 mod memory;
 mod metadata;
+mod partition_state;
 mod partitions;
 mod produce;
 mod producer_id;
+mod quorum;
 mod repeated;
+mod replicas;
 mod reply;
 mod sasl;
 mod server;

@@ -85,36 +85,84 @@ apis! {
     InitProducerId = 22, 0..=5, flexible from 2;
     /// Finds the end of a leader epoch.
     OffsetForLeaderEpoch = 23, 0..=4, flexible from 4;
+    /// Adds partitions to a transaction; always refused.
+    AddPartitionsToTxn = 24, 0..=5, flexible from 3;
+    /// Adds a group to a transaction; always refused.
+    AddOffsetsToTxn = 25, 0..=4, flexible from 3;
+    /// Ends a transaction; always refused.
+    EndTxn = 26, 0..=5, flexible from 3;
+    /// Commits offsets in a transaction; always refused.
+    TxnOffsetCommit = 28, 0..=5, flexible from 3;
     /// Lists permissions.
     DescribeAcls = 29, 0..=3, flexible from 2;
+    /// Adds permissions; always refused.
+    CreateAcls = 30, 0..=3, flexible from 2;
+    /// Removes permissions; always refused.
+    DeleteAcls = 31, 0..=3, flexible from 2;
     /// Describes the configuration of topics.
     DescribeConfigs = 32, 0..=4, flexible from 4;
     /// Replaces the configuration of topics.
     AlterConfigs = 33, 0..=2, flexible from 2;
+    /// Moves partitions between the folders of a broker; always refused.
+    AlterReplicaLogDirs = 34, 0..=2, flexible from 2;
     /// Lists the sizes of partitions.
     DescribeLogDirs = 35, 0..=4, flexible from 2;
     /// Transfers SASL credentials.
     SaslAuthenticate = 36, 0..=2, flexible from 2;
     /// Adds partitions to topics.
     CreatePartitions = 37, 0..=3, flexible from 2;
+    /// Creates a delegation token; always refused.
+    CreateDelegationToken = 38, 0..=3, flexible from 2;
+    /// Renews a delegation token; always refused.
+    RenewDelegationToken = 39, 0..=2, flexible from 2;
+    /// Ends a delegation token; always refused.
+    ExpireDelegationToken = 40, 0..=2, flexible from 2;
+    /// Lists delegation tokens; always refused.
+    DescribeDelegationToken = 41, 0..=3, flexible from 2;
     /// Deletes groups.
     DeleteGroups = 42, 0..=2, flexible from 2;
+    /// Elects the leaders of partitions, which is never needed.
+    ElectLeaders = 43, 0..=2, flexible from 2;
     /// Changes entries of the configuration of topics.
     IncrementalAlterConfigs = 44, 0..=1, flexible from 1;
+    /// Moves partitions between brokers; always refused.
+    AlterPartitionReassignments = 45, 0..=1, flexible from 0;
     /// Lists the partitions that move between brokers.
     ListPartitionReassignments = 46, 0..=0, flexible from 0;
     /// Removes committed offsets of a group.
     OffsetDelete = 47, 0..=0, flexible from 32767;
     /// Lists the quotas of users and client ids.
     DescribeClientQuotas = 48, 0..=1, flexible from 1;
+    /// Changes the quotas of users and client ids; always refused.
+    AlterClientQuotas = 49, 0..=1, flexible from 1;
+    /// Lists the users with passwords, of which there are none.
+    DescribeUserScramCredentials = 50, 0..=0, flexible from 0;
+    /// Changes the passwords of users; always refused.
+    AlterUserScramCredentials = 51, 0..=0, flexible from 0;
+    /// Describes the Raft cluster.
+    DescribeQuorum = 55, 0..=2, flexible from 0;
     /// Describes the brokers.
     DescribeCluster = 60, 0..=2, flexible from 0;
+    /// Lists the idempotent producers of partitions.
+    DescribeProducers = 61, 0..=0, flexible from 0;
+    /// Removes a broker; always refused.
+    UnregisterBroker = 64, 0..=0, flexible from 0;
+    /// Describes transactions, of which there are none.
+    DescribeTransactions = 65, 0..=0, flexible from 0;
+    /// Lists transactions, of which there are none.
+    ListTransactions = 66, 0..=2, flexible from 0;
     /// Joins a group whose assignments the broker computes, and keeps its members alive.
     ConsumerGroupHeartbeat = 68, 0..=1, flexible from 0;
     /// Describes such groups.
     ConsumerGroupDescribe = 69, 0..=1, flexible from 0;
+    /// Lists the resources that have a configuration.
+    ListConfigResources = 74, 0..=1, flexible from 0;
     /// Describes topics in pages.
     DescribeTopicPartitions = 75, 0..=0, flexible from 0;
+    /// Adds a controller; always refused.
+    AddRaftVoter = 80, 0..=1, flexible from 0;
+    /// Removes a controller; always refused.
+    RemoveRaftVoter = 81, 0..=0, flexible from 0;
 }
 
 impl ApiKey {

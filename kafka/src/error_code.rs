@@ -81,12 +81,18 @@ errors! {
     TopicAlreadyExists = 36;
     /// The partition count is invalid.
     InvalidPartitions = 37;
+    /// The replication factor is invalid.
+    InvalidReplicationFactor = 38;
+    /// The assignment of partitions to brokers is invalid.
+    InvalidReplicaAssignment = 39;
     /// The configuration is invalid.
     InvalidConfig = 40;
     /// The request is invalid.
     InvalidRequest = 42;
     /// The batch has an old format.
     UnsupportedForMessageFormat = 43;
+    /// The topic or the cluster does not allow this change.
+    PolicyViolation = 44;
     /// The sequence of a batch does not follow the last one.
     OutOfOrderSequenceNumber = 45;
     /// The batch is a duplicate whose offset is no longer known.
@@ -99,6 +105,8 @@ errors! {
     SecurityDisabled = 54;
     /// The SASL credentials are invalid.
     SaslAuthenticationFailed = 58;
+    /// There are no delegation tokens.
+    DelegationTokenAuthDisabled = 61;
     /// The group has members.
     NonEmptyGroup = 68;
     /// The group does not exist.
@@ -113,12 +121,18 @@ errors! {
     GroupMaxSizeReached = 81;
     /// Another member has the instance id.
     FencedInstanceId = 82;
+    /// The partition has its preferred leader.
+    ElectionNotNeeded = 84;
     /// The group uses the topic, so its offsets cannot be removed.
     GroupSubscribedToTopic = 86;
     /// A record is invalid.
     InvalidRecord = 87;
+    /// The user does not exist.
+    ResourceNotFound = 91;
     /// The topic id does not exist.
     UnknownTopicId = 100;
+    /// The transactional id does not exist.
+    TransactionalIdNotFound = 105;
     /// The epoch of a member is not valid; join again.
     FencedMemberEpoch = 110;
     /// Another member with the instance id has not left.
@@ -129,6 +143,8 @@ errors! {
     StaleMemberEpoch = 113;
     /// The request is for controllers, not for brokers.
     MismatchedEndpointType = 114;
+    /// The type of endpoint does not exist.
+    UnsupportedEndpointType = 115;
     /// The regular expression is invalid or not supported.
     InvalidRegularExpression = 128;
 }

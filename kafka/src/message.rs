@@ -3,9 +3,11 @@
 //! Requests contain only the fields that a broker needs; the others are read and dropped. Responses omit fields that
 //! always have their default. Field names are those of Kafka's message definitions.
 
+pub mod absent;
 pub mod acls;
 pub mod api_versions;
 pub mod cluster;
+pub mod config_resources;
 pub mod configs;
 pub mod consumer_group;
 pub mod coordinator;
@@ -16,9 +18,12 @@ pub mod leader_epoch;
 pub mod list_offsets;
 pub mod membership;
 pub mod metadata;
+pub mod partition_state;
 pub mod partitions;
 pub mod produce;
 pub mod producer_id;
+pub mod quorum;
+pub mod replicas;
 pub mod sasl;
 pub mod topic_partitions;
 pub mod topics;
@@ -77,7 +82,7 @@ pub fn check(api: ApiKey, body: Reader) -> Result<(), DecodeError> {
 ///
 /// # Errors
 /// Any [`DecodeError`].
-pub fn measure(api: ApiKey, body: Reader) -> Result<DecodedSize, DecodeError> {
+pub fn measure(api: ApiKey, mut body: Reader) -> Result<DecodedSize, DecodeError> {
     fn decode<M: Message>(mut body: Reader) -> Result<DecodedSize, DecodeError> {
         M::read(&mut body)?;
         body.skip_tags()?;
@@ -119,6 +124,33 @@ pub fn measure(api: ApiKey, body: Reader) -> Result<DecodedSize, DecodeError> {
         ApiKey::DescribeClientQuotas => decode::<cluster::DescribeClientQuotasRequest>,
         ApiKey::DescribeCluster => decode::<cluster::DescribeClusterRequest>,
         ApiKey::DescribeTopicPartitions => decode::<topic_partitions::DescribeTopicPartitionsRequest>,
+        ApiKey::ElectLeaders => decode::<partition_state::ElectLeadersRequest>,
+        ApiKey::DescribeProducers => decode::<partition_state::DescribeProducersRequest>,
+        ApiKey::DescribeQuorum => decode::<quorum::DescribeQuorumRequest>,
+        ApiKey::ListConfigResources => decode::<config_resources::ListConfigResourcesRequest>,
+        ApiKey::AddPartitionsToTxn
+        | ApiKey::AddOffsetsToTxn
+        | ApiKey::EndTxn
+        | ApiKey::TxnOffsetCommit
+        | ApiKey::CreateAcls
+        | ApiKey::DeleteAcls
+        | ApiKey::AlterReplicaLogDirs
+        | ApiKey::CreateDelegationToken
+        | ApiKey::RenewDelegationToken
+        | ApiKey::ExpireDelegationToken
+        | ApiKey::DescribeDelegationToken
+        | ApiKey::AlterPartitionReassignments
+        | ApiKey::AlterClientQuotas
+        | ApiKey::DescribeUserScramCredentials
+        | ApiKey::AlterUserScramCredentials
+        | ApiKey::UnregisterBroker
+        | ApiKey::DescribeTransactions
+        | ApiKey::ListTransactions
+        | ApiKey::AddRaftVoter
+        | ApiKey::RemoveRaftVoter => {
+            absent::AbsentRequest::read(api, &mut body)?;
+            return Ok(body.size());
+        }
     };
     decode(body)
 }

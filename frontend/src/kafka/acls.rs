@@ -12,6 +12,7 @@ use carnax_kafka::message::acls::{
     Acl, AclOperation, DescribeAclsRequest, DescribeAclsResponse, ResourcePattern, ResourceType, WILDCARD,
 };
 
+use super::authorized;
 use super::describe_cluster::refused;
 use super::server::KafkaServer;
 use crate::access::Caller;
@@ -37,6 +38,7 @@ pub(super) async fn describe(
     }
 }
 
+/// Only administrators may list tokens. The principal of a token is its id.
 async fn matching(
     server: &KafkaServer,
     caller: &Caller,
@@ -45,9 +47,10 @@ async fn matching(
     caller.check(Operation::Admin, Resource::Cluster)?;
     let mut found = BTreeSet::new();
     let mut after = None;
+    let now = server.api.clock.wall();
     loop {
         let page = server.api.client.query(ListTokens { after, limit: limits::TOKENS_PAGE_MAX }).await?;
-        for token in &page.tokens {
+        for token in page.tokens.iter().filter(|token| token.expires.is_none_or(|expires| now < expires)) {
             let principal = format!("User:{}", token.id);
             let acls = token.grants.iter().flat_map(|grant| acls(grant, &principal));
             found.extend(acls.filter(|acl| filter.matches(acl)));
@@ -66,13 +69,14 @@ async fn matching(
 fn acls(grant: &Grant, principal: &str) -> Vec<Acl> {
     let all = Names::Prefix(String::new());
     let cluster = Names::Name(CLUSTER.to_owned());
+    let of_admin = grant.is_admin().then_some(&all);
     let resources = [
-        (ResourceType::Topic, grant.topics.as_ref().or(grant.is_admin().then_some(&all))),
-        (ResourceType::Group, grant.groups.as_ref().or(grant.is_admin().then_some(&all))),
-        (ResourceType::Cluster, (grant.cluster || grant.is_admin()).then_some(&cluster)),
+        (ResourceType::Topic, Resource::Topic(""), grant.topics.as_ref().or(of_admin)),
+        (ResourceType::Group, Resource::Group(""), grant.groups.as_ref().or(of_admin)),
+        (ResourceType::Cluster, Resource::Cluster, (grant.cluster || grant.is_admin()).then_some(&cluster)),
     ];
     let mut acls = Vec::new();
-    for (resource_type, names) in resources {
+    for (resource_type, kind, names) in resources {
         let (name, is_prefix) = match names {
             None => continue,
             Some(Names::Prefix(prefix)) if prefix.is_empty() => (WILDCARD, false),
@@ -80,25 +84,14 @@ fn acls(grant: &Grant, principal: &str) -> Vec<Acl> {
             Some(Names::Name(name)) => (name.as_str(), false),
         };
         let resource = ResourcePattern { resource_type, name: name.to_owned(), is_prefix };
-        for operation in grant.operations.iter().flat_map(|operation| operations(*operation)) {
-            acls.push(Acl {
-                resource: resource.clone(),
-                principal: principal.to_owned(),
-                operation: *operation,
-            });
+        let acl = |operation| Acl { resource: resource.clone(), principal: principal.to_owned(), operation };
+        if grant.is_admin() {
+            acls.push(acl(AclOperation::All));
+            continue;
         }
+        let granted =
+            authorized::required(kind).iter().filter(|(_, needed)| grant.operations.contains(needed));
+        acls.extend(granted.map(|(operation, _)| acl(*operation)));
     }
     acls
-}
-
-fn operations(operation: Operation) -> &'static [AclOperation] {
-    match operation {
-        Operation::Read => &[AclOperation::Read],
-        Operation::Write => &[AclOperation::Write],
-        Operation::Create => &[AclOperation::Create],
-        Operation::Alter => &[AclOperation::Alter, AclOperation::AlterConfigs, AclOperation::Delete],
-        Operation::Describe => &[AclOperation::Describe, AclOperation::DescribeConfigs],
-        Operation::Group => &[AclOperation::Read, AclOperation::Delete],
-        Operation::Admin => &[AclOperation::All],
-    }
 }

@@ -1,54 +1,66 @@
 //! What tools ask about the cluster: its brokers, the sizes of partitions, and lists that are always empty.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::metadata::{DescribeTopic, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
-use carnax_kafka::KafkaError;
 use carnax_kafka::message::cluster::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
     EmptyList,
 };
+use carnax_kafka::{ApiKey, KafkaError};
 use futures::StreamExt;
 
 use super::server::{KafkaServer, report};
-use super::{client_zone, error, metadata};
+use super::topics::CONCURRENT_TOPICS;
+use super::{authorized, client_zone, error, metadata, partition_state};
 use crate::access::Caller;
 
-/// Concurrent topic queries per request.
-const CONCURRENT_TOPICS: usize = 16;
 /// The name of the folder in which a broker seems to have its partitions.
-const LOG_DIR: &str = "/object-store";
+pub(super) const LOG_DIR: &str = "/object-store";
 
 pub(super) async fn brokers(
     server: &KafkaServer,
+    caller: &Caller,
     client_id: &str,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    let brokers = server.brokers.get().await;
-    let cluster_id = server.cluster().await.id;
-    let error = match &cluster_id {
-        _ if !request.is_for_brokers => KafkaError::MismatchedEndpointType,
-        Some(_) => KafkaError::None,
-        None => KafkaError::RequestTimedOut,
-    };
-    DescribeClusterResponse {
+    let failed = |error| DescribeClusterResponse {
         error,
-        cluster_id: cluster_id.unwrap_or_default(),
-        controller_id: brokers
-            .nearest(server.brokers.node_id(), "", client_zone::of_client(client_id))
-            .node_id,
+        cluster_id: String::new(),
+        controller_id: -1,
+        brokers: Vec::new(),
+        authorized_operations: None,
+    };
+    if let Some(error) = request.endpoint_error {
+        return failed(error);
+    }
+    let Some(cluster_id) = server.cluster().await.id else { return failed(KafkaError::RequestTimedOut) };
+    let brokers = server.brokers.get().await;
+    let controller = brokers.nearest(server.brokers.node_id(), "", client_zone::of_client(client_id));
+    let operations = || authorized::operations(caller, Resource::Cluster);
+    DescribeClusterResponse {
+        error: KafkaError::None,
+        cluster_id,
+        controller_id: controller.node_id,
         brokers: brokers.brokers(),
+        authorized_operations: request.include_authorized_operations.then(operations),
     }
 }
 
 /// No partition is ever moved between frontends, and quotas belong to tokens and topics instead of users and client ids.
-pub(super) fn empty_list(server: &KafkaServer, caller: &Caller, api: &str) -> EmptyList {
-    let checked = caller.check(Operation::Describe, Resource::Cluster);
-    EmptyList { error: checked.map_or_else(|problem| refused(server, api, &problem), |()| KafkaError::None) }
+pub(super) fn empty_list(
+    server: &KafkaServer,
+    caller: &Caller,
+    api: ApiKey,
+    filter_error: Option<KafkaError>,
+) -> EmptyList {
+    let error = match caller.check(Operation::Describe, Resource::Cluster) {
+        Ok(()) => filter_error.unwrap_or(KafkaError::None),
+        Err(problem) => refused(server, api.name(), &problem),
+    };
+    EmptyList { error }
 }
 
 /// Clients ask all brokers and add up the sizes. So each partition is listed by its leader only.
@@ -70,15 +82,14 @@ async fn sizes(
     request: DescribeLogDirsRequest,
 ) -> Result<Vec<(String, Vec<(i32, i64)>)>, Problem> {
     caller.check(Operation::Describe, Resource::Cluster)?;
-    let wanted = request.topics.map(|topics| {
-        let mut wanted = BTreeMap::<String, BTreeSet<i32>>::new();
-        for (name, partitions) in topics {
-            wanted.entry(name).or_default().extend(partitions);
+    let wanted = request.topics.map(partition_state::by_topic);
+    let names: Vec<TopicName> = match &wanted {
+        Some(wanted) => {
+            let visible = wanted.keys().filter(|name| caller.may(Operation::Describe, Resource::Topic(name)));
+            visible.filter_map(|name| name.parse().ok()).collect()
         }
-        wanted
-    });
-    let mut names = metadata::all_topics(server, caller, |topic| topic.name.clone()).await?;
-    names.retain(|name| wanted.as_ref().is_none_or(|wanted| wanted.contains_key(name.as_str())));
+        None => metadata::all_topics(server, caller, |topic| topic.name.clone()).await?,
+    };
     let describe = |name: TopicName| {
         server.api.client.query(DescribeTopic { topic: TopicRef { name, id: None }, with_offsets: true })
     };

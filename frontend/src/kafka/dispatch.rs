@@ -1,13 +1,10 @@
 //! Decodes a request and calls its handler.
 
+mod tools;
+
 use std::sync::Arc;
 
 use carnax_kafka::message::Message;
-use carnax_kafka::message::acls::DescribeAclsRequest;
-use carnax_kafka::message::cluster::{DescribeClusterRequest, DescribeLogDirsRequest};
-use carnax_kafka::message::configs::{
-    AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-};
 use carnax_kafka::message::consumer_group::{ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest};
 use carnax_kafka::message::coordinator::FindCoordinatorRequest;
 use carnax_kafka::message::fetch::FetchRequest;
@@ -18,11 +15,8 @@ use carnax_kafka::message::list_offsets::ListOffsetsRequest;
 use carnax_kafka::message::membership::{
     HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, SyncGroupRequest,
 };
-use carnax_kafka::message::metadata::MetadataRequest;
-use carnax_kafka::message::partitions::{CreatePartitionsRequest, DeleteRecordsRequest};
+use carnax_kafka::message::metadata::WithOperations;
 use carnax_kafka::message::producer_id::InitProducerIdRequest;
-use carnax_kafka::message::topic_partitions::DescribeTopicPartitionsRequest;
-use carnax_kafka::message::topics::{CreateTopicsRequest, DeleteTopicsRequest};
 use carnax_kafka::{ApiKey, DecodeError, Reader};
 use tokio_util::sync::CancellationToken;
 
@@ -31,10 +25,7 @@ use super::groups::{admin, consumer, consumer_describe, coordinator, membership,
 use super::memory::Reservation;
 use super::reply::{EncodedResponse, Envelope};
 use super::server::KafkaServer;
-use super::{
-    acls, configs, describe_cluster, fetch, leader_epoch, list_offsets, metadata, partitions, producer_id,
-    topics,
-};
+use super::{fetch, leader_epoch, list_offsets, metadata, producer_id};
 use crate::access::Caller;
 use crate::deliberate_bugs::DeliberateBug;
 
@@ -85,7 +76,7 @@ impl Call<'_> {
                 envelope.reply(&leader_epoch::end_offsets(server, caller, request).await)
             }
             ApiKey::Metadata => {
-                let request = MetadataRequest::decode(body)?;
+                let request = WithOperations::decode(body)?;
                 envelope
                     .reply(&metadata::describe(server, caller, client.id, envelope.version, request).await)
             }
@@ -104,7 +95,7 @@ impl Call<'_> {
             | ApiKey::OffsetCommit
             | ApiKey::OffsetFetch
             | ApiKey::ConsumerGroupHeartbeat => self.respond_to_member(body).await?,
-            _ => self.administrate(body).await?,
+            _ => self.administrate_groups(body).await?,
         })
     }
 
@@ -147,37 +138,9 @@ impl Call<'_> {
         })
     }
 
-    async fn administrate(self, body: Reader) -> Result<EncodedResponse, DecodeError> {
+    async fn administrate_groups(self, body: Reader) -> Result<EncodedResponse, DecodeError> {
         let Self { server, caller, client, envelope, .. } = self;
         Ok(match envelope.api {
-            ApiKey::CreateTopics => {
-                let request = CreateTopicsRequest::decode(body)?;
-                envelope.reply(&topics::create(server, caller, request).await)
-            }
-            ApiKey::DeleteTopics => {
-                let request = DeleteTopicsRequest::decode(body)?;
-                envelope.reply(&topics::delete(server, caller, request).await)
-            }
-            ApiKey::DeleteRecords => {
-                let request = DeleteRecordsRequest::decode(body)?;
-                envelope.reply(&partitions::delete_records(server, caller, request).await)
-            }
-            ApiKey::CreatePartitions => {
-                let request = CreatePartitionsRequest::decode(body)?;
-                envelope.reply(&partitions::create(server, caller, request).await)
-            }
-            ApiKey::DescribeConfigs => {
-                let request = DescribeConfigsRequest::decode(body)?;
-                envelope.reply(&configs::describe(server, caller, request).await)
-            }
-            ApiKey::AlterConfigs => {
-                let request = AlterConfigsRequest::decode(body)?;
-                envelope.reply(&configs::replace(server, caller, request).await)
-            }
-            ApiKey::IncrementalAlterConfigs => {
-                let request = IncrementalAlterConfigsRequest::decode(body)?;
-                envelope.reply(&configs::change(server, caller, request).await)
-            }
             ApiKey::DescribeGroups => {
                 let request = DescribeGroupsRequest::decode(body)?;
                 envelope.reply(&admin::describe(server, caller, request).await)
@@ -198,26 +161,7 @@ impl Call<'_> {
                 let request = OffsetDeleteRequest::decode(body)?;
                 envelope.reply(&offsets::delete(server, caller, client, request).await)
             }
-            ApiKey::DescribeCluster => {
-                let request = DescribeClusterRequest::decode(body)?;
-                envelope.reply(&describe_cluster::brokers(server, client.id, request).await)
-            }
-            ApiKey::DescribeLogDirs => {
-                let request = DescribeLogDirsRequest::decode(body)?;
-                envelope.reply(&describe_cluster::log_dirs(server, caller, request).await)
-            }
-            ApiKey::ListPartitionReassignments | ApiKey::DescribeClientQuotas => {
-                envelope.reply(&describe_cluster::empty_list(server, caller, envelope.api.name()))
-            }
-            ApiKey::DescribeAcls => {
-                let request = DescribeAclsRequest::decode(body)?;
-                envelope.reply(&acls::describe(server, caller, &request).await)
-            }
-            ApiKey::DescribeTopicPartitions => {
-                let request = DescribeTopicPartitionsRequest::decode(body)?;
-                envelope.reply(&metadata::pages::describe(server, caller, client.id, request).await)
-            }
-            api => unreachable!("{api:?} is handled by the callers"),
+            _ => Box::pin(self.respond_to_tool(body)).await?,
         })
     }
 }

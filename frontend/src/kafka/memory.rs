@@ -58,6 +58,8 @@ pub(super) fn estimate(api: ApiKey, body: &Reader) -> Result<usize, DecodeError>
     let from_cluster = match api {
         ApiKey::DescribeAcls
         | ApiKey::DescribeLogDirs
+        | ApiKey::DescribeProducers
+        | ApiKey::ListConfigResources
         | ApiKey::DescribeTopicPartitions
         | ApiKey::ListGroups
         | ApiKey::DescribeGroups

@@ -13,14 +13,15 @@ use carnax_core::problem::Problem;
 use carnax_core::topic::{ConfigEntries, TopicName};
 use carnax_kafka::message::Response;
 use carnax_kafka::message::metadata::{
-    MetadataRequest, MetadataRequestTopic, MetadataResponse, PartitionMetadata, TopicMetadata, WithFollowers,
+    AuthorizedOperations, MetadataRequest, MetadataRequestTopic, MetadataResponse, PartitionMetadata,
+    TopicMetadata, WithFollowers, WithOperations,
 };
 use carnax_kafka::{KafkaError, Uuid};
 use futures::StreamExt;
 
 use super::broker_list::BrokerList;
 use super::server::{KafkaServer, report};
-use super::{client_zone, error, repeated};
+use super::{authorized, client_zone, error, repeated};
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
@@ -45,7 +46,7 @@ pub(super) async fn describe(
     caller: &Caller,
     client_id: &str,
     version: i16,
-    request: MetadataRequest,
+    WithOperations { request, include_cluster, include_topics }: WithOperations,
 ) -> impl Response + use<> {
     let brokers = server.brokers.get().await;
     let leaders = Leaders { brokers: &brokers, zone: client_zone::of_client(client_id) };
@@ -53,7 +54,11 @@ pub(super) async fn describe(
         Some(topics) if version < IDS_VERSION && topics.iter().any(needs_ids) => all_invalid(topics),
         _ => with_leaders(server, caller, request, leaders).await,
     };
-    WithFollowers { response, followers: followers(brokers) }
+    let operations = AuthorizedOperations {
+        cluster: include_cluster.then(|| authorized::operations(caller, Resource::Cluster)),
+        topics: if include_topics { authorized::of_topics(caller, &response.topics) } else { Vec::new() },
+    };
+    WithFollowers { response, followers: followers(brokers), operations }
 }
 
 /// The replicas of a partition besides its leader: in each zone, the frontend to which a fetch refers the clients of that
@@ -169,7 +174,7 @@ async fn find(
     };
     let check = |name: &str| caller.check(Operation::Describe, Resource::Topic(name)).map_err(failed);
     let Some(name) = &topic.name else {
-        let found = any_topic_with_id(server, TopicId::from_bytes(topic.topic_id)).await;
+        let found = topic_with_id(server, TopicId::from_bytes(topic.topic_id)).await;
         let found = found.map_err(failed)?.ok_or(KafkaError::UnknownTopicId)?;
         return check(found.name.as_str()).map(|()| found);
     };
@@ -178,17 +183,10 @@ async fn find(
     find_or_create(server, caller, &name, create).await.map_err(failed)
 }
 
-/// The topic with an id, if the caller may see it. Members of groups learn only the ids of their topics.
 pub(super) async fn topic_with_id(
     server: &KafkaServer,
-    caller: &Caller,
     id: TopicId,
 ) -> Result<Option<TopicDescription>, Problem> {
-    let found = any_topic_with_id(server, id).await?;
-    Ok(found.filter(|topic| caller.may(Operation::Describe, Resource::Topic(topic.name.as_str()))))
-}
-
-async fn any_topic_with_id(server: &KafkaServer, id: TopicId) -> Result<Option<TopicDescription>, Problem> {
     let query = ListTopics { prefix: String::new(), after: None, limit: 1, ids: vec![id] };
     let found = server.api.client.query(query).await?.topics;
     Ok(found.into_iter().find(|topic| topic.topic_id == id))

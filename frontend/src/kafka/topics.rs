@@ -1,61 +1,67 @@
-//! CreateTopics and DeleteTopics.
+//! CreateTopics, and what it shares with DeleteTopics.
+
+pub(super) mod delete;
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::TopicId;
-use carnax_core::metadata::{CreateTopic, DeleteTopic, TopicDescription, TopicRef};
+use carnax_core::limits;
+use carnax_core::metadata::CreateTopic;
 use carnax_core::problem::Problem;
-use carnax_core::topic::{TopicConfig, TopicName};
+use carnax_core::topic::{ConfigEntries, TIMESTAMP_AFTER_MAX, TopicName};
+use carnax_kafka::message::Response;
+use carnax_kafka::message::quorum::METADATA_TOPIC;
+use carnax_kafka::message::replicas::{Replicas, WithReplicas};
 use carnax_kafka::message::topics::{
-    self, CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, DeleteTopicsRequest, DeleteTopicsResponse,
-    DeletedTopic, TopicConfigEntry,
+    self, CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, TopicConfigEntry, WithConfigs,
 };
 use carnax_kafka::{KafkaError, Uuid};
 use futures::StreamExt;
 
 use super::error::{self, Refusal};
 use super::repeated::{self, TOPIC_REPEATED};
+use super::replicas;
 use super::server::{KafkaServer, report};
-use super::{metadata, topic_config};
+use super::topic_config::{self, Changes, DEFAULTS};
 use crate::access::Caller;
-use crate::metadata_client::CommandError;
 
 /// Topics per request whose configuration is in the response.
 pub(super) const CONFIGURATIONS_MAX: usize = 15_000;
-/// Concurrent commands per request.
-const CONCURRENT_TOPICS: usize = 16;
+/// Concurrent commands or queries per request.
+pub(super) const CONCURRENT_TOPICS: usize = 16;
+
+/// A topic that was created or validated.
+#[derive(Debug)]
+struct NewTopic {
+    /// All zeros if the topic was only validated.
+    id: Uuid,
+    partitions: u32,
+    config: ConfigEntries,
+}
 
 pub(super) async fn create(
     server: &KafkaServer,
     caller: &Caller,
-    mut request: CreateTopicsRequest,
-) -> CreateTopicsResponse {
+    WithReplicas { request, replicas }: WithReplicas<CreateTopicsRequest>,
+) -> impl Response + use<> {
     let validate_only = request.validate_only;
-    let repeated = repeated::remove(&mut request.topics, |topic| topic.name.clone());
-    let count = request.topics.len();
-    let topics = request.topics.into_iter().map(async |topic: topics::CreateTopic| {
+    let mut wanted: Vec<_> = request.topics.into_iter().zip(replicas).collect();
+    let repeated = repeated::remove(&mut wanted, |(topic, _)| topic.name.clone());
+    let count = wanted.len();
+    let topics = wanted.into_iter().map(async |(topic, replicas): (topics::CreateTopic, Replicas)| {
         let name = topic.name.clone();
         let created = if let Err(refusal) = check_count(count) {
             Err(refusal)
         } else if repeated.contains(&name) {
             Err(Refusal::new(KafkaError::InvalidRequest, TOPIC_REPEATED))
         } else {
-            create_one(server, caller, topic, validate_only).await
+            create_one(server, caller, topic, replicas, validate_only).await
         };
-        match created {
-            Ok(created) => created_topic(name, created),
-            Err(Refusal { error, message }) => CreatedTopic {
-                name,
-                topic_id: Uuid::default(),
-                error,
-                error_message: Some(message),
-                num_partitions: -1,
-                configs: Vec::new(),
-            },
-        }
+        (created_topic(name, &created), created.ok().map(|topic| topic.config))
     });
     let topics = futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).boxed();
-    CreateTopicsResponse { topics: topics.collect().await }
+    let (topics, configs): (Vec<_>, Vec<_>) = topics.unzip().await;
+    let configs = move |index: usize| configs[index].as_ref().map_or_else(Vec::new, topic_config::describe);
+    WithConfigs { response: CreateTopicsResponse { topics }, configs }
 }
 
 /// Checks the number of topics in a request whose response has their configurations.
@@ -67,125 +73,113 @@ pub(super) fn check_count(count: usize) -> Result<(), Refusal> {
     Err(Refusal::new(KafkaError::InvalidRequest, &reason))
 }
 
-/// The result for a created topic; `None` if it was only validated.
-fn created_topic(name: String, created: Option<TopicDescription>) -> CreatedTopic {
-    let partitions = created.as_ref().and_then(|topic| i32::try_from(topic.partition_count).ok());
+/// # Errors
+/// `InvalidPartitions`, and `PolicyViolation` above the limit.
+pub(super) fn check_partition_count(count: i32) -> Result<u32, Refusal> {
+    let max = limits::TOPIC_PARTITIONS_MAX;
+    let error = match u32::try_from(count) {
+        Ok(0) | Err(_) => KafkaError::InvalidPartitions,
+        Ok(count) if count > max => KafkaError::PolicyViolation,
+        Ok(count) => return Ok(count),
+    };
+    Err(Refusal::new(error, &format!("invalid number of partitions {count}, expected 1 to {max}")))
+}
+
+fn created_topic(name: String, created: &Result<NewTopic, Refusal>) -> CreatedTopic {
+    let (topic, refusal) = (created.as_ref().ok(), created.as_ref().err());
     CreatedTopic {
         name,
-        topic_id: created.as_ref().map_or(Uuid::default(), |topic| topic.topic_id.to_bytes()),
-        error: KafkaError::None,
-        error_message: None,
-        num_partitions: partitions.unwrap_or(-1),
-        configs: created.map_or_else(Vec::new, |topic| {
-            topic_config::effective(&topic.config)
-                .into_iter()
-                .map(|(name, value)| TopicConfigEntry { name, value: Some(value) })
-                .collect()
-        }),
+        topic_id: topic.map_or(Uuid::default(), |topic| topic.id),
+        error: refusal.map_or(KafkaError::None, |refusal| refusal.error),
+        error_message: refusal.map(|refusal| refusal.message.clone()),
+        num_partitions: topic.and_then(|topic| i32::try_from(topic.partitions).ok()).unwrap_or(-1),
+        configs: Vec::new(),
     }
 }
 
-/// Creates a topic; `None` if it was only validated.
+/// The checks have Kafka's order: clients that create a topic at each start rely on `TopicAlreadyExists`.
 async fn create_one(
     server: &KafkaServer,
     caller: &Caller,
     topic: topics::CreateTopic,
+    replicas: Replicas,
     validate_only: bool,
-) -> Result<Option<TopicDescription>, Refusal> {
-    let topics::CreateTopic { name, num_partitions, assigned_partitions, configs } = topic;
-    let name: TopicName = name.parse().map_err(|error| Refusal::new(KafkaError::InvalidTopic, &error))?;
+) -> Result<NewTopic, Refusal> {
     let refused = |problem: Problem| refused(server, "CreateTopics", problem);
-    caller.check(Operation::Create, Resource::Topic(name.as_str())).map_err(refused)?;
-    let partitions = match (num_partitions, assigned_partitions.len()) {
-        (-1, 0) => server.api.settings.kafka.kafka_auto_create_partitions.max(1),
-        (-1, assigned) => u32::try_from(assigned).unwrap_or(u32::MAX),
-        (partitions, _) => u32::try_from(partitions).unwrap_or(0),
-    };
-    if partitions == 0 {
+    if topic.name == METADATA_TOPIC {
         return Err(Refusal::new(
-            KafkaError::InvalidPartitions,
-            &format!("invalid number of partitions {num_partitions}"),
+            KafkaError::InvalidRequest,
+            &format!("the name {METADATA_TOPIC} is reserved"),
         ));
     }
-    let config = topic_config::entries(configs);
-    TopicConfig::from_entries(&config).map_err(|error| Refusal::new(KafkaError::InvalidConfig, &error))?;
-    if validate_only {
-        return match server.api.topics.refresh(&name).await {
-            Ok(_) => Err(exists(&name)),
-            Err(problem) if problem.code == ErrorCode::TopicNotFound => Ok(None),
-            Err(problem) => Err(refused(problem)),
-        };
-    }
-    let command = CreateTopic { name, partitions, config };
-    let created =
-        server.api.client.command(command).await.map_err(CommandError::into_problem).map_err(refused)?;
-    server.api.topics.insert(&created);
-    if created.newly_created { Ok(Some(created)) } else { Err(exists(&created.name)) }
-}
-
-pub(super) async fn delete(
-    server: &KafkaServer,
-    caller: &Caller,
-    mut request: DeleteTopicsRequest,
-) -> DeleteTopicsResponse {
-    let repeated = repeated::remove(&mut request.topics, |topic| (topic.name.clone(), topic.topic_id));
-    let topics = request.topics.into_iter().map(async |topic: topics::DeleteTopic| {
-        let topics::DeleteTopic { name, topic_id } = topic;
-        let result = match &name {
-            _ if repeated.contains(&(name.clone(), topic_id)) => {
-                Err(Refusal::new(KafkaError::InvalidRequest, TOPIC_REPEATED))
-            }
-            Some(_) if topic_id != Uuid::default() => Err(Refusal::new(
-                KafkaError::InvalidRequest,
-                "expected the name or the id of a topic, not both",
-            )),
-            Some(name) => delete_one(server, caller, name, None).await,
-            None => delete_with_id(server, caller, TopicId::from_bytes(topic_id)).await,
-        };
-        let (name, topic_id, error, error_message) = match result {
-            Ok((name, topic_id)) => (Some(name.to_string()), topic_id.to_bytes(), KafkaError::None, None),
-            Err(Refusal { error, message }) => (name, topic_id, error, Some(message)),
-        };
-        DeletedTopic { name, topic_id, error, error_message }
-    });
-    let topics = futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).boxed();
-    DeleteTopicsResponse { topics: topics.collect().await }
-}
-
-async fn delete_with_id(
-    server: &KafkaServer,
-    caller: &Caller,
-    id: TopicId,
-) -> Result<(TopicName, TopicId), Refusal> {
-    let found = metadata::topic_with_id(server, caller, id).await;
-    match found.map_err(|problem| refused(server, "DeleteTopics", problem))? {
-        Some(topic) => delete_one(server, caller, topic.name.as_str(), Some(id)).await,
-        None => Err(Refusal::new(KafkaError::UnknownTopicId, "no topic has this id")),
-    }
-}
-
-async fn delete_one(
-    server: &KafkaServer,
-    caller: &Caller,
-    name: &str,
-    id: Option<TopicId>,
-) -> Result<(TopicName, TopicId), Refusal> {
-    let refused = |problem: Problem| refused(server, "DeleteTopics", problem);
-    caller.check(Operation::Alter, Resource::Topic(name)).map_err(refused)?;
+    caller.check(Operation::Create, Resource::Topic(&topic.name)).map_err(refused)?;
     let name: TopicName =
-        name.parse().map_err(|error| Refusal::new(KafkaError::UnknownTopicOrPartition, &error))?;
-    let command = DeleteTopic { topic: TopicRef { name: name.clone(), id } };
-    let deleted =
-        server.api.client.command(command).await.map_err(CommandError::into_problem).map_err(refused)?;
-    server.api.topics.remove(&name);
-    Ok((name, deleted.topic_id))
+        topic.name.parse().map_err(|error| Refusal::new(KafkaError::InvalidTopic, &error))?;
+    let exists = || Refusal::new(KafkaError::TopicAlreadyExists, &format!("topic {name} already exists"));
+    match server.api.topics.refresh(&name).await {
+        Ok(_) => return Err(exists()),
+        Err(problem) if problem.code == ErrorCode::TopicNotFound => {}
+        Err(problem) => return Err(refused(problem)),
+    }
+    let changes = changes(&topic.configs)?;
+    let mut config = topic_config::apply(&ConfigEntries::new(), &changes)?;
+    let partitions = partition_count(server, &topic, replicas)?;
+    if validate_only {
+        // The cluster stores this default with a new topic.
+        config.entry(TIMESTAMP_AFTER_MAX.to_owned()).or_insert_with(|| DEFAULTS[TIMESTAMP_AFTER_MAX].clone());
+        return Ok(NewTopic { id: Uuid::default(), partitions, config });
+    }
+    let command = |changes: Changes| CreateTopic {
+        name: name.clone(),
+        partitions,
+        config: topic_config::values(&changes),
+    };
+    let created = topic_config::send(server, changes, command).await.map_err(refused)?;
+    if !created.newly_created {
+        return Err(exists());
+    }
+    Ok(NewTopic { id: created.topic_id.to_bytes(), partitions, config: created.config })
+}
+
+fn changes(entries: &[TopicConfigEntry]) -> Result<Changes, Refusal> {
+    if let Some(entry) = entries.iter().find(|entry| entry.value.is_none()) {
+        return Err(Refusal::new(KafkaError::InvalidConfig, &format!("no value for {}", entry.name)));
+    }
+    Ok(topic_config::translate(entries.iter().map(|entry| (entry.name.clone(), entry.value.clone()))))
+}
+
+/// Any positive replication factor is accepted: the object store keeps the copies.
+fn partition_count(
+    server: &KafkaServer,
+    topic: &topics::CreateTopic,
+    Replicas { factor, assigned }: Replicas,
+) -> Result<u32, Refusal> {
+    let Some(assigned) = assigned else {
+        if factor == 0 || factor < -1 {
+            let reason = format!("invalid replication factor {factor}, expected at least 1, or -1");
+            return Err(Refusal::new(KafkaError::InvalidReplicationFactor, &reason));
+        }
+        return match topic.num_partitions {
+            -1 => Ok(server.api.settings.kafka.kafka_auto_create_partitions.max(1)),
+            count => check_partition_count(count),
+        };
+    };
+    if factor != -1 || topic.num_partitions != -1 {
+        let reason =
+            "with a replica assignment, the number of partitions and the replication factor must be -1";
+        return Err(Refusal::new(KafkaError::InvalidRequest, reason));
+    }
+    replicas::check(&assigned)?;
+    let count = i32::try_from(assigned.len()).unwrap_or(i32::MAX);
+    let mut indexes = topic.assigned_partitions.clone();
+    indexes.sort_unstable();
+    if !indexes.into_iter().eq(0..count) {
+        return Err(replicas::invalid("expected each partition once, from 0 on"));
+    }
+    check_partition_count(count)
 }
 
 fn refused(server: &KafkaServer, api: &str, problem: Problem) -> Refusal {
     report(server, api, &problem);
     Refusal { error: error::topic(problem.code), message: problem.detail }
-}
-
-fn exists(name: &TopicName) -> Refusal {
-    Refusal::new(KafkaError::TopicAlreadyExists, &format!("topic {name} exists"))
 }

@@ -3,9 +3,11 @@
 //! metadata node.
 
 mod abandoned;
+mod absent;
 mod batches;
 mod brokers;
 mod client;
+mod configs;
 mod consumer_groups;
 mod fetches;
 mod logins;
@@ -19,6 +21,7 @@ mod scram;
 mod stalled;
 mod tools;
 mod topic_ids;
+mod topics;
 
 use std::time::Duration;
 

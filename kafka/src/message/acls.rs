@@ -34,8 +34,10 @@ pub enum AclOperation {
     Delete = 6,
     Alter = 7,
     Describe = 8,
+    ClusterAction = 9,
     DescribeConfigs = 10,
     AlterConfigs = 11,
+    IdempotentWrite = 12,
 }
 
 /// The resources of a type with a name or a prefix.

@@ -8,11 +8,13 @@ use crate::write::Writer;
 
 /// The type of endpoint that serves clients.
 const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DescribeClusterRequest {
-    /// Whether the client asks for brokers, and not for controllers.
-    pub is_for_brokers: bool,
+    pub include_authorized_operations: bool,
+    /// Why the type of endpoint cannot be described, unless the client asks for brokers.
+    pub endpoint_error: Option<KafkaError>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +24,7 @@ pub struct DescribeClusterResponse {
     /// The broker for administrative requests.
     pub controller_id: i32,
     pub brokers: Vec<Broker>,
+    pub authorized_operations: Option<i32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,9 +47,11 @@ pub struct DescribeLogDirsResponse {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListPartitionReassignmentsRequest;
 
-/// Its filter is dropped, because the response is an [`EmptyList`].
+/// Its filter is only checked, because the response is an [`EmptyList`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DescribeClientQuotasRequest;
+pub struct DescribeClientQuotasRequest {
+    pub filter_error: Option<KafkaError>,
+}
 
 /// No reassignments, or no quotas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,12 +61,15 @@ pub struct EmptyList {
 
 impl Message for DescribeClusterRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
-        // Whether to include the authorized operations.
-        reader.bool()?;
-        let is_for_brokers = reader.version() == 0 || reader.i8()? == BROKERS;
+        let include_authorized_operations = reader.bool()?;
+        let endpoint_error = match if reader.version() == 0 { BROKERS } else { reader.i8()? } {
+            BROKERS => None,
+            CONTROLLERS => Some(KafkaError::MismatchedEndpointType),
+            _ => Some(KafkaError::UnsupportedEndpointType),
+        };
         // Whether to include fenced brokers.
         reader.since(2, Reader::bool)?;
-        Ok(Self { is_for_brokers })
+        Ok(Self { include_authorized_operations, endpoint_error })
     }
 }
 
@@ -81,11 +89,11 @@ impl Response for DescribeClusterResponse {
             // Not fenced.
             writer.since(2, |writer| writer.bool(false));
         });
-        writer.i32(OPERATIONS_UNKNOWN);
+        writer.i32(self.authorized_operations.unwrap_or(OPERATIONS_UNKNOWN));
     }
 }
 
-fn topic_with_partitions(reader: &mut Reader) -> Result<(String, Vec<i32>), DecodeError> {
+pub(super) fn topic_with_partitions(reader: &mut Reader) -> Result<(String, Vec<i32>), DecodeError> {
     Ok((reader.string()?, reader.array(Reader::i32)?))
 }
 
@@ -133,11 +141,29 @@ impl Message for ListPartitionReassignmentsRequest {
 
 impl Message for DescribeClientQuotasRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
-        reader.structs(|reader| Ok((reader.string()?, reader.i8()?, reader.nullable_string()?)))?;
+        let filter =
+            reader.structs(|reader| Ok((reader.string()?, reader.i8()?, reader.nullable_string()?)))?;
         // Whether the filter is strict.
         reader.bool()?;
-        Ok(Self)
+        Ok(Self { filter_error: quota_filter_error(&filter) })
     }
+}
+
+/// Each part of a filter has a type of entity, a kind of match, and a name if the match is exact.
+fn quota_filter_error(filter: &[(String, i8, Option<String>)]) -> Option<KafkaError> {
+    let mut types = Vec::new();
+    for (entity_type, match_type, name) in filter {
+        let entity_type = entity_type.as_str();
+        if !["", "ip", "user", "client-id"].contains(&entity_type) {
+            return Some(KafkaError::UnsupportedVersion);
+        }
+        let is_valid_match = matches!((match_type, name), (0, Some(_)) | (1 | 2, None));
+        if entity_type.is_empty() || types.contains(&entity_type) || !is_valid_match {
+            return Some(KafkaError::InvalidRequest);
+        }
+        types.push(entity_type);
+    }
+    (types.contains(&"ip") && types.len() > 1).then_some(KafkaError::InvalidRequest)
 }
 
 impl Response for EmptyList {

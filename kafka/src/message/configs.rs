@@ -5,6 +5,10 @@ use crate::error_code::KafkaError;
 use crate::read::{DecodeError, Reader};
 use crate::write::Writer;
 
+/// The sources of values.
+const TOPIC_CONFIG: i8 = 1;
+const DEFAULT_CONFIG: i8 = 5;
+
 /// A topic, a broker or another resource with a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigResource {
@@ -28,6 +32,18 @@ pub struct DescribeConfigsRequest {
 pub struct DescribeConfigsResponse {
     /// The resources of the request.
     pub results: Vec<DescribedConfigs>,
+}
+
+/// A response to DescribeConfigs whose entries are computed while it is encoded. The entries of all resources together would
+/// need far more memory than their encoding.
+#[derive(Debug)]
+pub struct LazyConfigs<F> {
+    /// The resources of the request.
+    pub results: Vec<ConfigResult>,
+    /// Returns the entries of the result with an index.
+    pub configs: F,
+    /// Returns the name of the default of an entry; `None` for a response without synonyms.
+    pub default_name: Option<fn(&str) -> &str>,
 }
 
 /// The configuration of a resource.
@@ -56,6 +72,8 @@ pub struct DescribedConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigType {
+    /// `true` or `false`.
+    Boolean = 1,
     /// Text.
     String = 2,
     /// A 32-bit number.
@@ -119,6 +137,12 @@ impl ConfigResource {
     pub const TOPIC: i8 = 2;
     /// The type of brokers.
     pub const BROKER: i8 = 4;
+    /// The type of the log levels of a broker.
+    pub const BROKER_LOGGER: i8 = 8;
+    /// The type of subscriptions to the metrics of clients.
+    pub const CLIENT_METRICS: i8 = 16;
+    /// The type of groups.
+    pub const GROUP: i8 = 32;
 
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         Ok(Self { resource_type: reader.i8()?, resource_name: reader.string()? })
@@ -138,8 +162,36 @@ impl ConfigChange {
 
 impl DescribedConfig {
     /// Where the value comes from: the topic, or the default.
-    fn source(&self) -> i8 {
-        if self.is_set { 1 } else { 5 }
+    pub(super) fn source(&self) -> i8 {
+        if self.is_set { TOPIC_CONFIG } else { DEFAULT_CONFIG }
+    }
+
+    fn write(&self, writer: &mut Writer, default_name: Option<&str>) {
+        writer.string(&self.name);
+        writer.string(&self.value);
+        writer.bool(self.read_only);
+        if writer.version() == 0 {
+            // Whether it is the default, and not sensitive.
+            writer.bool(!self.is_set);
+            return writer.bool(false);
+        }
+        writer.i8(self.source());
+        // Not sensitive.
+        writer.bool(false);
+        let own =
+            default_name.filter(|_| self.is_set).map(|_| (self.name.as_str(), &self.value, TOPIC_CONFIG));
+        let default = default_name.map(|name| (name, &self.default, DEFAULT_CONFIG));
+        let synonyms: Vec<_> = own.into_iter().chain(default).collect();
+        writer.structs(&synonyms, |writer, (name, value, source)| {
+            writer.string(name);
+            writer.string(value);
+            writer.i8(*source);
+        });
+        writer.since(3, |writer| {
+            writer.i8(self.config_type as i8);
+            // The documentation.
+            writer.nullable_string(None);
+        });
     }
 }
 
@@ -156,35 +208,22 @@ impl Message for DescribeConfigsRequest {
 
 impl Response for DescribeConfigsResponse {
     fn encode(&self, writer: &mut Writer) {
+        let results = self.results.iter().map(|described| described.result.clone()).collect();
+        let configs = |index: usize| self.results[index].configs.clone();
+        LazyConfigs { results, configs, default_name: Some(|name| name) }.encode(writer);
+    }
+}
+
+impl<F: Fn(usize) -> Vec<DescribedConfig>> Response for LazyConfigs<F> {
+    fn encode(&self, writer: &mut Writer) {
         writer.i32(0);
-        writer.structs(&self.results, |writer, described| {
-            result(writer, &described.result);
-            writer.structs(&described.configs, |writer, config| {
-                writer.string(&config.name);
-                writer.string(&config.value);
-                writer.bool(config.read_only);
-                if writer.version() == 0 {
-                    // Whether it is the default, and not sensitive.
-                    writer.bool(!config.is_set);
-                    return writer.bool(false);
-                }
-                writer.i8(config.source());
-                // Not sensitive.
-                writer.bool(false);
-                let synonyms = [(&config.value, 1), (&config.default, 5)];
-                writer.structs(
-                    if config.is_set { &synonyms } else { &synonyms[1..] },
-                    |writer, (value, source)| {
-                        writer.string(&config.name);
-                        writer.string(value);
-                        writer.i8(*source);
-                    },
-                );
-                writer.since(3, |writer| {
-                    writer.i8(config.config_type as i8);
-                    writer.nullable_string(None);
-                });
+        let mut index = 0;
+        writer.structs(&self.results, |writer, one| {
+            result(writer, one);
+            writer.structs(&(self.configs)(index), |writer, config| {
+                config.write(writer, self.default_name.map(|default_name| default_name(&config.name)));
             });
+            index += 1;
         });
     }
 }

@@ -15,6 +15,14 @@ pub struct MetadataRequest {
     pub allow_auto_topic_creation: bool,
 }
 
+/// A request together with the authorized operations that it asks for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WithOperations {
+    pub request: MetadataRequest,
+    pub include_cluster: bool,
+    pub include_topics: bool,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetadataRequestTopic {
     /// The id, which has priority over the name; all zeros for none.
@@ -66,6 +74,15 @@ pub struct WithFollowers<F> {
     pub response: MetadataResponse,
     /// Returns the node ids of the other replicas of a partition, given the id of its topic.
     pub followers: F,
+    pub operations: AuthorizedOperations,
+}
+
+/// What the caller may do, as far as it has asked and may know it. Each operation is a bit.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AuthorizedOperations {
+    pub cluster: Option<i32>,
+    /// In the order of the topics.
+    pub topics: Vec<Option<i32>>,
 }
 
 impl PartitionMetadata {
@@ -79,6 +96,12 @@ impl PartitionMetadata {
 
 impl Message for MetadataRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(WithOperations::read(reader)?.request)
+    }
+}
+
+impl Message for WithOperations {
+    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let version = reader.version();
         let topic = |reader: &mut Reader| {
             let topic_id = reader.since(10, Reader::uuid)?;
@@ -89,29 +112,34 @@ impl Message for MetadataRequest {
         // In version 0, an empty list means all topics.
         let topics = topics.filter(|topics| version > 0 || !topics.is_empty());
         let allow_auto_topic_creation = if version >= 4 { reader.bool()? } else { true };
-        if (8..=10).contains(&version) {
-            reader.bool()?;
-        }
-        reader.since(8, Reader::bool)?;
-        Ok(Self { topics, allow_auto_topic_creation })
+        Ok(Self {
+            request: MetadataRequest { topics, allow_auto_topic_creation },
+            include_cluster: (8..=10).contains(&version) && reader.bool()?,
+            include_topics: reader.since(8, Reader::bool)?,
+        })
     }
 }
 
 impl Response for MetadataResponse {
     fn encode(&self, writer: &mut Writer) {
-        response(writer, self, &|_, _| Vec::new());
+        response(writer, self, &|_, _| Vec::new(), &AuthorizedOperations::default());
     }
 }
 
 impl<F: Fn(Uuid, PartitionMetadata) -> Vec<i32>> Response for WithFollowers<F> {
     fn encode(&self, writer: &mut Writer) {
-        response(writer, &self.response, &self.followers);
+        response(writer, &self.response, &self.followers, &self.operations);
     }
 }
 
 type Followers<'a> = &'a dyn Fn(Uuid, PartitionMetadata) -> Vec<i32>;
 
-fn response(writer: &mut Writer, response: &MetadataResponse, followers: Followers<'_>) {
+fn response(
+    writer: &mut Writer,
+    response: &MetadataResponse,
+    followers: Followers<'_>,
+    operations: &AuthorizedOperations,
+) {
     writer.since(3, |writer| writer.i32(0));
     writer.structs(&response.brokers, |writer, broker| {
         writer.i32(broker.node_id);
@@ -121,9 +149,13 @@ fn response(writer: &mut Writer, response: &MetadataResponse, followers: Followe
     });
     writer.since(2, |writer| writer.nullable_string(response.cluster_id.as_deref()));
     writer.since(1, |writer| writer.i32(response.controller_id));
-    writer.structs(&response.topics, |writer, metadata| topic(writer, metadata, followers));
+    let mut of_topics = operations.topics.iter().copied();
+    writer.structs(&response.topics, |writer, metadata| {
+        topic(writer, metadata, followers);
+        writer.since(8, |writer| writer.i32(of_topics.next().flatten().unwrap_or(OPERATIONS_UNKNOWN)));
+    });
     if (8..=10).contains(&writer.version()) {
-        writer.i32(OPERATIONS_UNKNOWN);
+        writer.i32(operations.cluster.unwrap_or(OPERATIONS_UNKNOWN));
     }
     writer.since(13, |writer| writer.i16(KafkaError::None.code()));
 }
@@ -148,5 +180,4 @@ fn topic(writer: &mut Writer, topic: &TopicMetadata, followers: Followers<'_>) {
         // Offline replicas.
         writer.since(5, Writer::empty_array);
     });
-    writer.since(8, |writer| writer.i32(OPERATIONS_UNKNOWN));
 }

@@ -1,5 +1,6 @@
 //! CreatePartitions and DeleteRecords.
 
+use super::replicas::{Replicas, WithReplicas};
 use super::{Message, Response};
 use crate::error_code::KafkaError;
 use crate::read::{DecodeError, Reader};
@@ -55,15 +56,21 @@ pub struct DeletedRecords {
 
 impl Message for CreatePartitionsRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(WithReplicas::<Self>::read(reader)?.request)
+    }
+}
+
+impl Message for WithReplicas<CreatePartitionsRequest> {
+    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let topics = reader.structs(|reader| {
             let (name, count) = (reader.string()?, reader.i32()?);
-            // The brokers for the new partitions.
-            reader.nullable_structs(|reader| reader.array(Reader::i32))?;
-            Ok((name, count))
+            let assigned = reader.nullable_structs(|reader| reader.array(Reader::i32))?;
+            Ok(((name, count), Replicas { factor: -1, assigned }))
         })?;
+        let (topics, replicas) = topics.into_iter().unzip();
         // The timeout.
         reader.i32()?;
-        Ok(Self { topics, validate_only: reader.bool()? })
+        Ok(Self { request: CreatePartitionsRequest { topics, validate_only: reader.bool()? }, replicas })
     }
 }
 

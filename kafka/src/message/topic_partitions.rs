@@ -31,6 +31,8 @@ pub struct Cursor {
 pub struct DescribeTopicPartitionsResponse<F> {
     /// In the order of their names.
     pub topics: Vec<TopicMetadata>,
+    /// For each topic, if the caller may know them.
+    pub authorized_operations: Vec<Option<i32>>,
     /// `None` on the last page.
     pub next_cursor: Option<Cursor>,
     /// As in [`WithFollowers`](super::metadata::WithFollowers).
@@ -52,6 +54,7 @@ impl Message for DescribeTopicPartitionsRequest {
 impl<F: Fn(Uuid, PartitionMetadata) -> Vec<i32>> Response for DescribeTopicPartitionsResponse<F> {
     fn encode(&self, writer: &mut Writer) {
         writer.i32(0);
+        let mut operations = self.authorized_operations.iter().copied();
         writer.structs(&self.topics, |writer, topic| {
             writer.i16(topic.error.code());
             writer.nullable_string(topic.name.as_deref());
@@ -69,7 +72,7 @@ impl<F: Fn(Uuid, PartitionMetadata) -> Vec<i32>> Response for DescribeTopicParti
                     writer.empty_array();
                 }
             });
-            writer.i32(OPERATIONS_UNKNOWN);
+            writer.i32(operations.next().flatten().unwrap_or(OPERATIONS_UNKNOWN));
         });
         let Some(cursor) = &self.next_cursor else { return writer.i8(ABSENT) };
         writer.i8(PRESENT);

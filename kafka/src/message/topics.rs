@@ -1,5 +1,7 @@
 //! CreateTopics and DeleteTopics.
 
+use super::configs::{ConfigType, DescribedConfig};
+use super::replicas::{Replicas, WithReplicas};
 use super::{Message, Response};
 use crate::Uuid;
 use crate::error_code::KafkaError;
@@ -38,6 +40,14 @@ pub struct TopicConfigEntry {
 pub struct CreateTopicsResponse {
     /// The topics of the request.
     pub topics: Vec<CreatedTopic>,
+}
+
+/// A response whose configurations are computed while it is encoded, as in [`LazyConfigs`](super::configs::LazyConfigs).
+#[derive(Debug)]
+pub struct WithConfigs<F> {
+    pub response: CreateTopicsResponse,
+    /// Returns the entries of the topic with an index, in place of its `configs`.
+    pub configs: F,
 }
 
 /// A created topic, or the reason why it was not created.
@@ -89,30 +99,54 @@ pub struct DeletedTopic {
 
 impl Message for CreateTopicsRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(WithReplicas::<Self>::read(reader)?.request)
+    }
+}
+
+impl Message for WithReplicas<CreateTopicsRequest> {
+    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let topics = reader.structs(|reader| {
-            let name = reader.string()?;
-            let num_partitions = reader.i32()?;
-            // The replication factor.
-            reader.i16()?;
-            let assigned_partitions = reader.structs(|reader| {
-                let partition = reader.i32()?;
-                reader.array(Reader::i32)?;
-                Ok(partition)
-            })?;
+            let (name, num_partitions, factor) = (reader.string()?, reader.i32()?, reader.i16()?);
+            let assignments = reader.structs(|reader| Ok((reader.i32()?, reader.array(Reader::i32)?)))?;
+            let (assigned_partitions, assigned): (_, Vec<_>) = assignments.into_iter().unzip();
             let configs = reader.structs(|reader| {
                 Ok(TopicConfigEntry { name: reader.string()?, value: reader.nullable_string()? })
             })?;
-            Ok(CreateTopic { name, num_partitions, assigned_partitions, configs })
+            let replicas = Replicas { factor, assigned: (!assigned.is_empty()).then_some(assigned) };
+            Ok((CreateTopic { name, num_partitions, assigned_partitions, configs }, replicas))
         })?;
+        let (topics, replicas) = topics.into_iter().unzip();
         // The timeout.
         reader.i32()?;
-        Ok(Self { topics, validate_only: reader.since(1, Reader::bool)? })
+        let validate_only = reader.since(1, Reader::bool)?;
+        Ok(Self { request: CreateTopicsRequest { topics, validate_only }, replicas })
     }
 }
 
 impl Response for CreateTopicsResponse {
     fn encode(&self, writer: &mut Writer) {
+        let described = |entry: &TopicConfigEntry| DescribedConfig {
+            name: entry.name.clone(),
+            value: entry.value.clone().unwrap_or_default(),
+            default: String::new(),
+            is_set: entry.value.is_some(),
+            read_only: false,
+            config_type: ConfigType::String,
+        };
+        self.encode_with(writer, &|index| self.topics[index].configs.iter().map(described).collect());
+    }
+}
+
+impl<F: Fn(usize) -> Vec<DescribedConfig>> Response for WithConfigs<F> {
+    fn encode(&self, writer: &mut Writer) {
+        self.response.encode_with(writer, &self.configs);
+    }
+}
+
+impl CreateTopicsResponse {
+    fn encode_with(&self, writer: &mut Writer, configs: &dyn Fn(usize) -> Vec<DescribedConfig>) {
         writer.since(2, |writer| writer.i32(0));
+        let mut index = 0;
         writer.structs(&self.topics, |writer, topic| {
             writer.string(&topic.name);
             writer.since(7, |writer| writer.uuid(&topic.topic_id));
@@ -122,15 +156,16 @@ impl Response for CreateTopicsResponse {
                 writer.i32(topic.num_partitions);
                 // The replication factor.
                 writer.i16(if topic.num_partitions < 0 { -1 } else { 1 });
-                writer.structs(&topic.configs, |writer, entry| {
+                writer.structs(&configs(index), |writer, entry| {
                     writer.string(&entry.name);
-                    writer.nullable_string(entry.value.as_deref());
-                    // Not read-only, set for the topic, not sensitive.
-                    writer.bool(false);
-                    writer.i8(1);
+                    writer.string(&entry.value);
+                    writer.bool(entry.read_only);
+                    writer.i8(entry.source());
+                    // Not sensitive.
                     writer.bool(false);
                 });
             });
+            index += 1;
         });
     }
 }

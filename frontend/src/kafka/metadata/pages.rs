@@ -10,8 +10,8 @@ use futures::StreamExt;
 
 use super::{CONCURRENT_TOPICS, Leaders, all_topics, followers, named_topic};
 use crate::access::Caller;
-use crate::kafka::client_zone;
 use crate::kafka::server::{KafkaServer, report};
+use crate::kafka::{authorized, client_zone};
 
 /// Partitions per response, as in Kafka.
 const PARTITIONS_MAX: usize = 2_000;
@@ -25,7 +25,13 @@ pub(in crate::kafka) async fn describe(
     let brokers = server.brokers.get().await;
     let leaders = Leaders { brokers: &brokers, zone: client_zone::of_client(client_id) };
     let (topics, next_cursor) = page(server, caller, request, leaders).await;
-    DescribeTopicPartitionsResponse { topics, next_cursor, followers: followers(brokers) }
+    let authorized_operations = authorized::of_topics(caller, &topics);
+    DescribeTopicPartitionsResponse {
+        topics,
+        authorized_operations,
+        next_cursor,
+        followers: followers(brokers),
+    }
 }
 
 async fn page(
@@ -35,14 +41,22 @@ async fn page(
     leaders: Leaders<'_>,
 ) -> (Vec<TopicMetadata>, Option<Cursor>) {
     let DescribeTopicPartitionsRequest { topics: mut names, response_partition_limit, cursor } = request;
+    let is_valid = |cursor: &Cursor| {
+        cursor.partition_index >= 0 && (names.is_empty() || names.contains(&cursor.topic_name))
+    };
+    if !cursor.as_ref().is_none_or(is_valid) {
+        return (
+            names.into_iter().map(|name| failed(Some(name), KafkaError::InvalidRequest)).collect(),
+            None,
+        );
+    }
     if names.is_empty() {
         names = match all_topics(server, caller, |topic| topic.name.to_string()).await {
             Ok(names) => names,
             Err(problem) => {
                 report(server, "DescribeTopicPartitions", &problem);
                 // Only topics have errors. An empty response would mean that there are no topics.
-                let (error, topic_id) = (KafkaError::LeaderNotAvailable, Uuid::default());
-                return (vec![TopicMetadata { error, name: None, topic_id, partitions: Vec::new() }], None);
+                return (vec![failed(None, KafkaError::LeaderNotAvailable)], None);
             }
         };
     }
@@ -72,4 +86,8 @@ async fn page(
         topics.push(topic);
     }
     (topics, None)
+}
+
+fn failed(name: Option<String>, error: KafkaError) -> TopicMetadata {
+    TopicMetadata { error, name, topic_id: Uuid::default(), partitions: Vec::new() }
 }

@@ -1,0 +1,124 @@
+//! Goal: requests for features that Carnax does not have get an error for each of their subjects, in every version, and the
+//! connection stays open.
+
+use carnax_core::access::Operation;
+use kafka_protocol::messages::*;
+use kafka_protocol::protocol::{Message, Request, VersionRange};
+
+use super::client::{KafkaClient, name, text};
+use super::start;
+use crate::frontend::access::{Tokens, on_cluster};
+
+const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
+const POLICY_VIOLATION: i16 = 44;
+const NO_TRANSACTIONS: i16 = 53;
+const SECURITY_DISABLED: i16 = 54;
+const NO_DELEGATION_TOKENS: i16 = 61;
+
+/// Checks an error code in all versions that the crate `kafka-protocol` knows.
+async fn check<R: Request + Message>(
+    kafka: &mut KafkaClient,
+    request: &R,
+    expected: i16,
+    error: impl Fn(R::Response) -> i16,
+) {
+    let VersionRange { min, max } = R::VERSIONS;
+    for version in min..=max {
+        assert_eq!(error(kafka.call(version, request).await), expected, "API {} version {version}", R::KEY);
+    }
+}
+
+#[tokio::test]
+async fn there_are_no_transactions() {
+    let frontend = start().await;
+    let kafka = &mut KafkaClient::connect(&frontend).await;
+    let topic = add_partitions_to_txn_request::AddPartitionsToTxnTopic::default().with_partitions(vec![4]);
+    let request = AddPartitionsToTxnRequest::default().with_v3_and_below_topics(vec![topic]);
+    for version in 0..=3 {
+        let topic = kafka.call(version, &request).await.results_by_topic_v3_and_below.remove(0);
+        assert_eq!(topic.results_by_partition[0].partition_error_code, NO_TRANSACTIONS);
+    }
+    assert_eq!(kafka.call(5, &AddPartitionsToTxnRequest::default()).await.error_code, NO_TRANSACTIONS);
+    check(kafka, &AddOffsetsToTxnRequest::default(), NO_TRANSACTIONS, |response| response.error_code).await;
+    check(kafka, &EndTxnRequest::default(), NO_TRANSACTIONS, |response| response.error_code).await;
+    let partitions = vec![txn_offset_commit_request::TxnOffsetCommitRequestPartition::default(); 2];
+    let topic = txn_offset_commit_request::TxnOffsetCommitRequestTopic::default().with_partitions(partitions);
+    let request = TxnOffsetCommitRequest::default().with_topics(vec![topic]);
+    check(kafka, &request, NO_TRANSACTIONS, |response| response.topics[0].partitions[1].error_code).await;
+    let request =
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![TransactionalId(text("x"))]);
+    check(kafka, &request, 105, |response| response.transaction_states[0].error_code).await;
+    check(kafka, &ListTransactionsRequest::default(), 0, |response| response.error_code).await;
+    frontend.stop().await;
+}
+
+#[tokio::test]
+async fn access_is_managed_with_tokens_only() {
+    let frontend = start().await;
+    let kafka = &mut KafkaClient::connect(&frontend).await;
+    check(kafka, &CreateDelegationTokenRequest::default(), NO_DELEGATION_TOKENS, |response| {
+        response.error_code
+    })
+    .await;
+    check(kafka, &RenewDelegationTokenRequest::default(), NO_DELEGATION_TOKENS, |response| {
+        response.error_code
+    })
+    .await;
+    check(kafka, &ExpireDelegationTokenRequest::default(), NO_DELEGATION_TOKENS, |response| {
+        response.error_code
+    })
+    .await;
+    check(kafka, &DescribeDelegationTokenRequest::default(), NO_DELEGATION_TOKENS, |response| {
+        response.error_code
+    })
+    .await;
+    let user = describe_user_scram_credentials_request::UserName::default();
+    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(vec![user]));
+    check(kafka, &request, 0, |response| response.error_code).await;
+    check(kafka, &request, 91, |response| response.results[0].error_code).await;
+    let user = alter_user_scram_credentials_request::ScramCredentialUpsertion::default();
+    let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![user]);
+    check(kafka, &request, POLICY_VIOLATION, |response| response.results[0].error_code).await;
+    let entry = alter_client_quotas_request::EntryData::default()
+        .with_entity(vec![alter_client_quotas_request::EntityData::default()])
+        .with_ops(vec![alter_client_quotas_request::OpData::default()]);
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry; 2]);
+    check(kafka, &request, POLICY_VIOLATION, |response| response.entries[1].error_code).await;
+
+    let create =
+        CreateAclsRequest::default().with_creations(vec![create_acls_request::AclCreation::default(); 2]);
+    let delete =
+        DeleteAclsRequest::default().with_filters(vec![delete_acls_request::DeleteAclsFilter::default(); 2]);
+    check(kafka, &create, SECURITY_DISABLED, |response| response.results[1].error_code).await;
+    let tokens = Tokens::new(&frontend).await;
+    let viewer = tokens.create(vec![on_cluster(Operation::Describe)]).await;
+    for (token, error) in [(&viewer, CLUSTER_AUTHORIZATION_FAILED), (&tokens.admin, POLICY_VIOLATION)] {
+        kafka
+            .call(2, &SaslAuthenticateRequest::default().with_auth_bytes(format!("\0\0{token}").into()))
+            .await;
+        check(kafka, &create, error, |response| response.results[1].error_code).await;
+        check(kafka, &delete, error, |response| response.filter_results[1].error_code).await;
+    }
+    frontend.stop().await;
+}
+
+#[tokio::test]
+async fn partitions_and_nodes_are_not_moved() {
+    let frontend = start().await;
+    let kafka = &mut KafkaClient::connect(&frontend).await;
+    let partitions = vec![alter_partition_reassignments_request::ReassignablePartition::default(); 2];
+    let topic =
+        alter_partition_reassignments_request::ReassignableTopic::default().with_partitions(partitions);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    check(kafka, &request, POLICY_VIOLATION, |response| response.responses[0].partitions[1].error_code).await;
+    let topic = alter_replica_log_dirs_request::AlterReplicaLogDirTopic::default()
+        .with_name(name("t"))
+        .with_partitions(vec![0]);
+    let folder = alter_replica_log_dirs_request::AlterReplicaLogDir::default().with_topics(vec![topic]);
+    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![folder]);
+    check(kafka, &request, POLICY_VIOLATION, |response| response.results[0].partitions[0].error_code).await;
+    check(kafka, &UnregisterBrokerRequest::default(), POLICY_VIOLATION, |response| response.error_code).await;
+    check(kafka, &AddRaftVoterRequest::default(), POLICY_VIOLATION, |response| response.error_code).await;
+    check(kafka, &RemoveRaftVoterRequest::default(), POLICY_VIOLATION, |response| response.error_code).await;
+    frontend.stop().await;
+}

@@ -1,0 +1,244 @@
+//! Requests for features that Carnax does not have. Their responses have an error for each subject of the request, or an empty
+//! list.
+//!
+//! They are offered because tools derive the version of a cluster from its APIs, and because a response can give a reason.
+
+use bytes::Bytes;
+
+use super::Response;
+use super::cluster::topic_with_partitions;
+use crate::api::ApiKey;
+use crate::error_code::KafkaError;
+use crate::read::{DecodeError, Reader};
+use crate::write::Writer;
+
+/// A request, reduced to what its response repeats. Later fields are not read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AbsentRequest {
+    api: ApiKey,
+    /// Topics with their partitions.
+    topics: Vec<(String, Vec<i32>)>,
+    /// Users, transactional ids, or the resources of ACLs.
+    names: Vec<String>,
+    /// The owners of quotas, each as types and names.
+    entities: Vec<Vec<(String, Option<String>)>>,
+}
+
+/// The same error for everything in a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AbsentResponse {
+    pub request: AbsentRequest,
+    pub error: KafkaError,
+    /// The reason of the error, for the responses that have a place for it.
+    pub message: &'static str,
+}
+
+impl AbsentRequest {
+    /// Reads the start of a request body.
+    ///
+    /// # Errors
+    /// Any [`DecodeError`].
+    pub fn read(api: ApiKey, reader: &mut Reader) -> Result<Self, DecodeError> {
+        let mut request = Self { api, topics: Vec::new(), names: Vec::new(), entities: Vec::new() };
+        match api {
+            // Later versions are for brokers, and have an error for the whole request.
+            ApiKey::AddPartitionsToTxn if reader.version() <= 3 => {
+                let _producer = (reader.string()?, reader.i64()?, reader.i16()?);
+                request.topics = reader.structs(topic_with_partitions)?;
+            }
+            ApiKey::TxnOffsetCommit => request.topics = committed_partitions(reader)?,
+            ApiKey::DescribeTransactions => request.names = reader.array(Reader::string)?,
+            ApiKey::CreateAcls | ApiKey::DeleteAcls => request.names = reader.structs(acl_resource)?,
+            ApiKey::AlterReplicaLogDirs => {
+                let folders = reader.structs(|reader| {
+                    let _path = reader.string()?;
+                    reader.structs(topic_with_partitions)
+                })?;
+                request.topics = folders.concat();
+            }
+            ApiKey::AlterPartitionReassignments => request.topics = reassigned_partitions(reader)?,
+            ApiKey::AlterClientQuotas => request.entities = reader.structs(quota_entity)?,
+            ApiKey::DescribeUserScramCredentials => {
+                request.names = reader.nullable_structs(Reader::string)?.unwrap_or_default();
+            }
+            ApiKey::AlterUserScramCredentials => request.names = altered_users(reader)?,
+            _ => {}
+        }
+        Ok(request)
+    }
+}
+
+impl Response for AbsentResponse {
+    fn encode(&self, writer: &mut Writer) {
+        let AbsentRequest { api, names, entities, .. } = &self.request;
+        let code = self.error.code();
+        if self.encode_for_delegation_token(writer) {
+            return writer.i32(0);
+        }
+        writer.i32(0);
+        match api {
+            ApiKey::AddPartitionsToTxn if writer.version() <= 3 => self.partitions(writer, false),
+            ApiKey::AddPartitionsToTxn => {
+                writer.i16(code);
+                writer.empty_array();
+            }
+            ApiKey::TxnOffsetCommit | ApiKey::AlterReplicaLogDirs => self.partitions(writer, false),
+            ApiKey::AddOffsetsToTxn => writer.i16(code),
+            ApiKey::EndTxn => {
+                writer.i16(code);
+                writer.since(5, no_producer);
+            }
+            ApiKey::DescribeTransactions => writer.structs(names, |writer, id| {
+                writer.i16(code);
+                writer.string(id);
+                // The state, the timeout and the start.
+                writer.string("");
+                writer.i32(0);
+                writer.i64(0);
+                no_producer(writer);
+                writer.empty_array();
+            }),
+            ApiKey::ListTransactions => {
+                writer.i16(code);
+                writer.empty_array();
+                writer.empty_array();
+            }
+            ApiKey::CreateAcls => writer.structs(names, |writer, _| self.error_with_message(writer)),
+            ApiKey::DeleteAcls => writer.structs(names, |writer, _| {
+                self.error_with_message(writer);
+                writer.empty_array();
+            }),
+            ApiKey::AlterPartitionReassignments => {
+                // Whether the replication factor may change.
+                writer.since(1, |writer| writer.bool(true));
+                self.error_with_message(writer);
+                self.partitions(writer, true);
+            }
+            ApiKey::AlterClientQuotas => writer.structs(entities, |writer, entity| {
+                self.error_with_message(writer);
+                writer.structs(entity, |writer, (entity_type, name)| {
+                    writer.string(entity_type);
+                    writer.nullable_string(name.as_deref());
+                });
+            }),
+            ApiKey::DescribeUserScramCredentials => self.described_users(writer),
+            ApiKey::AlterUserScramCredentials => writer.structs(names, |writer, user| {
+                writer.string(user);
+                self.error_with_message(writer);
+            }),
+            _ => self.error_with_message(writer),
+        }
+    }
+}
+
+impl AbsentResponse {
+    /// Returns whether it is such a response. These have the throttle time at their end.
+    fn encode_for_delegation_token(&self, writer: &mut Writer) -> bool {
+        let rest: fn(&mut Writer) = match self.request.api {
+            ApiKey::CreateDelegationToken => no_delegation_token,
+            // The time of expiry.
+            ApiKey::RenewDelegationToken | ApiKey::ExpireDelegationToken => |writer| writer.i64(-1),
+            ApiKey::DescribeDelegationToken => Writer::empty_array,
+            _ => return false,
+        };
+        writer.i16(self.error.code());
+        rest(writer);
+        true
+    }
+
+    fn error_with_message(&self, writer: &mut Writer) {
+        writer.i16(self.error.code());
+        writer.string(self.message);
+    }
+
+    fn partitions(&self, writer: &mut Writer, with_message: bool) {
+        writer.structs(&self.request.topics, |writer, (name, partitions)| {
+            writer.string(name);
+            writer.structs(partitions, |writer, index| {
+                writer.i32(*index);
+                if with_message { self.error_with_message(writer) } else { writer.i16(self.error.code()) }
+            });
+        });
+    }
+
+    /// A missing user is an error only for this user, and a list of all users is empty.
+    fn described_users(&self, writer: &mut Writer) {
+        if self.error == KafkaError::ResourceNotFound {
+            writer.i16(KafkaError::None.code());
+            writer.nullable_string(None);
+        } else {
+            self.error_with_message(writer);
+        }
+        writer.structs(&self.request.names, |writer, user| {
+            writer.string(user);
+            self.error_with_message(writer);
+            writer.empty_array();
+        });
+    }
+}
+
+fn no_producer(writer: &mut Writer) {
+    writer.i64(-1);
+    writer.i16(-1);
+}
+
+fn no_delegation_token(writer: &mut Writer) {
+    // The type and the name of the owner, and later of the requester.
+    for _ in 0..if writer.version() >= 3 { 4 } else { 2 } {
+        writer.string("");
+    }
+    for _ in ["issued", "expires", "expires at the latest"] {
+        writer.i64(-1);
+    }
+    writer.string("");
+    writer.bytes(&Bytes::new());
+}
+
+fn committed_partitions(reader: &mut Reader) -> Result<Vec<(String, Vec<i32>)>, DecodeError> {
+    let _ids = (reader.string()?, reader.string()?, reader.i64()?, reader.i16()?);
+    let _member =
+        reader.since(3, |reader| Ok((reader.i32()?, reader.string()?, reader.nullable_string()?)))?;
+    let partition = |reader: &mut Reader| {
+        let index = reader.i32()?;
+        let _offset = (reader.i64()?, reader.since(2, Reader::i32)?, reader.nullable_string()?);
+        Ok(index)
+    };
+    reader.structs(|reader| Ok((reader.string()?, reader.structs(partition)?)))
+}
+
+fn reassigned_partitions(reader: &mut Reader) -> Result<Vec<(String, Vec<i32>)>, DecodeError> {
+    let _options = (reader.i32()?, reader.since(1, Reader::bool)?);
+    let partition = |reader: &mut Reader| {
+        let (index, _replicas) = (reader.i32()?, reader.nullable_array(Reader::i32)?);
+        Ok(index)
+    };
+    reader.structs(|reader| Ok((reader.string()?, reader.structs(partition)?)))
+}
+
+/// An ACL and a filter for ACLs have the same fields.
+fn acl_resource(reader: &mut Reader) -> Result<String, DecodeError> {
+    let (_type, name, _pattern) = (reader.i8()?, reader.nullable_string()?, reader.since(1, Reader::i8)?);
+    let _permission = (reader.nullable_string()?, reader.nullable_string()?, reader.i8()?, reader.i8()?);
+    Ok(name.unwrap_or_default())
+}
+
+fn quota_entity(reader: &mut Reader) -> Result<Vec<(String, Option<String>)>, DecodeError> {
+    let entity = reader.structs(|reader| Ok((reader.string()?, reader.nullable_string()?)))?;
+    let _changes = reader.structs(|reader| Ok((reader.string()?, reader.i64()?, reader.bool()?)))?;
+    Ok(entity)
+}
+
+fn altered_users(reader: &mut Reader) -> Result<Vec<String>, DecodeError> {
+    let user = |reader: &mut Reader| {
+        let (name, _mechanism) = (reader.string()?, reader.i8()?);
+        Ok(name)
+    };
+    let mut users = reader.structs(user)?;
+    users.extend(reader.structs(|reader| {
+        let (name, _credentials) = (user(reader)?, (reader.i32()?, reader.bytes()?, reader.bytes()?));
+        Ok(name)
+    })?);
+    users.sort_unstable();
+    users.dedup();
+    Ok(users)
+}
