@@ -5,6 +5,7 @@ pub(super) mod consumer;
 pub(super) mod consumer_describe;
 pub(super) mod coordinator;
 pub(super) mod last_commits;
+mod member_id;
 pub(super) mod membership;
 pub(super) mod offered_members;
 pub(super) mod offsets;

@@ -18,6 +18,7 @@ use carnax_kafka::message::group_admin::{
 
 use super::super::error;
 use super::super::server::{KafkaServer, report};
+use super::member_id::sent_id;
 use super::response_size::{NO_ROOM, ResponseSize};
 use super::{check_group, consumer_describe, distinct};
 use crate::access::Caller;
@@ -123,7 +124,7 @@ fn member(member: MemberDescription) -> DescribedMember {
     });
     let kafka = member.kafka;
     DescribedMember {
-        member_id: member.member.to_string(),
+        member_id: sent_id(&member.member),
         group_instance_id: kafka.as_ref().and_then(|kafka| kafka.instance.as_ref()).map(ToString::to_string),
         client_id: member.client,
         client_host: kafka.map_or_else(String::new, |kafka| kafka.host),

@@ -19,7 +19,8 @@ use carnax_kafka::message::consumer_group::{
 
 use super::super::error::{self, Refusal};
 use super::super::server::{KafkaServer, report};
-use super::membership::{Client, instance, known_member, new_member};
+use super::member_id::{known_member, new_member};
+use super::membership::{Client, instance};
 use super::{check_group, topic_regex};
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
@@ -63,7 +64,9 @@ async fn answer(
     let (epoch, request_id) = (request.member_epoch, request.member_id.clone());
     let member = match request_id.as_str() {
         "" if epoch == ConsumerGroupHeartbeatRequest::JOIN => new_member(client.id, server.random()),
-        id => known_member(id).map_err(|_| invalid("invalid member id"))?,
+        id => known_member(id).map_err(|_| {
+            invalid("invalid member id: expected 1 to 128 bytes, of which special characters take 3")
+        })?,
     };
     let failed = |problem: Problem| {
         report(server, "ConsumerGroupHeartbeat", &problem);

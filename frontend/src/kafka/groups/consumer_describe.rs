@@ -13,6 +13,7 @@ use carnax_kafka::message::consumer_group::{
 use super::super::error;
 use super::super::server::{KafkaServer, report};
 use super::consumer::{RANGE, UNIFORM, indexes};
+use super::member_id::sent_id;
 use super::response_size::{NO_ROOM, ResponseSize};
 use super::{check_group, distinct};
 use crate::access::Caller;
@@ -102,7 +103,7 @@ fn member(member: MemberDescription) -> ConsumerGroupMember {
     let owned = [&member.assigned[..], &member.releasing].concat();
     let target = [&member.assigned[..], &member.awaiting].concat();
     ConsumerGroupMember {
-        member_id: member.member.to_string(),
+        member_id: sent_id(&member.member),
         instance_id: kafka.and_then(|kafka| kafka.instance.as_ref()).map(ToString::to_string),
         member_epoch: i32::try_from(member.assignment_epoch).unwrap_or(i32::MAX),
         client_id: member.client,

@@ -27,6 +27,7 @@ use super::super::incoming::Incoming;
 use super::super::server::{KafkaServer, report};
 use super::check_group;
 use super::last_commits::LastCommits;
+use super::member_id::{known_member, new_member};
 use super::offered_members::OfferedMembers;
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
@@ -35,8 +36,6 @@ use crate::metadata_client::CommandError;
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 /// The first version of JoinGroup in which a client can be told to join again with the member id in the response.
 const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
-/// Characters of the client id at the start of a member id.
-const MEMBER_PREFIX_MAX: usize = 64;
 
 /// A client, for the description of its group, and what its connection remembers.
 #[derive(Debug, Clone, Copy)]
@@ -138,20 +137,6 @@ fn join_command(
             .map(|protocol| ClassicProtocol { name: protocol.name, metadata: protocol.metadata })
             .collect(),
     })
-}
-
-/// A member id that was never used before. It starts with the client id, for operators.
-pub(super) fn new_member(client: &str, random: [u64; 2]) -> MemberId {
-    let allowed = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    let prefix: String = client.chars().filter(allowed).take(MEMBER_PREFIX_MAX).collect();
-    let member = format!("{prefix}-{:016x}{:016x}", random[0], random[1]);
-    member.parse().expect("the characters are allowed, and the length is limited")
-}
-
-/// The name of a member whose id a client has sent. librdkafka creates ids in base64, of which some characters are not
-/// allowed in names; they are replaced as in the variant for URLs.
-pub(super) fn known_member(id: &str) -> Result<MemberId, KafkaError> {
-    id.replace('+', "-").replace('/', "_").parse().map_err(|_| KafkaError::UnknownMemberId)
 }
 
 /// Waits for the other members; `None` if the client hangs up.
@@ -357,18 +342,4 @@ impl Member {
 
 pub(super) fn instance(name: Option<String>) -> Result<Option<InstanceId>, KafkaError> {
     name.map(|name| name.parse()).transpose().map_err(|_| KafkaError::InvalidRequest)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn member_ids_are_valid_for_any_client() {
-        for client in ["", "rdkafka", "consumer 1 (ü)/x", &"x".repeat(1_000)] {
-            let member = new_member(client, [u64::MAX, 1]);
-            assert!(member.as_str().ends_with("-ffffffffffffffff0000000000000001"), "{member}");
-        }
-        assert_ne!(new_member("a", [0, 1]), new_member("a", [0, 2]));
-    }
 }

@@ -138,3 +138,17 @@ async fn a_refused_member_learns_the_reason() {
     assert!(restarted.member_id.is_some_and(|id| !id.is_empty()));
     frontend.stop().await;
 }
+
+#[tokio::test]
+async fn a_member_id_can_be_any_text() {
+    let frontend = start().await;
+    frontend.create_topic("a", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    let id = text("3q2-7_Zw9kQm1sXoAbCdEg==");
+    let joined = kafka.call(1, &join(&id)).await;
+    assert_eq!((partitions(&joined), joined.member_id), (Some(vec![0]), Some(id.clone())));
+    let committed = kafka.call(9, &commit(joined.member_epoch, 0).with_member_id(id.clone())).await;
+    assert_eq!(committed.topics[0].partitions[0].error_code, 0);
+    let describe = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text("g"))]);
+    assert_eq!(kafka.call(1, &describe).await.groups[0].members[0].member_id, id);
+}
