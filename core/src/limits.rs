@@ -186,6 +186,8 @@ pub const GROUP_MEMBERS_MAX: usize = 1_000;
 pub const MEMBERS_MAX: usize = 100_000;
 /// Topics and patterns per subscription.
 pub const SUBSCRIPTION_TOPICS_MAX: usize = 1_000;
+/// Topics and patterns per subscription of a Kafka client with `group.protocol=consumer`.
+pub const KAFKA_SUBSCRIPTION_TOPICS_MAX: usize = 10_000;
 /// Topics and patterns in the subscriptions of all members.
 pub const SUBSCRIBED_TOPICS_MAX: u64 = 10_000_000;
 /// Distinct patterns per group; each is matched against every topic.

@@ -93,6 +93,9 @@ async fn answer(
             if !is_full {
                 return Err(invalid("a joining member needs a rebalance timeout"));
             }
+            if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
+                return Err(invalid("a joining member needs a list of topics or a regular expression"));
+            }
             let join = join_command(server, caller, client, (group, member.clone()), None, request)?;
             server.api.client.idempotent_command(join).await.map_err(CommandError::into_problem)
         }

@@ -124,7 +124,7 @@ async fn a_refused_member_learns_the_reason() {
         (join("other").with_server_assignor(Some(text("mine"))), UNSUPPORTED_ASSIGNOR),
         (join("other").with_subscribed_topic_regex(Some(text("[a-z]+"))), INVALID_REGEX),
         (join("other").with_rebalance_timeout_ms(-1), 42),
-        (join("other").with_subscribed_topic_regex(None), 42),
+        (join("other").with_subscribed_topic_regex(None).with_subscribed_topic_names(None), 42),
     ] {
         let refused = kafka.call(1, &request).await;
         assert_eq!(refused.error_code, error, "{request:?}");

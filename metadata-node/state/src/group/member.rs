@@ -1,6 +1,7 @@
 //! What the state has for each member of a group.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use carnax_core::id::TopicPartition;
@@ -11,10 +12,13 @@ use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 
 use super::check::invalid;
+use crate::feature_level::FeatureLevel;
 use crate::topic::Topics;
 
 /// The heartbeat interval of a Kafka member that waits for partitions. librdkafka does not wait longer for the response.
 const WAITING_INTERVAL_MILLIS: u64 = 1_000;
+/// The limit of [`SUBSCRIPTION_TOPICS_MAX`](limits::SUBSCRIPTION_TOPICS_MAX) before feature level 9.
+const FORMER_SUBSCRIPTION_TOPICS_MAX: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member {
@@ -124,15 +128,31 @@ impl Member {
 }
 
 impl Subscription {
+    /// The allowed numbers of topics and patterns. Java clients join with none while they resolve a pattern themselves.
+    pub(crate) fn sizes(level: FeatureLevel, is_kafka: bool) -> RangeInclusive<usize> {
+        if level >= FeatureLevel::V0_3 && is_kafka {
+            0..=limits::KAFKA_SUBSCRIPTION_TOPICS_MAX
+        } else if level >= FeatureLevel::CONSUMER_PROTOCOL {
+            1..=limits::SUBSCRIPTION_TOPICS_MAX
+        } else {
+            1..=FORMER_SUBSCRIPTION_TOPICS_MAX
+        }
+    }
+
     /// Sorts the topics and patterns and removes duplicates.
     ///
     /// # Errors
-    /// `invalid_value` if there are none or too many.
-    pub(crate) fn new(topics: &[TopicName], patterns: &[TopicPattern], max: usize) -> Result<Self, Problem> {
+    /// `invalid_value` if their number is not in `sizes`.
+    pub(crate) fn new(
+        topics: &[TopicName],
+        patterns: &[TopicPattern],
+        sizes: RangeInclusive<usize>,
+    ) -> Result<Self, Problem> {
         let wanted = topics.len().saturating_add(patterns.len());
-        if !(1..=max).contains(&wanted) {
+        if !sizes.contains(&wanted) {
+            let (min, max) = sizes.into_inner();
             let detail = format_args!(
-                "number of subscribed topics and patterns out of range: {wanted}, allowed 1 to {max}"
+                "number of subscribed topics and patterns out of range: {wanted}, allowed {min} to {max}"
             );
             return Err(invalid(detail, max as u64));
         }

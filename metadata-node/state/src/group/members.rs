@@ -17,8 +17,6 @@ use crate::feature_level::FeatureLevel;
 use crate::segment::Moment;
 use crate::topic::Topics;
 
-/// The limit of [`SUBSCRIPTION_TOPICS_MAX`](limits::SUBSCRIPTION_TOPICS_MAX) before feature level 9.
-const FORMER_SUBSCRIPTION_TOPICS_MAX: usize = 100;
 impl Group {
     /// Finds a member and checks its epoch. The text is part of stored replies: see `apply/unit.rs`.
     ///
@@ -123,10 +121,6 @@ impl Groups {
 
     /// The subscription of a joining member. Kafka members send only what has changed.
     fn subscription(&self, level: FeatureLevel, request: &JoinGroup) -> Result<Subscription, Problem> {
-        let max = match level < FeatureLevel::CONSUMER_PROTOCOL {
-            true => FORMER_SUBSCRIPTION_TOPICS_MAX,
-            false => limits::SUBSCRIPTION_TOPICS_MAX,
-        };
         let (mut topics, mut patterns) = (&request.topics, &request.patterns);
         let known = self.by_name.get(&request.group).and_then(|group| group.members.get(&request.member));
         if let (Some(kafka), Some(known)) = (&request.kafka, known) {
@@ -134,7 +128,7 @@ impl Groups {
             topics = if kafka.same_topics { &known.topics } else { topics };
             patterns = if kafka.same_patterns { &known.patterns } else { patterns };
         }
-        Subscription::new(topics, patterns, max)
+        Subscription::new(topics, patterns, Subscription::sizes(level, request.kafka.is_some()))
     }
 
     /// Before feature level 9, the limits of members and of their subscriptions were enough.

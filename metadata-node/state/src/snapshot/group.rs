@@ -166,7 +166,8 @@ impl GroupsReader {
     pub(super) fn add_member(&mut self, state: &State, row: MemberRow) -> Checked {
         let (_, group) = self.group.as_mut().ok_or("a member before a group")?;
         require(group.classic.is_none(), "members of both kinds in a group")?;
-        let subscription = Subscription::new(&row.topics, &row.patterns, limits::SUBSCRIPTION_TOPICS_MAX)
+        let sizes = Subscription::sizes(crate::FeatureLevel::CURRENT, row.kafka.is_some());
+        let subscription = Subscription::new(&row.topics, &row.patterns, sizes)
             .map_err(|_| "a member with no subscriptions or too many")?;
         require(group.members.len() < limits::GROUP_MEMBERS_MAX, "too many members in a group")?;
         require(

@@ -1,5 +1,7 @@
 //! Members that use Kafka's consumer protocol, in one group with others.
 
+use carnax_metadata_state::FeatureLevel;
+
 use super::*;
 
 /// A joining member. A name like `a/1` is that of a static member with an instance id.
@@ -224,4 +226,22 @@ fn a_kafka_member_sends_only_what_has_changed() {
     assert_eq!((described.instance.unwrap().as_str(), described.rebalance_timeout_millis), ("x", 60_000));
     cluster.leave("a", None).unwrap();
     assert_eq!(code(cluster.join(change)), ErrorCode::UnknownMember, "a change does not join");
+}
+
+#[test]
+fn from_level_12_on_a_kafka_member_subscribes_to_no_topic_or_to_thousands() {
+    let topics = |count: usize| (0..count).map(|number| format!("t{number}").parse().unwrap()).collect();
+    for (level, is_accepted) in [(11, false), (12, true)] {
+        let mut cluster = Cluster::of_level(FeatureLevel(level));
+        cluster.create("t2499", 1, 2);
+        for (count, partitions) in [(0, 0), (2_500, 2), (0, 0)] {
+            let joined = cluster.join(JoinGroup { topics: topics(count), ..kafka_join("a") });
+            assert_eq!(joined.ok().map(|joined| numbers(&joined).len()), is_accepted.then_some(partitions));
+        }
+        assert_eq!(
+            code(cluster.join(JoinGroup { topics: topics(10_001), ..kafka_join("a") })),
+            ErrorCode::InvalidValue
+        );
+        assert_eq!(code(cluster.join(join("http", &[], &[]))), ErrorCode::InvalidValue);
+    }
 }
