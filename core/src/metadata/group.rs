@@ -145,7 +145,8 @@ pub struct CommitOffsets {
     /// while the assignment is being computed. Without a member, `group_not_empty` if the group has members.
     ///
     /// For a member that uses Kafka's consumer protocol, the number is its assignment epoch; `not_owner` if it did not
-    /// own a partition since then. It may also commit partitions without an owner.
+    /// own a partition since then. It may also commit partitions without an owner and, from feature level 12 on and
+    /// with its current epoch, those of other such members.
     #[serde(default)]
     pub member: Option<(MemberId, u32)>,
     /// The instance id of a static classic member; `instance_fenced` if another member has it. Feature level 8.

@@ -2,7 +2,8 @@
 //!
 //! They know only the epoch of their assignment, and learn a new one with the next heartbeat. So offset commits with an
 //! earlier epoch are accepted for the partitions that the member has owned since then. A delayed commit is refused if
-//! the partition belonged to another member in between.
+//! the partition belonged to another member in between. From feature level 12 on, the current epoch is accepted for
+//! the partitions of all Kafka members, as in Kafka.
 //!
 //! The process of a static member can leave for a restart. Its member stays *away* until another process with the same
 //! instance id takes over its partitions, or its session expires.
@@ -118,6 +119,15 @@ impl Group {
             return member.owns(on);
         }
         self.owners.get(&on).is_none_or(|owner| owner.member == *id && owner.since <= epoch)
+    }
+
+    /// Whether a Kafka member with its current epoch commits a partition of a Kafka member. Members of other clients
+    /// rely on being the only ones that commit their partitions.
+    pub(super) fn may_commit_for_other(&self, member: &Member, epoch: u32, on: TopicPartition) -> bool {
+        let owner = self.owners.get(&on).and_then(|owner| self.members.get(&owner.member));
+        member.kafka.is_some()
+            && u64::from(epoch) == member.assignment_epoch
+            && owner.is_some_and(|owner| owner.kafka.is_some())
     }
 }
 

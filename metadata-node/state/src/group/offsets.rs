@@ -18,6 +18,7 @@ use imbl::OrdMap;
 use super::check::{at_most, unknown_member};
 use super::{Group, Groups, not_empty};
 use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::feature_level::FeatureLevel;
 use crate::partition::Partition;
 use crate::segment::Moment;
 use crate::topic::{Topic, Topics};
@@ -132,7 +133,7 @@ impl Groups {
         for offset in offsets {
             check_plain_offset(topics, offset, *past_end)?;
         }
-        self.check_moves(topics, name, member.as_ref(), offsets)?;
+        self.check_moves(topics, name, member.as_ref(), offsets, at.level >= FeatureLevel::V0_3)?;
         self.move_offsets(at, name, offsets);
         if let (Some((id, _)), Some(number)) = (member, number)
             && let Some(group) = self.by_name.get_mut(name)
@@ -154,7 +155,7 @@ impl Groups {
         for offset in &moves {
             check_offset(topics.of_unit(offset.on.topic)?, offset, false)?;
         }
-        self.check_moves(topics, &offsets.group, offsets.member.as_ref(), &moves)
+        self.check_moves(topics, &offsets.group, offsets.member.as_ref(), &moves, false)
     }
 
     /// Commits the group offsets of a checked append unit.
@@ -162,17 +163,18 @@ impl Groups {
         self.move_offsets(at, &offsets.group, &moves_of(offsets));
     }
 
-    /// Checks the ownership, the previous offsets and the limits.
+    /// Checks the ownership, the previous offsets and the limits. `like_kafka` allows what Kafka does in addition.
     fn check_moves(
         &self,
         topics: &Topics,
         name: &GroupName,
         member: Option<&(MemberId, u32)>,
         offsets: &[OffsetCommit],
+        like_kafka: bool,
     ) -> Result<(), Problem> {
         let group = self.by_name.get(name).map(|group| &**group);
         if let Some(group) = group {
-            check_owner(topics, name, group, member, offsets)?;
+            check_owner(topics, name, group, member, offsets, like_kafka)?;
         } else if let Some((id, _)) = member {
             return Err(unknown_member(id));
         }
@@ -230,6 +232,7 @@ fn check_owner(
     group: &Group,
     member: Option<&(MemberId, u32)>,
     offsets: &[OffsetCommit],
+    like_kafka: bool,
 ) -> Result<(), Problem> {
     // Classic members assign partitions among themselves, so each of them may commit all offsets.
     if let Some(classic) = &group.classic {
@@ -241,7 +244,11 @@ fn check_owner(
         return owned.map_or(Ok(()), |offset| Err(not_owner(topics, group, offset.on, NOTHING)));
     };
     let member = group.committer(id, *epoch)?;
-    let not_owned = offsets.iter().find(|offset| !group.may_commit(id, member, *epoch, offset.on));
+    let may_commit = |on| {
+        group.may_commit(id, member, *epoch, on)
+            || like_kafka && group.may_commit_for_other(member, *epoch, on)
+    };
+    let not_owned = offsets.iter().find(|offset| !may_commit(offset.on));
     not_owned.map_or(Ok(()), |offset| Err(not_owner(topics, group, offset.on, id.as_str())))
 }
 

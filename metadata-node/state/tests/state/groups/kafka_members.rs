@@ -129,7 +129,12 @@ fn a_kafka_member_releases_partitions_by_naming_the_others() {
 
 #[test]
 fn a_commit_is_refused_if_the_partition_belonged_to_another_member_since_its_epoch() {
-    let mut cluster = Cluster::new();
+    commit_after_a_move(FeatureLevel(11), Err(ErrorCode::NotOwner));
+    commit_after_a_move(FeatureLevel::CURRENT, Ok(false));
+}
+
+fn commit_after_a_move(level: FeatureLevel, with_current_epoch: Result<bool, ErrorCode>) {
+    let mut cluster = Cluster::of_level(level);
     cluster.create("flights", 1, 2);
     cluster.create("other", 2, 1);
     let first = cluster.join(kafka_join("a")).unwrap();
@@ -139,7 +144,8 @@ fn a_commit_is_refused_if_the_partition_belonged_to_another_member_since_its_epo
     let moved = 1 - kept;
     assert_eq!(cluster.kafka_commit("a", &first, moved), Ok(false), "not released yet");
     cluster.kafka_heartbeat("a", &reduced, Some(&partition_names(&reduced))).unwrap();
-    assert_eq!(cluster.kafka_commit("a", &reduced, moved), Err(ErrorCode::NotOwner));
+    assert_eq!(cluster.kafka_commit("a", &reduced, moved), with_current_epoch);
+    assert_eq!(cluster.kafka_commit("a", &first, moved), Err(ErrorCode::NotOwner));
     assert_eq!(cluster.kafka_commit("a", &first, kept), Ok(false), "owned since the first assignment");
     cluster.leave("b", None).unwrap();
     assert_eq!(cluster.kafka_commit("a", &reduced, moved), Err(ErrorCode::NotOwner), "a delayed commit");
