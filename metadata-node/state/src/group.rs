@@ -48,6 +48,7 @@ mod member;
 mod members;
 mod offsets;
 mod rebalance;
+mod unread;
 
 pub(crate) use check::unknown_member;
 pub use classic::MEMBER_EPOCH;

@@ -1,5 +1,6 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete.
 
+mod delete;
 mod fetch;
 
 use std::collections::BTreeMap;
@@ -9,13 +10,12 @@ use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{CommitOffsets, CommittedNow, DescribeGroup, OffsetCommit};
+use carnax_core::metadata::{CommitOffsets, CommittedNow, OffsetCommit};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::group_offsets::{
-    CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse,
+    CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse,
 };
 
 use super::super::error;
@@ -26,6 +26,7 @@ use super::membership::{Client, Member};
 use crate::access::Caller;
 use crate::metadata_client::topics::Topic;
 use crate::offset_commit::{self, KnownOffsets, Request};
+pub(in crate::kafka) use delete::delete;
 pub(in crate::kafka) use fetch::fetch;
 
 /// Stands for no committed offset.
@@ -76,53 +77,6 @@ pub(in crate::kafka) async fn commit(
         replace_errors(&mut topics, KafkaError::StaleMemberEpoch, KafkaError::UnknownMemberId);
     }
     OffsetCommitResponse { topics }
-}
-
-/// Removes committed offsets of a group without members.
-pub(in crate::kafka) async fn delete(
-    server: &KafkaServer,
-    caller: &Caller,
-    client: Client<'_>,
-    request: OffsetDeleteRequest,
-) -> OffsetDeleteResponse {
-    let OffsetDeleteRequest { group_id, topics } = request;
-    let group = match check_group(caller, Operation::Group, &group_id) {
-        // A commit would create the group.
-        Ok(group) => {
-            server.api.client.query(DescribeGroup { group: group.clone() }).await.map(|_| group).map_err(
-                |problem| {
-                    report(server, "OffsetDelete", &problem);
-                    error::group(problem.code)
-                },
-            )
-        }
-        Err(error) => Err(error),
-    };
-    let group = match group {
-        Ok(group) => group,
-        Err(error) => return OffsetDeleteResponse { error, topics: Vec::new() },
-    };
-    let removed = |partition_index| CommitPartition {
-        partition_index,
-        committed_offset: NO_OFFSET,
-        committed_metadata: None,
-    };
-    let topics = topics.into_iter().map(|(name, partitions)| CommitTopic {
-        name,
-        partitions: partitions.into_iter().map(removed).collect(),
-    });
-    let command = CommitOffsets {
-        group,
-        member: None,
-        instance: None,
-        number: None,
-        only_if_empty: true,
-        past_end: true,
-        offsets: Vec::new(),
-    };
-    let mut topics = commit_all(server, caller, client, command, topics.collect()).await;
-    replace_errors(&mut topics, KafkaError::UnknownMemberId, KafkaError::GroupSubscribedToTopic);
-    OffsetDeleteResponse { error: KafkaError::None, topics }
 }
 
 fn replace_errors(topics: &mut [TopicResults], from: KafkaError, to: KafkaError) {

@@ -5,7 +5,8 @@ mod sizes;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId,
-    ListGroupsRequest, MetadataRequest, OffsetCommitRequest, metadata_request, offset_commit_request,
+    ListGroupsRequest, MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, metadata_request,
+    offset_commit_request, offset_delete_request,
 };
 use serde_json::json;
 
@@ -151,4 +152,28 @@ async fn a_member_id_can_be_any_text() {
     assert_eq!(committed.topics[0].partitions[0].error_code, 0);
     let describe = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text("g"))]);
     assert_eq!(kafka.call(1, &describe).await.groups[0].members[0].member_id, id);
+}
+
+#[tokio::test]
+async fn a_running_group_deletes_the_offsets_of_a_topic_that_it_does_not_read() {
+    let frontend = start().await;
+    for topic in ["a", "former"] {
+        frontend.create_topic(topic, 1).await;
+        let offsets = json!({"offsets": [{"topic": topic, "partition": 0, "offset": 0}]});
+        frontend.post("/v1/groups/g/offsets", offsets).await.ok();
+    }
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    assert_eq!(partitions(&kafka.call(1, &join("m")).await), Some(vec![0]));
+    let topics = ["former", "a"].map(|topic| {
+        let partitions = vec![offset_delete_request::OffsetDeleteRequestPartition::default()];
+        offset_delete_request::OffsetDeleteRequestTopic::default()
+            .with_name(name(topic))
+            .with_partitions(partitions)
+    });
+    let request = OffsetDeleteRequest::default().with_group_id(GroupId(text("g"))).with_topics(topics.into());
+    let deleted = kafka.call(0, &request).await.topics;
+    let results: Vec<_> =
+        deleted.iter().map(|topic| (topic.name.as_str(), topic.partitions[0].error_code)).collect();
+    assert_eq!(results, [("former", 0), ("a", 86)]);
+    assert_eq!(frontend.get("/v1/groups/g").await.ok()["offsets"], 1);
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
@@ -108,6 +109,7 @@ impl Groups {
         &mut self,
         topics: &Topics,
         at: Moment,
+        retention: Duration,
         request: &CommitOffsets,
     ) -> Result<OffsetsCommitted, Problem> {
         let CommitOffsets { group: name, member, instance, number, only_if_empty, past_end, offsets } =
@@ -134,6 +136,9 @@ impl Groups {
             check_plain_offset(topics, offset, *past_end)?;
         }
         self.check_moves(topics, name, member.as_ref(), offsets, at.level >= FeatureLevel::V0_3)?;
+        if let Some((id, _)) = member {
+            self.expire_unread(topics, at, retention, name, id);
+        }
         self.move_offsets(at, name, offsets);
         if let (Some((id, _)), Some(number)) = (member, number)
             && let Some(group) = self.by_name.get_mut(name)
@@ -193,7 +198,7 @@ impl Groups {
         at_most("committed offsets", self.offset_count.saturating_add(added), limits::GROUP_OFFSETS_MAX)
     }
 
-    fn move_offsets(&mut self, at: Moment, name: &GroupName, offsets: &[OffsetCommit]) {
+    pub(super) fn move_offsets(&mut self, at: Moment, name: &GroupName, offsets: &[OffsetCommit]) {
         if !self.by_name.contains_key(name) {
             if offsets.iter().all(|offset| offset.offset.is_none()) {
                 return;
@@ -236,6 +241,12 @@ fn check_owner(
 ) -> Result<(), Problem> {
     // Classic members assign partitions among themselves, so each of them may commit all offsets.
     if let Some(classic) = &group.classic {
+        if like_kafka && member.is_none() && offsets.iter().all(|offset| offset.offset.is_none()) {
+            let unread = group.unread_topics(topics, offsets.iter().map(|offset| offset.on.topic));
+            if offsets.iter().all(|offset| unread.contains(&offset.on.topic)) {
+                return Ok(());
+            }
+        }
         let (id, generation) = member.ok_or_else(|| not_empty(name, group))?;
         return classic.check_commit(id, None, *generation);
     }
