@@ -322,7 +322,7 @@ pub fn allows(grants: &[Grant], operation: Operation, resource: Resource<'_>) ->
 /// Whether a single grant allows an operation on every topic that the pattern can match.
 pub fn allows_pattern(grants: &[Grant], operation: Operation, pattern: &TopicPattern) -> bool {
     let text = pattern.as_str();
-    match text.find(['*', '?']) {
+    match text.find(['*', '?', '[']) {
         None => allows(grants, operation, Resource::Topic(text)),
         Some(wild) => grants.iter().any(|grant| {
             let within = |names: &Names| {

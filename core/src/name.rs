@@ -3,6 +3,8 @@
 //! All are ASCII without spaces and have a maximum length, so that they can be used in paths, headers and logs
 //! unescaped.
 
+mod classes;
+
 use std::borrow::Borrow;
 use std::fmt;
 use std::str::FromStr;
@@ -44,8 +46,8 @@ macro_rules! name {
             type Err = InvalidName;
 
             fn from_str(text: &str) -> Result<Self, InvalidName> {
-                let allowed: fn(u8) -> bool = $allowed;
-                if (1..=$bytes_max).contains(&text.len()) && text.bytes().all(allowed) {
+                let allowed: fn(&str) -> bool = $allowed;
+                if (1..=$bytes_max).contains(&text.len()) && allowed(text) {
                     return Ok(Self(text.into()));
                 }
                 let text = text.chars().take(100).collect();
@@ -84,63 +86,69 @@ macro_rules! name {
 name! {
     /// The name of a consumer group.
     GroupName, "group name", limits::GROUP_NAME_BYTES_MAX, "characters of A-Z a-z 0-9 . _ : -",
-    |byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-')
+    |text| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-'))
 }
 
 name! {
     /// Identifies a member of a group; chosen by the client, unique per running process.
     MemberId, "member id", limits::MEMBER_ID_BYTES_MAX, "characters of A-Z a-z 0-9 . _ : -",
-    |byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-')
+    |text| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-'))
 }
 
 name! {
     /// Identifies a static member of a classic group across restarts (Kafka's `group.instance.id`).
     InstanceId, "instance id", limits::GROUP_NAME_BYTES_MAX, "visible ASCII characters",
-    |byte| byte.is_ascii_graphic()
+    |text| text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 name! {
     /// Identifies a producer; chosen by the client. Two running producers with the same id fence each other.
     ProducerId, "producer id", limits::PRODUCER_ID_BYTES_MAX, "visible ASCII characters",
-    |byte| byte.is_ascii_graphic()
+    |text| text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 name! {
     /// Identifies a request, so that a retry is recognized.
     IdempotencyKey, "idempotency key", limits::IDEMPOTENCY_KEY_BYTES_MAX, "visible ASCII characters",
-    |byte| byte.is_ascii_graphic()
+    |text| text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 name! {
     /// Identifies the current writer of a partition. Appends that carry another token are rejected.
     FencingToken, "fencing token", limits::FENCING_TOKEN_BYTES_MAX, "visible ASCII characters",
-    |byte| byte.is_ascii_graphic()
+    |text| text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 name! {
     /// The name of a wake-up of a topic.
     WakeupName, "wake-up name", limits::WAKEUP_NAME_BYTES_MAX, "characters of A-Z a-z 0-9 . _ -",
-    |byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-')
+    |text| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-'))
 }
 
 name! {
     /// The public part of an access token.
     TokenId, "token id", limits::TOKEN_ID_BYTES_MAX, "characters of a-z 0-9",
-    |byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()
+    |text| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
 }
 
 name! {
-    /// A pattern for topic names: `*` matches any number of characters, `?` matches one.
+    /// A pattern for topic names: `*` matches any number of characters, `?` matches one. From feature level 12 on, those
+    /// of Kafka clients can have classes: `[a-z_]` matches one of its characters, `[a-z_]+` one or more.
     ///
     /// Regular expressions are not supported: the result must be the same in every build, at bounded cost.
     TopicPattern, "topic pattern", limits::TOPIC_NAME_BYTES_MAX, "characters of A-Z a-z 0-9 . _ - * ?",
-    |byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'*' | b'?')
+    classes::is_pattern
 }
 
 impl TopicPattern {
     /// Whether the pattern matches the whole name.
     pub fn matches(&self, name: &str) -> bool {
-        pattern_matches(&self.0, name)
+        if self.has_classes() { classes::matches(&self.0, name) } else { pattern_matches(&self.0, name) }
+    }
+
+    /// Whether the pattern has classes, which versions before feature level 12 cannot read.
+    pub fn has_classes(&self) -> bool {
+        self.0.contains('[')
     }
 }
 

@@ -261,6 +261,10 @@ fn check_subscription(request: &JoinGroupRequest) -> Result<(), Problem> {
         let problem = parameters::invalid(&detail);
         return Err(problem.with(|facts| facts.limit = Some(CLIENT_BYTES_MAX as u64)));
     }
+    if let Some(pattern) = request.patterns.iter().find(|pattern| pattern.has_classes()) {
+        let detail = format!("invalid topic pattern {pattern}: expected characters of A-Z a-z 0-9 . _ - * ?");
+        return Err(Problem::new(ErrorCode::Malformed, detail));
+    }
     let count = request.topics.len() + request.patterns.len();
     let max = limits::SUBSCRIPTION_TOPICS_MAX;
     if count == 0 || count > max {

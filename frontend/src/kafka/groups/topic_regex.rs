@@ -1,9 +1,10 @@
-//! Regular expressions for topic names, as far as patterns with `*` and `?` can express them.
+//! Regular expressions for topic names, as far as topic patterns can express them.
 //!
 //! The metadata nodes match every new topic against the patterns of all groups, so they do not run arbitrary
-//! expressions. Alternatives and small character classes become several patterns. As in Kafka, an expression matches
-//! whole names.
+//! expressions. Alternatives become several patterns, and so do small character classes if that avoids patterns with
+//! classes, which need feature level 12. As in Kafka, an expression matches whole names.
 
+use std::collections::BTreeSet;
 use std::iter::Peekable;
 use std::str::Chars;
 
@@ -18,12 +19,15 @@ const DEPTH_MAX: usize = 20;
 /// Why an expression is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RegexError {
-    #[error("regular expression too long: limit {REGEX_BYTES_MAX} bytes")]
+    #[error(
+        "regular expression too long: limit {REGEX_BYTES_MAX} bytes, and {} for each alternative",
+        limits::TOPIC_NAME_BYTES_MAX
+    )]
     TooLong,
     #[error("invalid regular expression")]
     Invalid,
     #[error(
-        "unsupported regular expression: use letters, digits, `.`, `.*`, `.+`, alternatives and character classes"
+        "unsupported regular expression: use characters of topic names, classes, alternatives and quantifiers, but `*` and `+` only after one character or class"
     )]
     Unsupported,
     #[error("too many alternatives in regular expression: limit {}", limits::GROUP_PATTERNS_MAX)]
@@ -35,7 +39,11 @@ pub(super) fn patterns(regex: &str) -> Result<Vec<TopicPattern>, RegexError> {
     if regex.len() > REGEX_BYTES_MAX {
         return Err(RegexError::TooLong);
     }
-    let mut parser = Parser { rest: regex.chars().peekable(), depth: 0, has_ended: false };
+    parse(regex, false).or_else(|_| parse(regex, true))
+}
+
+fn parse(regex: &str, has_classes: bool) -> Result<Vec<TopicPattern>, RegexError> {
+    let mut parser = Parser { rest: regex.chars().peekable(), depth: 0, has_ended: false, has_classes };
     let texts = parser.alternatives(true)?;
     if parser.rest.next().is_some() {
         return Err(RegexError::Invalid);
@@ -50,6 +58,8 @@ struct Parser<'a> {
     depth: usize,
     /// Whether an alternative has ended with `$`, so that nothing may follow.
     has_ended: bool,
+    /// Whether the patterns may have classes.
+    has_classes: bool,
 }
 
 impl Parser<'_> {
@@ -82,20 +92,20 @@ impl Parser<'_> {
                     continue;
                 }
                 '(' => self.group(is_first)?,
-                '[' => self.class()?,
+                '[' => {
+                    let characters = self.class()?;
+                    self.one_of(&characters)?
+                }
                 '.' => vec!["?".to_owned()],
-                '\\' => self.escaped()?,
+                '\\' => {
+                    let characters = self.escaped()?;
+                    self.one_of(&characters)?
+                }
                 '*' | '+' | '?' | '{' => return Err(RegexError::Invalid),
                 other if is_literal(other) => vec![other.to_string()],
                 _ => return Err(RegexError::Unsupported),
             };
-            let item = self.repeated(item)?;
-            check_count(texts.len().saturating_mul(item.len()))?;
-            texts =
-                texts.iter().flat_map(|text| item.iter().map(move |end| format!("{text}{end}"))).collect();
-            if texts.iter().any(|text| text.len() > REGEX_BYTES_MAX) {
-                return Err(RegexError::TooLong);
-            }
+            texts = joined(&texts, &self.repeated(item)?)?;
         }
         Ok(texts)
     }
@@ -114,58 +124,132 @@ impl Parser<'_> {
         self.rest.next_if_eq(&')').map(|_| inner).ok_or(RegexError::Invalid)
     }
 
-    fn escaped(&mut self) -> Result<Vec<String>, RegexError> {
-        match self.rest.next().ok_or(RegexError::Invalid)? {
-            'd' => Ok(('0'..='9').map(String::from).collect()),
-            other if is_literal(other) && !other.is_ascii_alphanumeric() => Ok(vec![other.to_string()]),
-            '.' => Ok(vec![".".to_owned()]),
-            _ => Err(RegexError::Unsupported),
-        }
+    /// Reads what follows a backslash.
+    fn escaped(&mut self) -> Result<BTreeSet<char>, RegexError> {
+        let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+        Ok(match self.rest.next().ok_or(RegexError::Invalid)? {
+            'd' => characters(|c| c.is_ascii_digit()),
+            'D' => characters(|c| !c.is_ascii_digit()),
+            'w' => characters(is_word),
+            'W' => characters(|c| !is_word(c)),
+            's' => BTreeSet::new(),
+            'S' => characters(|_| true),
+            other if other.is_ascii_alphanumeric() => return Err(RegexError::Unsupported),
+            other => characters(|c| c == other),
+        })
     }
 
     /// Reads a character class after its opening bracket.
-    fn class(&mut self) -> Result<Vec<String>, RegexError> {
-        let mut all = Vec::new();
+    fn class(&mut self) -> Result<BTreeSet<char>, RegexError> {
+        let is_negated = self.rest.next_if_eq(&'^').is_some();
+        let mut all = BTreeSet::new();
+        let mut is_first = true;
         loop {
-            let first = match self.rest.next().ok_or(RegexError::Invalid)? {
-                ']' if !all.is_empty() => return Ok(all),
-                '\\' => self
-                    .rest
-                    .next()
-                    .filter(|next| !next.is_ascii_alphanumeric())
-                    .ok_or(RegexError::Unsupported)?,
-                first => first,
-            };
-            let is_allowed = |c: char| is_literal(c) || c == '.';
-            let mut last = first;
-            if first != '-' && self.rest.next_if_eq(&'-').is_some() {
-                match self.rest.next_if(|next| *next != ']') {
-                    Some(end) => last = end,
-                    // A hyphen at the end stands for itself.
-                    None => all.push("-".to_owned()),
+            match self.rest.next().ok_or(RegexError::Invalid)? {
+                ']' if !is_first => return Ok(characters(|c| all.contains(&c) != is_negated)),
+                '[' | ']' => return Err(RegexError::Unsupported),
+                '\\' => {
+                    all.extend(self.escaped()?);
+                    if self.is_at_range() {
+                        return Err(RegexError::Unsupported);
+                    }
                 }
+                first if self.is_at_range() => match self.rest.nth(1) {
+                    Some('\\') => return Err(RegexError::Unsupported),
+                    Some(last) if first <= last => all.extend(characters(|c| (first..=last).contains(&c))),
+                    _ => return Err(RegexError::Invalid),
+                },
+                single => all.extend(characters(|c| c == single)),
             }
-            if !is_allowed(first) || !is_allowed(last) || first > last {
-                return Err(RegexError::Unsupported);
-            }
-            all.extend((first..=last).filter(|c| is_allowed(*c)).map(String::from));
+            is_first = false;
         }
     }
 
+    /// Whether a hyphen follows that does not end its class.
+    fn is_at_range(&self) -> bool {
+        let mut ahead = self.rest.clone();
+        ahead.next() == Some('-') && ahead.next().is_some_and(|last| last != ']')
+    }
+
+    fn one_of(&self, characters: &BTreeSet<char>) -> Result<Vec<String>, RegexError> {
+        if characters.is_empty() {
+            return Err(RegexError::Unsupported);
+        }
+        if characters.len() == 1 || !self.has_classes {
+            return Ok(characters.iter().map(char::to_string).collect());
+        }
+        // The hyphen is the lowest character, so it comes first, and is in no range.
+        let bytes: Vec<u8> = characters.iter().collect::<String>().into_bytes();
+        let ranges = bytes.chunk_by(|previous, next| previous + 1 == *next).map(|range| match range {
+            [first, _, .., last] => format!("{}-{}", char::from(*first), char::from(*last)),
+            short => String::from_utf8_lossy(short).into_owned(),
+        });
+        Ok(vec![format!("[{}]", ranges.collect::<String>())])
+    }
+
     /// Applies the quantifier after an item, if there is one.
-    fn repeated(&mut self, mut item: Vec<String>) -> Result<Vec<String>, RegexError> {
-        let is_any = item == ["?"];
-        match self.rest.next_if(|next| matches!(next, '*' | '+' | '?' | '{')) {
-            None => Ok(item),
-            Some('*') if is_any => Ok(vec!["*".to_owned()]),
-            Some('+') if is_any => Ok(vec!["?*".to_owned()]),
-            Some('?') => {
-                item.push(String::new());
-                Ok(item)
+    fn repeated(&mut self, item: Vec<String>) -> Result<Vec<String>, RegexError> {
+        let (min, max) = match self.rest.next_if(|next| matches!(next, '*' | '+' | '?' | '{')) {
+            None => return Ok(item),
+            Some('*') => (0, None),
+            Some('+') => (1, None),
+            Some('?') => (0, Some(1)),
+            Some(_) => self.bounds()?,
+        };
+        // A lazy quantifier matches the same names.
+        self.rest.next_if_eq(&'?');
+        let times = |count: u8| (0..count).try_fold(vec![String::new()], |texts, _| joined(&texts, &item));
+        let Some(max) = max else {
+            if item == ["?"] {
+                return joined(&times(min)?, &["*".to_owned()]);
             }
-            Some(_) => Err(RegexError::Unsupported),
+            let mut texts = joined(&times(min.saturating_sub(1))?, &[self.one_or_more(&item)?])?;
+            texts.extend((min == 0).then(String::new));
+            return Ok(texts);
+        };
+        let mut texts = Vec::new();
+        for count in (min..=max).rev() {
+            texts.extend(times(count)?);
+            check_count(texts.len())?;
+        }
+        Ok(texts)
+    }
+
+    /// Reads `n}`, `n,}` or `n,m}`.
+    fn bounds(&mut self) -> Result<(u8, Option<u8>), RegexError> {
+        let text: String = std::iter::from_fn(|| self.rest.next_if(|next| *next != '}')).collect();
+        self.rest.next().ok_or(RegexError::Invalid)?;
+        let number = |text: &str| text.parse::<u8>().map_err(|_| RegexError::Unsupported);
+        let (min, max) = text.split_once(',').unwrap_or((&text, &text));
+        let (min, max) = (number(min)?, if max.is_empty() { None } else { Some(number(max)?) });
+        if max.is_some_and(|max| max < min) { Err(RegexError::Invalid) } else { Ok((min, max)) }
+    }
+
+    /// Only single characters can be repeated without limit.
+    fn one_or_more(&self, item: &[String]) -> Result<String, RegexError> {
+        match item {
+            [text] if self.has_classes && text.len() == 1 && text != "*" => Ok(format!("[{text}]+")),
+            [text] if text.rfind('[') == Some(0) && text.ends_with(']') => Ok(format!("{text}+")),
+            _ => Err(RegexError::Unsupported),
         }
     }
+}
+
+/// Each text with each end.
+fn joined(texts: &[String], ends: &[String]) -> Result<Vec<String>, RegexError> {
+    check_count(texts.len().saturating_mul(ends.len()))?;
+    let joined: Vec<String> =
+        texts.iter().flat_map(|text| ends.iter().map(move |end| format!("{text}{end}"))).collect();
+    if joined.iter().any(|text| text.len() > limits::TOPIC_NAME_BYTES_MAX) {
+        Err(RegexError::TooLong)
+    } else {
+        Ok(joined)
+    }
+}
+
+/// The characters of topic names that meet a condition.
+fn characters(is_wanted: impl Fn(char) -> bool) -> BTreeSet<char> {
+    ('-'..='z').filter(|c| (is_literal(*c) || *c == '.') && is_wanted(*c)).collect()
 }
 
 fn check_count(count: usize) -> Result<(), RegexError> {
@@ -191,22 +275,44 @@ mod tests {
         // How librdkafka combines two expressions.
         assert_eq!(texts(r"(^orders\..+$)|(^a.b)"), ["orders.?*", "a?b"]);
         assert_eq!(texts("(?:eu|us)-(a|b)?"), ["eu-a", "eu-b", "eu-", "us-a", "us-b", "us-"]);
-        assert_eq!(texts("x[a-c_]"), ["xa", "xb", "xc", "x_"]);
+        assert_eq!(texts("x[a-c_]"), ["x_", "xa", "xb", "xc"]);
         assert_eq!(texts("[a-]"), ["-", "a"]);
         assert_eq!(texts(r"v\d").len(), 10);
     }
 
     #[test]
+    fn repeated_and_large_classes_stay_classes() {
+        assert_eq!(texts(r"t-[0-9]+\.\d+?"), ["t-[0-9]+.[0-9]+"]);
+        assert_eq!(texts(r"db\.[^.]+"), ["db.[-0-9A-Z_a-z]+"]);
+        assert_eq!(texts(r"\w*x+"), ["[0-9A-Z_a-z]+[x]+", "[x]+"]);
+        assert_eq!(texts(r"\d{3}[\d.-]{2,}"), ["[0-9][0-9][0-9][-.0-9][-.0-9]+"]);
+        assert_eq!(texts("(ab){1,2}.{2,}"), ["abab??*", "ab??*"]);
+    }
+
+    #[test]
     fn other_expressions_are_refused() {
-        for regex in ["(a", "a)", "*", "[a", "a\\"] {
+        for regex in ["(a", "a)", "*", "[a", "a\\", "a{2", "a{2,1}", "[b-a]", "a**"] {
             assert_eq!(patterns(regex), Err(RegexError::Invalid), "{regex}");
         }
-        for regex in
-            ["a+", "[a-z]*", "a{2}", r"\w", "[]", "[^a]", "b^a", "(a$)b", "ä", "a b", "(?i)a", "", "a|"]
-        {
+        for regex in [
+            "(ab)+",
+            "(a|b)*",
+            "a{999}",
+            r"\b",
+            "[]",
+            "[[:alpha:]]",
+            "[ä]",
+            "b^a",
+            "(a$)b",
+            "ä",
+            "a b",
+            "(?i)a",
+            "",
+            "a|",
+        ] {
             assert_eq!(patterns(regex), Err(RegexError::Unsupported), "{regex}");
         }
-        assert_eq!(patterns(r"\d\d\d"), Err(RegexError::TooManyAlternatives));
+        assert_eq!(patterns("(a|b){7}"), Err(RegexError::TooManyAlternatives));
         assert_eq!(patterns(&"a".repeat(REGEX_BYTES_MAX + 1)), Err(RegexError::TooLong));
         assert_eq!(patterns(&"(".repeat(100)), Err(RegexError::Unsupported));
     }

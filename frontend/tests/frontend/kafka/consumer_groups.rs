@@ -123,7 +123,7 @@ async fn a_refused_member_learns_the_reason() {
         (heartbeat("k+/", joined.member_epoch + 1), FENCED),
         (join("other").with_instance_id(Some(text("i"))), UNRELEASED_INSTANCE),
         (join("other").with_server_assignor(Some(text("mine"))), UNSUPPORTED_ASSIGNOR),
-        (join("other").with_subscribed_topic_regex(Some(text("[a-z]+"))), INVALID_REGEX),
+        (join("other").with_subscribed_topic_regex(Some(text("(ab)+"))), INVALID_REGEX),
         (join("other").with_rebalance_timeout_ms(-1), 42),
         (join("other").with_subscribed_topic_regex(None).with_subscribed_topic_names(None), 42),
     ] {
@@ -176,4 +176,15 @@ async fn a_running_group_deletes_the_offsets_of_a_topic_that_it_does_not_read() 
         deleted.iter().map(|topic| (topic.name.as_str(), topic.partitions[0].error_code)).collect();
     assert_eq!(results, [("former", 0), ("a", 86)]);
     assert_eq!(frontend.get("/v1/groups/g").await.ok()["offsets"], 1);
+}
+
+#[tokio::test]
+async fn a_regular_expression_with_classes_also_finds_later_topics() {
+    let frontend = start().await;
+    frontend.create_topic("orders-x", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    let joined = kafka.call(1, &join("m").with_subscribed_topic_regex(Some(text(r"^orders-\d+")))).await;
+    assert_eq!(partitions(&joined), Some(vec![]));
+    frontend.create_topic("orders-2026", 2).await;
+    assert_eq!(partitions(&kafka.call(1, &heartbeat("m", joined.member_epoch)).await), Some(vec![0, 1]));
 }
