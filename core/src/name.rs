@@ -1,7 +1,7 @@
 //! Names chosen by clients: groups, members, producers, idempotency keys, fencing tokens.
 //!
-//! All are ASCII without spaces and have a maximum length, so that they can be used in paths, headers and logs
-//! unescaped.
+//! All have a maximum length and no control characters, so that they can be used in logs unescaped. Except for groups,
+//! they are ASCII without spaces.
 
 mod classes;
 
@@ -84,9 +84,17 @@ macro_rules! name {
 }
 
 name! {
-    /// The name of a consumer group.
-    GroupName, "group name", limits::GROUP_NAME_BYTES_MAX, "characters of A-Z a-z 0-9 . _ : -",
-    |text| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-'))
+    /// The name of a consumer group. It must be percent-encoded in URLs.
+    GroupName, "group name", limits::GROUP_NAME_BYTES_MAX, "bytes of text without control characters",
+    |text| !text.chars().any(char::is_control)
+}
+
+impl GroupName {
+    /// Whether the name has only the characters `A-Z a-z 0-9 . _ : -`. Versions before feature level 12 cannot read
+    /// others.
+    pub fn is_plain(&self) -> bool {
+        self.0.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-'))
+    }
 }
 
 name! {
@@ -190,8 +198,11 @@ mod tests {
 
     #[test]
     fn names_with_invalid_characters_or_length_are_rejected() {
-        assert!("orders.v1:eu_west-1".parse::<GroupName>().is_ok());
-        for wrong in ["", "a b", "a/b", "ä", "a\n"] {
+        assert!("orders.v1:eu_west-1".parse::<GroupName>().unwrap().is_plain());
+        for other in ["a b", "a/b", "ä", "$Default"] {
+            assert!(!other.parse::<GroupName>().unwrap().is_plain(), "{other}");
+        }
+        for wrong in ["", "a\n", "\u{1b}[2J", "\u{9b}", &"ä".repeat(125)] {
             assert!(wrong.parse::<GroupName>().is_err(), "{wrong:?}");
         }
         assert!("arn:aws:sqs:eu:1:q.fifo/{g}~!".parse::<ProducerId>().is_ok());

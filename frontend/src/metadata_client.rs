@@ -7,9 +7,11 @@
 //! This module never decides what an error means for an append; `append::commit` does.
 
 pub(crate) mod feed;
+mod level;
 pub(crate) mod topics;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -47,6 +49,8 @@ pub(crate) struct MetadataClient {
     settings: CallSettings,
     health: Health,
     nodes: Mutex<Nodes>,
+    /// The highest feature level that a check of names has seen.
+    level_seen: AtomicU32,
 }
 
 #[derive(Debug)]
@@ -83,7 +87,7 @@ impl MetadataClient {
         let current = watch::Sender::new(0);
         let nodes =
             Nodes { configured, discovered: BTreeMap::new(), current, leader: None, responsive: None };
-        Ok(Self { network, settings, health, nodes: Mutex::new(nodes) })
+        Ok(Self { network, settings, health, nodes: Mutex::new(nodes), level_seen: AtomicU32::new(0) })
     }
 
     /// The time for a call, including its retries.

@@ -85,6 +85,9 @@ pub(super) async fn append(
         parse_envelope(bytes)?
     };
     records.check_access(&caller)?;
+    if let Some(group) = records.group() {
+        api.client.check_group_name(group).await?;
+    }
     reserve_more(&mut memory, records.extra_memory(), api.settings.append.append_memory_bytes)?;
     let records = AppendRecords::Atomic(Box::new(records));
     let token = caller.token().cloned();

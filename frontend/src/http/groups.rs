@@ -72,7 +72,7 @@ pub(super) async fn join(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<AssignmentResponse>, Failure> {
-    let group = parameters::group(&group)?;
+    let group = group_name(&api, &group).await?;
     let request: JoinGroupRequest = api.document(body, &headers).await?;
     let session_timeout_millis = session_timeout(&request)?;
     check_subscription(&request)?;
@@ -104,7 +104,7 @@ pub(super) async fn heartbeat(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<AssignmentResponse>, Failure> {
-    let group = parameters::group(&group)?;
+    let group = group_name(&api, &group).await?;
     let member = parameters::member(&member)?;
     let HeartbeatRequest { epoch, assignment_epoch } = api.document(body, &headers).await?;
     let command = Heartbeat { group, member: member.clone(), epoch, assignment_epoch, kafka: None };
@@ -127,7 +127,7 @@ pub(super) async fn leave(
     Path((group, member)): Path<(String, String)>,
     uri: Uri,
 ) -> Result<Json<LeftGroupResponse>, Failure> {
-    let group = parameters::group(&group)?;
+    let group = group_name(&api, &group).await?;
     let member = parameters::member(&member)?;
     let LeaveQuery { epoch } = parameters::query(&uri)?;
     let command = LeaveGroup { group, member, epoch, instance: None, returns: false };
@@ -150,7 +150,10 @@ pub(super) async fn list(
     uri: Uri,
 ) -> Result<Json<GroupsResponse>, Failure> {
     let ListQuery { prefix, after, limit, contains, topic } = parameters::query(&uri)?;
-    let after = after.as_deref().map(parameters::group).transpose()?;
+    let after = match after {
+        Some(after) => Some(group_name(&api, &after).await?),
+        None => None,
+    };
     let limit = parameters::limit(limit, PAGE_GROUPS_MAX, PAGE_GROUPS_MAX)?;
     let topic = topic.as_deref().map(parameters::topic).transpose()?;
     if let Some(topic) = &topic {
@@ -213,7 +216,7 @@ pub(super) async fn describe(
     State(api): State<Arc<Api>>,
     Path(group): Path<String>,
 ) -> Result<Json<GroupResponse>, Failure> {
-    let group = parameters::group(&group)?;
+    let group = group_name(&api, &group).await?;
     let mut description = api.client.query(DescribeGroup { group }).await?;
     let classic = description.classic.take();
     let mut response = response(description);
@@ -237,9 +240,16 @@ pub(super) async fn delete(
     State(api): State<Arc<Api>>,
     Path(group): Path<String>,
 ) -> Result<Json<DeletedGroupResponse>, Failure> {
-    let group: GroupName = parameters::group(&group)?;
+    let group = group_name(&api, &group).await?;
     let deleted = api.client.command(DeleteGroup { group }).await.map_err(CommandError::into_problem)?;
     Ok(Json(DeletedGroupResponse { offsets: deleted.offsets }))
+}
+
+/// A name that the metadata nodes can read.
+async fn group_name(api: &Api, text: &str) -> Result<GroupName, Problem> {
+    let group = parameters::group(text)?;
+    api.client.check_group_name(&group).await?;
+    Ok(group)
 }
 
 fn session_timeout(request: &JoinGroupRequest) -> Result<u64, Problem> {

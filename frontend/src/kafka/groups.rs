@@ -12,26 +12,33 @@ pub(super) mod offsets;
 mod response_size;
 mod topic_regex;
 
-use std::collections::BTreeSet;
-
 use carnax_core::access::{Operation, Resource};
+use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
 use carnax_kafka::KafkaError;
 
+use super::error;
+use super::server::{KafkaServer, report};
 use crate::access::Caller;
 
 /// Checks the name of a group and a permission.
-fn check_group(caller: &Caller, operation: Operation, group: &str) -> Result<GroupName, KafkaError> {
+async fn check_group(
+    server: &KafkaServer,
+    caller: &Caller,
+    operation: Operation,
+    group: &str,
+) -> Result<GroupName, KafkaError> {
     let name: GroupName = group.parse().map_err(|_| KafkaError::InvalidGroupId)?;
-    match caller.may(operation, Resource::Group(group)) {
-        true => Ok(name),
-        false => Err(KafkaError::GroupAuthorizationFailed),
+    if !caller.may(operation, Resource::Group(group)) {
+        return Err(KafkaError::GroupAuthorizationFailed);
     }
-}
-
-/// Each name once, in the order of the request.
-fn distinct(mut names: Vec<String>) -> Vec<String> {
-    let mut seen = BTreeSet::new();
-    names.retain(|name| seen.insert(name.clone()));
-    names
+    server.api.client.check_group_name(&name).await.map_err(|problem| {
+        report(server, "group request", &problem);
+        if problem.code == ErrorCode::FeatureLevelTooLow {
+            KafkaError::InvalidGroupId
+        } else {
+            error::group(problem.code)
+        }
+    })?;
+    Ok(name)
 }

@@ -142,7 +142,7 @@ async fn invalid_fields_of_atomic_appends_are_rejected() {
         ("/conditions/0/fencing_token", Some(json!(5)), "malformed"),
         ("/group", Some(json!([])), "malformed"),
         ("/group/group", None, "malformed"),
-        ("/group/group", Some(json!("a b")), "malformed"),
+        ("/group/group", Some(json!("a\nb")), "malformed"),
         ("/group/group", Some(json!("g".repeat(250))), "malformed"),
         ("/group/member", None, "invalid_value"),
         ("/group/member", Some(json!("a b")), "malformed"),

@@ -64,7 +64,7 @@ async fn invalid_fields_of_joins_and_heartbeats_are_rejected() {
     }
     frontend.post(MEMBERS, json!({})).await.problem("invalid_value");
     frontend.post(MEMBERS, json!({"topics": ["t"], "topic": "t"})).await.problem("malformed");
-    frontend.post("/v1/groups/a%20b/members", valid.clone()).await.problem("invalid_value");
+    frontend.post("/v1/groups/a%0Ab/members", valid.clone()).await.problem("invalid_value");
     frontend.post(&format!("/v1/groups/{}/members", "g".repeat(250)), valid).await.problem("invalid_value");
     let valid = json!({"epoch": 1, "assignment_epoch": 1});
     let path = format!("{MEMBERS}/m/heartbeat");
@@ -164,10 +164,10 @@ async fn invalid_resets_and_query_parameters_are_rejected() {
     for (method, path, code) in [
         ("GET", "/v1/groups?limit=0", "invalid_value"),
         ("GET", "/v1/groups?limit=1001", "invalid_value"),
-        ("GET", "/v1/groups?after=a%20b", "invalid_value"),
+        ("GET", "/v1/groups?after=a%0Ab", "invalid_value"),
         ("GET", "/v1/groups?order=name", "invalid_value"),
-        ("GET", "/v1/groups/a%20b", "invalid_value"),
-        ("DELETE", "/v1/groups/a%20b", "invalid_value"),
+        ("GET", "/v1/groups/a%0Ab", "invalid_value"),
+        ("DELETE", "/v1/groups/a%0Ab", "invalid_value"),
         ("PUT", "/v1/groups/g", "method_not_allowed"),
         ("GET", "/v1/groups/g/members", "method_not_allowed"),
         ("GET", "/v1/groups/g/offsets?limit=5001", "invalid_value"),

@@ -213,7 +213,8 @@ impl State {
             }
             Command::ExpireReleases { members } => Ok(self.expire_releases(at, members)),
             Command::CommitOffsets(request) => {
-                self.groups.commit(&self.topics, at, request).map(Reply::OffsetsCommitted)
+                let retention = self.settings.typed.group_retention;
+                self.groups.commit(&self.topics, at, retention, request).map(Reply::OffsetsCommitted)
             }
             Command::DeleteGroup(request) => self.groups.delete(&request.group).map(Reply::GroupDeleted),
             Command::JoinClassicGroup(request) => {

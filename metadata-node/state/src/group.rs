@@ -299,7 +299,7 @@ impl Groups {
     }
 
     fn groups_with_offsets(&self, id: TopicId) -> Vec<GroupName> {
-        let first = "-".parse().expect("the lowest character of group names is a valid name");
+        let first = " ".parse().expect("the lowest character of group names is a valid name");
         let from = self.with_offsets.range((id, first)..);
         from.take_while(|(topic, _)| *topic == id).map(|(_, group)| group.clone()).collect()
     }

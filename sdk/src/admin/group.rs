@@ -50,11 +50,11 @@ impl Admin {
         let mut groups = Vec::new();
         let mut after = String::new();
         loop {
-            let path = format!("/v1/groups?prefix={prefix}{after}");
+            let path = format!("/v1/groups?prefix={}{after}", percent_encoded(prefix));
             let page: GroupsResponse = self.send(&ApiRequest::new(Method::GET, path), true).await?.json()?;
             groups.extend(page.groups);
             match page.next_after {
-                Some(next) => after = format!("&after={next}"),
+                Some(next) => after = format!("&after={}", percent_encoded(next.as_str())),
                 None => return Ok(groups),
             }
         }
@@ -172,5 +172,5 @@ fn topic_queries(topics: &[&str]) -> Result<Vec<String>, RequestError> {
 
 fn group_request(method: Method, group: &str, subpath: &str) -> Result<ApiRequest, RequestError> {
     let group: GroupName = parse(group)?;
-    Ok(ApiRequest::new(method, format!("/v1/groups/{group}{subpath}")))
+    Ok(ApiRequest::new(method, format!("/v1/groups/{}{subpath}", percent_encoded(group.as_str()))))
 }

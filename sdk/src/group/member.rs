@@ -17,7 +17,7 @@ use super::membership::Membership;
 use crate::client::Client;
 use crate::error::RequestError;
 use crate::retry::Operation;
-use crate::transport::ApiRequest;
+use crate::transport::{ApiRequest, percent_encoded};
 
 #[derive(Debug)]
 pub(super) struct Member {
@@ -88,7 +88,7 @@ impl Member {
     }
 
     fn path(&self, subpath: &str) -> String {
-        format!("/v1/groups/{}/{subpath}", self.group)
+        format!("/v1/groups/{}/{subpath}", percent_encoded(self.group.as_str()))
     }
 }
 

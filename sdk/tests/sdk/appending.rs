@@ -161,7 +161,7 @@ async fn invalid_appends_are_not_sent() {
         client.append(),
         client.append().to("a/b", record()),
         client.append().to("t", record()).idempotency_key("a b"),
-        client.append().to("t", record()).commit_offsets("a b", None, []),
+        client.append().to("t", record()).commit_offsets("a\nb", None, []),
         client.append().to("t", record()).fencing_token("t", FIRST, ""),
         client.append().to("t", record()).expect_next_offset("", FIRST, Offset(0)),
         client.append().to("t", Record::new(vec![0; 2 << 20])),

@@ -9,6 +9,7 @@ use carnax_core::http::{AppendCondition, AppendGroupOffsets, AppendPart};
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::metadata::{Condition, ConditionKind, GroupOffset, GroupOffsets, Routing, UnitCommit};
+use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
 use carnax_core::problem::Problem;
@@ -168,6 +169,11 @@ impl AtomicAppend {
             }
             AtomicRecords::Batches(_) => 0,
         }
+    }
+
+    /// The group whose offsets are committed.
+    pub(crate) fn group(&self) -> Option<&GroupName> {
+        self.group.as_ref().map(|offsets| &offsets.group)
     }
 
     /// Checks the caller's permissions for the records, the conditions and the group offsets.

@@ -23,6 +23,7 @@ use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use http::{HeaderMap, Uri};
 
+use super::group_name;
 use crate::access::Caller;
 use crate::http::api::Api;
 use crate::http::parameters;
@@ -58,7 +59,7 @@ pub(in crate::http) async fn fetch(
     caller: Caller,
     uri: Uri,
 ) -> Result<Json<GroupOffsetsResponse>, Failure> {
-    let group = parameters::group(&group)?;
+    let group = group_name(&api, &group).await?;
     let page = api.client.query(parse_query(&uri, group)?).await?;
     let next_after = page.offsets.last().filter(|_| page.more).map(|last| cursor(last.on));
     // Topics that the caller may not describe are omitted, which makes the page shorter.
@@ -89,7 +90,7 @@ pub(in crate::http) async fn commit(
     body: Body,
 ) -> Result<Json<CommitOffsetsResponse>, Failure> {
     let arrived = api.clock.monotonic();
-    let group = parameters::group(&group)?;
+    let group = group_name(&api, &group).await?;
     let CommitOffsetsRequest { member, epoch, number, offsets: entries } =
         api.document(body, &headers).await?;
     let member = with_epoch(member, epoch)?;

@@ -23,6 +23,7 @@ use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use http::HeaderMap;
 
+use super::group_name;
 use super::offsets::send;
 use crate::access::Caller;
 use crate::http::api::Api;
@@ -51,7 +52,7 @@ pub(in crate::http) async fn reset(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<ResetOffsetsResponse>, Failure> {
-    let group = parameters::group(&group)?;
+    let group = group_name(&api, &group).await?;
     let request: ResetOffsetsRequest = api.document(body, &headers).await?;
     if request.partitions.as_ref().is_some_and(Vec::is_empty) {
         return Err(parameters::invalid("partitions is empty: omit it to reset all partitions").into());

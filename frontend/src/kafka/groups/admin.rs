@@ -16,11 +16,11 @@ use carnax_kafka::message::group_admin::{
     DescribedMember, ListGroupsRequest, ListGroupsResponse, ListedGroup,
 };
 
-use super::super::error;
 use super::super::server::{KafkaServer, report};
+use super::super::{error, repeated};
 use super::member_id::sent_id;
 use super::response_size::{NO_ROOM, ResponseSize};
-use super::{check_group, consumer_describe, distinct};
+use super::{check_group, consumer_describe};
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
@@ -33,13 +33,17 @@ const NO_BROKER: i32 = -1;
 pub(in crate::kafka) async fn describe(
     server: &KafkaServer,
     caller: &Caller,
-    request: DescribeGroupsRequest,
+    mut request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut size = ResponseSize::default();
     let mut groups = Vec::new();
-    for group_id in distinct(request.groups) {
-        let allowed =
-            if size.is_full() { Err(NO_ROOM) } else { check_group(caller, Operation::Describe, &group_id) };
+    repeated::remove(&mut request.groups, Clone::clone);
+    for group_id in request.groups {
+        let allowed = if size.is_full() {
+            Err(NO_ROOM)
+        } else {
+            check_group(server, caller, Operation::Describe, &group_id).await
+        };
         let described = match allowed {
             Ok(group) => server.api.client.query(DescribeGroup { group }).await.map_err(|problem| {
                 report(server, "DescribeGroups", &problem);
@@ -199,11 +203,12 @@ pub(in crate::kafka) async fn list(
 pub(in crate::kafka) async fn delete(
     server: &KafkaServer,
     caller: &Caller,
-    request: DeleteGroupsRequest,
+    mut request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let mut results = Vec::new();
-    for name in distinct(request.groups_names) {
-        let error = match check_group(caller, Operation::Group, &name) {
+    repeated::remove(&mut request.groups_names, Clone::clone);
+    for name in request.groups_names {
+        let error = match check_group(server, caller, Operation::Group, &name).await {
             Ok(group) => {
                 let deleted = server.api.client.command(DeleteGroup { group }).await;
                 deleted.map_err(CommandError::into_problem).err().map_or(KafkaError::None, |problem| {

@@ -60,7 +60,7 @@ async fn answer(
     client: Client<'_>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
-    let group = check_group(caller, Operation::Group, &request.group_id)?;
+    let group = check_group(server, caller, Operation::Group, &request.group_id).await?;
     let (epoch, request_id) = (request.member_epoch, request.member_id.clone());
     let member = match request_id.as_str() {
         "" if epoch == ConsumerGroupHeartbeatRequest::JOIN => new_member(client.id, server.random()),
@@ -96,7 +96,7 @@ async fn answer(
             if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
                 return Err(invalid("a joining member needs a list of topics or a regular expression"));
             }
-            let join = join_command(server, caller, client, (group, member.clone()), None, request)?;
+            let join = join_command(server, caller, client, (group, member.clone()), None, request).await?;
             server.api.client.idempotent_command(join).await.map_err(CommandError::into_problem)
         }
         _ => {
@@ -116,7 +116,7 @@ async fn answer(
             } else {
                 let epoch = u32::try_from(known.assignment_epoch).unwrap_or(u32::MAX);
                 let id = (group, member.clone());
-                let join = join_command(server, caller, client, id, Some(epoch), request)?;
+                let join = join_command(server, caller, client, id, Some(epoch), request).await?;
                 server.api.client.idempotent_command(join).await.map_err(CommandError::into_problem)
             }
         }
@@ -148,7 +148,7 @@ fn response(
 }
 
 /// `epoch` is that of a member which changes its subscription.
-fn join_command(
+async fn join_command(
     server: &KafkaServer,
     caller: &Caller,
     client: Client<'_>,
@@ -172,6 +172,10 @@ fn join_command(
     let patterns = patterns.map_err(|error| Refusal {
         error: KafkaError::InvalidRegularExpression,
         message: format!("{error}: {regex}"),
+    })?;
+    server.api.client.check_patterns(&patterns).await.map_err(|problem| match problem.code {
+        ErrorCode::FeatureLevelTooLow => Refusal::new(KafkaError::InvalidRegularExpression, &problem),
+        code => Refusal::new(error_of(code), &problem),
     })?;
     let names = request.subscribed_topic_names.unwrap_or_default();
     let topics: Result<Vec<TopicName>, _> = names.iter().map(|name| name.parse()).collect();

@@ -10,23 +10,24 @@ use carnax_kafka::message::consumer_group::{
     NamedTopicPartitions,
 };
 
-use super::super::error;
 use super::super::server::{KafkaServer, report};
+use super::super::{error, repeated};
+use super::check_group;
 use super::consumer::{RANGE, UNIFORM, indexes};
 use super::member_id::sent_id;
 use super::response_size::{NO_ROOM, ResponseSize};
-use super::{check_group, distinct};
 use crate::access::Caller;
 
 pub(in crate::kafka) async fn describe(
     server: &KafkaServer,
     caller: &Caller,
-    request: ConsumerGroupDescribeRequest,
+    mut request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let mut size = ResponseSize::default();
     let mut groups = Vec::new();
-    for group_id in distinct(request.group_ids) {
-        let described = match check_group(caller, Operation::Describe, &group_id) {
+    repeated::remove(&mut request.group_ids, Clone::clone);
+    for group_id in request.group_ids {
+        let described = match check_group(server, caller, Operation::Describe, &group_id).await {
             Ok(_) if size.is_full() => Err(NO_ROOM),
             Ok(group) => server.api.client.query(DescribeGroup { group }).await.map_err(|problem| {
                 report(server, "ConsumerGroupDescribe", &problem);

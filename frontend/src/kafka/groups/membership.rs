@@ -72,7 +72,7 @@ pub(in crate::kafka) async fn join(
     let needs_id = version >= MEMBER_ID_REQUIRED_VERSION
         && request.member_id.is_empty()
         && request.group_instance_id.is_none();
-    let command = match join_command(server, caller, client, request) {
+    let command = match join_command(server, caller, client, request).await {
         Ok(command) => command,
         Err(error) => return failed(error),
     };
@@ -92,13 +92,13 @@ pub(in crate::kafka) async fn join(
     }
 }
 
-fn join_command(
+async fn join_command(
     server: &KafkaServer,
     caller: &Caller,
     client: Client<'_>,
     request: JoinGroupRequest,
 ) -> Result<JoinClassicGroup, KafkaError> {
-    let group = check_group(caller, Operation::Group, &request.group_id)?;
+    let group = check_group(server, caller, Operation::Group, &request.group_id).await?;
     let timeout = |millis| u64::try_from(millis).unwrap_or(0);
     let session_timeout_millis = timeout(request.session_timeout_ms);
     let allowed = limits::MEMBER_SESSION_MIN..=limits::MEMBER_SESSION_MAX;
@@ -204,10 +204,11 @@ pub(in crate::kafka) async fn sync(
         protocol_name: None,
         assignment: bytes::Bytes::new(),
     };
-    let Member { group, member, generation, instance } = match Member::parse(caller, request.member) {
-        Ok(member) => member,
-        Err(error) => return failed(error),
-    };
+    let Member { group, member, generation, instance } =
+        match Member::parse(server, caller, request.member).await {
+            Ok(member) => member,
+            Err(error) => return failed(error),
+        };
     let mut assignments = Vec::with_capacity(request.assignments.len());
     for assigned in request.assignments {
         match assigned.member_id.parse() {
@@ -245,10 +246,11 @@ pub(in crate::kafka) async fn heartbeat(
     caller: &Caller,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
-    let Member { group, member, generation, instance } = match Member::parse(caller, request.member) {
-        Ok(member) => member,
-        Err(error) => return HeartbeatResponse { error },
-    };
+    let Member { group, member, generation, instance } =
+        match Member::parse(server, caller, request.member).await {
+            Ok(member) => member,
+            Err(error) => return HeartbeatResponse { error },
+        };
     let command = HeartbeatClassicGroup { group, member, instance, generation };
     let error = match server.api.client.idempotent_command(command).await.map_err(CommandError::into_problem)
     {
@@ -268,7 +270,7 @@ pub(in crate::kafka) async fn leave(
     version: i16,
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
-    let group = match check_group(caller, Operation::Group, &request.group_id) {
+    let group = match check_group(server, caller, Operation::Group, &request.group_id).await {
         Ok(group) => group,
         Err(error) => return LeaveGroupResponse { error, members: Vec::new() },
     };
@@ -330,9 +332,13 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn parse(caller: &Caller, member: GroupMember) -> Result<Self, KafkaError> {
+    pub(super) async fn parse(
+        server: &KafkaServer,
+        caller: &Caller,
+        member: GroupMember,
+    ) -> Result<Self, KafkaError> {
         Ok(Self {
-            group: check_group(caller, Operation::Group, &member.group_id)?,
+            group: check_group(server, caller, Operation::Group, &member.group_id).await?,
             member: known_member(&member.member_id)?,
             generation: u32::try_from(member.generation_id).map_err(|_| KafkaError::IllegalGeneration)?,
             instance: instance(member.group_instance_id)?,

@@ -52,11 +52,12 @@ pub(in crate::kafka) async fn commit(
     };
     let is_member = !request.member.member_id.is_empty() || request.member.generation_id >= 0;
     let parsed = match is_member {
-        true => Member::parse(caller, request.member)
+        true => Member::parse(server, caller, request.member)
+            .await
             .map(|member| (member.group, Some((member.member, member.generation)), member.instance)),
-        false => {
-            check_group(caller, Operation::Group, &request.member.group_id).map(|group| (group, None, None))
-        }
+        false => check_group(server, caller, Operation::Group, &request.member.group_id)
+            .await
+            .map(|group| (group, None, None)),
     };
     let (group, member, instance) = match parsed {
         Ok(parsed) => parsed,

@@ -188,3 +188,24 @@ async fn a_regular_expression_with_classes_also_finds_later_topics() {
     frontend.create_topic("orders-2026", 2).await;
     assert_eq!(partitions(&kafka.call(1, &heartbeat("m", joined.member_epoch)).await), Some(vec![0, 1]));
 }
+
+#[tokio::test]
+async fn a_group_name_can_be_any_text() {
+    let frontend = start().await;
+    frontend.create_topic("a", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    let names = [("$Default", "%24Default"), ("my sink", "my%20sink"), ("team/bär@1", "team%2Fb%C3%A4r%401")];
+    for (group, encoded) in names {
+        let id = GroupId(text(group));
+        let joined = kafka.call(1, &join("k+/").with_group_id(id.clone())).await;
+        let committed = kafka.call(9, &commit(joined.member_epoch, 0).with_group_id(id.clone())).await;
+        assert_eq!(committed.topics[0].partitions[0].error_code, 0, "{group}");
+        kafka.call(1, &heartbeat("k+/", -1).with_group_id(id)).await;
+        let described = frontend.get(&format!("/v1/groups/{encoded}")).await.ok();
+        assert_eq!((&described["group"], &described["offsets"]), (&json!(group), &json!(1)));
+    }
+    let readers = frontend.get("/v1/groups?topic=a&limit=1").await.ok();
+    assert_eq!(readers["groups"][0]["group"], "$Default");
+    let refused = kafka.call(1, &join("m").with_group_id(GroupId(text("a\nb")))).await;
+    assert_eq!(refused.error_code, 24);
+}

@@ -1,6 +1,7 @@
 //! The feature level that each command needs.
 
 use carnax_core::metadata::{AlterSettings, ClusterSettings, CommitSegments, JobKind, UnitCommit};
+use carnax_core::name::TopicPattern;
 use carnax_core::topic::TopicConfig;
 
 use super::Command;
@@ -9,6 +10,9 @@ use crate::feature_level::FeatureLevel;
 impl Command {
     /// The lowest level of an entry that may contain this command.
     pub fn level(&self) -> FeatureLevel {
+        if self.has_wider_names() {
+            return FeatureLevel::V0_3;
+        }
         FeatureLevel(match self {
             Self::CommitSegments(request) => commit_level(request),
             Self::OpenSession(_)
@@ -54,6 +58,29 @@ impl Command {
             | Self::TouchToken(_)
             | Self::ReportUsage(_) => 6,
         })
+    }
+
+    /// Whether the command has a group name or a topic pattern that versions before level 12 cannot read. Commands of the
+    /// leader itself name only groups that exist.
+    fn has_wider_names(&self) -> bool {
+        let group = match self {
+            Self::JoinGroup(request) if request.patterns.iter().any(TopicPattern::has_classes) => {
+                return true;
+            }
+            Self::CommitSegments(request) => {
+                let units = request.segments.iter().flat_map(|segment| &segment.units);
+                return units.filter_map(|unit| unit.group.as_ref()).any(|offsets| !offsets.group.is_plain());
+            }
+            Self::JoinGroup(request) => &request.group,
+            Self::ConfirmAssignment(request) => &request.group,
+            Self::LeaveGroup(request) => &request.group,
+            Self::CommitOffsets(request) => &request.group,
+            Self::DeleteGroup(request) => &request.group,
+            Self::JoinClassicGroup(request) => &request.group,
+            Self::AssignClassicGroup(request) => &request.group,
+            _ => return false,
+        };
+        !group.is_plain()
     }
 
     /// Removes optional fields that an entry of this level may not contain. Frontends always send them, since they do

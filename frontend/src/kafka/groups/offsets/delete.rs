@@ -33,7 +33,7 @@ pub(in crate::kafka) async fn delete(
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     let found = async {
-        let group = check_group(caller, Operation::Group, &request.group_id)?;
+        let group = check_group(server, caller, Operation::Group, &request.group_id).await?;
         let described =
             server.api.client.query(DescribeGroup { group: group.clone() }).await.map_err(|problem| {
                 report(server, "OffsetDelete", &problem);

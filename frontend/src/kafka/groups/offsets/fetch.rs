@@ -98,8 +98,9 @@ async fn committed(
     wanted: &Wanted,
     size: &mut ResponseSize,
 ) -> Result<Committed, KafkaError> {
-    let group = check_group(caller, Operation::Describe, group)
-        .or_else(|_| check_group(caller, Operation::Group, group))?;
+    let is_member = caller.may(Operation::Group, Resource::Group(group));
+    let operation = if is_member { Operation::Group } else { Operation::Describe };
+    let group = check_group(server, caller, operation, group).await?;
     let failed = |problem: Problem| {
         report(server, "OffsetFetch", &problem);
         error::group(problem.code)

@@ -251,3 +251,24 @@ fn from_level_12_on_a_kafka_member_subscribes_to_no_topic_or_to_thousands() {
         assert_eq!(code(cluster.join(join("http", &[], &[]))), ErrorCode::InvalidValue);
     }
 }
+
+#[test]
+fn names_that_older_versions_cannot_read_need_level_12() {
+    let group: carnax_core::name::GroupName = "$my sink".parse().unwrap();
+    let offsets = vec![offset_commit(on(topic_id(1), 0), 0)];
+    let commands = [
+        Command::CommitOffsets(CommitOffsets { group: group.clone(), ..commit_request(None, offsets) }),
+        Command::JoinGroup(JoinGroup { group: group.clone(), ..kafka_join("a") }),
+        Command::LeaveGroup(LeaveGroup { group: group.clone(), ..leave_for_restart("a") }),
+        Command::JoinGroup(JoinGroup { patterns: vec!["t[0-9]+".parse().unwrap()], ..kafka_join("a") }),
+    ];
+    let mut cluster = Cluster::new();
+    cluster.create("flights", 1, 1);
+    for command in commands {
+        assert_eq!(command.level(), FeatureLevel::V0_3, "{command:?}");
+        cluster.apply(command).unwrap();
+    }
+    cluster.state = read_snapshot(&snapshot_bytes(&cluster.state)).unwrap();
+    cluster.apply(delete("flights")).unwrap();
+    assert_eq!(answer::describe_group(&cluster.state, &DescribeGroup { group }).unwrap().offsets, 0);
+}
