@@ -39,6 +39,7 @@ fn limits_in_apply_have_their_released_values() {
         limits::INLINE_SEGMENT_BYTES_MAX => 16_384,
         limits::INLINE_SEGMENT_OVERHEAD => 256,
         limits::JOB_LEASE.as_millis() => 60_000,
+        limits::KAFKA_SUBSCRIPTION_TOPICS_MAX => 10_000,
         limits::MEMBERS_MAX => 100_000,
         limits::MEMBER_ID_BYTES_MAX => 128,
         limits::MEMBER_SESSION_MAX.as_millis() => 1_800_000,

@@ -59,7 +59,10 @@ struct Model {
     received: BTreeMap<TopicPartition, u64>,
     /// Whether the process of the static member has stopped.
     is_away: bool,
-    committed: BTreeMap<TopicPartition, u64>,
+    /// The assignment epochs that the server knows; clients learn them later.
+    assignment_epochs: BTreeMap<usize, u64>,
+    /// Each offset with the time of its commit.
+    committed: BTreeMap<TopicPartition, (u64, i64)>,
 }
 
 /// The topic names and patterns of a subscription.
@@ -116,6 +119,7 @@ impl GroupSimulation {
         let mut owners = BTreeMap::new();
         for member in self.members() {
             let number = MEMBERS.iter().position(|name| *name == member.member.as_str()).unwrap();
+            self.model.assignment_epochs.insert(number, member.assignment_epoch);
             for on in partitions_of(&member.assigned).into_iter().chain(partitions_of(&member.releasing)) {
                 assert_eq!(owners.insert(on, number), None, "{on} has two owners");
                 if self.model.owners.get(&on) != Some(&number) {
@@ -234,6 +238,12 @@ impl GroupSimulation {
             rebalance_timeout_millis: Some(1_000),
             ..KafkaJoin::default()
         });
+        let has_nothing = member >= FIRST_KAFKA && epoch.is_none();
+        let is_releasing =
+            |known: &MemberDescription| known.member == member_id(member) && !known.releasing.is_empty();
+        if has_nothing && self.members().iter().any(is_releasing) {
+            self.model.last_active = self.cluster.now;
+        }
         let request = JoinGroup { kafka, ..join(MEMBERS[member], topics, patterns) };
         let outcome = self.apply(Command::JoinGroup(request));
         let Ok(Reply::GroupJoined(assignment)) = outcome else { panic!("{outcome:?}") };
@@ -255,7 +265,6 @@ impl GroupSimulation {
         }
         let client = self.model.clients.get_mut(&member).unwrap();
         assert_eq!(assignment.epoch, client.epoch);
-        let has_nothing = member >= FIRST_KAFKA && epoch.is_none();
         if has_nothing {
             // The client waits only for the response to its last request to join.
             client.replies.clear();
@@ -370,13 +379,7 @@ impl GroupSimulation {
         let expected_reply = expected.map(|ignored| Reply::OffsetsCommitted(OffsetsCommitted { ignored }));
         assert_eq!(outcome, expected_reply, "{step:?}");
         if expected == Ok(false) {
-            self.model.last_active = self.cluster.now;
-            if let Some(offset) = offset {
-                self.model.group_exists = true;
-                self.model.committed.insert(on, offset);
-            } else {
-                self.model.committed.remove(&on);
-            }
+            self.model.commit(member.map(|(member, _)| member), on, offset, self.cluster.now);
             if let (Some((member, _)), Some(_)) = (member, number) {
                 self.model.clients.get_mut(&member).unwrap().number = number;
             }
@@ -388,7 +391,7 @@ impl GroupSimulation {
     fn check_offsets(&self) {
         let page = answer::fetch_offsets(&self.cluster.state, &fetch_request(&[], None, 10_000)).unwrap();
         let committed = page.offsets.iter().filter_map(|row| Some((row.on, row.offset?.0)));
-        assert!(committed.eq(self.model.committed.clone()));
+        assert!(committed.eq(self.model.committed.iter().map(|(on, (offset, _))| (*on, *offset))));
         assert!(page.offsets.is_sorted_by(|a, b| a.on < b.on));
         assert!(page.offsets.iter().all(|row| row.offset.is_some() || row.owner.is_some()));
         let members = self.members();

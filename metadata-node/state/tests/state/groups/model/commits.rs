@@ -3,6 +3,31 @@
 use super::*;
 
 impl Model {
+    /// Applies an accepted offset commit.
+    pub(super) fn commit(
+        &mut self,
+        member: Option<usize>,
+        on: TopicPartition,
+        offset: Option<u64>,
+        now: i64,
+    ) {
+        // Time passes in whole days, so each step of it makes the check for expired offsets due.
+        if member >= Some(FIRST_KAFKA) && now / DAY != self.last_active / DAY {
+            let is_read = |id: TopicId| {
+                let (topic, _) = self.ids.iter().find(|(_, known)| *known == id).unwrap();
+                self.members.values().any(|subscription| includes(*subscription, *topic))
+            };
+            self.committed.retain(|on, (_, at)| now - *at < 7 * DAY || is_read(on.topic));
+        }
+        self.last_active = now;
+        if let Some(offset) = offset {
+            self.group_exists = true;
+            self.committed.insert(on, (offset, now));
+        } else {
+            self.committed.remove(&on);
+        }
+    }
+
     /// Whether an offset commit is ignored, or why it is refused.
     pub(super) fn expected_commit(
         &self,
@@ -43,14 +68,16 @@ impl Model {
         let may_commit = match member {
             Some((FIRST_KAFKA.., _)) if owner.is_none() => true,
             Some((member @ FIRST_KAFKA.., epoch)) => {
+                let is_current = self.assignment_epochs[&member] == u64::from(epoch);
                 owner == Some(member) && self.received[&on] <= u64::from(epoch)
+                    || is_current && owner >= Some(FIRST_KAFKA)
             }
             member => owner == member.map(|(member, _)| member),
         };
         if !may_commit {
             return Err(ErrorCode::NotOwner);
         }
-        let current = self.committed.get(&on).copied();
+        let current = self.committed.get(&on).map(|(offset, _)| *offset);
         let is_met = match from {
             CommittedNow::Any => true,
             CommittedNow::Nothing => current.is_none(),
