@@ -204,8 +204,8 @@ pub const MEMBER_SESSION_DEFAULT: Duration = Duration::from_secs(45);
 pub const MEMBER_SESSION_MAX: Duration = Duration::from_secs(30 * 60);
 /// Longest heartbeat interval; shorter if a third of the session timeout is shorter.
 pub const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(3);
-/// Bytes of the protocols of a classic group member: names and metadata.
-pub const CLASSIC_METADATA_BYTES_MAX: usize = 256 * KIB;
+/// Bytes of the protocols of a classic group member: names and metadata. Before feature level 12, 256 KiB.
+pub const CLASSIC_METADATA_BYTES_MAX: usize = 2 * MIB;
 /// Bytes of the protocols of all members of a classic group, and of their assignments.
 pub const CLASSIC_GROUP_BYTES_MAX: usize = 8 * MIB;
 /// Bytes of protocols and assignments in all classic groups.

@@ -364,6 +364,15 @@ fn a_group_has_members_of_one_kind_at_a_time() {
 }
 
 #[test]
+fn metadata_above_256_kib_needs_level_12() {
+    for (level, bytes, is_accepted) in [(11, 262_143, true), (11, 262_144, false), (12, 262_144, true)] {
+        let mut cluster = Cluster::of_level(carnax_metadata_state::FeatureLevel(level));
+        let request = JoinClassicGroup { protocols: vec![protocol("r", &"x".repeat(bytes))], ..join("a", 1) };
+        assert_eq!(cluster.join_classic(&request).is_ok(), is_accepted, "level {level}, {bytes} bytes");
+    }
+}
+
+#[test]
 fn metadata_and_assignments_are_limited() {
     let mut cluster = cluster();
     let with = |member: &str, bytes: usize| JoinClassicGroup {

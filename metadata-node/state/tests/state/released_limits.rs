@@ -19,6 +19,7 @@ fn limits_in_apply_have_their_released_values() {
     released! {
         limits::ADDRESS_BYTES_MAX => 512,
         limits::BATCH_BYTES_MAX => 8_388_608,
+        limits::CLASSIC_METADATA_BYTES_MAX => 2_097_152,
         limits::CLOCK_AHEAD_MAX.as_millis() => 60_000,
         limits::COMMAND_BYTES_MAX => 20_971_520,
         limits::COMMIT_DEADLINE.as_millis() => 900_000,

@@ -14,6 +14,7 @@ use super::super::check::{at_most, check_client, check_session_timeout, unknown_
 use super::super::{Group, Groups};
 use super::protocol::{at_most_bytes, check_shape};
 use super::{ClassicGroup, JoinProgress};
+use crate::feature_level::FeatureLevel;
 use crate::segment::Moment;
 
 /// Kafka's clients send the timeout as a signed number.
@@ -43,7 +44,7 @@ impl Groups {
         at: Moment,
         request: &JoinClassicGroup,
     ) -> Result<ClassicJoin, Problem> {
-        check_join(request)?;
+        check_join(at.level, request)?;
         let mut group = self.open(&request.group, at.time)?;
         if !group.members.is_empty() {
             let detail = "the group has members that use another protocol for groups";
@@ -154,7 +155,7 @@ impl Groups {
     }
 }
 
-fn check_join(request: &JoinClassicGroup) -> Result<(), Problem> {
+fn check_join(level: FeatureLevel, request: &JoinClassicGroup) -> Result<(), Problem> {
     check_session_timeout(request.session_timeout_millis)?;
     check_client(&request.client)?;
     check_client(&request.host)?;
@@ -165,5 +166,5 @@ fn check_join(request: &JoinClassicGroup) -> Result<(), Problem> {
         );
         return Err(Problem::new(ErrorCode::InvalidValue, detail));
     }
-    check_shape(&request.protocol_type, &request.protocols)
+    check_shape(level, &request.protocol_type, &request.protocols)
 }

@@ -11,6 +11,10 @@ use carnax_core::name::MemberId;
 use carnax_core::problem::Problem;
 
 use super::{ClassicGroup, ClassicMember};
+use crate::feature_level::FeatureLevel;
+
+/// The limit of [`CLASSIC_METADATA_BYTES_MAX`](limits::CLASSIC_METADATA_BYTES_MAX) before feature level 12.
+const FORMER_METADATA_BYTES_MAX: usize = 256 * 1024;
 
 impl ClassicGroup {
     /// Checks that a member can work with the others: they have the same protocol type and a common protocol.
@@ -71,7 +75,11 @@ pub(super) fn bytes(protocols: &[ClassicProtocol]) -> usize {
 }
 
 /// Checks the number and the sizes of protocols.
-pub(super) fn check_shape(protocol_type: &str, protocols: &[ClassicProtocol]) -> Result<(), Problem> {
+pub(super) fn check_shape(
+    level: FeatureLevel,
+    protocol_type: &str,
+    protocols: &[ClassicProtocol],
+) -> Result<(), Problem> {
     let invalid = |detail: String| Err(Problem::new(ErrorCode::InvalidValue, detail));
     let count = protocols.len();
     let max = limits::CLASSIC_PROTOCOLS_MAX;
@@ -83,7 +91,12 @@ pub(super) fn check_shape(protocol_type: &str, protocols: &[ClassicProtocol]) ->
     if let Some(wrong) = names.map(str::len).find(|length| !(1..=max).contains(length)) {
         return invalid(format!("length of a protocol name out of range: {wrong} bytes, allowed 1 to {max}"));
     }
-    at_most_bytes("metadata of the member", bytes(protocols), limits::CLASSIC_METADATA_BYTES_MAX)
+    let max = if level >= FeatureLevel::V0_3 {
+        limits::CLASSIC_METADATA_BYTES_MAX
+    } else {
+        FORMER_METADATA_BYTES_MAX
+    };
+    at_most_bytes("metadata of the member", bytes(protocols), max)
 }
 
 /// # Errors
