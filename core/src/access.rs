@@ -29,7 +29,7 @@ use subtle::ConstantTimeEq;
 use ulid::Ulid;
 
 use crate::limits;
-use crate::name::TopicPattern;
+use crate::name::{TopicPattern, is_plain};
 
 pub use crate::name::TokenId;
 pub use read_url::{InvalidSignature, ReadSignature, ReadUrl};
@@ -187,7 +187,7 @@ pub enum InvalidGrant {
     Text(String),
     /// A name or prefix contains invalid characters or is too long.
     #[error(
-        "invalid name in grant: expected at most {max} characters of A-Z a-z 0-9 . _ : -, empty only as a prefix"
+        "invalid name in grant: expected at most {max} bytes, empty only as a prefix; for topics A-Z a-z 0-9 . _ : -, for groups any text without *, + and control characters"
     )]
     Name {
         /// Maximum length in bytes.
@@ -233,7 +233,13 @@ impl Grant {
                 return Err(InvalidGrant::Mismatch { operation: *operation, resource });
             }
         }
-        [&self.topics, &self.groups].into_iter().flatten().try_for_each(check_names)
+        self.topics.iter().try_for_each(|names| check_names(names, is_plain))?;
+        self.groups.iter().try_for_each(|names| check_names(names, is_group_text))
+    }
+
+    /// Whether the grant names groups in a way that versions before feature level 12 refuse, and later ones accept.
+    pub fn has_wider_names(&self) -> bool {
+        self.groups.as_ref().is_some_and(|names| !is_plain(names.text()) && is_group_text(names.text()))
     }
 
     fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
@@ -305,12 +311,16 @@ const TOPIC_OPERATIONS: &[Operation] =
 const GROUP_OPERATIONS: &[Operation] = &[Operation::Group, Operation::Describe];
 const CLUSTER_OPERATIONS: &[Operation] = &[Operation::Alter, Operation::Describe];
 
-fn check_names(names: &Names) -> Result<(), InvalidGrant> {
+/// The text form of a grant has its own meaning for `*` and `+`.
+fn is_group_text(text: &str) -> bool {
+    !text.chars().any(|c| c.is_control() || matches!(c, '*' | '+'))
+}
+
+fn check_names(names: &Names, is_allowed: fn(&str) -> bool) -> Result<(), InvalidGrant> {
     let max = limits::TOPIC_NAME_BYTES_MAX;
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-');
     let text = names.text();
     let named = matches!(names, Names::Prefix(_)) || !text.is_empty();
-    let fits = named && text.len() <= max && text.bytes().all(allowed);
+    let fits = named && text.len() <= max && is_allowed(text);
     if fits { Ok(()) } else { Err(InvalidGrant::Name { max }) }
 }
 

@@ -93,14 +93,18 @@ impl GroupName {
     /// Whether the name has only the characters `A-Z a-z 0-9 . _ : -`. Versions before feature level 12 cannot read
     /// others.
     pub fn is_plain(&self) -> bool {
-        self.0.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-'))
+        is_plain(&self.0)
     }
+}
+
+pub(crate) fn is_plain(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-'))
 }
 
 name! {
     /// Identifies a member of a group; chosen by the client, unique per running process.
     MemberId, "member id", limits::MEMBER_ID_BYTES_MAX, "characters of A-Z a-z 0-9 . _ : -",
-    |text| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-'))
+    is_plain
 }
 
 name! {

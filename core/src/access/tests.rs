@@ -125,6 +125,19 @@ fn invalid_grants_are_rejected() {
 }
 
 #[test]
+fn a_grant_names_groups_with_any_text() {
+    for (text, is_wider) in
+        [("group:group/a:b", false), ("group:group/$Default", true), ("group:group/team/b ä*", true)]
+    {
+        let grant: Grant = text.parse().unwrap();
+        assert_eq!((grant.to_string().as_str(), grant.has_wider_names()), (text, is_wider));
+    }
+    for wrong in ["a*", "a+b", "a\nb"] {
+        assert!(grant(&[Operation::Group], None, Some(wrong), false).check().is_err(), "{wrong:?}");
+    }
+}
+
+#[test]
 fn the_json_form_of_a_grant_is_strict() {
     let text = r#"{"operations":["read","group"],"topics":{"prefix":"flights"},"groups":{"name":"billing"}}"#;
     let grant: Grant = serde_json::from_str(text).unwrap();

@@ -60,7 +60,7 @@ pub(super) async fn groups(
     Ok(selected)
 }
 
-/// The name of a group, or a pattern. Unlike names of topics, it can contain colons.
+/// The name of a group, or a pattern. Unlike names of topics, it can contain any text.
 #[derive(Debug, Clone)]
 pub(super) struct GroupPattern(String);
 
@@ -76,7 +76,7 @@ impl GroupPattern {
 }
 
 fn literal_prefix(pattern: &str) -> &str {
-    pattern.split(['*', '?']).next().unwrap_or_default()
+    pattern.split(['*', '?', '[']).next().unwrap_or_default()
 }
 
 #[cfg(test)]

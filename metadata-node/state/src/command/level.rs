@@ -1,5 +1,6 @@
 //! The feature level that each command needs.
 
+use carnax_core::access::Grant;
 use carnax_core::metadata::{AlterSettings, ClusterSettings, CommitSegments, JobKind, UnitCommit};
 use carnax_core::name::TopicPattern;
 use carnax_core::topic::TopicConfig;
@@ -71,6 +72,8 @@ impl Command {
                 let units = request.segments.iter().flat_map(|segment| &segment.units);
                 return units.filter_map(|unit| unit.group.as_ref()).any(|offsets| !offsets.group.is_plain());
             }
+            Self::CreateToken(request) => return request.grants.iter().any(Grant::has_wider_names),
+            Self::AlterToken(request) => return request.grants.iter().flatten().any(Grant::has_wider_names),
             Self::JoinGroup(request) => &request.group,
             Self::ConfirmAssignment(request) => &request.group,
             Self::LeaveGroup(request) => &request.group,
