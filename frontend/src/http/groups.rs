@@ -171,6 +171,8 @@ pub(super) async fn list(
     if !shows_lag {
         groups.iter_mut().for_each(|group| group.lag = None);
     }
+    // Only Kafka clients need the type of the former members.
+    groups.iter_mut().filter(|group| group.members == 0).for_each(|group| group.protocol_type = None);
     let next_after = groups.last().filter(|_| more).map(|group| group.group.clone());
     Ok(Json(GroupsResponse { groups, next_after }))
 }

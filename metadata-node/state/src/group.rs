@@ -69,6 +69,9 @@ pub(crate) struct Group {
     pub(crate) members: OrdMap<MemberId, Arc<Member>>,
     /// The classic members, if there are any; then `members` is empty.
     pub(crate) classic: Option<Arc<ClassicGroup>>,
+    /// The protocol type of the classic members that joined last; empty if the group never had members. None after other
+    /// members, and before feature level 12.
+    pub(crate) protocol_type: Option<Arc<str>>,
     /// The owner of each partition: the inverse of the members' `kept` and `releasing`.
     pub(crate) owners: OrdMap<TopicPartition, Owner>,
     pub(crate) offsets: Offsets,
@@ -116,6 +119,7 @@ impl Group {
             last_active: now,
             members: OrdMap::new(),
             classic: None,
+            protocol_type: None,
             owners: OrdMap::new(),
             offsets: Offsets::default(),
         }

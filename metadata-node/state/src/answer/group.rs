@@ -153,12 +153,13 @@ pub fn list_groups(state: &State, request: &ListGroups) -> Result<GroupPage, Pro
         };
         let lag = lag::sum(state, group, topic);
         partitions += lag.partitions;
+        let current = group.classic.as_ref().map(|classic| &classic.protocol_type);
         listed.push(GroupSummary {
             group: name.clone(),
             phase: group.phase(),
             members: group.member_count() as u64,
             offsets: group.offsets.len(),
-            protocol_type: group.classic.as_ref().map(|classic| classic.protocol_type.to_string()),
+            protocol_type: current.or(group.protocol_type.as_ref()).map(ToString::to_string),
             lag: Some(lag.records),
         });
     }

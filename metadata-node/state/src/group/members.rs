@@ -65,6 +65,7 @@ impl Groups {
             let detail = "the group has members that use Kafka's classic protocol for groups";
             return Err(Problem::new(ErrorCode::Conflict, detail));
         }
+        group.protocol_type = None;
         group.choose_assignor(request)?;
         let predecessor = group.predecessor(request)?;
         let before = predecessor.as_ref().map(|(_, before)| Arc::clone(before));

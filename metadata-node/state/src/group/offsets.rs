@@ -203,7 +203,8 @@ impl Groups {
             if offsets.iter().all(|offset| offset.offset.is_none()) {
                 return;
             }
-            self.put(name, Group::new(self.retired_epoch, at.time));
+            let protocol_type = (at.level >= FeatureLevel::V0_3).then(|| "".into());
+            self.put(name, Group { protocol_type, ..Group::new(self.retired_epoch, at.time) });
         }
         // Changed in place: a clone of the group would force each commit to copy the lists that it changes.
         let Some(group) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };

@@ -30,6 +30,7 @@ pub(super) fn check(state: &State) -> Vec<String> {
             partitions_exist,
             targets_are_complete,
             classic_members_are_valid,
+            protocol_type_is_that_of_the_members,
             kafka_members_are_valid,
         );
         broken.extend(violated.into_iter().map(|what| format!("group {name}: {what}")));
@@ -92,6 +93,13 @@ fn assignments_are_stored_once(was: &Group, now: &Group) -> bool {
 fn classic_members_are_valid(group: &Group) -> bool {
     group.classic.as_ref().is_none_or(|classic| {
         group.members.is_empty() && classic.generation == group.epoch && classic.is_valid()
+    })
+}
+
+fn protocol_type_is_that_of_the_members(group: &Group) -> bool {
+    group.protocol_type.as_ref().is_none_or(|last| {
+        group.members.is_empty()
+            && group.classic.as_ref().is_none_or(|classic| classic.protocol_type == *last)
     })
 }
 

@@ -31,6 +31,9 @@ pub(super) struct GroupHead {
     assignor: Assignor,
     epoch: u32,
     last_active: Timestamp,
+    /// Introduced with level 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    protocol_type: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,7 +79,8 @@ pub(super) fn head(groups: &Groups) -> Option<GroupsHead> {
 
 pub(super) fn group_head(name: &GroupName, group: &Group) -> GroupHead {
     let Group { assignor, epoch, last_active, .. } = *group;
-    GroupHead { name: name.clone(), assignor, epoch, last_active }
+    let protocol_type = group.protocol_type.as_deref().map(str::to_owned);
+    GroupHead { name: name.clone(), assignor, epoch, last_active, protocol_type }
 }
 
 pub(super) fn offset_rows(group: &Group) -> impl Iterator<Item = OffsetRow> {
@@ -144,7 +148,7 @@ impl GroupsReader {
     pub(super) fn begin_group(&mut self, state: &mut State, head: GroupHead) -> Checked {
         require(self.begun, "a group before the head of groups")?;
         self.end(state)?;
-        let GroupHead { name, assignor, epoch, last_active } = head;
+        let GroupHead { name, assignor, epoch, last_active, protocol_type } = head;
         let groups = &state.groups;
         require(groups.by_name.len() < limits::GROUPS_MAX, "too many groups")?;
         require(groups.by_name.get_max().is_none_or(|(last, _)| *last < name), "groups out of order")?;
@@ -155,6 +159,7 @@ impl GroupsReader {
             last_active,
             members: OrdMap::new(),
             classic: None,
+            protocol_type: protocol_type.map(Into::into),
             owners: OrdMap::new(),
             offsets: Offsets::default(),
         };

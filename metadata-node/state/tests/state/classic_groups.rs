@@ -18,6 +18,7 @@ use crate::support::{Cluster, code, read_snapshot, snapshot_bytes, topic_id};
 
 mod lag;
 mod model;
+mod protocol_type;
 mod unread;
 
 const GROUP: &str = "readers";

@@ -59,6 +59,9 @@ impl Groups {
             JoinProgress::Joined(generation) => Some(generation),
             JoinProgress::New | JoinProgress::Waiting => None,
         };
+        if at.level >= FeatureLevel::V0_3 {
+            group.protocol_type = Some(Arc::clone(&classic.protocol_type));
+        }
         group.set_classic(classic);
         group.last_active = at.time;
         self.put(&request.group, group);
