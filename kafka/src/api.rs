@@ -54,9 +54,9 @@ apis! {
     /// Describes brokers and topics, and can create topics.
     Metadata = 3, 0..=13, flexible from 9;
     /// Commits the offsets of a group.
-    OffsetCommit = 8, 1..=9, flexible from 8;
+    OffsetCommit = 8, 1..=10, flexible from 8;
     /// Reads the offsets of groups.
-    OffsetFetch = 9, 1..=9, flexible from 6;
+    OffsetFetch = 9, 1..=10, flexible from 6;
     /// Finds the broker for a group.
     FindCoordinator = 10, 0..=6, flexible from 3;
     /// Joins a group.
@@ -68,7 +68,7 @@ apis! {
     /// Distributes the assignments of a group.
     SyncGroup = 14, 0..=5, flexible from 4;
     /// Describes groups.
-    DescribeGroups = 15, 0..=5, flexible from 5;
+    DescribeGroups = 15, 0..=6, flexible from 5;
     /// Lists groups.
     ListGroups = 16, 0..=5, flexible from 3;
     /// Selects a SASL mechanism. librdkafka up to 2.11.0 does not log in unless version 0 is offered.

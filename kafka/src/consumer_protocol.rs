@@ -48,21 +48,37 @@ pub fn decode_assignment(bytes: Bytes) -> Result<Vec<AssignedPartitions>, Decode
     })
 }
 
+/// Writes a subscription.
+pub fn encode_subscription(topics: &[&str]) -> Bytes {
+    encode(topics, |out, topic| put_name(out, topic))
+}
+
 /// Writes an assignment.
 pub fn encode_assignment(assigned: &[AssignedPartitions]) -> Bytes {
-    let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+    encode(assigned, |out, AssignedPartitions { topic, partitions }| {
+        put_name(out, topic);
+        put_count(out, partitions.len());
+        partitions.iter().for_each(|partition| out.put_i32(*partition));
+    })
+}
+
+fn encode<T>(topics: &[T], put_topic: impl Fn(&mut BytesMut, &T)) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(0);
-    out.put_i32(count(assigned.len()));
-    for AssignedPartitions { topic, partitions } in assigned {
-        out.put_i16(i16::try_from(topic.len()).unwrap_or(i16::MAX));
-        out.put_slice(topic.as_bytes());
-        out.put_i32(count(partitions.len()));
-        partitions.iter().for_each(|partition| out.put_i32(*partition));
-    }
+    put_count(&mut out, topics.len());
+    topics.iter().for_each(|topic| put_topic(&mut out, topic));
     // No user data.
     out.put_i32(-1);
     out.freeze()
+}
+
+fn put_count(out: &mut BytesMut, count: usize) {
+    out.put_i32(i32::try_from(count).unwrap_or(i32::MAX));
+}
+
+fn put_name(out: &mut BytesMut, name: &str) {
+    out.put_i16(i16::try_from(name.len()).unwrap_or(i16::MAX));
+    out.put_slice(name.as_bytes());
 }
 
 #[cfg(test)]
@@ -76,6 +92,7 @@ mod tests {
         assert_eq!(bytes, b"\0\0\0\0\0\x01\0\x02ab\0\0\0\x01\0\0\0\x03\xff\xff\xff\xff".as_slice());
         assert_eq!(decode_assignment(bytes), Ok(assigned.to_vec()));
         assert_eq!(decode_assignment(Bytes::new()), Ok(Vec::new()));
+        assert_eq!(encode_subscription(&["ab"]), b"\0\0\0\0\0\x01\0\x02ab\xff\xff\xff\xff".as_slice());
         // Version 3 of a subscription: owned partitions, generation and rack follow.
         let subscription = b"\0\x03\0\0\0\x01\0\x02ab\xff\xff\xff\xff\0\0\0\0\0\0\0\x07\xff\xff".as_slice();
         assert_eq!(decode_subscription(subscription.into()), Ok(vec!["ab".to_owned()]));

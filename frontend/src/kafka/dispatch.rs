@@ -109,7 +109,7 @@ impl Call<'_> {
             }
             ApiKey::SyncGroup => {
                 let request = SyncGroupRequest::decode(body)?;
-                envelope.reply(&membership::sync(server, caller, request, hung_up).await)
+                envelope.reply(&membership::sync(server, caller, version, request, hung_up).await)
             }
             ApiKey::Heartbeat => {
                 let request = HeartbeatRequest::decode(body)?;
@@ -124,16 +124,18 @@ impl Call<'_> {
                 let request = ConsumerGroupHeartbeatRequest::decode(body)?;
                 match server.hand_over.redirect_consumer(&request) {
                     Some(response) => envelope.reply(&response),
-                    None => envelope.reply(&consumer::heartbeat(server, caller, client, request).await),
+                    None => {
+                        envelope.reply(&consumer::heartbeat(server, caller, client, version, request).await)
+                    }
                 }
             }
             ApiKey::OffsetCommit => {
                 let request = OffsetCommitRequest::decode(body)?;
-                envelope.reply(&offsets::commit(server, caller, client, request).await)
+                envelope.reply(&offsets::commit(server, caller, client, version, request).await)
             }
             _ => {
                 let request = OffsetFetchRequest::decode(body)?;
-                envelope.reply(&offsets::fetch(server, caller, request).await)
+                envelope.reply(&offsets::fetch(server, caller, version, request).await)
             }
         })
     }
@@ -143,7 +145,7 @@ impl Call<'_> {
         Ok(match envelope.api {
             ApiKey::DescribeGroups => {
                 let request = DescribeGroupsRequest::decode(body)?;
-                envelope.reply(&admin::describe(server, caller, request).await)
+                envelope.reply(&admin::describe(server, caller, envelope.version, request).await)
             }
             ApiKey::ConsumerGroupDescribe => {
                 let request = ConsumerGroupDescribeRequest::decode(body)?;

@@ -11,6 +11,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_kafka::frame::{self, Request, RequestStart};
 use carnax_kafka::message::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
+use carnax_kafka::message::group_offsets::OFFSET_TOPIC_IDS_VERSION;
 use carnax_kafka::message::produce::ProduceRequest;
 use carnax_kafka::message::sasl::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
@@ -259,6 +260,9 @@ impl Session {
                 // Metadata nodes find topics by id since this level.
                 ApiKey::Produce | ApiKey::Fetch if !cluster.may_have_level(CONSUMER_PROTOCOL) => {
                     TOPIC_IDS_VERSION - 1
+                }
+                ApiKey::OffsetCommit | ApiKey::OffsetFetch if !cluster.may_have_level(CONSUMER_PROTOCOL) => {
+                    OFFSET_TOPIC_IDS_VERSION - 1
                 }
                 _ => api.last_version(),
             },

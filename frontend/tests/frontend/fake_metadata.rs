@@ -1,5 +1,6 @@
 //! A single metadata node for tests: the real state machine behind a real RPC server, without Raft. It fails on demand.
 
+mod classic_groups;
 mod feed;
 mod frontends;
 mod status;
@@ -403,7 +404,7 @@ macro_rules! command {
 fn router(inner: &Arc<Inner>) -> Router {
     let router = frontends::routes(feed::routes(Router::new(), inner), inner);
     let router = topic_routes(router, inner);
-    let router = group_routes(router, inner);
+    let router = classic_groups::routes(group_routes(router, inner), inner);
     let router = job_routes(router, inner);
     let router = token_routes(router, inner);
     let committing = Arc::clone(inner);

@@ -16,6 +16,7 @@ pub struct ConsumerGroupHeartbeatRequest {
     pub member_epoch: i32,
     /// The permanent name of a static member.
     pub instance_id: Option<String>,
+    pub rack_id: Option<String>,
     /// How long the member may take to release partitions; −1 if unchanged.
     pub rebalance_timeout_ms: i32,
     pub subscribed_topic_names: Option<Vec<String>>,
@@ -59,6 +60,7 @@ pub struct ConsumerGroupHeartbeatResponse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerGroupDescribeRequest {
     pub group_ids: Vec<String>,
+    pub include_authorized_operations: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,6 +79,8 @@ pub struct DescribedConsumerGroup {
     pub assignment_epoch: i32,
     pub assignor_name: String,
     pub members: Vec<ConsumerGroupMember>,
+    /// One bit for each operation that the caller may perform.
+    pub authorized_operations: Option<i32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,9 +110,7 @@ pub struct NamedTopicPartitions {
 impl Message for ConsumerGroupHeartbeatRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let (group_id, member_id, member_epoch) = (reader.string()?, reader.string()?, reader.i32()?);
-        let instance_id = reader.nullable_string()?;
-        // The rack.
-        reader.nullable_string()?;
+        let (instance_id, rack_id) = (reader.nullable_string()?, reader.nullable_string()?);
         let topic = |reader: &mut Reader| {
             Ok(TopicIdPartitions { topic_id: reader.uuid()?, partitions: reader.array(Reader::i32)? })
         };
@@ -117,6 +119,7 @@ impl Message for ConsumerGroupHeartbeatRequest {
             member_id,
             member_epoch,
             instance_id,
+            rack_id,
             rebalance_timeout_ms: reader.i32()?,
             subscribed_topic_names: reader.nullable_array(Reader::string)?,
             subscribed_topic_regex: reader.since(1, Reader::nullable_string)?,
@@ -147,9 +150,7 @@ impl Response for ConsumerGroupHeartbeatResponse {
 impl Message for ConsumerGroupDescribeRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let group_ids = reader.array(Reader::string)?;
-        // Whether to include the authorized operations.
-        reader.bool()?;
-        Ok(Self { group_ids })
+        Ok(Self { group_ids, include_authorized_operations: reader.bool()? })
     }
 }
 
@@ -165,7 +166,7 @@ impl Response for ConsumerGroupDescribeResponse {
             writer.i32(group.assignment_epoch);
             writer.string(&group.assignor_name);
             writer.structs(&group.members, member);
-            writer.i32(OPERATIONS_UNKNOWN);
+            writer.i32(group.authorized_operations.unwrap_or(OPERATIONS_UNKNOWN));
         });
     }
 }

@@ -11,6 +11,7 @@ use crate::write::Writer;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribeGroupsRequest {
     pub groups: Vec<String>,
+    pub include_authorized_operations: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +24,7 @@ pub struct DescribeGroupsResponse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedGroup {
     pub error: KafkaError,
+    pub error_message: Option<String>,
     pub group_id: String,
     /// The state, such as `Stable`, `Empty` or `Dead`.
     pub group_state: String,
@@ -31,6 +33,8 @@ pub struct DescribedGroup {
     /// The selected protocol.
     pub protocol_data: String,
     pub members: Vec<DescribedMember>,
+    /// One bit for each operation that the caller may perform.
+    pub authorized_operations: Option<i32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,9 +93,7 @@ pub struct DeleteGroupsResponse {
 impl Message for DescribeGroupsRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let groups = reader.array(Reader::string)?;
-        // Whether to include the authorized operations.
-        reader.since(3, Reader::bool)?;
-        Ok(Self { groups })
+        Ok(Self { groups, include_authorized_operations: reader.since(3, Reader::bool)? })
     }
 }
 
@@ -100,6 +102,7 @@ impl Response for DescribeGroupsResponse {
         writer.since(1, |writer| writer.i32(0));
         writer.structs(&self.groups, |writer, group| {
             writer.i16(group.error.code());
+            writer.since(6, |writer| writer.nullable_string(group.error_message.as_deref()));
             writer.string(&group.group_id);
             writer.string(&group.group_state);
             writer.string(&group.protocol_type);
@@ -112,7 +115,7 @@ impl Response for DescribeGroupsResponse {
                 writer.bytes(&member.member_metadata);
                 writer.bytes(&member.member_assignment);
             });
-            writer.since(3, |writer| writer.i32(OPERATIONS_UNKNOWN));
+            writer.since(3, |writer| writer.i32(group.authorized_operations.unwrap_or(OPERATIONS_UNKNOWN)));
         });
     }
 }

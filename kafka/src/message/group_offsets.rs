@@ -2,9 +2,20 @@
 
 use super::membership::GroupMember;
 use super::{Message, Response};
+use crate::Uuid;
 use crate::error_code::KafkaError;
 use crate::read::{DecodeError, Reader};
 use crate::write::Writer;
+
+/// The first version of OffsetCommit and OffsetFetch that has ids of topics in place of names.
+pub const OFFSET_TOPIC_IDS_VERSION: i16 = 10;
+
+/// A topic by name or by id, depending on the version.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OffsetTopic {
+    Name(String),
+    Id(Uuid),
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetCommitRequest {
@@ -15,7 +26,7 @@ pub struct OffsetCommitRequest {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitTopic {
-    pub name: String,
+    pub topic: OffsetTopic,
     pub partitions: Vec<CommitPartition>,
 }
 
@@ -32,7 +43,7 @@ pub struct CommitPartition {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetCommitResponse {
     /// The topics of the request, with their partitions.
-    pub topics: Vec<(String, Vec<(i32, KafkaError)>)>,
+    pub topics: Vec<(OffsetTopic, Vec<(i32, KafkaError)>)>,
 }
 
 /// Removes committed offsets.
@@ -40,7 +51,7 @@ pub struct OffsetCommitResponse {
 pub struct OffsetDeleteRequest {
     pub group_id: String,
     /// The topics, with their partitions.
-    pub topics: Vec<(String, Vec<i32>)>,
+    pub topics: Vec<(OffsetTopic, Vec<i32>)>,
 }
 
 /// The result for each partition.
@@ -49,7 +60,7 @@ pub struct OffsetDeleteResponse {
     /// An error that concerns the whole request.
     pub error: KafkaError,
     /// The topics of the request, with their partitions.
-    pub topics: Vec<(String, Vec<(i32, KafkaError)>)>,
+    pub topics: Vec<(OffsetTopic, Vec<(i32, KafkaError)>)>,
 }
 
 /// Reads committed offsets.
@@ -64,7 +75,7 @@ pub struct OffsetFetchRequest {
 pub struct OffsetFetchGroup {
     pub group_id: String,
     /// The topics, with their partitions; `None` for all that have an offset.
-    pub topics: Option<Vec<(String, Vec<i32>)>>,
+    pub topics: Option<Vec<(OffsetTopic, Vec<i32>)>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,7 +90,7 @@ pub struct FetchedGroupOffsets {
     /// An error that concerns the whole group.
     pub error: KafkaError,
     /// The topics, with their partitions.
-    pub topics: Vec<(String, Vec<CommittedOffset>)>,
+    pub topics: Vec<(OffsetTopic, Vec<CommittedOffset>)>,
 }
 
 /// The offset of a partition.
@@ -91,6 +102,23 @@ pub struct CommittedOffset {
     /// The text that the client stored with the offset.
     pub metadata: Option<String>,
     pub error: KafkaError,
+}
+
+impl OffsetTopic {
+    fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        if reader.version() >= OFFSET_TOPIC_IDS_VERSION {
+            reader.uuid().map(Self::Id)
+        } else {
+            reader.string().map(Self::Name)
+        }
+    }
+
+    fn write(&self, writer: &mut Writer) {
+        match self {
+            Self::Name(name) => writer.string(name),
+            Self::Id(id) => writer.uuid(id),
+        }
+    }
 }
 
 impl Message for OffsetCommitRequest {
@@ -118,7 +146,7 @@ impl Message for OffsetCommitRequest {
             Ok(CommitPartition { partition_index, committed_offset, committed_metadata })
         };
         let topics = reader.structs(|reader| {
-            Ok(CommitTopic { name: reader.string()?, partitions: reader.structs(partition)? })
+            Ok(CommitTopic { topic: OffsetTopic::read(reader)?, partitions: reader.structs(partition)? })
         })?;
         Ok(Self { member, topics })
     }
@@ -131,9 +159,9 @@ impl Response for OffsetCommitResponse {
     }
 }
 
-fn partition_errors(writer: &mut Writer, topics: &[(String, Vec<(i32, KafkaError)>)]) {
-    writer.structs(topics, |writer, (name, partitions)| {
-        writer.string(name);
+fn partition_errors(writer: &mut Writer, topics: &[(OffsetTopic, Vec<(i32, KafkaError)>)]) {
+    writer.structs(topics, |writer, (topic, partitions)| {
+        topic.write(writer);
         writer.structs(partitions, |writer, (partition, error)| {
             writer.i32(*partition);
             writer.i16(error.code());
@@ -144,7 +172,7 @@ fn partition_errors(writer: &mut Writer, topics: &[(String, Vec<(i32, KafkaError
 impl Message for OffsetDeleteRequest {
     fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
         let group_id = reader.string()?;
-        let topic = |reader: &mut Reader| Ok((reader.string()?, reader.structs(Reader::i32)?));
+        let topic = |reader: &mut Reader| Ok((OffsetTopic::read(reader)?, reader.structs(Reader::i32)?));
         Ok(Self { group_id, topics: reader.structs(topic)? })
     }
 }
@@ -165,7 +193,7 @@ impl Message for OffsetFetchRequest {
             // the last commit of the previous one.
             reader.since(9, Reader::nullable_string)?;
             reader.since(9, Reader::i32)?;
-            let topic = |reader: &mut Reader| Ok((reader.string()?, reader.array(Reader::i32)?));
+            let topic = |reader: &mut Reader| Ok((OffsetTopic::read(reader)?, reader.array(Reader::i32)?));
             Ok(OffsetFetchGroup { group_id, topics: reader.nullable_structs(topic)? })
         };
         let groups = if reader.version() >= 8 { reader.structs(group)? } else { vec![group(reader)?] };
@@ -192,8 +220,12 @@ impl Response for OffsetFetchResponse {
 }
 
 fn group_topics(writer: &mut Writer, group: &FetchedGroupOffsets) {
-    writer.structs(&group.topics, |writer, (name, partitions)| {
-        writer.string(name);
+    // Only version 1 has no place for the error of a group.
+    if group.error != KafkaError::None && writer.version() >= 2 {
+        return writer.empty_array();
+    }
+    writer.structs(&group.topics, |writer, (topic, partitions)| {
+        topic.write(writer);
         writer.structs(partitions, |writer, partition| {
             writer.i32(partition.partition_index);
             writer.i64(partition.committed_offset);

@@ -33,6 +33,7 @@ fn consumer_group_heartbeats() {
             member_id: "m".to_owned(),
             member_epoch: 7,
             instance_id: Some("i".to_owned()),
+            rack_id: Some("r".to_owned()),
             rebalance_timeout_ms: 5,
             subscribed_topic_names: Some(vec!["a".to_owned()]),
             subscribed_topic_regex: (version >= 1).then(|| "^b".to_owned()),
@@ -90,11 +91,12 @@ fn consumer_group_descriptions() {
             assignment_epoch: 8,
             assignor_name: "uniform".to_owned(),
             members: vec![member],
+            authorized_operations: Some(8),
         };
         let response = consumer_group::ConsumerGroupDescribeResponse { groups: vec![group] };
         let decoded: messages::ConsumerGroupDescribeResponse = encode(api, version, &response);
         let group = &decoded.groups[0];
-        assert_eq!((group.group_epoch, group.assignment_epoch), (9, 8));
+        assert_eq!((group.group_epoch, group.assignment_epoch, group.authorized_operations), (9, 8, 8));
         let member = &group.members[0];
         assert_eq!((member.instance_id.clone(), member.member_epoch), (Some(text("i")), 8));
         assert_eq!(member.assignment.topic_partitions[0].partitions, [0]);

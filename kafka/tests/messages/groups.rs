@@ -174,6 +174,10 @@ fn heartbeat_and_leave_messages() {
     }
 }
 
+fn named() -> group_offsets::OffsetTopic {
+    group_offsets::OffsetTopic::Name("a".to_owned())
+}
+
 #[test]
 fn group_offset_messages() {
     let api = ApiKey::OffsetCommit;
@@ -198,7 +202,7 @@ fn group_offset_messages() {
             committed_metadata: Some("note".to_owned()),
         };
         assert_eq!(decoded.topics[0].partitions, [partition]);
-        let topics = vec![("a".to_owned(), vec![(4, KafkaError::IllegalGeneration)])];
+        let topics = vec![(named(), vec![(4, KafkaError::IllegalGeneration)])];
         let response = group_offsets::OffsetCommitResponse { topics };
         let decoded: messages::OffsetCommitResponse = encode(api, version, &response);
         let partition = &decoded.topics[0].partitions[0];
@@ -221,7 +225,7 @@ fn group_offset_messages() {
             messages::OffsetFetchRequest::default().with_group_id(group_id()).with_topics(Some(vec![topic]))
         };
         let decoded: group_offsets::OffsetFetchRequest = decode(api, version, &request);
-        assert_eq!(decoded.groups[0].topics, Some(vec![("a".to_owned(), vec![4])]));
+        assert_eq!(decoded.groups[0].topics, Some(vec![(named(), vec![4])]));
         let offset = group_offsets::CommittedOffset {
             partition_index: 4,
             committed_offset: 41,
@@ -231,7 +235,7 @@ fn group_offset_messages() {
         let group = group_offsets::FetchedGroupOffsets {
             group_id: "g".to_owned(),
             error: KafkaError::None,
-            topics: vec![("a".to_owned(), vec![offset])],
+            topics: vec![(named(), vec![offset])],
         };
         let response = group_offsets::OffsetFetchResponse { groups: vec![group] };
         let decoded: messages::OffsetFetchResponse = encode(api, version, &response);
@@ -254,9 +258,9 @@ fn offset_delete_messages() {
         let request =
             messages::OffsetDeleteRequest::default().with_group_id(group_id()).with_topics(vec![topic]);
         let decoded: group_offsets::OffsetDeleteRequest = decode(api, version, &request);
-        let wanted = vec![("a".to_owned(), vec![4])];
+        let wanted = vec![(named(), vec![4])];
         assert_eq!(decoded, group_offsets::OffsetDeleteRequest { group_id: "g".to_owned(), topics: wanted });
-        let topics = vec![("a".to_owned(), vec![(4, KafkaError::GroupSubscribedToTopic)])];
+        let topics = vec![(named(), vec![(4, KafkaError::GroupSubscribedToTopic)])];
         let response = group_offsets::OffsetDeleteResponse { error: KafkaError::GroupIdNotFound, topics };
         let decoded: messages::OffsetDeleteResponse = encode(api, version, &response);
         let partition = &decoded.topics[0].partitions[0];
@@ -281,14 +285,17 @@ fn group_admin_messages() {
         };
         let group = group_admin::DescribedGroup {
             error: KafkaError::None,
+            error_message: Some("why".to_owned()),
             group_id: "g".to_owned(),
             group_state: "Stable".to_owned(),
             protocol_type: "consumer".to_owned(),
             protocol_data: "range".to_owned(),
             members: vec![member],
+            authorized_operations: None,
         };
         let response = group_admin::DescribeGroupsResponse { groups: vec![group] };
         let decoded: messages::DescribeGroupsResponse = encode(api, version, &response);
+        assert_eq!(decoded.groups[0].error_message, (version >= 6).then(|| text("why")));
         assert_eq!(decoded.groups[0].members[0].member_assignment, b"all".as_slice());
     }
     let api = ApiKey::ListGroups;

@@ -4,61 +4,57 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use carnax_core::access::{Operation, Resource};
-use carnax_core::error_code::ErrorCode;
 use carnax_core::metadata::{
-    ClassicMemberDescription, ClassicPhase, DeleteGroup, DescribeGroup, GroupDescription, GroupPhase,
-    ListGroups, MemberDescription,
+    ClassicMemberDescription, ClassicPhase, DeleteGroup, GroupPhase, GroupSummary, ListGroups,
+    MemberDescription,
 };
 use carnax_kafka::KafkaError;
-use carnax_kafka::consumer_protocol::{AssignedPartitions, CONSUMER, encode_assignment};
+use carnax_kafka::consumer_protocol::{AssignedPartitions, CONSUMER, encode_assignment, encode_subscription};
 use carnax_kafka::message::group_admin::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup,
     DescribedMember, ListGroupsRequest, ListGroupsResponse, ListedGroup,
 };
 
-use super::super::server::{KafkaServer, report};
-use super::super::{error, repeated};
-use super::member_id::sent_id;
-use super::response_size::{NO_ROOM, ResponseSize};
-use super::{check_group, consumer_describe};
+use super::super::repeated;
+use super::super::server::KafkaServer;
+use super::consumer::{assignor_name, indexes};
+use super::described::{self, Described};
+use super::member_id::{sent_id, sent_instance};
+use super::response_size::ResponseSize;
+use super::{consumer_describe, description, failure, possible_group};
 use crate::access::Caller;
-use crate::metadata_client::CommandError;
 
 /// Groups per page of a listing.
 const PAGE_GROUPS: u32 = 1_000;
 const CLASSIC: &str = "classic";
 /// In place of a node id: each key has its own broker.
 const NO_BROKER: i32 = -1;
+/// The first version of DescribeGroups in which a missing group is an error.
+const NOT_FOUND_VERSION: i16 = 6;
 
+/// Unlike Kafka, it also describes groups without classic members, so that older tools show them.
 pub(in crate::kafka) async fn describe(
     server: &KafkaServer,
     caller: &Caller,
+    version: i16,
     mut request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut size = ResponseSize::default();
     let mut groups = Vec::new();
     repeated::remove(&mut request.groups, Clone::clone);
     for group_id in request.groups {
-        let allowed = if size.is_full() {
-            Err(NO_ROOM)
-        } else {
-            check_group(server, caller, Operation::Describe, &group_id).await
+        let mut group = match described::find(server, caller, &group_id, size).await {
+            Ok(Some(found)) => describe_group(group_id, found),
+            Ok(None) if version >= NOT_FOUND_VERSION => DescribedGroup {
+                error_message: Some(described::not_found(&group_id)),
+                ..without_members(group_id, KafkaError::GroupIdNotFound, "Dead")
+            },
+            Ok(None) => without_members(group_id, KafkaError::None, "Dead"),
+            Err(error) => without_members(group_id, error, ""),
         };
-        let described = match allowed {
-            Ok(group) => server.api.client.query(DescribeGroup { group }).await.map_err(|problem| {
-                report(server, "DescribeGroups", &problem);
-                problem.code
-            }),
-            Err(error) => {
-                groups.push(without_members(group_id, error, ""));
-                continue;
-            }
-        };
-        let group = match described {
-            Ok(group) => describe_group(group_id, group),
-            Err(ErrorCode::GroupNotFound) => without_members(group_id, KafkaError::None, "Dead"),
-            Err(code) => without_members(group_id, error::group(code), ""),
-        };
+        if request.include_authorized_operations && group.error == KafkaError::None {
+            group.authorized_operations = Some(described::operations(caller, &group.group_id));
+        }
         for member in &group.members {
             let texts = [&member.member_id, &member.client_id, &member.client_host];
             texts.into_iter().chain(&member.group_instance_id).for_each(|text| size.add(text.len()));
@@ -72,40 +68,38 @@ pub(in crate::kafka) async fn describe(
 fn without_members(group_id: String, error: KafkaError, state: &str) -> DescribedGroup {
     DescribedGroup {
         error,
+        error_message: None,
         group_id,
         group_state: state.to_owned(),
         protocol_type: String::new(),
         protocol_data: String::new(),
         members: Vec::new(),
+        authorized_operations: None,
     }
 }
 
-fn describe_group(group_id: String, group: GroupDescription) -> DescribedGroup {
-    let Some(classic) = group.classic else {
-        let assignor = serde_json::to_value(group.assignor).ok();
-        return DescribedGroup {
-            error: KafkaError::None,
-            group_id,
-            group_state: state(group.phase).to_owned(),
-            protocol_type: CONSUMER.to_owned(),
-            protocol_data: assignor
-                .and_then(|assignor| assignor.as_str().map(str::to_owned))
-                .unwrap_or_default(),
-            members: group.members.into_iter().map(member).collect(),
-        };
-    };
-    let group_state = match classic.phase {
+fn describe_group(group_id: String, Described { group, protocol_type }: Described) -> DescribedGroup {
+    let mut described = without_members(group_id, KafkaError::None, state(group.phase));
+    described.protocol_type = protocol_type.unwrap_or_else(|| CONSUMER.to_owned());
+    if let Some(classic) = group.classic {
+        // During a rebalance, the protocol and its metadata are about to change.
+        let is_stable = classic.phase == ClassicPhase::Stable;
+        classic_state(classic.phase).clone_into(&mut described.group_state);
+        described.protocol_data = classic.protocol.filter(|_| is_stable).unwrap_or_default();
+        described.members =
+            classic.members.into_iter().map(|member| classic_member(member, is_stable)).collect();
+    } else if !group.members.is_empty() {
+        assignor_name(group.assignor).clone_into(&mut described.protocol_data);
+        described.members = group.members.into_iter().map(member).collect();
+    }
+    described
+}
+
+fn classic_state(phase: ClassicPhase) -> &'static str {
+    match phase {
         ClassicPhase::Joining => "PreparingRebalance",
         ClassicPhase::Assigning => "CompletingRebalance",
         ClassicPhase::Stable => "Stable",
-    };
-    DescribedGroup {
-        error: KafkaError::None,
-        group_id,
-        group_state: group_state.to_owned(),
-        protocol_type: classic.protocol_type,
-        protocol_data: classic.protocol.unwrap_or_default(),
-        members: classic.members.into_iter().map(classic_member).collect(),
     }
 }
 
@@ -120,30 +114,27 @@ fn state(phase: GroupPhase) -> &'static str {
 fn member(member: MemberDescription) -> DescribedMember {
     let assigned = member.assigned.into_iter().map(|assigned| AssignedPartitions {
         topic: assigned.topic.to_string(),
-        partitions: assigned
-            .partitions
-            .iter()
-            .filter_map(|partition| i32::try_from(partition.0).ok())
-            .collect(),
+        partitions: indexes(&assigned.partitions),
     });
+    let topics: Vec<&str> = member.topics.iter().map(|topic| topic.as_str()).collect();
     let kafka = member.kafka;
     DescribedMember {
         member_id: sent_id(&member.member),
-        group_instance_id: kafka.as_ref().and_then(|kafka| kafka.instance.as_ref()).map(ToString::to_string),
+        group_instance_id: kafka.as_ref().and_then(|kafka| kafka.instance.as_ref()).map(sent_instance),
         client_id: member.client,
-        client_host: kafka.map_or_else(String::new, |kafka| kafka.host),
-        member_metadata: Bytes::new(),
+        client_host: kafka.map_or_else(String::new, |kafka| described::host(&kafka.host)),
+        member_metadata: encode_subscription(&topics),
         member_assignment: encode_assignment(&assigned.collect::<Vec<_>>()),
     }
 }
 
-fn classic_member(member: ClassicMemberDescription) -> DescribedMember {
+fn classic_member(member: ClassicMemberDescription, is_stable: bool) -> DescribedMember {
     DescribedMember {
         member_id: member.member.to_string(),
-        group_instance_id: member.instance.map(|instance| instance.to_string()),
+        group_instance_id: member.instance.as_ref().map(sent_instance),
         client_id: member.client,
-        client_host: member.host,
-        member_metadata: member.metadata,
+        client_host: described::host(&member.host),
+        member_metadata: if is_stable { member.metadata } else { Bytes::new() },
         member_assignment: member.assignment,
     }
 }
@@ -153,8 +144,19 @@ pub(in crate::kafka) async fn list(
     caller: &Caller,
     request: &ListGroupsRequest,
 ) -> ListGroupsResponse {
+    match wanted_groups(server, caller, request).await {
+        Ok(groups) => ListGroupsResponse { error: KafkaError::None, groups },
+        Err(error) => ListGroupsResponse { error, groups: Vec::new() },
+    }
+}
+
+async fn wanted_groups(
+    server: &KafkaServer,
+    caller: &Caller,
+    request: &ListGroupsRequest,
+) -> Result<Vec<ListedGroup>, KafkaError> {
     let [states, types]: [BTreeSet<String>; 2] = [&request.states_filter, &request.types_filter]
-        .map(|filter| filter.iter().map(|wanted| wanted.to_ascii_lowercase()).collect());
+        .map(|filter| filter.iter().map(|wanted| wanted.trim().to_ascii_lowercase()).collect());
     let is_wanted = |filter: &BTreeSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
@@ -165,39 +167,41 @@ pub(in crate::kafka) async fn list(
     let mut query = ListGroups { prefix: String::new(), after: None, limit: PAGE_GROUPS, topic: None };
     let mut groups = Vec::new();
     loop {
-        let page = match server.api.client.query(query.clone()).await {
-            Ok(page) => page,
-            Err(problem) => {
-                report(server, "ListGroups", &problem);
-                return ListGroupsResponse { error: error::group(problem.code), groups: Vec::new() };
-            }
-        };
+        let page = server.api.client.query(query.clone()).await;
+        let page = page.map_err(|problem| failure(server, "ListGroups", &problem))?;
         query.after = page.groups.last().map(|group| group.group.clone());
-        let visible = page
-            .groups
-            .into_iter()
-            .filter(|group| is_listed_here(group.group.as_str()))
-            .filter(|group| caller.may(Operation::Describe, Resource::Group(group.group.as_str())));
-        let listed = visible.map(|group| {
-            let is_native = group.protocol_type.is_none() && group.phase != GroupPhase::Empty;
-            let group_state =
-                if is_native { consumer_describe::state(group.phase) } else { state(group.phase) };
-            ListedGroup {
-                group_id: group.group.to_string(),
-                protocol_type: group.protocol_type.unwrap_or_else(|| CONSUMER.to_owned()),
-                group_state: group_state.to_owned(),
-                group_type: if is_native { CONSUMER } else { CLASSIC }.to_owned(),
+        for group in page.groups {
+            let name = group.group.as_str();
+            if !is_listed_here(name) || !caller.may(Operation::Describe, Resource::Group(name)) {
+                continue;
             }
-        });
-        groups.extend(
-            listed.filter(|group| {
-                is_wanted(&states, &group.group_state) && is_wanted(&types, &group.group_type)
-            }),
-        );
+            let group = listed(server, group).await?;
+            if is_wanted(&states, &group.group_state) && is_wanted(&types, &group.group_type) {
+                groups.push(group);
+            }
+        }
         if !page.more {
-            return ListGroupsResponse { error: KafkaError::None, groups };
+            return Ok(groups);
         }
     }
+}
+
+async fn listed(server: &KafkaServer, group: GroupSummary) -> Result<ListedGroup, KafkaError> {
+    let (group_type, group_state) = match (&group.protocol_type, group.phase) {
+        (None, phase) => (CONSUMER, consumer_describe::state(phase)),
+        (Some(_), GroupPhase::Rebalancing) => {
+            // Only a description tells the two phases of a rebalance apart.
+            let classic = description(server, &group.group).await?.and_then(|group| group.classic);
+            (CLASSIC, classic.map_or(state(GroupPhase::Empty), |classic| classic_state(classic.phase)))
+        }
+        (Some(_), phase) => (CLASSIC, state(phase)),
+    };
+    Ok(ListedGroup {
+        group_id: group.group.to_string(),
+        protocol_type: group.protocol_type.unwrap_or_else(|| CONSUMER.to_owned()),
+        group_state: group_state.to_owned(),
+        group_type: group_type.to_owned(),
+    })
 }
 
 pub(in crate::kafka) async fn delete(
@@ -208,14 +212,12 @@ pub(in crate::kafka) async fn delete(
     let mut results = Vec::new();
     repeated::remove(&mut request.groups_names, Clone::clone);
     for name in request.groups_names {
-        let error = match check_group(server, caller, Operation::Group, &name).await {
-            Ok(group) => {
-                let deleted = server.api.client.command(DeleteGroup { group }).await;
-                deleted.map_err(CommandError::into_problem).err().map_or(KafkaError::None, |problem| {
-                    report(server, "DeleteGroups", &problem);
-                    error::group(problem.code)
-                })
-            }
+        let error = match possible_group(server, caller, Operation::Group, &name).await {
+            Ok(Some(group)) => match server.api.client.command(DeleteGroup { group }).await {
+                Ok(_) => KafkaError::None,
+                Err(error) => failure(server, "DeleteGroups", &error.into_problem()),
+            },
+            Ok(None) => KafkaError::GroupIdNotFound,
             Err(error) => error,
         };
         results.push((name, error));

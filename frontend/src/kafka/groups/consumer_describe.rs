@@ -1,21 +1,21 @@
 //! ConsumerGroupDescribe: groups whose assignments the metadata nodes compute.
 
-use carnax_core::access::Operation;
-use carnax_core::metadata::{
-    AssignedTopic, Assignor, DescribeGroup, GroupDescription, GroupPhase, MemberDescription,
-};
+use carnax_core::access::{Operation, Resource};
+use carnax_core::metadata::{AssignedTopic, GroupDescription, GroupPhase, MemberDescription};
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::consumer_group::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupMember, DescribedConsumerGroup,
-    NamedTopicPartitions,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupMember, DescribedConsumerGroup, NamedTopicPartitions,
 };
 
-use super::super::server::{KafkaServer, report};
-use super::super::{error, repeated};
-use super::check_group;
-use super::consumer::{RANGE, UNIFORM, indexes};
-use super::member_id::sent_id;
-use super::response_size::{NO_ROOM, ResponseSize};
+use super::super::error::Refusal;
+use super::super::repeated;
+use super::super::server::KafkaServer;
+use super::consumer::{assignor_name, indexes};
+use super::described::{self, Described};
+use super::member_id::{sent_id, sent_instance};
+use super::response_size::ResponseSize;
+use super::topic_regex;
 use crate::access::Caller;
 
 pub(in crate::kafka) async fn describe(
@@ -27,24 +27,45 @@ pub(in crate::kafka) async fn describe(
     let mut groups = Vec::new();
     repeated::remove(&mut request.group_ids, Clone::clone);
     for group_id in request.group_ids {
-        let described = match check_group(server, caller, Operation::Describe, &group_id).await {
-            Ok(_) if size.is_full() => Err(NO_ROOM),
-            Ok(group) => server.api.client.query(DescribeGroup { group }).await.map_err(|problem| {
-                report(server, "ConsumerGroupDescribe", &problem);
-                error::group(problem.code)
-            }),
-            Err(error) => Err(error),
-        };
-        let group = match described {
-            Ok(group) if !group.members.is_empty() => describe_group(group_id, group),
-            // For groups without such members, clients send DescribeGroups after this error.
-            Ok(_) => without_members(group_id, KafkaError::GroupIdNotFound),
-            Err(error) => without_members(group_id, error),
+        let group = match find(server, caller, &group_id, size).await {
+            Ok(group) => {
+                let operations =
+                    request.include_authorized_operations.then(|| described::operations(caller, &group_id));
+                describe_group(group_id, group, operations)
+            }
+            Err(refusal) => refused(group_id, refusal),
         };
         group.members.iter().for_each(|member| count(member, &mut size));
         groups.push(group);
     }
     ConsumerGroupDescribeResponse { groups }
+}
+
+async fn find(
+    server: &KafkaServer,
+    caller: &Caller,
+    group_id: &str,
+    size: ResponseSize,
+) -> Result<GroupDescription, Refusal> {
+    let group = match described::find(server, caller, group_id, size).await? {
+        Some(Described { group, protocol_type: None }) => group,
+        // After this error, clients send DescribeGroups.
+        Some(_) => {
+            let message = format!("group {group_id} is a classic group");
+            return Err(Refusal { error: KafkaError::GroupIdNotFound, message });
+        }
+        None if group_id.is_empty() => return Err(KafkaError::InvalidGroupId.into()),
+        None => return Err(Refusal::new(KafkaError::GroupIdNotFound, &described::not_found(group_id))),
+    };
+    let is_visible = |member: &MemberDescription| {
+        let mut topics = member.assigned.iter().chain(&member.releasing).chain(&member.awaiting);
+        topics.all(|topic| caller.may(Operation::Describe, Resource::Topic(topic.topic.as_str())))
+    };
+    if !group.members.iter().all(is_visible) {
+        let message = "the group reads topics that the token may not describe";
+        return Err(Refusal::new(KafkaError::TopicAuthorizationFailed, message));
+    }
+    Ok(group)
 }
 
 fn count(member: &ConsumerGroupMember, size: &mut ResponseSize) {
@@ -58,20 +79,25 @@ fn count(member: &ConsumerGroupMember, size: &mut ResponseSize) {
     }
 }
 
-fn without_members(group_id: String, error: KafkaError) -> DescribedConsumerGroup {
+fn refused(group_id: String, Refusal { error, message }: Refusal) -> DescribedConsumerGroup {
     DescribedConsumerGroup {
         error,
-        error_message: None,
+        error_message: (!message.is_empty()).then_some(message),
         group_id,
         group_state: String::new(),
         group_epoch: 0,
         assignment_epoch: 0,
         assignor_name: String::new(),
         members: Vec::new(),
+        authorized_operations: None,
     }
 }
 
-fn describe_group(group_id: String, group: GroupDescription) -> DescribedConsumerGroup {
+fn describe_group(
+    group_id: String,
+    group: GroupDescription,
+    authorized_operations: Option<i32>,
+) -> DescribedConsumerGroup {
     let epoch = i32::try_from(group.epoch).unwrap_or(i32::MAX);
     DescribedConsumerGroup {
         error: KafkaError::None,
@@ -80,12 +106,9 @@ fn describe_group(group_id: String, group: GroupDescription) -> DescribedConsume
         group_state: state(group.phase).to_owned(),
         group_epoch: epoch,
         assignment_epoch: epoch,
-        assignor_name: match group.assignor {
-            Assignor::Sticky => UNIFORM,
-            Assignor::Range => RANGE,
-        }
-        .to_owned(),
+        assignor_name: assignor_name(group.assignor).to_owned(),
         members: group.members.into_iter().map(member).collect(),
+        authorized_operations,
     }
 }
 
@@ -100,17 +123,21 @@ pub(super) fn state(phase: GroupPhase) -> &'static str {
 
 fn member(member: MemberDescription) -> ConsumerGroupMember {
     let kafka = member.kafka.as_ref();
-    let patterns: Vec<&str> = member.patterns.iter().map(|pattern| pattern.as_str()).collect();
+    let member_epoch = if kafka.is_some_and(|kafka| kafka.is_away) {
+        ConsumerGroupHeartbeatRequest::LEAVE_FOR_RESTART
+    } else {
+        i32::try_from(member.assignment_epoch).unwrap_or(i32::MAX)
+    };
     let owned = [&member.assigned[..], &member.releasing].concat();
     let target = [&member.assigned[..], &member.awaiting].concat();
     ConsumerGroupMember {
         member_id: sent_id(&member.member),
-        instance_id: kafka.and_then(|kafka| kafka.instance.as_ref()).map(ToString::to_string),
-        member_epoch: i32::try_from(member.assignment_epoch).unwrap_or(i32::MAX),
+        instance_id: kafka.and_then(|kafka| kafka.instance.as_ref()).map(sent_instance),
+        member_epoch,
         client_id: member.client,
-        client_host: kafka.map_or_else(String::new, |kafka| kafka.host.clone()),
+        client_host: kafka.map_or_else(String::new, |kafka| described::host(&kafka.host)),
         subscribed_topic_names: member.topics.iter().map(ToString::to_string).collect(),
-        subscribed_topic_regex: (!patterns.is_empty()).then(|| patterns.join("|")),
+        subscribed_topic_regex: Some(topic_regex::regex(&member.patterns)),
         assignment: partitions(owned),
         target_assignment: partitions(target),
     }

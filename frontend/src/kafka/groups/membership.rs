@@ -10,8 +10,7 @@ use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::metadata::{
-    ClassicGeneration, ClassicProtocol, DescribeGroup, HeartbeatClassicGroup, JoinClassicGroup, LeaveGroup,
-    SyncClassicGroup,
+    ClassicGeneration, ClassicProtocol, HeartbeatClassicGroup, JoinClassicGroup, LeaveGroup, SyncClassicGroup,
 };
 use carnax_core::name::{GroupName, InstanceId, MemberId};
 use carnax_core::problem::Problem;
@@ -24,11 +23,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::error;
 use super::super::incoming::Incoming;
-use super::super::server::{KafkaServer, report};
-use super::check_group;
+use super::super::server::KafkaServer;
 use super::last_commits::LastCommits;
-use super::member_id::{known_member, new_member};
+use super::member_id::{instance, known_member, new_member, sent_instance};
 use super::offered_members::OfferedMembers;
+use super::{check_group, description, failure};
 use crate::access::Caller;
 use crate::metadata_client::CommandError;
 
@@ -36,6 +35,11 @@ use crate::metadata_client::CommandError;
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 /// The first version of JoinGroup in which a client can be told to join again with the member id in the response.
 const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
+
+/// The first version of SyncGroup that names the protocol.
+const SYNC_PROTOCOL_VERSION: i16 = 5;
+/// In place of a negative generation or epoch. No group has it, and an unknown member still gets the error for that.
+pub(super) const NO_GENERATION: u32 = u32::MAX;
 
 /// A client, for the description of its group, and what its connection remembers.
 #[derive(Debug, Clone, Copy)]
@@ -47,6 +51,14 @@ pub(in crate::kafka) struct Client<'a> {
     pub(in crate::kafka) incoming: &'a Incoming,
     pub(in crate::kafka) offered_members: &'a OfferedMembers,
     pub(in crate::kafka) last_commits: &'a LastCommits,
+}
+
+impl Client<'_> {
+    /// As much of the client id as a member has room for.
+    pub(super) fn stored_id(&self) -> String {
+        let fits = |(start, c): &(usize, char)| start + c.len_utf8() <= limits::ADDRESS_BYTES_MAX;
+        self.id.char_indices().take_while(fits).map(|(_, c)| c).collect()
+    }
 }
 
 pub(in crate::kafka) async fn join(
@@ -85,10 +97,7 @@ pub(in crate::kafka) async fn join(
         Ok(Some(generation)) => joined(generation, &command.member, protocol_type, version),
         // The client has closed the connection and does not receive the response.
         Ok(None) => failed(KafkaError::CoordinatorNotAvailable),
-        Err(problem) => {
-            report(server, "JoinGroup", &problem);
-            failed(error::group(problem.code))
-        }
+        Err(problem) => failed(failure(server, "JoinGroup", &problem)),
     }
 }
 
@@ -105,8 +114,12 @@ async fn join_command(
     if !allowed.contains(&Duration::from_millis(session_timeout_millis)) {
         return Err(KafkaError::InvalidSessionTimeout);
     }
+    if request.protocol_type.is_empty() || request.protocols.is_empty() {
+        return Err(KafkaError::InconsistentGroupProtocol);
+    }
     // The state machine refuses these too, but only after all nodes have stored the request.
-    let metadata_bytes: usize = request.protocols.iter().map(|protocol| protocol.metadata.len()).sum();
+    let metadata_bytes: usize =
+        request.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum();
     if request.protocols.len() > limits::CLASSIC_PROTOCOLS_MAX {
         return Err(error::group(ErrorCode::InvalidValue));
     }
@@ -115,7 +128,7 @@ async fn join_command(
     }
     let entropy = &server.api.entropy;
     let (member, is_new) = if request.member_id.is_empty() {
-        (new_member(client.id, server.random()), true)
+        (new_member(request.group_instance_id.as_deref().unwrap_or(client.id), server.random()), true)
     } else {
         let member = request.member_id.parse().map_err(|_| KafkaError::UnknownMemberId)?;
         let is_new = client.offered_members.take(&member);
@@ -126,9 +139,9 @@ async fn join_command(
         group,
         member,
         is_new,
-        instance: instance(request.group_instance_id)?,
+        instance: instance(request.group_instance_id.as_deref())?,
         attempt: entropy.next_u64(),
-        client: client.id.to_owned(),
+        client: client.stored_id(),
         host: client.address.to_string(),
         session_timeout_millis,
         rebalance_timeout_millis: timeout(request.rebalance_timeout_ms),
@@ -177,7 +190,7 @@ fn joined(
     let hides_leader = generation.skip_assignment && version < SKIP_ASSIGNMENT_VERSION;
     let members = generation.members.into_iter().filter(|_| !hides_leader).map(|member| JoinedMember {
         member_id: member.member.to_string(),
-        group_instance_id: member.instance.map(|instance| instance.to_string()),
+        group_instance_id: member.instance.as_ref().map(sent_instance),
         metadata: member.metadata,
     });
     JoinGroupResponse {
@@ -195,6 +208,7 @@ fn joined(
 pub(in crate::kafka) async fn sync(
     server: &KafkaServer,
     caller: &Caller,
+    version: i16,
     request: SyncGroupRequest,
     hung_up: &CancellationToken,
 ) -> SyncGroupResponse {
@@ -204,24 +218,30 @@ pub(in crate::kafka) async fn sync(
         protocol_name: None,
         assignment: bytes::Bytes::new(),
     };
+    let (protocol_type, protocol_name) = (request.protocol_type, request.protocol_name);
+    if version >= SYNC_PROTOCOL_VERSION && (protocol_type.is_none() || protocol_name.is_none()) {
+        return failed(KafkaError::InconsistentGroupProtocol);
+    }
     let Member { group, member, generation, instance } =
         match Member::parse(server, caller, request.member).await {
             Ok(member) => member,
             Err(error) => return failed(error),
         };
-    let mut assignments = Vec::with_capacity(request.assignments.len());
-    for assigned in request.assignments {
-        match assigned.member_id.parse() {
-            Ok(member) => assignments.push((member, assigned.assignment)),
-            Err(_) => return failed(KafkaError::UnknownMemberId),
-        }
-    }
+    // Assignments for others than members are ignored.
+    let assignments = request.assignments.into_iter();
+    let assignments =
+        assignments.filter_map(|one| Some((one.member_id.parse().ok()?, one.assignment))).collect();
     let command = SyncClassicGroup { group, member, instance, generation, assignments };
     loop {
         match server.api.client.idempotent_command(command.clone()).await.map_err(CommandError::into_problem)
         {
             Ok(sync) => {
                 if let Some(assigned) = sync.assigned {
+                    if protocol_type.is_some_and(|named| named != assigned.protocol_type)
+                        || protocol_name.is_some_and(|named| named != assigned.protocol)
+                    {
+                        return failed(KafkaError::InconsistentGroupProtocol);
+                    }
                     return SyncGroupResponse {
                         error: KafkaError::None,
                         protocol_type: Some(assigned.protocol_type),
@@ -230,10 +250,7 @@ pub(in crate::kafka) async fn sync(
                     };
                 }
             }
-            Err(problem) => {
-                report(server, "SyncGroup", &problem);
-                return failed(error::group(problem.code));
-            }
+            Err(problem) => return failed(failure(server, "SyncGroup", &problem)),
         }
         if hung_up.is_cancelled() {
             return failed(KafkaError::CoordinatorNotAvailable);
@@ -255,10 +272,7 @@ pub(in crate::kafka) async fn heartbeat(
     let error = match server.api.client.idempotent_command(command).await.map_err(CommandError::into_problem)
     {
         Ok(_) => KafkaError::None,
-        Err(problem) => {
-            report(server, "Heartbeat", &problem);
-            error::group(problem.code)
-        }
+        Err(problem) => failure(server, "Heartbeat", &problem),
     };
     HeartbeatResponse { error }
 }
@@ -280,7 +294,7 @@ pub(in crate::kafka) async fn leave(
     }
     let mut members = Vec::with_capacity(request.members.len());
     for member in request.members {
-        let leaving = leave_one(server, &group, &member);
+        let leaving = leave_one(server, client, &group, &member);
         let left = if member.member_id.is_empty() {
             // The instance id of an abandoned request may belong to a new process.
             client.incoming.unless_closed(leaving).await.unwrap_or(Err(KafkaError::CoordinatorNotAvailable))
@@ -295,57 +309,55 @@ pub(in crate::kafka) async fn leave(
 
 async fn leave_one(
     server: &KafkaServer,
+    client: Client<'_>,
     group: &GroupName,
     leaving: &LeavingMember,
 ) -> Result<(), KafkaError> {
-    let failed = |problem: Problem| {
-        report(server, "LeaveGroup", &problem);
-        error::group(problem.code)
-    };
-    let instance = instance(leaving.group_instance_id.clone())?;
+    let instance = instance(leaving.group_instance_id.as_deref())?;
     let member = match (&instance, leaving.member_id.as_str()) {
         // Administrators remove static members by name.
-        (Some(instance), "") => {
-            let description = server.api.client.query(DescribeGroup { group: group.clone() }).await;
-            let group = description.map_err(failed)?;
-            let classic = group.classic.into_iter().flat_map(|classic| classic.members);
-            let classic = classic.map(|member| (member.instance, member.member));
-            let others = group.members.into_iter();
-            let others = others.map(|member| (member.kafka.and_then(|kafka| kafka.instance), member.member));
-            let found = classic.chain(others).find(|(held, _)| held.as_ref() == Some(instance));
-            found.ok_or(KafkaError::UnknownMemberId)?.1
-        }
+        (Some(instance), "") => holder(server, group, instance).await?.ok_or(KafkaError::UnknownMemberId)?,
         (_, member) => known_member(member)?,
     };
+    if client.offered_members.take(&member) {
+        return Ok(());
+    }
     let command = LeaveGroup { group: group.clone(), member, epoch: None, instance, returns: false };
-    let left = server.api.client.idempotent_command(command).await.map_err(CommandError::into_problem);
-    if left.map_err(failed)?.was_member { Ok(()) } else { Err(KafkaError::UnknownMemberId) }
+    let left = server.api.client.idempotent_command(command).await;
+    let left = left.map_err(|error| failure(server, "LeaveGroup", &error.into_problem()))?;
+    if left.was_member { Ok(()) } else { Err(KafkaError::UnknownMemberId) }
+}
+
+/// The member that has an instance id.
+pub(super) async fn holder(
+    server: &KafkaServer,
+    group: &GroupName,
+    instance: &InstanceId,
+) -> Result<Option<MemberId>, KafkaError> {
+    let Some(group) = description(server, group).await? else { return Ok(None) };
+    let classic = group.classic.into_iter().flat_map(|classic| classic.members);
+    let classic = classic.map(|member| (member.instance, member.member));
+    let others = group.members.into_iter();
+    let others = others.map(|member| (member.kafka.and_then(|kafka| kafka.instance), member.member));
+    Ok(classic.chain(others).find(|(held, _)| held.as_ref() == Some(instance)).map(|(_, member)| member))
 }
 
 /// A member with valid names.
 #[derive(Debug)]
-pub(super) struct Member {
-    pub(super) group: GroupName,
-    pub(super) member: MemberId,
-    pub(super) generation: u32,
-    pub(super) instance: Option<InstanceId>,
+struct Member {
+    group: GroupName,
+    member: MemberId,
+    generation: u32,
+    instance: Option<InstanceId>,
 }
 
 impl Member {
-    pub(super) async fn parse(
-        server: &KafkaServer,
-        caller: &Caller,
-        member: GroupMember,
-    ) -> Result<Self, KafkaError> {
+    async fn parse(server: &KafkaServer, caller: &Caller, member: GroupMember) -> Result<Self, KafkaError> {
         Ok(Self {
             group: check_group(server, caller, Operation::Group, &member.group_id).await?,
             member: known_member(&member.member_id)?,
-            generation: u32::try_from(member.generation_id).map_err(|_| KafkaError::IllegalGeneration)?,
-            instance: instance(member.group_instance_id)?,
+            generation: u32::try_from(member.generation_id).unwrap_or(NO_GENERATION),
+            instance: instance(member.group_instance_id.as_deref())?,
         })
     }
-}
-
-pub(super) fn instance(name: Option<String>) -> Result<Option<InstanceId>, KafkaError> {
-    name.map(|name| name.parse()).transpose().map_err(|_| KafkaError::InvalidRequest)
 }

@@ -6,23 +6,27 @@ mod fetch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use carnax_core::access::{Operation, Resource};
+use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{PartitionIndex, TopicPartition};
+use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::metadata::{CommitOffsets, CommittedNow, OffsetCommit};
+use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
+use carnax_core::topic::TopicName;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::group_offsets::{
-    CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse,
+    CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse, OffsetTopic,
 };
+use carnax_kafka::message::membership::GroupMember;
 
 use super::super::error;
 use super::super::incoming::Presence;
 use super::super::server::{KafkaServer, report};
-use super::check_group;
-use super::membership::{Client, Member};
+use super::super::topic_lookup::TopicKey;
+use super::member_id::{instance, known_member};
+use super::membership::{Client, NO_GENERATION};
+use super::{check_group, summary};
 use crate::access::Caller;
 use crate::metadata_client::topics::Topic;
 use crate::offset_commit::{self, KnownOffsets, Request};
@@ -31,53 +35,100 @@ pub(in crate::kafka) use fetch::fetch;
 
 /// Stands for no committed offset.
 const NO_OFFSET: i64 = -1;
+/// The first version of OffsetCommit for members with `group.protocol=consumer`.
+const EPOCH_VERSION: i16 = 9;
 
 /// The partitions of a topic with the result of each.
-type TopicResults = (String, Vec<(i32, KafkaError)>);
+type TopicResults = (OffsetTopic, Vec<(i32, KafkaError)>);
+
+/// The partitions of a request after their checks.
+#[derive(Debug, Default)]
+struct Checked {
+    topics: Vec<TopicResults>,
+    /// The valid offsets. Of several for a partition, the last one counts.
+    offsets: BTreeMap<TopicPartition, OffsetCommit>,
+    /// Their positions in `topics`.
+    positions: BTreeMap<TopicPartition, Vec<(usize, usize)>>,
+    /// The topics that were found.
+    names: Vec<TopicName>,
+}
 
 pub(in crate::kafka) async fn commit(
     server: &KafkaServer,
     caller: &Caller,
     client: Client<'_>,
+    version: i16,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let all_fail = |topics: Vec<CommitTopic>, error| {
-        let partitions = |topic: CommitTopic| {
-            (
-                topic.name,
-                topic.partitions.iter().map(|partition| (partition.partition_index, error)).collect(),
-            )
-        };
-        OffsetCommitResponse { topics: topics.into_iter().map(partitions).collect() }
+    let generation = request.member.generation_id;
+    let command = match commit_command(server, caller, request.member).await {
+        Ok(command) => command,
+        Err(error) => {
+            let refused = |CommitTopic { topic, partitions }| {
+                let results = partitions.iter().map(|partition| (partition.partition_index, error));
+                (topic, results.collect())
+            };
+            return OffsetCommitResponse { topics: request.topics.into_iter().map(refused).collect() };
+        }
     };
-    let is_member = !request.member.member_id.is_empty() || request.member.generation_id >= 0;
-    let parsed = match is_member {
-        true => Member::parse(server, caller, request.member)
-            .await
-            .map(|member| (member.group, Some((member.member, member.generation)), member.instance)),
-        false => check_group(server, caller, Operation::Group, &request.member.group_id)
-            .await
-            .map(|group| (group, None, None)),
-    };
-    let (group, member, instance) = match parsed {
-        Ok(parsed) => parsed,
-        Err(error) => return all_fail(request.topics, error),
-    };
-    let command = CommitOffsets {
-        group,
+    let mut topics = commit_all(server, caller, client, &command, &request.topics, |_| false).await;
+    // Kafka's error for a former member depends on the group.
+    let refusals = [KafkaError::UnknownMemberId, KafkaError::IllegalGeneration];
+    let has = |refusal| topics.iter().flat_map(|(_, results)| results).any(|(_, error)| *error == refusal);
+    if command.member.is_some() && refusals.into_iter().any(has) {
+        match summary(server, &command.group).await {
+            Ok(None) if generation >= 0 => {
+                let error = if version >= EPOCH_VERSION {
+                    KafkaError::GroupIdNotFound
+                } else {
+                    KafkaError::IllegalGeneration
+                };
+                replace_errors(&mut topics, KafkaError::UnknownMemberId, error);
+            }
+            Ok(Some(group))
+                if version >= EPOCH_VERSION && group.members > 0 && group.protocol_type.is_none() =>
+            {
+                replace_errors(&mut topics, KafkaError::IllegalGeneration, KafkaError::StaleMemberEpoch);
+            }
+            _ => {}
+        }
+    }
+    OffsetCommitResponse { topics }
+}
+
+/// A command without offsets.
+async fn commit_command(
+    server: &KafkaServer,
+    caller: &Caller,
+    sender: GroupMember,
+) -> Result<CommitOffsets, KafkaError> {
+    let group = check_group(server, caller, Operation::Group, &sender.group_id).await?;
+    let generation = u32::try_from(sender.generation_id).ok();
+    // Without a generation, any client may commit for a group without members, even if it sends a member id.
+    if generation.is_none()
+        && (sender.member_id.is_empty()
+            || summary(server, &group).await?.is_none_or(|group| group.members == 0))
+    {
+        return Ok(CommitOffsets { only_if_empty: true, ..without_member(group) });
+    }
+    let member = Some((known_member(&sender.member_id)?, generation.unwrap_or(NO_GENERATION)));
+    Ok(CommitOffsets {
         member,
-        instance,
+        instance: instance(sender.group_instance_id.as_deref())?,
+        ..without_member(group)
+    })
+}
+
+fn without_member(group: GroupName) -> CommitOffsets {
+    CommitOffsets {
+        group,
+        member: None,
+        instance: None,
         number: None,
         only_if_empty: false,
         past_end: true,
         offsets: Vec::new(),
-    };
-    let mut topics = commit_all(server, caller, client, command, request.topics).await;
-    if !is_member {
-        // The partitions have owners, and the caller is not a member.
-        replace_errors(&mut topics, KafkaError::StaleMemberEpoch, KafkaError::UnknownMemberId);
     }
-    OffsetCommitResponse { topics }
 }
 
 fn replace_errors(topics: &mut [TopicResults], from: KafkaError, to: KafkaError) {
@@ -85,40 +136,73 @@ fn replace_errors(topics: &mut [TopicResults], from: KafkaError, to: KafkaError)
     errors.filter(|error| **error == from).for_each(|error| *error = to);
 }
 
-/// Commits the valid offsets, in as many commands like `command` as necessary.
+/// Commits the valid offsets, in as many commands like `command` as necessary. Those of topics for which `is_subscribed`
+/// is true are refused.
 async fn commit_all(
     server: &KafkaServer,
     caller: &Caller,
     client: Client<'_>,
-    mut command: CommitOffsets,
-    requested: Vec<CommitTopic>,
+    command: &CommitOffsets,
+    requested: &[CommitTopic],
+    is_subscribed: impl Fn(&str) -> bool,
 ) -> Vec<TopicResults> {
-    // Each offset with its positions in the response. Of several offsets for a partition, the last one counts.
-    let mut offsets = BTreeMap::new();
-    let mut positions: BTreeMap<TopicPartition, Vec<(usize, usize)>> = BTreeMap::new();
-    let mut topics: Vec<TopicResults> = Vec::with_capacity(requested.len());
-    for CommitTopic { name, partitions } in requested {
-        let topic = topic(server, caller, &name, &partitions).await;
+    let mut checked = check(server, caller, requested, &is_subscribed).await;
+    // A topic in the cache was deleted, and the state machine has refused the other topics with it.
+    if send(server, client, command.clone(), &mut checked).await {
+        for name in &checked.names {
+            server.api.topics.remove(name);
+        }
+        checked = check(server, caller, requested, &is_subscribed).await;
+        send(server, client, command.clone(), &mut checked).await;
+    }
+    checked.topics
+}
+
+async fn check(
+    server: &KafkaServer,
+    caller: &Caller,
+    requested: &[CommitTopic],
+    is_subscribed: &impl Fn(&str) -> bool,
+) -> Checked {
+    let mut checked = Checked::default();
+    for CommitTopic { topic: named, partitions } in requested {
+        let last = partitions.iter().map(|partition| partition.partition_index).max().unwrap_or(0);
+        let topic = find_topic(server, caller, Operation::Read, named, last).await;
+        let is_subscribed = topic.as_ref().is_ok_and(|topic| is_subscribed(topic.name.as_str()));
+        checked.names.extend(topic.iter().map(|topic| topic.name.clone()));
         let mut results = Vec::with_capacity(partitions.len());
         for partition in partitions {
-            let index = partition.partition_index;
-            let error =
-                match topic.as_ref().map_err(|error| *error).and_then(|topic| offset(topic, partition)) {
-                    Ok(offset) => {
-                        positions.entry(offset.on).or_default().push((topics.len(), results.len()));
-                        offsets.insert(offset.on, offset);
-                        KafkaError::None
-                    }
-                    Err(error) => error,
-                };
-            results.push((index, error));
+            let offset = topic.as_ref().map_err(|error| *error).and_then(|topic| offset(topic, partition));
+            let position = (checked.topics.len(), results.len());
+            let error = match offset {
+                Ok(_) if is_subscribed => KafkaError::GroupSubscribedToTopic,
+                Ok(offset) => {
+                    checked.positions.entry(offset.on).or_default().push(position);
+                    checked.offsets.insert(offset.on, offset);
+                    KafkaError::None
+                }
+                Err(error) => error,
+            };
+            results.push((partition.partition_index, error));
         }
-        topics.push((name, results));
+        checked.topics.push((named.clone(), results));
     }
+    checked
+}
+
+/// Commits the offsets and notes the errors. Returns whether a topic was gone.
+async fn send(
+    server: &KafkaServer,
+    client: Client<'_>,
+    mut command: CommitOffsets,
+    checked: &mut Checked,
+) -> bool {
+    let Checked { topics, offsets, positions, .. } = checked;
+    let mut is_outdated = false;
     let mut known = client.last_commits.take(&command.group);
     let is_connected = || client.incoming.presence() == Presence::Connected;
     let mut request = Request { arrived: client.arrived, is_connected };
-    let mut offsets = offsets.into_values();
+    let mut offsets = std::mem::take(offsets).into_values();
     while offsets.len() > 0 {
         command.offsets = offsets.by_ref().take(limits::GROUP_COMMIT_OFFSETS_MAX).collect();
         let mut result = offset_commit::commit(&server.api, &command, &known, &request).await;
@@ -135,6 +219,7 @@ async fn commit_all(
             }
             Err(problem) => {
                 report(server, "OffsetCommit", &problem);
+                is_outdated |= matches!(problem.code, ErrorCode::TopicNotFound | ErrorCode::TopicRecreated);
                 for (topic, partition) in command.offsets.iter().flat_map(|offset| &positions[&offset.on]) {
                     topics[*topic].1[*partition].1 = error::offset_commit(problem.code);
                 }
@@ -142,26 +227,25 @@ async fn commit_all(
         }
     }
     client.last_commits.put(command.group, known);
-    topics
+    is_outdated
 }
 
-/// Finds a topic. It is queried again if the cache lacks one of the partitions.
-async fn topic(
+/// The topic, if the caller has a permission on it. `last_partition` is the highest one in the request.
+async fn find_topic(
     server: &KafkaServer,
     caller: &Caller,
-    name: &str,
-    partitions: &[CommitPartition],
+    operation: Operation,
+    topic: &OffsetTopic,
+    last_partition: i32,
 ) -> Result<Arc<Topic>, KafkaError> {
-    if !caller.may(Operation::Read, Resource::Topic(name)) {
-        return Err(KafkaError::TopicAuthorizationFailed);
-    }
-    let name = name.parse().map_err(|_| KafkaError::UnknownTopicOrPartition)?;
-    let failed = |problem: Problem| error::offset_commit(problem.code);
-    let topic = server.api.topics.get(&name).await.map_err(failed)?;
-    if partitions.iter().all(|partition| index(&topic, partition).is_some()) {
-        return Ok(topic);
-    }
-    server.api.topics.refresh(&name).await.map_err(failed)
+    let key = match topic {
+        OffsetTopic::Name(name) => TopicKey::Name(name),
+        OffsetTopic::Id(id) => TopicKey::Id(TopicId::from_bytes(*id)),
+    };
+    key.find(server, caller, operation, last_partition).await.map_err(|problem| match problem.code {
+        ErrorCode::Forbidden => KafkaError::TopicAuthorizationFailed,
+        code => key.error(code, error::offset_commit(code)),
+    })
 }
 
 fn index(topic: &Topic, partition: &CommitPartition) -> Option<PartitionIndex> {
@@ -171,9 +255,9 @@ fn index(topic: &Topic, partition: &CommitPartition) -> Option<PartitionIndex> {
         .map(PartitionIndex)
 }
 
-fn offset(topic: &Topic, partition: CommitPartition) -> Result<OffsetCommit, KafkaError> {
-    let index = index(topic, &partition).ok_or(KafkaError::UnknownTopicOrPartition)?;
-    let metadata = partition.committed_metadata.unwrap_or_default();
+fn offset(topic: &Topic, partition: &CommitPartition) -> Result<OffsetCommit, KafkaError> {
+    let index = index(topic, partition).ok_or(KafkaError::UnknownTopicOrPartition)?;
+    let metadata = partition.committed_metadata.clone().unwrap_or_default();
     if metadata.len() > limits::OFFSET_METADATA_BYTES_MAX {
         return Err(KafkaError::OffsetMetadataTooLarge);
     }

@@ -1,8 +1,8 @@
 //! Regular expressions for topic names, as far as topic patterns can express them.
 //!
 //! The metadata nodes match every new topic against the patterns of all groups, so they do not run arbitrary
-//! expressions. Alternatives become several patterns, and so do small character classes if that avoids patterns with
-//! classes, which need feature level 12. As in Kafka, an expression matches whole names.
+//! expressions. Alternatives become several patterns, and so do small character classes below feature level 12, where
+//! patterns have no classes. As in Kafka, an expression matches whole names.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
@@ -16,6 +16,18 @@ const REGEX_BYTES_MAX: usize = 4_096;
 /// Parentheses within each other.
 const DEPTH_MAX: usize = 20;
 
+/// The name of a class, and whether it contains a character.
+type NamedClass = (&'static str, fn(&char) -> bool);
+
+const NAMED_CLASSES: [NamedClass; 6] = [
+    ("alnum", char::is_ascii_alphanumeric),
+    ("alpha", char::is_ascii_alphabetic),
+    ("digit", char::is_ascii_digit),
+    ("lower", char::is_ascii_lowercase),
+    ("upper", char::is_ascii_uppercase),
+    ("xdigit", char::is_ascii_hexdigit),
+];
+
 /// Why an expression is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RegexError {
@@ -27,7 +39,7 @@ pub(super) enum RegexError {
     #[error("invalid regular expression")]
     Invalid,
     #[error(
-        "unsupported regular expression: use characters of topic names, classes, alternatives and quantifiers, but `*` and `+` only after one character or class"
+        "unsupported regular expression: use characters of topic names, classes, alternatives and quantifiers, but `*` and `+` only after one character or class (below feature level 12, only after `.`)"
     )]
     Unsupported,
     #[error("too many alternatives in regular expression: limit {}", limits::GROUP_PATTERNS_MAX)]
@@ -35,21 +47,42 @@ pub(super) enum RegexError {
 }
 
 /// The patterns that together match the same names as the expression.
-pub(super) fn patterns(regex: &str) -> Result<Vec<TopicPattern>, RegexError> {
+pub(super) fn patterns(regex: &str, has_classes: bool) -> Result<Vec<TopicPattern>, RegexError> {
     if regex.len() > REGEX_BYTES_MAX {
         return Err(RegexError::TooLong);
     }
-    parse(regex, false).or_else(|_| parse(regex, true))
-}
-
-fn parse(regex: &str, has_classes: bool) -> Result<Vec<TopicPattern>, RegexError> {
-    let mut parser = Parser { rest: regex.chars().peekable(), depth: 0, has_ended: false, has_classes };
+    let regex = unquoted(regex);
+    let rest = regex.chars().peekable();
+    let mut parser = Parser { rest, depth: 0, has_ended: false, has_classes, ignores_case: false };
     let texts = parser.alternatives(true)?;
     if parser.rest.next().is_some() {
         return Err(RegexError::Invalid);
     }
     let patterns: Result<Vec<TopicPattern>, _> = texts.iter().map(|text| text.parse()).collect();
     patterns.map_err(|_| RegexError::Unsupported)
+}
+
+/// A regular expression that matches the same names as any of the patterns.
+pub(super) fn regex(patterns: &[TopicPattern]) -> String {
+    let of_pattern =
+        |pattern: &TopicPattern| pattern.as_str().replace('.', r"\.").replace('?', ".").replace('*', ".*");
+    patterns.iter().map(of_pattern).collect::<Vec<_>>().join("|")
+}
+
+/// Replaces each `\Q…\E`, which Java's `Pattern.quote` writes, with escaped characters.
+fn unquoted(regex: &str) -> String {
+    let mut text = String::with_capacity(regex.len());
+    let mut rest = regex.chars().peekable();
+    let mut is_quoted = false;
+    while let Some(next) = rest.next() {
+        match next {
+            '\\' if rest.next_if_eq(if is_quoted { &'E' } else { &'Q' }).is_some() => is_quoted = !is_quoted,
+            _ if is_quoted && !next.is_ascii_alphanumeric() => text.extend(['\\', next]),
+            '\\' => text.extend(std::iter::once(next).chain(rest.next())),
+            _ => text.push(next),
+        }
+    }
+    text
 }
 
 /// All parts of an expression are lists of alternative patterns.
@@ -60,6 +93,8 @@ struct Parser<'a> {
     has_ended: bool,
     /// Whether the patterns may have classes.
     has_classes: bool,
+    /// Set by `(?i)`, up to the end of its group.
+    ignores_case: bool,
 }
 
 impl Parser<'_> {
@@ -91,6 +126,10 @@ impl Parser<'_> {
                     self.has_ended = true;
                     continue;
                 }
+                '(' if self.skip("?i)") => {
+                    self.ignores_case = true;
+                    continue;
+                }
                 '(' => self.group(is_first)?,
                 '[' => {
                     let characters = self.class()?;
@@ -102,7 +141,7 @@ impl Parser<'_> {
                     self.one_of(&characters)?
                 }
                 '*' | '+' | '?' | '{' => return Err(RegexError::Invalid),
-                other if is_literal(other) => vec![other.to_string()],
+                other if is_literal(other) => self.one_of(&self.with_cases(&[other].into()))?,
                 _ => return Err(RegexError::Unsupported),
             };
             texts = joined(&texts, &self.repeated(item)?)?;
@@ -114,13 +153,16 @@ impl Parser<'_> {
         if self.depth == DEPTH_MAX {
             return Err(RegexError::Unsupported);
         }
+        let ignored_case = self.ignores_case;
+        self.ignores_case |= self.skip("?i:");
         // `(?:` only avoids capturing.
-        if self.rest.next_if_eq(&'?').is_some() && self.rest.next_if_eq(&':').is_none() {
+        if !self.skip("?:") && self.skip("?") {
             return Err(RegexError::Unsupported);
         }
         self.depth += 1;
         let inner = self.alternatives(at_start)?;
         self.depth -= 1;
+        self.ignores_case = ignored_case;
         self.rest.next_if_eq(&')').map(|_| inner).ok_or(RegexError::Invalid)
     }
 
@@ -146,8 +188,12 @@ impl Parser<'_> {
         let mut is_first = true;
         loop {
             match self.rest.next().ok_or(RegexError::Invalid)? {
-                ']' if !is_first => return Ok(characters(|c| all.contains(&c) != is_negated)),
-                '[' | ']' => return Err(RegexError::Unsupported),
+                ']' if !is_first => {
+                    let all = self.with_cases(&all);
+                    return Ok(characters(|c| all.contains(&c) != is_negated));
+                }
+                '[' => all.extend(self.named_class()?),
+                ']' => return Err(RegexError::Unsupported),
                 '\\' => {
                     all.extend(self.escaped()?);
                     if self.is_at_range() {
@@ -163,6 +209,28 @@ impl Parser<'_> {
             }
             is_first = false;
         }
+    }
+
+    /// Reads a class such as `[:digit:]` after its opening bracket.
+    fn named_class(&mut self) -> Result<BTreeSet<char>, RegexError> {
+        let found = NAMED_CLASSES.iter().find(|(name, _)| self.skip(&format!(":{name}:]")));
+        found.map(|(_, contains)| characters(|c| contains(&c))).ok_or(RegexError::Unsupported)
+    }
+
+    /// Skips a text if it follows.
+    fn skip(&mut self, text: &str) -> bool {
+        let mut ahead = self.rest.clone();
+        let follows = text.chars().all(|c| ahead.next() == Some(c));
+        if follows {
+            self.rest = ahead;
+        }
+        follows
+    }
+
+    fn with_cases(&self, all: &BTreeSet<char>) -> BTreeSet<char> {
+        let has_other_case =
+            |c: char| all.contains(&c.to_ascii_lowercase()) || all.contains(&c.to_ascii_uppercase());
+        characters(|c| all.contains(&c) || self.ignores_case && has_other_case(c))
     }
 
     /// Whether a hyphen follows that does not end its class.
@@ -266,7 +334,7 @@ mod tests {
     use super::*;
 
     fn texts(regex: &str) -> Vec<String> {
-        patterns(regex).unwrap().iter().map(ToString::to_string).collect()
+        patterns(regex, true).unwrap().iter().map(ToString::to_string).collect()
     }
 
     #[test]
@@ -275,13 +343,31 @@ mod tests {
         // How librdkafka combines two expressions.
         assert_eq!(texts(r"(^orders\..+$)|(^a.b)"), ["orders.?*", "a?b"]);
         assert_eq!(texts("(?:eu|us)-(a|b)?"), ["eu-a", "eu-b", "eu-", "us-a", "us-b", "us-"]);
-        assert_eq!(texts("x[a-c_]"), ["x_", "xa", "xb", "xc"]);
-        assert_eq!(texts("[a-]"), ["-", "a"]);
-        assert_eq!(texts(r"v\d").len(), 10);
     }
 
     #[test]
-    fn repeated_and_large_classes_stay_classes() {
+    fn below_level_12_small_classes_become_alternatives() {
+        let texts = |regex| -> Vec<String> {
+            patterns(regex, false).unwrap().iter().map(ToString::to_string).collect()
+        };
+        assert_eq!(texts("x[a-c_]"), ["x_", "xa", "xb", "xc"]);
+        assert_eq!(texts("[a-]"), ["-", "a"]);
+        assert_eq!(texts(r"v\d").len(), 10);
+        assert_eq!(patterns(r"\d\d\d", false), Err(RegexError::TooManyAlternatives));
+        for regex in ["a+", "[a-z]*"] {
+            assert_eq!(patterns(regex, false), Err(RegexError::Unsupported), "{regex}");
+        }
+    }
+
+    #[test]
+    fn patterns_are_described_as_an_expression() {
+        for expression in ["a.*", r"a\.b.|[-\.0-9]+x"] {
+            assert_eq!(regex(&patterns(expression, true).unwrap()), expression);
+        }
+    }
+
+    #[test]
+    fn classes_stay_classes() {
         assert_eq!(texts(r"t-[0-9]+\.\d+?"), ["t-[0-9]+.[0-9]+"]);
         assert_eq!(texts(r"db\.[^.]+"), ["db.[-0-9A-Z_a-z]+"]);
         assert_eq!(texts(r"\w*x+"), ["[0-9A-Z_a-z]+[x]+", "[x]+"]);
@@ -290,9 +376,16 @@ mod tests {
     }
 
     #[test]
+    fn quotes_named_classes_and_case_insensitive_parts_are_read() {
+        assert_eq!(texts(r"\Qa.b-\E.\Q."), ["a.b-?."]);
+        assert_eq!(texts("[[:digit:]_]+"), ["[0-9_]+"]);
+        assert_eq!(texts("a((?i)b1)c(?i:d)(?i)[e-g]"), ["a[Bb]1c[Dd][E-Ge-g]"]);
+    }
+
+    #[test]
     fn other_expressions_are_refused() {
         for regex in ["(a", "a)", "*", "[a", "a\\", "a{2", "a{2,1}", "[b-a]", "a**"] {
-            assert_eq!(patterns(regex), Err(RegexError::Invalid), "{regex}");
+            assert_eq!(patterns(regex, true), Err(RegexError::Invalid), "{regex}");
         }
         for regex in [
             "(ab)+",
@@ -300,20 +393,20 @@ mod tests {
             "a{999}",
             r"\b",
             "[]",
-            "[[:alpha:]]",
+            "[[:space:]]",
             "[ä]",
             "b^a",
             "(a$)b",
             "ä",
             "a b",
-            "(?i)a",
+            "(?=a)",
             "",
             "a|",
         ] {
-            assert_eq!(patterns(regex), Err(RegexError::Unsupported), "{regex}");
+            assert_eq!(patterns(regex, true), Err(RegexError::Unsupported), "{regex}");
         }
-        assert_eq!(patterns("(a|b){7}"), Err(RegexError::TooManyAlternatives));
-        assert_eq!(patterns(&"a".repeat(REGEX_BYTES_MAX + 1)), Err(RegexError::TooLong));
-        assert_eq!(patterns(&"(".repeat(100)), Err(RegexError::Unsupported));
+        assert_eq!(patterns("(a|b){7}", true), Err(RegexError::TooManyAlternatives));
+        assert_eq!(patterns(&"a".repeat(REGEX_BYTES_MAX + 1), true), Err(RegexError::TooLong));
+        assert_eq!(patterns(&"(".repeat(100), true), Err(RegexError::Unsupported));
     }
 }

@@ -1,5 +1,8 @@
 //! Goal: Kafka clients with `group.protocol=consumer` share a group with HTTP clients, and learn why they are refused.
 
+mod classic;
+mod descriptions;
+mod offsets;
 mod sizes;
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -14,6 +17,8 @@ use super::client::{KafkaClient, name, text};
 use super::start;
 
 const UNKNOWN_MEMBER: i16 = 25;
+const GROUP_NOT_FOUND: i16 = 69;
+const FENCED_INSTANCE: i16 = 82;
 const FENCED: i16 = 110;
 const UNRELEASED_INSTANCE: i16 = 111;
 const UNSUPPORTED_ASSIGNOR: i16 = 112;
@@ -101,8 +106,8 @@ async fn a_kafka_client_shares_its_partitions_with_an_http_client() {
     assert_eq!((described[0].group_state.as_str(), described[0].members.len()), ("Stable", 2));
     let member = described[0].members.iter().find(|member| member.member_id == text("k-_")).unwrap();
     assert_eq!(member.assignment.topic_partitions[0].partitions, kept);
-    assert_eq!(member.subscribed_topic_regex, Some(text("a*")));
-    assert_eq!(described[1].error_code, 69);
+    assert_eq!(member.subscribed_topic_regex, Some(text("a.*")));
+    assert_eq!(described[1].error_code, GROUP_NOT_FOUND);
     let listed = kafka.call(5, &ListGroupsRequest::default().with_types_filter(vec![text("consumer")])).await;
     assert_eq!((listed.groups.len(), listed.groups[0].group_state.as_str()), (1, "Stable"));
 
@@ -125,6 +130,20 @@ async fn a_refused_member_learns_the_reason() {
         (join("other").with_server_assignor(Some(text("mine"))), UNSUPPORTED_ASSIGNOR),
         (join("other").with_subscribed_topic_regex(Some(text("(ab)+"))), INVALID_REGEX),
         (join("other").with_rebalance_timeout_ms(-1), 42),
+        (join("other").with_topic_partitions(None), 42),
+        (join("other").with_instance_id(Some(text(""))), 42),
+        (join("other").with_rack_id(Some(text(" "))), 42),
+        (join("other").with_group_id(GroupId(text(""))), 42),
+        (join(""), 42),
+        (heartbeat("k+/", -2), 42),
+        (heartbeat("k+/", -3), 42),
+        (
+            heartbeat("k+/", joined.member_epoch).with_server_assignor(Some(text("mine"))),
+            UNSUPPORTED_ASSIGNOR,
+        ),
+        (heartbeat("other", -1), UNKNOWN_MEMBER),
+        (heartbeat("other", -1).with_instance_id(Some(text("i"))), FENCED_INSTANCE),
+        (heartbeat("other", 11).with_instance_id(Some(text("i"))), FENCED_INSTANCE),
         (join("other").with_subscribed_topic_regex(None).with_subscribed_topic_names(None), 42),
     ] {
         let refused = kafka.call(1, &request).await;
@@ -138,6 +157,20 @@ async fn a_refused_member_learns_the_reason() {
     assert_eq!(partitions(&restarted), Some(vec![0]));
     assert!(restarted.member_id.is_some_and(|id| !id.is_empty()));
     frontend.stop().await;
+}
+
+#[tokio::test]
+async fn a_subscription_can_be_empty_or_have_invalid_names() {
+    let frontend = start().await;
+    frontend.create_topic("a", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    kafka.client_id = Some(text(&"ü".repeat(300)));
+    let joined = kafka.call(1, &join("m").with_subscribed_topic_regex(None)).await;
+    assert_eq!(partitions(&joined), Some(vec![]));
+    let names = Some(vec![name("in valid"), name("a")]);
+    let changed =
+        kafka.call(1, &heartbeat("m", joined.member_epoch).with_subscribed_topic_names(names)).await;
+    assert_eq!(partitions(&changed), Some(vec![0]));
 }
 
 #[tokio::test]

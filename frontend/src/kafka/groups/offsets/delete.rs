@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use carnax_core::access::{Operation, Resource};
-use carnax_core::metadata::{CommitOffsets, DescribeGroup, GroupDescription};
+use carnax_core::access::Operation;
+use carnax_core::metadata::GroupDescription;
 use carnax_core::name::TopicPattern;
 use carnax_kafka::KafkaError;
 use carnax_kafka::consumer_protocol::{CONSUMER, decode_subscription};
@@ -11,12 +11,11 @@ use carnax_kafka::message::group_offsets::{
     CommitPartition, CommitTopic, OffsetDeleteRequest, OffsetDeleteResponse,
 };
 
-use super::super::check_group;
 use super::super::membership::Client;
-use super::{NO_OFFSET, commit_all, replace_errors};
+use super::super::{check_group, description};
+use super::{NO_OFFSET, commit_all, replace_errors, without_member};
 use crate::access::Caller;
-use crate::kafka::error;
-use crate::kafka::server::{KafkaServer, report};
+use crate::kafka::server::KafkaServer;
 
 /// What any member of a group subscribes to.
 #[derive(Default)]
@@ -34,46 +33,29 @@ pub(in crate::kafka) async fn delete(
 ) -> OffsetDeleteResponse {
     let found = async {
         let group = check_group(server, caller, Operation::Group, &request.group_id).await?;
-        let described =
-            server.api.client.query(DescribeGroup { group: group.clone() }).await.map_err(|problem| {
-                report(server, "OffsetDelete", &problem);
-                error::group(problem.code)
-            })?;
+        let described = description(server, &group).await?.ok_or(KafkaError::GroupIdNotFound)?;
         Ok::<_, KafkaError>((group, Subscribed::of(described)?))
     };
     let (group, subscribed) = match found.await {
         Ok(found) => found,
         Err(error) => return OffsetDeleteResponse { error, topics: Vec::new() },
     };
-    let (refused, unread): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(|(name, _)| {
-        caller.may(Operation::Read, Resource::Topic(name)) && subscribed.contains(name)
-    });
     let removed = |partition_index| CommitPartition {
         partition_index,
         committed_offset: NO_OFFSET,
         committed_metadata: None,
     };
-    let unread = unread.into_iter().map(|(name, partitions)| CommitTopic {
-        name,
+    let requested = request.topics.into_iter().map(|(topic, partitions)| CommitTopic {
+        topic,
         partitions: partitions.into_iter().map(removed).collect(),
     });
-    let command = CommitOffsets {
-        group,
-        member: None,
-        instance: None,
-        number: None,
-        only_if_empty: false,
-        past_end: true,
-        offsets: Vec::new(),
-    };
-    let mut topics = commit_all(server, caller, client, command, unread.collect()).await;
+    let (command, requested) = (without_member(group), requested.collect::<Vec<_>>());
+    let mut topics =
+        commit_all(server, caller, client, &command, &requested, |name| subscribed.contains(name)).await;
     // A member has subscribed in the meantime, or the feature level is too low for groups with classic members.
     for error in [KafkaError::UnknownMemberId, KafkaError::StaleMemberEpoch] {
         replace_errors(&mut topics, error, KafkaError::GroupSubscribedToTopic);
     }
-    topics.extend(refused.into_iter().map(|(name, partitions)| {
-        (name, partitions.into_iter().map(|index| (index, KafkaError::GroupSubscribedToTopic)).collect())
-    }));
     OffsetDeleteResponse { error: KafkaError::None, topics }
 }
 

@@ -9,66 +9,98 @@ use carnax_core::metadata::FetchOffsets;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::group_offsets::{
-    CommittedOffset, FetchedGroupOffsets, OffsetFetchGroup, OffsetFetchRequest, OffsetFetchResponse,
+    CommittedOffset, FetchedGroupOffsets, OFFSET_TOPIC_IDS_VERSION, OffsetFetchGroup, OffsetFetchRequest,
+    OffsetFetchResponse, OffsetTopic,
 };
 
-use super::super::check_group;
 use super::super::response_size::{NO_ROOM, RESPONSE_BYTES_MAX, ResponseSize};
-use super::NO_OFFSET;
+use super::super::{failure, possible_group};
+use super::{NO_OFFSET, find_topic};
 use crate::access::Caller;
-use crate::kafka::error;
 use crate::kafka::server::{KafkaServer, report};
 
 /// Offsets per page of a query.
 const PAGE_OFFSETS: u32 = 1_000;
 
 /// The partitions of each topic; `None` for all that have an offset.
-type Wanted = Option<BTreeMap<String, BTreeSet<i32>>>;
+type Wanted = Option<BTreeMap<OffsetTopic, BTreeSet<i32>>>;
 /// The offset and metadata of each partition, by topic.
-type Committed = BTreeMap<String, BTreeMap<i32, (i64, String)>>;
+type Committed = BTreeMap<OffsetTopic, BTreeMap<i32, (i64, String)>>;
 
 pub(in crate::kafka) async fn fetch(
     server: &KafkaServer,
     caller: &Caller,
+    version: i16,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     let mut size = ResponseSize::default();
     let mut groups = Vec::new();
-    for OffsetFetchGroup { group_id, topics } in merged(request.groups) {
-        let mut wanted: Wanted = topics.as_ref().map(|topics| {
-            let mut wanted: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
-            for (name, partitions) in topics {
-                wanted.entry(name.clone()).or_default().extend(partitions);
-            }
-            wanted
-        });
-        let (mut committed, error) = match committed(server, caller, &group_id, &wanted, &mut size).await {
+    for group in merged(request.groups) {
+        groups.push(fetch_group(server, caller, version, group, &mut size).await);
+    }
+    OffsetFetchResponse { groups }
+}
+
+async fn fetch_group(
+    server: &KafkaServer,
+    caller: &Caller,
+    version: i16,
+    OffsetFetchGroup { group_id, topics }: OffsetFetchGroup,
+    size: &mut ResponseSize,
+) -> FetchedGroupOffsets {
+    let mut wanted: Wanted = topics.as_ref().map(|topics| {
+        let mut wanted: BTreeMap<OffsetTopic, BTreeSet<i32>> = BTreeMap::new();
+        for (topic, partitions) in topics {
+            wanted.entry(topic.clone()).or_default().extend(partitions);
+        }
+        wanted
+    });
+    let (mut committed, mut group_error) =
+        match committed(server, caller, &group_id, version, &wanted, size).await {
             Ok(committed) => (committed, KafkaError::None),
             Err(error) => (Committed::new(), error),
         };
-        let topics = topics.unwrap_or_else(|| {
-            let topic = |(name, partitions): (&String, &BTreeMap<i32, _>)| {
-                (name.clone(), partitions.keys().copied().collect())
-            };
-            committed.iter().map(topic).collect()
+    let topics = topics.unwrap_or_else(|| {
+        committed
+            .iter()
+            .map(|(topic, partitions)| (topic.clone(), partitions.keys().copied().collect()))
+            .collect()
+    });
+    let mut answered = Vec::with_capacity(topics.len());
+    for (topic, mut partitions) in topics {
+        // Each partition is answered where it is first named.
+        if let Some(unanswered) = wanted.as_mut().and_then(|wanted| wanted.get_mut(&topic)) {
+            partitions.retain(|partition| unanswered.remove(partition));
+        }
+        let error = if group_error != KafkaError::None || committed.contains_key(&topic) {
+            group_error
+        } else {
+            topic_error(server, caller, &topic).await
+        };
+        // Clients retry only after errors of the group.
+        if !matches!(error, KafkaError::UnknownTopicId | KafkaError::TopicAuthorizationFailed) {
+            group_error = error;
+        }
+        let offsets = partitions.into_iter().map(|partition_index| {
+            let found = committed.get_mut(&topic).and_then(|of_topic| of_topic.remove(&partition_index));
+            let (committed_offset, metadata) = found.unwrap_or((NO_OFFSET, String::new()));
+            CommittedOffset { partition_index, committed_offset, metadata: Some(metadata), error }
         });
-        let topics = topics.into_iter().map(|(name, mut partitions)| {
-            // Each partition is answered where it is first named.
-            if let Some(unanswered) = wanted.as_mut().and_then(|wanted| wanted.get_mut(&name)) {
-                partitions.retain(|partition| unanswered.remove(partition));
-            }
-            let error = if is_visible(caller, &name) { error } else { KafkaError::TopicAuthorizationFailed };
-            let offsets = partitions.into_iter().map(|partition_index| {
-                let found = committed.get_mut(&name).and_then(|of_topic| of_topic.remove(&partition_index));
-                let (committed_offset, metadata) = found.unwrap_or((NO_OFFSET, String::new()));
-                CommittedOffset { partition_index, committed_offset, metadata: Some(metadata), error }
-            });
-            let offsets: Vec<_> = offsets.collect();
-            (name, offsets)
-        });
-        groups.push(FetchedGroupOffsets { group_id, error, topics: topics.collect() });
+        let offsets: Vec<_> = offsets.collect();
+        answered.push((topic, offsets));
     }
-    OffsetFetchResponse { groups }
+    FetchedGroupOffsets { group_id, error: group_error, topics: answered }
+}
+
+/// The error of a topic without offsets. A name need not exist.
+async fn topic_error(server: &KafkaServer, caller: &Caller, topic: &OffsetTopic) -> KafkaError {
+    match topic {
+        OffsetTopic::Name(name) if is_visible(caller, name) => KafkaError::None,
+        OffsetTopic::Name(_) => KafkaError::TopicAuthorizationFailed,
+        OffsetTopic::Id(_) => {
+            find_topic(server, caller, Operation::Describe, topic, 0).await.err().unwrap_or(KafkaError::None)
+        }
+    }
 }
 
 /// Each group once, with the topics of all its entries.
@@ -95,16 +127,14 @@ async fn committed(
     server: &KafkaServer,
     caller: &Caller,
     group: &str,
+    version: i16,
     wanted: &Wanted,
     size: &mut ResponseSize,
 ) -> Result<Committed, KafkaError> {
-    let is_member = caller.may(Operation::Group, Resource::Group(group));
-    let operation = if is_member { Operation::Group } else { Operation::Describe };
-    let group = check_group(server, caller, operation, group).await?;
-    let failed = |problem: Problem| {
-        report(server, "OffsetFetch", &problem);
-        error::group(problem.code)
+    let Some(group) = possible_group(server, caller, Operation::Describe, group).await? else {
+        return Ok(Committed::new());
     };
+    let failed = |problem: Problem| failure(server, "OffsetFetch", &problem);
     let is_first = size.is_empty();
     let mut query = FetchOffsets { group, topics: Vec::new(), after: None, limit: PAGE_OFFSETS };
     let mut committed = Committed::new();
@@ -113,17 +143,22 @@ async fn committed(
         let page = server.api.client.query(query.clone()).await.map_err(failed)?;
         (more, query.after) = (page.more, page.offsets.last().map(|row| row.on));
         for row in page.offsets {
-            let (topic, partition) =
+            let (name, partition) =
                 (row.topic.as_str(), i32::try_from(row.on.partition.0).unwrap_or(i32::MAX));
+            let topic = if version >= OFFSET_TOPIC_IDS_VERSION {
+                OffsetTopic::Id(row.on.topic.to_bytes())
+            } else {
+                OffsetTopic::Name(name.to_owned())
+            };
             let is_wanted = wanted.as_ref().is_none_or(|wanted| {
-                wanted.get(topic).is_some_and(|partitions| partitions.contains(&partition))
+                wanted.get(&topic).is_some_and(|partitions| partitions.contains(&partition))
             });
-            let Some(offset) = row.offset.filter(|_| is_wanted && is_visible(caller, topic)) else {
+            let Some(offset) = row.offset.filter(|_| is_wanted && is_visible(caller, name)) else {
                 continue;
             };
             size.add(row.metadata.len());
-            let of_topic = committed.entry(topic.to_owned()).or_insert_with(|| {
-                size.add(topic.len());
+            let of_topic = committed.entry(topic).or_insert_with(|| {
+                size.add(name.len());
                 BTreeMap::new()
             });
             of_topic.insert(partition, (offset.as_i64(), row.metadata));
@@ -142,6 +177,5 @@ async fn committed(
 }
 
 fn is_visible(caller: &Caller, topic: &str) -> bool {
-    let resource = Resource::Topic(topic);
-    caller.may(Operation::Describe, resource) || caller.may(Operation::Read, resource)
+    caller.may(Operation::Describe, Resource::Topic(topic))
 }
