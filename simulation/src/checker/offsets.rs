@@ -38,7 +38,7 @@ fn contradiction(history: &History, commits: &[&OffsetCommit], read: &OffsetRead
     let is_read = |commit: &&OffsetCommit| Some(commit.offset) == read.offset;
     let Some(last) = commits.iter().rposition(|commit| is_certain(commit)) else {
         let is_known = read.offset.is_none() || commits.iter().any(is_read);
-        return (!is_known).then(|| format!("nobody has committed the offset of {read:?}"));
+        return (!is_known).then(|| format!("no client has committed the offset of {read:?}"));
     };
     let (earlier, later) = commits.split_at(last);
     let last = commits[last];
