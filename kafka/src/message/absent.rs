@@ -12,13 +12,24 @@ use crate::error_code::KafkaError;
 use crate::read::{DecodeError, Reader};
 use crate::write::Writer;
 
+const TRANSACTION_STATES: [&str; 8] = [
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "CompleteCommit",
+    "CompleteAbort",
+    "Dead",
+    "PrepareEpochFence",
+];
+
 /// A request, reduced to what its response repeats. Later fields are not read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbsentRequest {
     api: ApiKey,
     /// Topics with their partitions.
     topics: Vec<(String, Vec<i32>)>,
-    /// Users, transactional ids, or the resources of ACLs.
+    /// Users, transactional ids, unknown states of transactions, or the resources of ACLs.
     names: Vec<String>,
     /// The owners of quotas, each as types and names.
     entities: Vec<Vec<(String, Option<String>)>>,
@@ -48,6 +59,10 @@ impl AbsentRequest {
             }
             ApiKey::TxnOffsetCommit => request.topics = committed_partitions(reader)?,
             ApiKey::DescribeTransactions => request.names = reader.array(Reader::string)?,
+            ApiKey::ListTransactions => {
+                request.names = reader.array(Reader::string)?;
+                request.names.retain(|state| !TRANSACTION_STATES.contains(&state.as_str()));
+            }
             ApiKey::CreateAcls | ApiKey::DeleteAcls => request.names = reader.structs(acl_resource)?,
             ApiKey::AlterReplicaLogDirs => {
                 let folders = reader.structs(|reader| {
@@ -100,7 +115,7 @@ impl Response for AbsentResponse {
             }),
             ApiKey::ListTransactions => {
                 writer.i16(code);
-                writer.empty_array();
+                writer.array(names, |writer, state| writer.string(state));
                 writer.empty_array();
             }
             ApiKey::CreateAcls => writer.structs(names, |writer, _| self.error_with_message(writer)),

@@ -48,7 +48,9 @@ async fn there_are_no_transactions() {
     let request =
         DescribeTransactionsRequest::default().with_transactional_ids(vec![TransactionalId(text("x"))]);
     check(kafka, &request, 105, |response| response.transaction_states[0].error_code).await;
-    check(kafka, &ListTransactionsRequest::default(), 0, |response| response.error_code).await;
+    let request = ListTransactionsRequest::default().with_state_filters(vec![text("Ongoing"), text("x")]);
+    check(kafka, &request, 0, |response| response.error_code).await;
+    assert_eq!(kafka.call(0, &request).await.unknown_state_filters, [text("x")]);
     frontend.stop().await;
 }
 
