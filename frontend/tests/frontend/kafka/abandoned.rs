@@ -179,6 +179,7 @@ async fn a_paused_frontend_finds_the_close_behind_the_requests() {
         .with_group_id(group.clone())
         .with_member_id(text("m"))
         .with_rebalance_timeout_ms(60_000)
+        .with_topic_partitions(Some(vec![]))
         .with_subscribed_topic_names(Some(vec![name("a")]));
     for kind in ["commit", "delete", "join"] {
         let mut kafka = KafkaClient::connect(&cluster.slow).await;
