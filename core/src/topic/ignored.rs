@@ -86,6 +86,10 @@ impl IgnoredEntry {
                 let word = ["true", "false"].into_iter().find(|word| word.eq_ignore_ascii_case(value));
                 (word.map(str::to_owned), "true or false")
             }
+            // The only gap in a range.
+            Int(..) if self.name == "compression.gzip.level" && value.parse::<i64>() == Ok(0) => {
+                (None, "-1, or 1 to 9")
+            }
             Int(min, max) => number(min.into(), max.into()),
             Long(min) => number(min, i64::MAX),
             Word(words) => (words.contains(&value).then(|| value.to_owned()), "a word that Kafka allows"),

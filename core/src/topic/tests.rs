@@ -86,6 +86,7 @@ fn ignored_entries_are_checked_and_returned() {
         ("segment.bytes", "2147483648"),
         ("segment.ms", "1h"),
         ("compression.type", "brotli"),
+        ("compression.gzip.level", "0"),
         ("compression.lz4.level", "18"),
         ("leader.replication.throttled.replicas", "0:1,*"),
         ("preallocate", "yes"),
