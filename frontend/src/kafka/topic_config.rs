@@ -162,3 +162,32 @@ fn below_level_12(changes: &Changes) -> Changes {
     }
     reduced
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn changes(entries: &[(&str, Option<&str>)]) -> Changes {
+        entries.iter().map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned))).collect()
+    }
+
+    #[test]
+    fn a_cluster_below_level_12_gets_every_change_that_has_an_effect() {
+        let given = translate(changes(&[
+            ("max.message.bytes", Some("10485760")),
+            ("retention.ms", None),
+            ("segment.bytes", Some("1048576")),
+            (MAX_COMPACTION_LAG, None),
+            (TIMESTAMP_AFTER_MAX, None),
+            (TIMESTAMP_BEFORE_MAX, Some(NO_LIMIT)),
+        ]));
+        let expected = changes(&[
+            ("max.message.bytes", Some("8388608")),
+            ("retention.ms", None),
+            (TIMESTAMP_AFTER_MAX, Some("3600000")),
+        ]);
+        assert_eq!(below_level_12(&given), expected);
+        let limit = changes(&[(MAX_COMPACTION_LAG, Some("5"))]);
+        assert_eq!(below_level_12(&limit), limit, "a limit is refused, not dropped");
+    }
+}
