@@ -63,7 +63,9 @@ impl<'a> TopicKey<'a> {
     /// The error of a partition of this topic. `usual` is the one for topics with names.
     pub(super) fn error(self, code: ErrorCode, usual: KafkaError) -> KafkaError {
         match (self, code) {
-            (Self::Id(_), ErrorCode::TopicNotFound | ErrorCode::TopicRecreated) => KafkaError::UnknownTopicId,
+            (Self::Id(_), ErrorCode::TopicNotFound | ErrorCode::TopicRecreated | ErrorCode::StaleRouting) => {
+                KafkaError::UnknownTopicId
+            }
             _ => usual,
         }
     }
