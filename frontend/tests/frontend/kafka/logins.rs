@@ -107,9 +107,9 @@ async fn a_failure_that_repeats_leaves_one_line_with_the_name_of_the_client() {
     for (client_id, expected) in [
         ("wrong\npassword", "invalid password"),
         ("kerberos", "unsupported SASL mechanism GSSAPI"),
-        ("without token", "unauthenticated"),
+        ("without token", "Metadata request refused: unauthenticated"),
         ("old", "unsupported request: Fetch version 0"),
-        ("large", "request too large"),
+        ("large", "Metadata request too large"),
     ] {
         let lines = warnings(client_id);
         assert!(matches!(&lines[..], [line] if line.contains(expected)), "{client_id}: {lines:?}");

@@ -53,7 +53,7 @@ async fn each_flaw_of_an_append_has_its_error() {
         (9, 1, changed(magic, 1), INVALID_RECORD),
         (9, 1, changed(magic, 3), CORRUPT_MESSAGE),
         (9, 1, changed(attributes, 0x10), TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
-        (6, 1, batch(&["x"], Compression::Zstd), UNSUPPORTED_COMPRESSION_TYPE),
+        (6, 1, batch(&[&"x".repeat(1_000)], Compression::Zstd), UNSUPPORTED_COMPRESSION_TYPE),
         (9, 1, batch(&["from 1970"], Compression::None), INVALID_TIMESTAMP),
         (9, 1, pair(|record| record.time = 1 << 40, START, false), INVALID_TIMESTAMP),
     ] {

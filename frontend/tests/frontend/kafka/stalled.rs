@@ -26,9 +26,11 @@ async fn start_with_records(fetch_memory_mib: u64) -> Frontend {
     })
     .await;
     frontend.create_topic("t", 1).await;
-    let records = batch(&[&"x".repeat(1_000_000)], Compression::None).repeat(BATCHES);
-    let produced = connect(&frontend, "").await.call(9, &produce("t", records.into())).await;
-    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+    let request = produce("t", batch(&[&"x".repeat(1_000_000)], Compression::None));
+    let mut kafka = connect(&frontend, "").await;
+    for _ in 0..BATCHES {
+        assert_eq!(kafka.call(9, &request).await.responses[0].partition_responses[0].error_code, 0);
+    }
     frontend
 }
 
