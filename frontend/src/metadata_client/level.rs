@@ -25,7 +25,7 @@ impl MetadataClient {
         Err(Problem::new(ErrorCode::FeatureLevelTooLow, detail))
     }
 
-    /// Whether groups can have any name, and topic patterns can have classes.
+    /// Whether groups and members can have any name, and topic patterns can have classes.
     ///
     /// # Errors
     /// `no_quorum` while the level is unknown.

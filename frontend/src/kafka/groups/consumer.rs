@@ -21,7 +21,7 @@ use carnax_kafka::message::consumer_group::{
 
 use super::super::error::Refusal;
 use super::super::server::KafkaServer;
-use super::member_id::{instance, known_member, new_member};
+use super::member_id::{instance, new_member, possible_members};
 use super::membership::{Client, holder};
 use super::{check_group, failure, summary, topic_regex};
 use crate::access::Caller;
@@ -63,7 +63,7 @@ async fn answer(
     caller: &Caller,
     client: Client<'_>,
     version: i16,
-    request: ConsumerGroupHeartbeatRequest,
+    mut request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
     let group = match check_group(server, caller, Operation::Group, &request.group_id).await {
         Ok(_) | Err(KafkaError::InvalidGroupId) if request.group_id.trim().is_empty() => {
@@ -73,33 +73,48 @@ async fn answer(
     };
     check_fields(version, &request).map_err(invalid)?;
     assignor(request.server_assignor.as_deref())?;
-    let epoch = request.member_epoch;
-    let (member, sent_id) = if request.member_id.is_empty() {
-        let member = new_member(client.id, server.random());
-        (member.clone(), member.to_string())
-    } else {
-        let message = "invalid member id: expected 1 to 128 bytes, of which special characters take 3";
-        (known_member(&request.member_id).map_err(|_| invalid(message))?, request.member_id.clone())
-    };
+    if request.member_id.is_empty() {
+        request.member_id = new_member(client.id, server.random()).to_string();
+    }
+    let (member, other) =
+        possible_members(server, &request.member_id).await.map_err(|error| match error {
+            KafkaError::UnknownMemberId => {
+                invalid("invalid member id: expected 1 to 128 bytes, of which special characters take 3")
+            }
+            error => error.into(),
+        })?;
     let instance = instance(request.instance_id.as_deref())?;
-    // A full request comes from a client that may have missed responses.
-    let is_full = request.rebalance_timeout_ms >= 0 || epoch == ConsumerGroupHeartbeatRequest::JOIN;
-    let answer = match u32::try_from(epoch) {
-        Ok(epoch) => {
-            let assigned = take_part(server, caller, client, (&group, &member), epoch, request).await;
-            assigned.map(|assigned| {
-                response(sent_id, &assigned, is_full || assigned.assignment_epoch != u64::from(epoch))
-            })
-        }
-        Err(_) => leave(server, (&group, &member), sent_id, epoch).await,
-    };
+    let mut answer = answer_member(server, caller, client, (&group, &member), &request).await;
+    if let (Err(Refusal { error: KafkaError::UnknownMemberId, .. }), Some(other)) = (&answer, &other) {
+        answer = answer_member(server, caller, client, (&group, other), &request).await;
+    }
     if let (Err(Refusal { error: KafkaError::UnknownMemberId, .. }), Some(instance)) = (&answer, &instance)
-        && holder(server, &group, instance).await?.is_some_and(|holder| holder != member)
+        && holder(server, &group, instance)
+            .await?
+            .is_some_and(|holder| holder != member && Some(holder) != other)
     {
         let message = format!("instance {instance} belongs to another member");
         return Err(Refusal { error: KafkaError::FencedInstanceId, message });
     }
     answer
+}
+
+async fn answer_member(
+    server: &KafkaServer,
+    caller: &Caller,
+    client: Client<'_>,
+    member: (&GroupName, &MemberId),
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    let sent_id = request.member_id.clone();
+    let Ok(epoch) = u32::try_from(request.member_epoch) else {
+        return leave(server, member, sent_id, request.member_epoch).await;
+    };
+    let assigned = take_part(server, caller, client, member, epoch, request).await?;
+    // A full request comes from a client that may have missed responses.
+    let is_full =
+        request.rebalance_timeout_ms >= 0 || request.member_epoch == ConsumerGroupHeartbeatRequest::JOIN;
+    Ok(response(sent_id, &assigned, is_full || assigned.assignment_epoch != u64::from(epoch)))
 }
 
 /// Checks the fields that each kind of request needs.
@@ -138,7 +153,7 @@ async fn take_part(
     client: Client<'_>,
     (group, member): (&GroupName, &MemberId),
     epoch: u32,
-    request: ConsumerGroupHeartbeatRequest,
+    request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<MemberAssignment, Refusal> {
     let mut current = None;
     if request.member_epoch != ConsumerGroupHeartbeatRequest::JOIN {
@@ -152,7 +167,7 @@ async fn take_part(
         };
         let known = server.api.client.idempotent_command(heartbeat).await;
         let known = known.map_err(|error| refusal(server, &error.into_problem()))?;
-        if !subscribes(&request) {
+        if !subscribes(request) {
             return Ok(known);
         }
         current = Some(u32::try_from(known.assignment_epoch).unwrap_or(u32::MAX));
@@ -221,14 +236,14 @@ async fn join_command(
     client: Client<'_>,
     (group, member): (GroupName, MemberId),
     epoch: Option<u32>,
-    request: ConsumerGroupHeartbeatRequest,
+    request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<JoinGroup, Refusal> {
     let assignor = assignor(request.server_assignor.as_deref())?;
     let (same_topics, same_patterns) =
         (request.subscribed_topic_names.is_none(), request.subscribed_topic_regex.is_none());
-    let patterns = patterns(server, &request.subscribed_topic_regex.unwrap_or_default()).await?;
+    let patterns = patterns(server, request.subscribed_topic_regex.as_deref().unwrap_or_default()).await?;
     // No topic can have an invalid name, so it selects none.
-    let names = request.subscribed_topic_names.unwrap_or_default();
+    let names = request.subscribed_topic_names.as_deref().unwrap_or_default();
     let topics: Vec<TopicName> = names.iter().filter_map(|name| name.parse().ok()).collect();
     // The state machine refuses this too, but only after all nodes have stored the request.
     if topics.len() > limits::KAFKA_SUBSCRIPTION_TOPICS_MAX {

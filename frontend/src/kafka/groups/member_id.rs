@@ -3,6 +3,9 @@
 use carnax_core::name::{InstanceId, MemberId};
 use carnax_kafka::KafkaError;
 
+use super::super::server::KafkaServer;
+use super::failure;
+
 /// Characters of the client id at the start of a member id.
 const PREFIX_MAX: usize = 64;
 /// Begins a byte in hexadecimal notation.
@@ -16,14 +19,29 @@ pub(super) fn new_member(client: &str, random: [u64; 2]) -> MemberId {
 }
 
 /// The name of a member whose id a client has sent. Bytes that a name cannot have are escaped.
-///
-/// librdkafka creates ids in base64. They become the variant for URLs, because frontends of all versions must agree on
-/// the names of running members.
 pub(super) fn known_member(id: &str) -> Result<MemberId, KafkaError> {
-    if let Ok(member) = id.replace('+', "-").replace('/', "_").parse() {
-        return Ok(member);
-    }
-    escape(id).parse().map_err(|_| KafkaError::UnknownMemberId)
+    id.parse().or_else(|_| escape(id).parse()).map_err(|_| KafkaError::UnknownMemberId)
+}
+
+/// The name with which a member joins, and another one that it has if it joined at another feature level.
+///
+/// librdkafka creates ids in base64. Below level 12, they become the variant for URLs, as in older frontends.
+pub(super) async fn possible_members(
+    server: &KafkaServer,
+    id: &str,
+) -> Result<(MemberId, Option<MemberId>), KafkaError> {
+    let former = id.contains(['+', '/']).then(|| id.replace('+', "-").replace('/', "_"));
+    let Some(former) = former.and_then(|former| former.parse().ok()) else {
+        return Ok((known_member(id)?, None));
+    };
+    let Ok(exact) = known_member(id) else { return Ok((former, None)) };
+    let is_exact = server
+        .api
+        .client
+        .has_wider_names()
+        .await
+        .map_err(|problem| failure(server, "group request", &problem))?;
+    Ok(if is_exact { (exact, Some(former)) } else { (former, Some(exact)) })
 }
 
 /// The id that the client of a member has sent.
@@ -84,7 +102,7 @@ mod tests {
 
     #[test]
     fn an_id_is_returned_as_it_was_sent() {
-        for id in ["plain", "host:41", "a:b", "q0-_Zw==", "a+/=", "ü :3D\n"] {
+        for id in ["plain", "host:41", "a:b", "q0-_Zw==", "a+/", "ü :3D\n"] {
             assert_eq!(sent_id(&known_member(id).unwrap()), id);
             assert_eq!(sent_instance(&instance(Some(id)).unwrap().unwrap()), id);
         }

@@ -11,7 +11,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::metadata::{CommitOffsets, CommittedNow, OffsetCommit};
-use carnax_core::name::GroupName;
+use carnax_core::name::{GroupName, MemberId};
 use carnax_core::offset::Offset;
 use carnax_core::topic::TopicName;
 use carnax_kafka::KafkaError;
@@ -24,7 +24,7 @@ use super::super::error;
 use super::super::incoming::Presence;
 use super::super::server::{KafkaServer, report};
 use super::super::topic_lookup::TopicKey;
-use super::member_id::{instance, known_member};
+use super::member_id::{instance, possible_members};
 use super::membership::{Client, NO_GENERATION};
 use super::{check_group, summary};
 use crate::access::Caller;
@@ -61,8 +61,8 @@ pub(in crate::kafka) async fn commit(
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let generation = request.member.generation_id;
-    let command = match commit_command(server, caller, request.member).await {
-        Ok(command) => command,
+    let (mut command, other) = match commit_command(server, caller, request.member).await {
+        Ok(found) => found,
         Err(error) => {
             let refused = |CommitTopic { topic, partitions }| {
                 let results = partitions.iter().map(|partition| (partition.partition_index, error));
@@ -72,10 +72,15 @@ pub(in crate::kafka) async fn commit(
         }
     };
     let mut topics = commit_all(server, caller, client, &command, &request.topics, |_| false).await;
+    if let (Some((member, _)), Some(other)) = (&mut command.member, other)
+        && has_error(&topics, KafkaError::UnknownMemberId)
+    {
+        *member = other;
+        topics = commit_all(server, caller, client, &command, &request.topics, |_| false).await;
+    }
     // Kafka's error for a former member depends on the group.
     let refusals = [KafkaError::UnknownMemberId, KafkaError::IllegalGeneration];
-    let has = |refusal| topics.iter().flat_map(|(_, results)| results).any(|(_, error)| *error == refusal);
-    if command.member.is_some() && refusals.into_iter().any(has) {
+    if command.member.is_some() && refusals.into_iter().any(|refusal| has_error(&topics, refusal)) {
         match summary(server, &command.group).await {
             Ok(None) if generation >= 0 => {
                 let error = if version >= EPOCH_VERSION {
@@ -96,12 +101,12 @@ pub(in crate::kafka) async fn commit(
     OffsetCommitResponse { topics }
 }
 
-/// A command without offsets.
+/// A command without offsets, and the other name that its member may have.
 async fn commit_command(
     server: &KafkaServer,
     caller: &Caller,
     sender: GroupMember,
-) -> Result<CommitOffsets, KafkaError> {
+) -> Result<(CommitOffsets, Option<MemberId>), KafkaError> {
     let group = check_group(server, caller, Operation::Group, &sender.group_id).await?;
     let generation = u32::try_from(sender.generation_id).ok();
     // Without a generation, any client may commit for a group without members, even if it sends a member id.
@@ -109,14 +114,12 @@ async fn commit_command(
         && (sender.member_id.is_empty()
             || summary(server, &group).await?.is_none_or(|group| group.members == 0))
     {
-        return Ok(CommitOffsets { only_if_empty: true, ..without_member(group) });
+        return Ok((CommitOffsets { only_if_empty: true, ..without_member(group) }, None));
     }
-    let member = Some((known_member(&sender.member_id)?, generation.unwrap_or(NO_GENERATION)));
-    Ok(CommitOffsets {
-        member,
-        instance: instance(sender.group_instance_id.as_deref())?,
-        ..without_member(group)
-    })
+    let (member, other) = possible_members(server, &sender.member_id).await?;
+    let member = Some((member, generation.unwrap_or(NO_GENERATION)));
+    let instance = instance(sender.group_instance_id.as_deref())?;
+    Ok((CommitOffsets { member, instance, ..without_member(group) }, other))
 }
 
 fn without_member(group: GroupName) -> CommitOffsets {
@@ -129,6 +132,10 @@ fn without_member(group: GroupName) -> CommitOffsets {
         past_end: true,
         offsets: Vec::new(),
     }
+}
+
+fn has_error(topics: &[TopicResults], wanted: KafkaError) -> bool {
+    topics.iter().flat_map(|(_, partitions)| partitions).any(|(_, error)| *error == wanted)
 }
 
 fn replace_errors(topics: &mut [TopicResults], from: KafkaError, to: KafkaError) {

@@ -104,7 +104,7 @@ async fn a_kafka_client_shares_its_partitions_with_an_http_client() {
         .with_group_ids(vec![GroupId(text("g")), GroupId(text("missing"))]);
     let described = kafka.call(1, &request).await.groups;
     assert_eq!((described[0].group_state.as_str(), described[0].members.len()), ("Stable", 2));
-    let member = described[0].members.iter().find(|member| member.member_id == text("k-_")).unwrap();
+    let member = described[0].members.iter().find(|member| member.member_id == text("k+/")).unwrap();
     assert_eq!(member.assignment.topic_partitions[0].partitions, kept);
     assert_eq!(member.subscribed_topic_regex, Some(text("a.*")));
     assert_eq!(described[1].error_code, GROUP_NOT_FOUND);
@@ -171,6 +171,19 @@ async fn a_subscription_can_be_empty_or_have_invalid_names() {
     let changed =
         kafka.call(1, &heartbeat("m", joined.member_epoch).with_subscribed_topic_names(names)).await;
     assert_eq!(partitions(&changed), Some(vec![0]));
+}
+
+#[tokio::test]
+async fn a_member_that_joined_below_level_12_keeps_its_name() {
+    let frontend = start().await;
+    frontend.create_topic("a", 1).await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    // The name that the id "k+/" gets there.
+    let epoch = kafka.call(1, &join("k-_")).await.member_epoch;
+    assert_eq!(kafka.call(1, &heartbeat("k+/", epoch)).await.member_id, Some(text("k+/")));
+    assert_eq!(kafka.call(9, &commit(epoch, 0)).await.topics[0].partitions[0].error_code, 0);
+    assert_eq!(kafka.call(1, &heartbeat("k+/", -1)).await.error_code, 0);
+    assert_eq!(kafka.call(1, &heartbeat("k-_", epoch)).await.error_code, UNKNOWN_MEMBER);
 }
 
 #[tokio::test]
