@@ -1,0 +1,92 @@
+"""Builds record batches, also invalid ones, and describes fetched ones."""
+
+import struct
+import time
+import zlib
+from collections.abc import Sequence
+
+from kafka import codec  # type: ignore[import-untyped]
+from kafka.record.default_records import DefaultRecordBatch  # type: ignore[import-untyped]
+from kafka.record.util import calc_crc32c  # type: ignore[import-untyped]
+
+from protocol import unsigned_varint
+
+MINUTE = 60_000
+START = int(time.time() * 1000) - 30 * MINUTE
+"""The timestamp of records. It is recent, because retention deletes old records."""
+
+CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+LOG_APPEND_TIME, TRANSACTIONAL, CONTROL, DELETE_HORIZON = 8, 16, 32, 64
+
+
+def varint(number: int) -> bytes:
+    return unsigned_varint(number << 1 ^ number >> 63)
+
+
+def sized(data: bytes | None) -> bytes:
+    return varint(-1) if data is None else varint(len(data)) + data
+
+
+def record(
+    offset: int = 0, time: int = 0, key: bytes | None = b"k", value: bytes | None = b"v", headers: Sequence[tuple[bytes | None, bytes | None]] = ()
+) -> bytes:
+    """The offset and the time are relative to those of the batch."""
+    encoded_headers = varint(len(headers)) + b"".join(sized(name) + sized(content) for name, content in headers)
+    return sized(b"\0" + varint(time) + varint(offset) + sized(key) + sized(value) + encoded_headers)
+
+
+def batch(
+    records: int | list[bytes] = 1,
+    *,
+    compression: str = "none",
+    attributes: int = 0,
+    time: int = START,
+    max_time: int | None = None,
+    producer: tuple[int, int, int] = (-1, -1, -1),
+    base_offset: int = 0,
+    leader_epoch: int = -1,
+    count: int | None = None,
+    last_offset: int | None = None,
+    magic: int = 2,
+    crc: int | None = None,
+) -> bytes:
+    """`records` can be a number of records. `producer` consists of the id, the epoch and the sequence number."""
+    records = [record(offset) for offset in range(records)] if isinstance(records, int) else records
+    count = len(records) if count is None else count
+    last_offset = count - 1 if last_offset is None else last_offset
+    attributes |= CODECS.index(compression)
+    body = b"".join(records) if compression == "none" else getattr(codec, f"{compression}_encode")(b"".join(records))
+    checked = struct.pack(">hiqqqhii", attributes, last_offset, time, time if max_time is None else max_time, *producer, count) + body
+    return struct.pack(">qiibI", base_offset, len(checked) + 9, leader_epoch, magic, calc_crc32c(checked) if crc is None else crc) + checked
+
+
+def old_message(magic: int) -> bytes:
+    """A message in the format 0 or 1."""
+    checked = struct.pack(">bb", magic, 0) + struct.pack(">q", START) * magic + struct.pack(">ii", -1, 1) + b"v"
+    return struct.pack(">qiI", 0, len(checked) + 4, zlib.crc32(checked)) + checked
+
+
+def describe_time(time: int) -> int | str:
+    if START + 29 * MINUTE < time < START + 45 * MINUTE:
+        return "now"
+    return f"start{time - START:+}" if abs(time - START) < 10**11 else time
+
+
+def describe_bytes(data: bytes | None) -> str:
+    return "null" if data is None else repr(bytes(data))[1:] if len(data) <= 40 else f"{len(data)} bytes"
+
+
+def describe(data: bytes) -> list[str]:
+    """One line for each batch. As in clients, an incomplete batch at the end is ignored."""
+    lines = []
+    while len(data) >= 12 and len(data) >= (length := 12 + int.from_bytes(data[8:12])):
+        parsed, data = DefaultRecordBatch(data[:length]), data[length:]
+        assert parsed.validate_crc(), "a fetched batch has a wrong checksum"
+        line = f"{parsed.base_offset}-{parsed.base_offset + parsed.last_offset_delta} {CODECS[parsed.compression_type]}"
+        line += f" flags {parsed.attributes & ~7}" * (parsed.attributes > 7) + f" until {describe_time(parsed.max_timestamp)}"
+        line += f" producer {parsed.producer_epoch}/{parsed.base_sequence}" * (parsed.producer_id >= 0)
+        for each in parsed:
+            line += f", {each.offset} {describe_time(each.timestamp)} {describe_bytes(each.key)}={describe_bytes(each.value)}"
+            line += "".join(f" {name}:{describe_bytes(value)}" for name, value in each.headers)
+        lines.append(line)
+    return lines
