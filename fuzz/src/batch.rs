@@ -1,8 +1,10 @@
-//! Concatenated record batches from a producer.
+//! Concatenated record batches from a producer, or messages of an older format.
 
 use bytes::{Bytes, BytesMut};
 use carnax_core::offset::Offset;
-use carnax_core::record::{Batch, set_base_offset, set_leader_epoch, stamp_append_time};
+use carnax_core::record::{
+    Batch, message_set_to_batch, set_base_offset, set_leader_epoch, stamp_append_time,
+};
 use carnax_core::time::Timestamp;
 
 pub(crate) fn fuzz(data: &[u8]) {
@@ -19,6 +21,9 @@ pub(crate) fn fuzz(data: &[u8]) {
         parse(bytes).verify_checksum().expect("the checksum was updated");
     }
     assert_eq!(parsed_bytes + input.len(), data.len(), "an invalid batch is left in the input");
+    if let Ok(converted) = message_set_to_batch(Bytes::copy_from_slice(data), &mut (1 << 20)) {
+        parse(converted.into()).verify_records().expect("messages become a valid batch");
+    }
 }
 
 fn parse(bytes: BytesMut) -> Batch {
