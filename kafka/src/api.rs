@@ -47,8 +47,8 @@ macro_rules! apis {
 apis! {
     /// Appends record batches. librdkafka before 2.11 sends uncompressed batches unless version 0 is offered.
     Produce = 0, 0..=13, flexible from 9;
-    /// Reads record batches. Earlier versions are for the message formats before Kafka 0.11.
-    Fetch = 1, 4..=18, flexible from 12;
+    /// Reads record batches. Versions below 4 are for the message formats before Kafka 0.11.
+    Fetch = 1, 0..=18, flexible from 12;
     /// Finds offsets by time.
     ListOffsets = 2, 0..=11, flexible from 6;
     /// Describes brokers and topics, and can create topics.

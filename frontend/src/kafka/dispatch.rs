@@ -64,7 +64,12 @@ impl Call<'_> {
                 let interrupt = async {
                     hung_up.run_until_cancelled(reservation.is_wanted()).await;
                 };
-                let (response, memory) = fetch::fetch(server, caller, request, interrupt).await;
+                let (response, memory) = match fetch::messages::format(envelope.version) {
+                    None => fetch::fetch(server, caller, request, interrupt).await,
+                    Some(format) => {
+                        Box::pin(fetch::messages::fetch(server, caller, format, request, interrupt)).await
+                    }
+                };
                 envelope.reply(&response).with_records(memory)
             }
             ApiKey::ListOffsets => {

@@ -1,6 +1,7 @@
 //! Fetch: reads batches from several partitions with one metadata query and one long poll.
 
 mod hole;
+pub(super) mod messages;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

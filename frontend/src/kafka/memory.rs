@@ -12,6 +12,7 @@ use carnax_kafka::message::{self, Message};
 use carnax_kafka::{ApiKey, DecodeError, DecodedSize, Reader};
 use tokio::sync::{Mutex, watch};
 
+use super::fetch::messages;
 use super::topics::CONFIGURATIONS_MAX;
 use crate::fetch::memory::Demand;
 
@@ -74,6 +75,9 @@ pub(super) fn estimate(api: ApiKey, body: &Reader) -> Result<usize, DecodeError>
             LISTING_BYTES
         }
         ApiKey::Metadata | ApiKey::OffsetFetch => described,
+        ApiKey::Fetch if messages::format(body.version()).is_some() => {
+            messages::RESPONSE_BYTES_MAX.unsigned_abs() as usize
+        }
         ApiKey::CreateTopics | ApiKey::DescribeConfigs => elements.min(CONFIGURATIONS_MAX) * 11 * KIB,
         _ => 0,
     };

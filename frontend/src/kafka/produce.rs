@@ -22,6 +22,7 @@ use super::topic_lookup::TopicKey;
 use crate::access::Caller;
 use crate::append::accept::partitions::{AppendedPartition, PartitionAppend, RefusedAppend, SubmittedAppend};
 use crate::append::draining;
+use crate::append::memory::reserve_more;
 use crate::metadata_client::topics::Topic;
 use rules::Rules;
 
@@ -61,11 +62,11 @@ pub(super) async fn submit(
     throttle: &AppendThrottle,
     version: i16,
     request: ProduceRequest,
-    memory: OwnedSemaphorePermit,
+    mut memory: OwnedSemaphorePermit,
 ) -> impl Future<Output = ProduceResponse> + Send + use<> {
     let mut failures = Failures { server: Arc::clone(server), detail_bytes_left: DETAIL_BYTES_MAX };
     let bytes_max = server.api.settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES);
-    let mut rules = Rules { version, acks: request.acks, bytes_max, accepted_bytes: 0 };
+    let mut rules = Rules::new(version, request.acks, bytes_max);
     // A client that expects no response would not send the records again.
     let is_redirected = server.hand_over.redirecting.is_cancelled() && request.acks != 0;
     let mut pending = Vec::with_capacity(request.topics.len());
@@ -90,7 +91,10 @@ pub(super) async fn submit(
         pending.push(PendingTopic { name, topic_id, found: found.ok(), partitions });
     }
     let accept = &server.api.accept;
-    let submitted = match throttle.charge(accept, &appends, caller.token(), request.timeout_ms) {
+    let admitted =
+        reserve_more(&mut memory, rules.converted_bytes, server.api.settings.append.append_memory_bytes)
+            .and_then(|()| throttle.charge(accept, &appends, caller.token(), request.timeout_ms));
+    let submitted = match admitted {
         Ok(()) => {
             let producers = server.cluster().await.check_producers();
             accept.submit_partitions(appends, &producers, memory, caller.token()).await
@@ -116,8 +120,7 @@ fn checked_append(
     let topic = topic.clone()?;
     let partition = PartitionIndex(u32::try_from(index).unwrap_or(u32::MAX));
     topic.check_partition(partition)?;
-    let records = records.unwrap_or_default();
-    rules.check(&records)?;
+    let records = rules.check(records.unwrap_or_default())?;
     Ok(PartitionAppend { topic, partition, records })
 }
 

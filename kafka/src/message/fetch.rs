@@ -86,9 +86,10 @@ impl Message for FetchRequest {
             // The replica id.
             reader.i32()?;
         }
-        let (max_wait_ms, min_bytes, max_bytes) = (reader.i32()?, reader.i32()?, reader.i32()?);
+        let (max_wait_ms, min_bytes) = (reader.i32()?, reader.i32()?);
+        let max_bytes = if reader.version() >= 3 { reader.i32()? } else { i32::MAX };
         // The isolation level: without transactions, both levels are the same.
-        reader.i8()?;
+        reader.since(4, Reader::i8)?;
         let (session_id, session_epoch) = (reader.since(7, Reader::i32)?, reader.since(7, Reader::i32)?);
         let topics = reader.structs(|reader| {
             let (topic, topic_id) = read_topic(reader)?;
@@ -128,7 +129,7 @@ impl Response for Throttled<FetchResponse> {
 
 impl FetchResponse {
     fn encode_with(&self, writer: &mut Writer, throttle_time_ms: i32) {
-        writer.i32(throttle_time_ms);
+        writer.since(1, |writer| writer.i32(throttle_time_ms));
         writer.since(7, |writer| {
             writer.i16(self.error.code());
             writer.i32(0);
@@ -139,10 +140,10 @@ impl FetchResponse {
                 writer.i32(partition.partition_index);
                 writer.i16(partition.error.code());
                 writer.i64(partition.high_watermark);
-                writer.i64(partition.high_watermark);
+                writer.since(4, |writer| writer.i64(partition.high_watermark));
                 writer.since(5, |writer| writer.i64(partition.log_start_offset));
                 // Aborted transactions.
-                writer.null_array();
+                writer.since(4, Writer::null_array);
                 writer.since(11, |writer| writer.i32(partition.preferred_broker.unwrap_or(-1)));
                 writer.joined_bytes(&partition.records);
             });

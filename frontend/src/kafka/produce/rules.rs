@@ -1,33 +1,43 @@
 //! What Kafka requires of the records of a partition, in addition to the checks of every append.
 
+use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
+use carnax_core::limits;
 use carnax_core::problem::Problem;
-use carnax_core::record::{BatchError, BatchHeader, Compression};
+use carnax_core::record::{BatchError, BatchHeader, Compression, MessageFormat, message_set_to_batch};
 use carnax_kafka::KafkaError;
 
 use super::Failure;
+use crate::cpu_bound::run_blocking;
 use crate::kafka::producer_id::NO_TRANSACTIONS;
 
 /// The first version of Produce with record batches. Earlier ones are for the message formats before Kafka 0.11.
 const BATCHES_VERSION: i16 = 3;
 /// The first version of Produce that allows zstd.
 const ZSTD_VERSION: i16 = 7;
-/// The position of the number of the format, in all formats.
-const MAGIC_AT: usize = 16;
 
 /// The rules for the partitions of one request.
 #[derive(Debug)]
 pub(super) struct Rules {
-    pub(super) version: i16,
-    pub(super) acks: i16,
+    version: i16,
+    acks: i16,
     /// The limit for the records of all accepted partitions.
-    pub(super) bytes_max: u64,
-    pub(super) accepted_bytes: u64,
+    bytes_max: u64,
+    accepted_bytes: u64,
+    /// What messages may still decompress to.
+    decompressed_bytes_left: usize,
+    /// The size of the batches that were made of messages, which is in addition to that of the request.
+    pub(super) converted_bytes: usize,
 }
 
 impl Rules {
-    /// Checks the records of the next partition.
-    pub(super) fn check(&mut self, records: &[u8]) -> Result<(), Failure> {
+    pub(super) fn new(version: i16, acks: i16, bytes_max: u64) -> Self {
+        let decompressed_bytes_left = limits::BATCH_DECOMPRESSED_BYTES_MAX;
+        Self { version, acks, bytes_max, accepted_bytes: 0, decompressed_bytes_left, converted_bytes: 0 }
+    }
+
+    /// Checks the records of the next partition, and returns them as one batch.
+    pub(super) fn check(&mut self, mut records: Bytes) -> Result<Bytes, Failure> {
         let Self { version, acks, bytes_max, .. } = *self;
         if !(-1..=1).contains(&acks) {
             let detail = format!("invalid acks {acks}: expected -1, 0 or 1");
@@ -38,17 +48,18 @@ impl Rules {
             let detail = format!("append too large: {bytes} bytes, limit {bytes_max} (--body-bytes-max)");
             return Err(Problem::new(ErrorCode::TooLarge, detail).into());
         }
-        check_batch(version, records)?;
-        self.accepted_bytes = bytes;
-        Ok(())
+        if version < BATCHES_VERSION && MessageFormat::of(&records).is_some() {
+            let converted = run_blocking(|| message_set_to_batch(records, &mut self.decompressed_bytes_left));
+            records = converted.map_err(|error| Problem::new(error.code(), error))?;
+            self.converted_bytes += records.len();
+        }
+        check_batch(version, &records)?;
+        self.accepted_bytes += records.len() as u64;
+        Ok(records)
     }
 }
 
 fn check_batch(version: i16, records: &[u8]) -> Result<(), Failure> {
-    if version < BATCHES_VERSION && matches!(records.get(MAGIC_AT), Some(0 | 1)) {
-        let detail = "unsupported message format: configure the client for Kafka 0.11 or later";
-        return Err(invalid(KafkaError::UnsupportedForMessageFormat, detail));
-    }
     let (header, length) = BatchHeader::peek(records).map_err(|error| match error {
         BatchError::TooShort { .. } | BatchError::Magic { magic: ..0 | 3.. } => {
             Problem::new(ErrorCode::CorruptBatch, error)

@@ -95,8 +95,8 @@ async fn a_failure_that_repeats_leaves_one_line_with_the_name_of_the_client() {
         kafka.assert_closed().await;
 
         let mut kafka = connect(&frontend, "old").await;
-        // Fetch 0, with its correlation id and the client id.
-        kafka.stream.write_all(b"\0\0\0\x0d\0\x01\0\0\0\0\0\0\0\x03old").await.unwrap();
+        // OffsetCommit 0, with its correlation id and the client id.
+        kafka.stream.write_all(b"\0\0\0\x0d\0\x08\0\0\0\0\0\0\0\x03old").await.unwrap();
         kafka.assert_closed().await;
 
         let mut kafka = connect(&frontend, "large").await;
@@ -108,7 +108,7 @@ async fn a_failure_that_repeats_leaves_one_line_with_the_name_of_the_client() {
         ("wrong\npassword", "invalid password"),
         ("kerberos", "unsupported SASL mechanism GSSAPI"),
         ("without token", "Metadata request refused: unauthenticated"),
-        ("old", "unsupported request: Fetch version 0"),
+        ("old", "unsupported request: OffsetCommit version 0"),
         ("large", "Metadata request too large"),
     ] {
         let lines = warnings(client_id);

@@ -31,7 +31,7 @@ const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
 const INVALID_RECORD: i16 = 87;
 
 /// A batch in which one byte is replaced.
-pub(super) fn changed(at: usize, byte: u8) -> Bytes {
+fn changed(at: usize, byte: u8) -> Bytes {
     let mut bytes = batch(&["x"], Compression::None).to_vec();
     bytes[at] = byte;
     bytes.into()
