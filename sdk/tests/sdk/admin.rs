@@ -138,7 +138,7 @@ async fn group_calls_send_the_documented_requests() {
         change.settings.insert("group.retention.ms".into(), None);
         assert!(admin.alter_settings(&change).await.unwrap().settings.is_empty());
         assert!(admin.settings().await.unwrap().settings.is_empty());
-        assert!(admin.describe_group("a b").await.is_err() && admin.delete_group("").await.is_err());
+        assert!(admin.describe_group("a\nb").await.is_err() && admin.delete_group("").await.is_err());
     })
     .await;
     let lines: Vec<String> = server
