@@ -5,7 +5,8 @@
 //! ```
 //!
 //! An append is submitted before the next request is read, and its reply is awaited by the writer, so that appends of
-//! one connection share segments and keep their order. All other requests are completed one by one.
+//! one connection share segments and keep their order. All other requests are completed one by one, after the appends
+//! before them.
 //!
 //! A client that does not read keeps little from the others: no request is handled until a large response is sent, and
 //! the connection is closed if it holds memory that other requests wait for.
@@ -15,6 +16,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carnax_kafka::ApiKey;
+use carnax_kafka::frame::RequestStart;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -122,9 +125,17 @@ async fn read(
 
 async fn respond(mut session: Session, mut frames: mpsc::Receiver<Frame>, replies: mpsc::Sender<Queued>) {
     let mut was_idle = true;
+    let mut last_append: Option<oneshot::Receiver<()>> = None;
     while let Some(frame) = frames.recv().await {
         if was_idle {
             session.note_arrival();
+        }
+        // A request sees the appends before it. Producers ask for Metadata between theirs, which must not pause them.
+        let api = frame.start.and_then(RequestStart::supported);
+        if !matches!(api, Some(ApiKey::Produce | ApiKey::Metadata))
+            && let Some(is_complete) = last_append.take()
+        {
+            let _ = is_complete.await;
         }
         let reply = match session.respond(frame).await {
             Ok(reply) => reply,
@@ -132,11 +143,14 @@ async fn respond(mut session: Session, mut frames: mpsc::Receiver<Frame>, replie
             Err(reason) => return session.warn(CLOSED, &reason),
         };
         let is_large = matches!(&reply, Reply::Complete(response) if response.bytes() > QUEUED_BYTES_MAX);
-        let (sent, is_sent) = is_large.then(oneshot::channel).unzip();
+        let is_append = matches!(reply, Reply::Pending(_));
+        let (sent, is_sent) = (is_large || is_append).then(oneshot::channel).unzip();
         if replies.send(Queued { reply, _sent: sent }).await.is_err() {
             return;
         }
-        if let Some(is_sent) = is_sent {
+        if is_append {
+            last_append = is_sent;
+        } else if let Some(is_sent) = is_sent {
             let _ = is_sent.await;
         }
         was_idle = frames.is_empty();

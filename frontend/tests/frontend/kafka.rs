@@ -40,7 +40,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
 use super::access::{Tokens, on_topics};
-use super::support::{Frontend, batch, start_on_cluster, start_with, wait_until};
+use super::support::{Frontend, batch, start_on_cluster, start_with};
 use client::{KafkaClient, fetch, name, produce, text};
 
 const TOO_LARGE: i16 = 10;
@@ -118,8 +118,8 @@ async fn pipelined_appends_keep_their_order_and_share_segments() {
 
     // Without acknowledgement, there is no response: the next one belongs to the next request.
     kafka.send(9, &produce("a", batch(&["silent"], Compression::None)).with_acks(0)).await;
-    kafka.call(3, &ApiVersionsRequest::default()).await;
-    wait_until("the record is stored", async || frontend.values("a").await.len() == 21).await;
+    let fetched = kafka.call(12, &fetch("a", 20, 1 << 20, 0)).await;
+    assert_eq!(fetched.responses[0].partitions[0].high_watermark, 21, "it follows the append");
     frontend.stop().await;
 }
 
