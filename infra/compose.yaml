@@ -37,7 +37,7 @@ x-frontend: &frontend
   image: carnax-frontend
   build: { context: .., dockerfile: infra/docker/frontend.Dockerfile }
   restart: unless-stopped
-  # Longer than a shutdown: 8 s until Kafka clients know other frontends, and up to 30 s for requests (CARNAX_DRAIN_MS).
+  # Longer than a shutdown: 10 s until Kafka clients know other frontends, and up to 30 s for requests (CARNAX_DRAIN_MS).
   stop_grace_period: 45s
   depends_on: [node-1, node-2, node-3]
   networks: { default: { aliases: [frontends] } }

@@ -41,7 +41,7 @@ spec:
     metadata:
       labels: { app: carnax-frontend }
     spec:
-      # 5 s below, 8 s until Kafka clients know other frontends, and up to 30 s for requests (CARNAX_DRAIN_MS).
+      # 5 s below, 10 s until Kafka clients know other frontends, and up to 30 s for requests (CARNAX_DRAIN_MS).
       terminationGracePeriodSeconds: 50
       automountServiceAccountToken: false
       enableServiceLinks: false

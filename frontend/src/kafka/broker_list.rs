@@ -87,11 +87,16 @@ impl BrokerList {
         self.highest(key, zone).broker.node_id
     }
 
+    /// The coordinator of a group for clients in a zone.
+    pub(super) fn coordinator(&self, group: &str, zone: Option<&str>) -> &Broker {
+        &self.highest(hash(0, group.as_bytes()), zone).broker
+    }
+
     /// The broker for requests that any frontend can serve: the frontend itself, if it is listed and in the client's
     /// zone. It is certainly alive, unlike others in the list.
     pub(super) fn nearest(&self, own: i32, key: &str, zone: Option<&str>) -> &Broker {
         let own = self.in_zone(zone).find(|listed| listed.broker.node_id == own);
-        &own.unwrap_or_else(|| self.highest(hash(0, key.as_bytes()), zone)).broker
+        own.map_or_else(|| self.coordinator(key, zone), |listed| &listed.broker)
     }
 
     /// Rendezvous hashing: each key has its own order of the brokers.

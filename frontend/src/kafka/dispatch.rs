@@ -20,6 +20,7 @@ use carnax_kafka::message::producer_id::InitProducerIdRequest;
 use carnax_kafka::{ApiKey, DecodeError, Reader};
 use tokio_util::sync::CancellationToken;
 
+use super::groups::coordinator::LastReferral;
 use super::groups::membership::Client;
 use super::groups::{admin, consumer, consumer_describe, coordinator, membership, offsets};
 use super::memory::Reservation;
@@ -35,6 +36,7 @@ pub(super) struct Call<'a> {
     pub(super) server: &'a Arc<KafkaServer>,
     pub(super) caller: &'a Caller,
     pub(super) client: Client<'a>,
+    pub(super) last_referral: &'a LastReferral,
     pub(super) hung_up: &'a CancellationToken,
     pub(super) reservation: &'a Reservation,
     pub(super) envelope: Envelope,
@@ -57,7 +59,7 @@ impl Call<'_> {
     }
 
     async fn handle(self, body: Reader) -> Result<EncodedResponse, DecodeError> {
-        let Self { server, caller, client, envelope, hung_up, reservation } = self;
+        let Self { server, caller, client, envelope, last_referral, hung_up, reservation } = self;
         Ok(match envelope.api {
             ApiKey::Fetch => {
                 let request = FetchRequest::decode(body)?;
@@ -87,7 +89,9 @@ impl Call<'_> {
             }
             ApiKey::FindCoordinator => {
                 let request = FindCoordinatorRequest::decode(body)?;
-                envelope.reply(&coordinator::find(server, caller, client.id, envelope.version, request).await)
+                let found =
+                    coordinator::find(server, caller, client.id, last_referral, envelope.version, request);
+                envelope.reply(&found.await)
             }
             ApiKey::InitProducerId => {
                 let request = InitProducerIdRequest::decode(body)?;

@@ -4,17 +4,17 @@
 //! it knows. It has to ask for the others while it still gets an answer.
 //!
 //! ```text
-//! 0 s   unlisted        Metadata names only the others. Heartbeats get NOT_COORDINATOR
-//! 3 s   redirecting     the others know as well. Produce and Fetch get NOT_LEADER_OR_FOLLOWER
-//! 5 s   disconnecting   open connections are closed, which idle clients notice. New ones are served as before
-//! 8 s                   the server closes
+//!  0 s   unlisted        Metadata and FindCoordinator name only the others
+//!  3 s   redirecting     the others know as well. Produce and Fetch get NOT_LEADER_OR_FOLLOWER, heartbeats NOT_COORDINATOR
+//!  7 s   disconnecting   open connections are closed, which idle clients notice. New ones are served as before
+//! 10 s                   the server closes
 //! ```
 //!
 //! All other requests are served until the end. An error for an offset commit would reach the application.
 
 use std::time::Duration;
 
-use carnax_core::limits::ANNOUNCE_INTERVAL;
+use carnax_core::limits::{ANNOUNCE_INTERVAL, HEARTBEAT_INTERVAL_MAX};
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::consumer_group::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use carnax_kafka::message::membership::HeartbeatResponse;
@@ -29,14 +29,13 @@ use crate::metadata_client::MetadataClient;
 /// Time until all frontends have learned that another one leaves. Until then, they would send its clients back.
 const UNLISTED_TIME: Duration = ANNOUNCE_INTERVAL.saturating_add(Duration::from_secs(1));
 /// Time for active clients to move by themselves.
-const REDIRECT_TIME: Duration = Duration::from_secs(2);
+const REDIRECT_TIME: Duration = HEARTBEAT_INTERVAL_MAX.saturating_add(Duration::from_secs(1));
 /// Time for the other clients to connect again and ask for the brokers.
 const RECONNECT_TIME: Duration = Duration::from_secs(3);
 
 /// The steps of the hand-over; each token is cancelled when its step begins.
 #[derive(Debug)]
 pub(super) struct HandOver {
-    unlisted: CancellationToken,
     pub(super) redirecting: CancellationToken,
     disconnecting: CancellationToken,
     closing: CancellationToken,
@@ -46,7 +45,6 @@ impl HandOver {
     /// `closing` ends all connections, with or without a hand-over.
     pub(super) fn new(closing: &CancellationToken) -> Self {
         Self {
-            unlisted: CancellationToken::new(),
             redirecting: CancellationToken::new(),
             disconnecting: closing.child_token(),
             closing: closing.clone(),
@@ -59,7 +57,6 @@ impl HandOver {
             return;
         }
         tracing::info!(connections = connections.len(), "moving Kafka clients to other frontends");
-        self.unlisted.cancel();
         sleep(UNLISTED_TIME).await;
         // The others may have stopped meanwhile.
         if !brokers.leave(client).await {
@@ -83,7 +80,7 @@ impl HandOver {
     /// short.
     pub(super) fn redirect_member(&self, response: HeartbeatResponse) -> HeartbeatResponse {
         match response.error {
-            KafkaError::None if self.unlisted.is_cancelled() => {
+            KafkaError::None if self.redirecting.is_cancelled() => {
                 HeartbeatResponse { error: KafkaError::NotCoordinator }
             }
             _ => response,
@@ -96,7 +93,7 @@ impl HandOver {
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Option<ConsumerGroupHeartbeatResponse> {
         let is_member = request.member_epoch > ConsumerGroupHeartbeatRequest::JOIN;
-        (is_member && self.unlisted.is_cancelled()).then(|| ConsumerGroupHeartbeatResponse {
+        (is_member && self.redirecting.is_cancelled()).then(|| ConsumerGroupHeartbeatResponse {
             error: KafkaError::NotCoordinator,
             error_message: Some(draining().detail),
             member_id: None,

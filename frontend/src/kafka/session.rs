@@ -25,6 +25,7 @@ use super::cluster::{CONSUMER_PROTOCOL, PRODUCERS_AND_GROUPS};
 use super::connection_state::ConnectionState;
 use super::dispatch::Call;
 use super::frame_reader::Frame;
+use super::groups::coordinator::LastReferral;
 use super::groups::last_commits::LastCommits;
 use super::groups::membership::Client;
 use super::groups::offered_members::OfferedMembers;
@@ -49,6 +50,7 @@ pub(super) struct Session {
     arrived: Duration,
     offered_members: OfferedMembers,
     last_commits: LastCommits,
+    last_referral: LastReferral,
 }
 
 /// Why the server closes a connection. The protocol has no response for these cases.
@@ -83,6 +85,7 @@ impl Session {
             arrived: Duration::ZERO,
             offered_members: OfferedMembers::default(),
             last_commits: LastCommits::default(),
+            last_referral: LastReferral::default(),
         }
     }
 
@@ -138,7 +141,15 @@ impl Session {
             last_commits: &self.last_commits,
         };
         let hung_up = &self.state.hung_up;
-        let call = Call { server, caller: &caller, client, hung_up, reservation: &reservation, envelope };
+        let call = Call {
+            server,
+            caller: &caller,
+            client,
+            last_referral: &self.last_referral,
+            hung_up,
+            reservation: &reservation,
+            envelope,
+        };
         let response = Box::pin(call.respond(body)).await.map_err(invalid)?;
         Ok(response
             .map_or(Reply::Abandoned, |response| Reply::Complete(response.with_reservation(reservation))))

@@ -1,5 +1,8 @@
 //! FindCoordinator.
 
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
 use carnax_core::access::{Operation, Resource};
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -10,11 +13,33 @@ use super::super::server::KafkaServer;
 use super::super::{client_zone, producer_id};
 use crate::access::Caller;
 
-/// Any frontend serves any group, so the client can usually stay here.
+/// A client that still asks this long after it was referred to another frontend cannot reach it.
+const CONNECT_TIME: Duration = Duration::from_secs(2);
+/// After this time, a question is a new one. It is longer than a crashed frontend stays listed.
+const REFERRAL_LIFETIME: Duration = Duration::from_secs(15);
+
+/// The frontend that a connection was referred to, and since when by the monotonic clock.
+#[derive(Debug, Default)]
+pub(in crate::kafka) struct LastReferral(Mutex<Option<(i32, Duration)>>);
+
+impl LastReferral {
+    /// Notes a referral. Returns whether the client has had it for long enough to connect.
+    fn has_failed(&self, node_id: i32, now: Duration) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let same =
+            last.filter(|(node, since)| *node == node_id && now.saturating_sub(*since) < REFERRAL_LIFETIME);
+        let (_, since) = *last.insert(same.unwrap_or((node_id, now)));
+        now.saturating_sub(since) >= CONNECT_TIME
+    }
+}
+
+/// Any frontend serves any group, but all name the same one: librdkafka asks several, and reports an error if the answer
+/// changes while it logs in. A client that keeps asking can stay here, so that its session outlasts a crash.
 pub(in crate::kafka) async fn find(
     server: &KafkaServer,
     caller: &Caller,
     client_id: &str,
+    last_referral: &LastReferral,
     version: i16,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
@@ -25,8 +50,11 @@ pub(in crate::kafka) async fn find(
             if let Err(problem) = caller.check(Operation::Describe, Resource::Group(&key)) {
                 return refused(key, Refusal::new(KafkaError::GroupAuthorizationFailed, &problem.detail));
             }
-            let Broker { node_id, host, port, .. } =
-                brokers.nearest(server.brokers.node_id(), &key, zone).clone();
+            let mut broker = brokers.coordinator(&key, zone);
+            if last_referral.has_failed(broker.node_id, server.api.clock.monotonic()) {
+                broker = brokers.nearest(server.brokers.node_id(), &key, zone);
+            }
+            let Broker { node_id, host, port, .. } = broker.clone();
             Coordinator { key, node_id, host, port, error: KafkaError::None, error_message: None }
         }
         FindCoordinatorRequest::TRANSACTION => refused(key, producer_id::no_coordinator(version)),

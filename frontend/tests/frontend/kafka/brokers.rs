@@ -6,6 +6,7 @@ mod withdrawal;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_core::record::Compression;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
@@ -81,6 +82,23 @@ async fn frontends_share_the_partitions_and_leave_without_losing_responses() {
     other.assert_closed().await;
     second.wait_for_exit().await;
     first.stop().await;
+}
+
+#[tokio::test]
+async fn all_frontends_name_the_same_coordinator_until_a_client_keeps_asking() {
+    let first = start_in("a", None).await;
+    first.metadata.list_frontends();
+    let second = start_in("a", Some(&first)).await;
+    let request = FindCoordinatorRequest::default().with_key(text("group"));
+    let mut named = BTreeSet::new();
+    for frontend in [&first, &second] {
+        let mut kafka = KafkaClient::connect(frontend).await;
+        wait_until("the other is known", async || metadata(&mut kafka, "").await.brokers.len() == 2).await;
+        named.insert(kafka.call(2, &request).await.port);
+        frontend.clock.advance(Duration::from_secs(2));
+        assert_eq!(kafka.call(2, &request).await.port, i32::from(frontend.kafka.unwrap().port()));
+    }
+    assert_eq!(named.len(), 1, "{named:?}");
 }
 
 #[tokio::test]
