@@ -70,7 +70,7 @@ fn exit_codes_distinguish_usage_errors_failures_and_temporary_failures() {
         (vec!["group", "commit", "g", "t/0=soon"], 2),
         (vec!["cluster", "settings", "producer.max"], 2),
         (vec!["topic", "describe", "not a name"], 1),
-        (vec!["group", "describe", "not a name"], 1),
+        (vec!["group", "describe", "not\na name"], 1),
         (vec!["segment", "inspect", "missing-file"], 1),
         ([&unavailable[..], &["topic", "list"]].concat(), 3),
         ([&unavailable[..], &["consume", "t"]].concat(), 3),
