@@ -4,9 +4,11 @@ import struct
 import time
 import zlib
 from collections.abc import Sequence
+from typing import Any
 
 from kafka import codec  # type: ignore[import-untyped]
 from kafka.record.default_records import DefaultRecordBatch  # type: ignore[import-untyped]
+from kafka.record.legacy_records import LegacyRecordBatch  # type: ignore[import-untyped]
 from kafka.record.util import calc_crc32c  # type: ignore[import-untyped]
 
 from protocol import unsigned_varint
@@ -60,10 +62,15 @@ def batch(
     return struct.pack(">qiibI", base_offset, len(checked) + 9, leader_epoch, magic, calc_crc32c(checked) if crc is None else crc) + checked
 
 
-def old_message(magic: int) -> bytes:
+def old_message(magic: int, key: bytes | None = None, value: bytes | None = b"v", offset: int = 0, attributes: int = 0, time: int = START) -> bytes:
     """A message in the format 0 or 1."""
-    checked = struct.pack(">bb", magic, 0) + struct.pack(">q", START) * magic + struct.pack(">ii", -1, 1) + b"v"
-    return struct.pack(">qiI", 0, len(checked) + 4, zlib.crc32(checked)) + checked
+    fields = b"".join(struct.pack(">i", -1) if each is None else struct.pack(">i", len(each)) + each for each in [key, value])
+    checked = struct.pack(">bb", magic, attributes) + struct.pack(">q", time) * magic + fields
+    return struct.pack(">qiI", offset, len(checked) + 4, zlib.crc32(checked)) + checked
+
+
+def old_compressed(magic: int, compression: str, messages: bytes) -> bytes:
+    return old_message(magic, value=getattr(codec, f"{compression}_encode")(messages), attributes=CODECS.index(compression))
 
 
 def describe_time(time: int) -> int | str:
@@ -77,16 +84,23 @@ def describe_bytes(data: bytes | None) -> str:
 
 
 def describe(data: bytes) -> list[str]:
-    """One line for each batch. As in clients, an incomplete batch at the end is ignored."""
+    """One line for each batch, or for each message of an old format. As in clients, an incomplete batch at the end is ignored."""
     lines = []
     while len(data) >= 12 and len(data) >= (length := 12 + int.from_bytes(data[8:12])):
-        parsed, data = DefaultRecordBatch(data[:length]), data[length:]
+        magic = data[16]
+        parsed, data = DefaultRecordBatch(data[:length]) if magic == 2 else LegacyRecordBatch(data[:length], magic), data[length:]
         assert parsed.validate_crc(), "a fetched batch has a wrong checksum"
+        if magic < 2:
+            lines += [f"format {magic}, time type {each.timestamp_type}, {describe_record(each)}" for each in parsed]
+            continue
         line = f"{parsed.base_offset}-{parsed.base_offset + parsed.last_offset_delta} {CODECS[parsed.compression_type]}"
         line += f" flags {parsed.attributes & ~7}" * (parsed.attributes > 7) + f" until {describe_time(parsed.max_timestamp)}"
         line += f" producer {parsed.producer_epoch}/{parsed.base_sequence}" * (parsed.producer_id >= 0)
-        for each in parsed:
-            line += f", {each.offset} {describe_time(each.timestamp)} {describe_bytes(each.key)}={describe_bytes(each.value)}"
-            line += "".join(f" {name}:{describe_bytes(value)}" for name, value in each.headers)
-        lines.append(line)
+        lines.append(", ".join([line, *map(describe_record, parsed)]))
     return lines
+
+
+def describe_record(record: Any) -> str:
+    time = "-" if record.timestamp is None else describe_time(record.timestamp)
+    headers = "".join(f" {name}:{describe_bytes(value)}" for name, value in record.headers)
+    return f"{record.offset} {time} {describe_bytes(record.key)}={describe_bytes(record.value)}{headers}"

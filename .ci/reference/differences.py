@@ -43,6 +43,7 @@ def synonym(name: str, other: str, default: str) -> list[Difference]:
 
 FIRST_BATCH = "0-1 none until start+12, 0 start+10 'k'='v', 1 start+12 'k'='v'"
 SECOND_BATCH = "2-3 none until start+32, 2 start+30 'k'='v', 3 start+32 'k'='v'"
+CONVERTED_BATCHES = [f"{offset}-{offset} none until start+0, {offset} start+0 null='v'" for offset in [8, 9, 10]]
 OFFSET_6 = {"committed_offset": 6, "committed_leader_epoch": -1, "metadata": ""}
 ODD_GROUP_NAMES = ["'\\n'", "'\\x00'", "300 characters", "30000 characters"]
 
@@ -124,12 +125,18 @@ DIFFERENCES: dict[str, list[list[Difference]]] = {
         success("login/scram_logins", "header 'y,,'", "extension", "client nonce twice, *"),
     ],
     # Records
-    "Batches are stored as the producer has sent them: they are not converted, compressed or repaired.": [
-        error("old_versions/records", "UNSUPPORTED_FOR_MESSAGE_FORMAT", "produce v0", "produce v1", "produce v2"),
+    "Batches are stored as the producer has sent them: they are not compressed or repaired.": [
         error("produce/invalid_batches", "INVALID_RECORD", "bytes after the batch", "delete horizon", "unknown attribute"),
         error("produce/invalid_batches", "INVALID_TIMESTAMP", "log append time"),
         error("produce/sequences", "INVALID_RECORD", "negative epoch"),
         value("produce/topic_configuration", "*/records", ["0-0 none until start+0, 0 start+0 'k'='v'"], "fetch with compression.type"),
+    ],
+    "Messages of the formats 0 and 1 are converted one by one, and without compression. Empty and incomplete ones are refused.": [
+        value("old_versions/old_producers", "*/records", CONVERTED_BATCHES, "fetch in the current format"),
+        success("old_versions/old_producers", "both formats", "other format inside", "zstd"),
+        error("old_versions/old_producers", "INVALID_RECORD", "no bytes", "incomplete message", "incomplete second message"),
+        success("old_versions/old_consumers", "zstd"),
+        value("old_versions/old_consumers", "*/records", ["format 1, time type 0, 0 start+0 null=''"], "first batch above the limit"),
     ],
     "The response to an append lacks details that producers do not need, and a producer's last timestamp is the time of its append.": [
         value("*", "*/partition_responses/*/log_start_offset", -1, "*"),
@@ -152,10 +159,13 @@ DIFFERENCES: dict[str, list[list[Difference]]] = {
     "There are no fetch sessions.": [
         value("fetch/sessions", "/session_id", ABSENT, "session 0, epoch 0", "session 5, epoch 0"),
     ],
+    "The search for the newest timestamp ignores deleted records. Kafka can return a deleted offset.": [
+        value("fetch/times_within_batches", "*/offset", 3, "newest after a deletion within the batch"),
+    ],
     "ListOffsets 0 returns one offset, as later versions do. Kafka returns the starts of its files.": [
-        value("old_versions/records", "*/0/old_style_offsets", [1], "time 0", "time of the records"),
-        value("old_versions/records", "*/1/old_style_offsets", [0], "time 0", "time of the records"),
-        value("old_versions/records", "*/old_style_offsets", [3], "0 offsets", "5 offsets"),
+        value("old_versions/offsets_by_time", "*/0/old_style_offsets", [1], "time 0", "time of the records"),
+        value("old_versions/offsets_by_time", "*/1/old_style_offsets", [0], "time 0", "time of the records"),
+        value("old_versions/offsets_by_time", "*/old_style_offsets", [3], "0 offsets", "5 offsets"),
     ],
     # Topics and configuration
     "A topic that Metadata creates is described at once.": [
@@ -176,9 +186,6 @@ DIFFERENCES: dict[str, list[list[Difference]]] = {
         entry("message.downconversion.enable", "true", 1, "log.message.downconversion.enable"),
         success("configs/values", "message.format.version=3.0", "message.downconversion.enable=true", "segment.bytes=1024"),
         success("configs/values", "remote.storage.enable=true"),
-    ],
-    "A number without effect is only checked against a range.": [
-        success("configs/values", "compression.gzip.level=0"),
     ],
     "Released versions of Carnax accept -1 for timestamps without a limit.": [
         success("configs/values", "message.timestamp.before.max.ms=-1", "message.timestamp.after.max.ms=-1"),

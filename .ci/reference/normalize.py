@@ -43,7 +43,7 @@ ERRORS = {
     **{39: "INVALID_REPLICA_ASSIGNMENT", 128: "INVALID_REGULAR_EXPRESSION"},
 }
 """Kafka's names, where kafka-python has others."""
-BESIDE_ERRORS = {"error_code", "throttle_time_ms", *KEYS}
+BESIDE_ERRORS = {"error_code", "records", "throttle_time_ms", *KEYS}
 """The fields of a failed element that answers keep, in addition to lists with elements. Clients read no others."""
 
 
@@ -83,7 +83,7 @@ class Normalizer:
 
     def elements(self, elements: list[Any]) -> Any:
         if not elements or not isinstance(elements[0], dict):
-            return elements if any(" until " in str(element) for element in elements) else sorted(elements, key=str)
+            return sorted(elements, key=str)
         key = next((key for key in KEYS if key in elements[0]), None)
         if key is None:
             return elements

@@ -84,7 +84,7 @@ class Session:
 
     def find_broker(self) -> None:
         """Also waits for the group coordinator, whose topic Kafka creates at the first use."""
-        self.normalizer.broker = self.call(Request("Metadata", topics=[]))["brokers"][0]["node_id"]
+        self.normalizer.broker = self.call(Request("Metadata", 1, topics=[]))["brokers"][0]["node_id"]
         for request in [Request("FindCoordinator", 0, key="any"), Request("OffsetFetch", 2, group_id="any")]:
             self.until(request, lambda response: response["error_code"] == 0)
 

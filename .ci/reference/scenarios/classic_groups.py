@@ -273,3 +273,39 @@ def administration(s: Session) -> None:
     s.call(worker.leave())
     s.check("describe an empty group without offsets", describe(worker.group))
     s.check("delete empty groups", Request("DeleteGroups", groups_names=[worker.group, s.name("simple")]))
+
+
+@scenario
+def protocol_votes(s: Session) -> None:
+    orders = {"a": ("range", "sticky", "own"), "b": ("sticky", "range"), "c": ("other", "sticky", "range")}
+    a, b, c = [Member(s, name, s.name("g"), protocols=protocols) for name, protocols in orders.items()]
+    a.form_group()
+    pending = [b.start_joining(), c.start_joining()]
+    s.until(describe(a.group), lambda response: len(response["groups"][0]["members"]) == 3)
+    s.keep("majority", a.joined(s.call(a.join())))
+    for member, each in zip([b, c], pending, strict=True):
+        member.joined(s.finish(each))
+    s.check("a member drops the common protocols", b.join(protocols=[{"name": "own"}]))
+    s.check("its heartbeat", b.heartbeat())
+
+
+@scenario
+def repeated_requests(s: Session) -> None:
+    a, b = pair(s)
+    b.metadata = subscription("u")
+    first = b.start_joining()
+    wait_for_rebalance(s, a.group)
+    s.check("heartbeat while joining", b.heartbeat())
+    s.check("leave while joining", b.leave())
+    s.keep("join of the member that has left", s.finish(first))
+    s.keep("join of the other", a.joined(s.call(a.join())))
+    s.check("assignment twice", a.sync(assignments=[{"member_id": a.id, "assignment": text} for text in [b"first", b"second"]]))
+
+
+@scenario
+def expired_session(s: Session) -> None:
+    topic, a = s.topic(), Member(s, "a", s.name("g")).form_group(session_timeout_ms=6000)
+    s.until(describe(a.group), lambda response: not response["groups"][0]["members"])
+    s.check("heartbeat", a.heartbeat())
+    s.check("commit", a.commit(topic))
+    s.check("join with the old id", a.join())

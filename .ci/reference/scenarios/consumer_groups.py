@@ -217,3 +217,35 @@ def both_protocols(s: Session) -> None:
     s.check("classic heartbeat", late.heartbeat())
     keep_error(s, "join of a worker", late.join(member_id="", protocol_type="connect"))
     keep_error(s, "classic join", late.join(member_id=""))
+
+
+@scenario
+def changing_topics(s: Session) -> None:
+    def keep_topics(step: str, count: int) -> None:
+        a.wait_for(count).confirm()
+        s.keep(step, {"topics": a.owned})
+
+    a = Member(s, "a", s.name("g")).settle(0, s.name("named"), subscribed_topic_regex=s.name("match.*"))
+    topic = s.topic("named")
+    keep_topics("the topic is created", 1)
+    s.topic("matching", 2)
+    keep_topics("a topic matches", 3)
+    s.call(Request("DeleteTopics", 5, topic_names=[topic], timeout_ms=10_000))
+    keep_topics("the topic is deleted", 2)
+    s.alias(s.topic_ids[topic], "old id")
+    s.topic("named", 3)
+    keep_topics("the topic is created again", 5)
+
+
+@scenario
+def assignors(s: Session) -> None:
+    topics = [s.topic("t", 3), s.topic("u", 3)]
+    for assignor in ["uniform", "range"]:
+        a = Member(s, "a", s.name(assignor)).settle(6, *topics, server_assignor=assignor)
+        s.call(Member(s, "b", a.group).join(*topics, server_assignor=assignor))
+        [group] = s.call(describe(a.group))["groups"]
+        targets = [[sorted(topic["partitions"]) for topic in member["target_assignment"]["topic_partitions"]] for member in group["members"]]
+        counts = [sum(map(len, target)) for target in targets]
+        s.keep(assignor, {"assignor": group["assignor_name"], "state": group["group_state"], "counts": counts})
+        if assignor == "range":
+            s.keep("range: same partitions of each topic", {"same": all(target[0] == target[1] for target in targets)})

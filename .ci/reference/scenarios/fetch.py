@@ -141,3 +141,43 @@ def deleted_records(s: Session) -> None:
         s.call(produce(other, batch(2)))
         s.check(policy, delete_records([(other, 0, 1)]))
         s.check(f"{policy}, offset 0", delete_records([(other, 0, 0)]))
+
+
+@scenario
+def times_within_batches(s: Session) -> None:
+    topic, stamped = s.topic(partitions=2), s.topic("stamped", config={"message.timestamp.type": "LogAppendTime"})
+    records = [record(offset, time) for offset, time in enumerate([5, 1, 9, 9, 7])]
+    for _ in range(2):
+        s.call(produce_all([(topic, 0, batch(records, compression="lz4", max_time=START + 9)), (topic, 1, batch(2, time=-1))]))
+    s.call(produce(stamped, batch(records, max_time=START + 9)))
+    for step, time in {"start+1": START + 1, "start+6": START + 6, "start+10": START + 10, "newest": -3}.items():
+        s.check(step, list_offsets([(topic, 0, time), (topic, 1, time), (stamped, 0, time)]))
+    s.call(delete_records([(topic, 0, 3)]))
+    for step, time in {"start+1": START + 1, "newest": -3}.items():
+        s.check(f"{step} after a deletion within the batch", list_offsets([(topic, 0, time)]))
+
+
+@scenario
+def large_batches(s: Session) -> None:
+    topic, large = s.topic(partitions=2), batch([record(value=bytes(100_000))])
+    for _ in range(3):
+        s.call(produce_all([(topic, 0, large), (topic, 1, large)]))
+    both = [(topic, 0, 1), (topic, 1, 2)]
+    s.check("larger than the limit of a partition", fetch_all(both, {"partition_max_bytes": 20_000}))
+    s.check("larger than the limit of the response", fetch_all(both, max_bytes=20_000))
+    s.check("min bytes above the limit", fetch(topic, max_bytes=20_000, min_bytes=50_000, max_wait_ms=LONG_MS))
+    s.check("min bytes from both partitions", fetch_all(both, min_bytes=250_000, max_wait_ms=LONG_MS))
+
+
+@scenario
+def deleted_topic(s: Session) -> None:
+    topic = s.topic()
+    old = {"topic_id": s.topic_ids[topic]}
+    s.alias(old["topic_id"], "old id")
+    s.call(Request("DeleteTopics", 5, topic_names=[topic], timeout_ms=10_000))
+    s.check("fetch", fetch(topic, max_wait_ms=LONG_MS, min_bytes=1))
+    s.call(produce(s.topic(), batch()))
+    s.check("fetch with the old id", Request("Fetch", 18, topics=[{**old, "partitions": [{"partition_max_bytes": 1000}]}]))
+    s.check("append with the old id", Request("Produce", 13, acks=-1, topic_data=[{**old, "partition_data": [{"records": batch()}]}]))
+    s.check("fetch without an id", Request("Fetch", 18, topics=[{"partitions": [{"partition_max_bytes": 1000}]}]))
+    s.check("append without an id", Request("Produce", 13, acks=-1, topic_data=[{"partition_data": [{"records": batch()}]}]))

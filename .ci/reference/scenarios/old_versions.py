@@ -1,23 +1,69 @@
 """Versions that Kafka 3 serves and Kafka 4 does not."""
 
-from batches import START, batch, old_message
-from builders import commit, committed, delete_records, list_offsets, produce
+from batches import START, batch, old_compressed, old_message, record
+from builders import commit, committed, delete_records, fetch, fetch_all, list_offsets, produce, produce_all
 from scenarios.configs import BROKER, describe
 from scenarios.topics import create, new
 from session import Request, Session, scenario
 
 
 @scenario
-def records(s: Session) -> None:
+def offsets_by_time(s: Session) -> None:
     topic, unknown = s.topic(partitions=2), s.name("unknown")
-    s.call(produce(topic, batch(3)))
+    s.call(produce(topic, batch(3), version=7))
     s.call(delete_records([(topic, 0, 1)]))
     for step, time in {"latest": -1, "earliest": -2, "time 0": 0, "time of the records": START, "in the future": 2**62}.items():
         s.check(step, list_offsets([(topic, 0, time), (topic, 1, time), (unknown, 0, time)], version=0))
     for count in [0, 5]:
         s.check(f"{count} offsets", list_offsets([(topic, 0, -1)], {"max_num_offsets": count}, version=0))
+
+
+@scenario
+def old_producers(s: Session) -> None:
+    topic, unknown = s.topic(), s.name("unknown")
     for version in range(3):
-        s.check(f"produce v{version}", produce(topic, old_message(version // 2), version=version))
+        magic = version // 2
+        messages = old_message(magic, b"k", None) + old_message(magic, None, b"", offset=1)
+        s.check(f"v{version}", produce_all([(topic, 0, messages), (unknown, 0, messages)], version=version))
+    for magic, compression in [(0, "gzip"), (0, "snappy"), (1, "gzip"), (1, "snappy"), (1, "lz4")]:
+        s.check(f"format {magic}, {compression}", produce(topic, old_compressed(magic, compression, old_message(magic)), version=2))
+    s.check("fetch", fetch(topic, version=2))
+    s.check("fetch in the current format", fetch(topic, 8, version=4))
+    cases = {
+        "no bytes": b"",
+        "wrong checksum": old_message(1)[:-1] + b"w",
+        "incomplete message": old_message(1)[:-1],
+        "incomplete second message": old_message(1) + old_message(1)[:-1],
+        "both formats": old_message(0) + old_message(1),
+        "format 2": batch(),
+        "other format inside": old_compressed(1, "gzip", old_message(0)),
+        "compressed twice": old_compressed(1, "gzip", old_compressed(1, "gzip", old_message(1))),
+        "zstd": old_compressed(1, "zstd", old_message(1)),
+        "too large": old_message(1, value=bytes(1_100_000)),
+    }
+    other = s.topic("other", len(cases))
+    for partition, (step, messages) in enumerate(cases.items()):
+        s.check(step, produce_all([(other, partition, messages)], version=2))
+    s.check("no key", produce(s.topic("compacted", config={"cleanup.policy": "compact"}), old_message(1), version=2))
+    s.check("log append time", produce(s.topic("stamped", config={"message.timestamp.type": "LogAppendTime"}), old_message(1), version=2))
+
+
+@scenario
+def old_consumers(s: Session) -> None:
+    topic, unknown = s.topic(partitions=2), s.name("unknown")
+    records = [record(0, 0, None, b"", [(b"header", b"")]), record(1, 3, b"k", None)]
+    for compression in ["none", "gzip"]:
+        s.call(produce(topic, batch(records, compression=compression, max_time=START + 3), version=7))
+    s.call(produce_all([(topic, 1, batch(compression="zstd"))], version=7))
+    for version in range(4):
+        s.check(f"v{version}", fetch_all([(topic, 0, 0), (topic, 2, 0), (unknown, 0, 0)], version=version))
+    for offset in [1, 4, 5]:
+        s.check(f"offset {offset}", fetch(topic, offset, version=3))
+    s.check("first batch above the limit", fetch(topic, max_bytes=1, version=3))
+    s.check("zstd", fetch_all([(topic, 1, 0)], version=3))
+    stamped = s.topic("stamped", config={"message.timestamp.type": "LogAppendTime"})
+    s.call(produce(stamped, batch(), version=7))
+    s.check("log append time", fetch(stamped, version=3))
 
 
 @scenario

@@ -199,3 +199,16 @@ def producer_ids(s: Session) -> None:
     s.check("id without an epoch", Request("InitProducerId", transactional_id=None, producer_id=producer))
     s.check("epoch without an id", Request("InitProducerId", transactional_id=None, producer_epoch=0))
     s.check("empty transactional id", Request("InitProducerId", transactional_id="", transaction_timeout_ms=1000))
+
+
+@scenario
+def pipelined(s: Session) -> None:
+    topic, producer = s.topic(), new_producer(s)
+    requests = {f"sequence {sequence}": produce(topic, batch(producer=(producer, 0, sequence))) for sequence in range(3)}
+    requests["corrupt sequence 3"] = produce(topic, batch(producer=(producer, 0, 3), crc=1))
+    requests["sequence 4"] = produce(topic, batch(producer=(producer, 0, 4)))
+    requests["sequence 3"] = produce(topic, batch(producer=(producer, 0, 3)))
+    requests["end"] = end_offset(topic)
+    pending = {step: s.start(request, s.connection) for step, request in requests.items()}
+    for step, each in pending.items():
+        s.keep(step, s.finish(each))
