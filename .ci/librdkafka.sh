@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# Runs the tests of librdkafka against three metadata nodes and two frontends, and compares the results with .ci/librdkafka.txt.
+# Runs the tests of librdkafka against three metadata nodes and two frontends, and compares the results with .ci/librdkafka.txt. The clients
+# log in with an administrator's token. MECHANISM is PLAIN (default), SCRAM-SHA-256 or SCRAM-SHA-512.
 #
 # Needs the programs `carnax-metadata-node`, `carnax-frontend` and `carnax-s3-test-server` in target/release or CARNAX_BIN_DIR, a C and a C++
 # compiler, and OpenSSL and zlib with headers. The source of librdkafka and its tests is part of the crate rdkafka-sys. It is built once, in
 # target/librdkafka.
 #
-#   .ci/librdkafka.sh                  all tests, about 30 minutes
+#   .ci/librdkafka.sh                  all tests, about 10 minutes
 #   .ci/librdkafka.sh 0012 0081        single tests
-#   CARNAX_KAFKA_SERVERS=127.0.0.1:9092 .ci/librdkafka.sh 0012       with a running cluster
+#   CARNAX_KAFKA_SERVERS=127.0.0.1:9092 .ci/librdkafka.sh 0012       with a running cluster, and the token in CARNAX_TOKEN if it is set
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -29,14 +30,15 @@ build_tests() {
   rm -rf "$scratch"
   (
     cd "$build"
-    ./configure --disable-curl --disable-sasl
+    # --disable-sasl removes only Kerberos.
+    ./configure --disable-curl --disable-sasl --disable-optimization --disable-debug-symbols
     make -j"${JOBS:-2}" libs
     make -j"${JOBS:-2}" -C tests build
   ) >"$target/librdkafka.log" 2>&1 || { tail -n 40 "$target/librdkafka.log" >&2; return 1; }
 }
 
 start_servers() {
-  local port=${CARNAX_FIRST_PORT:-27400} nodes node
+  local nodes node
   if [[ -z ${CARNAX_OBJECT_STORE:-} ]]; then
     "$programs/carnax-s3-test-server" --listen "127.0.0.1:$port" >"$folder/store" &
     pids+=($!)
@@ -64,6 +66,16 @@ start_servers() {
   servers=127.0.0.1:$((port + 31)),127.0.0.1:$((port + 32))
 }
 
+# On a loopback address, frontends require tokens as soon as they know that the cluster has one.
+create_token() {
+  local node
+  token=$(curl --silent --show-error --fail --header 'content-type: application/json' \
+    --data '{"grants":[{"operations":["admin"]}]}' "http://127.0.0.1:$((port + 21))/v1/tokens" | grep -oE 'carnax_[^"]+')
+  for node in 1 2; do
+    while curl --silent --fail --output /dev/null "http://127.0.0.1:$((port + 20 + node))/v1/topics"; do sleep 0.2; done
+  done
+}
+
 stop_servers() {
   ((${#pids[@]} == 0)) || { kill "${pids[@]}" 2>/dev/null; wait "${pids[@]}"; } || true
 }
@@ -75,7 +87,8 @@ run_test() {
     cd "$build/tests"
     export LD_LIBRARY_PATH=$build/src:$build/src-cpp RDKAFKA_TEST_CONF=$folder/test.conf TESTS=$1
     # After a failure, the runner aborts, and unwritten output would be lost.
-    timeout 120 stdbuf -oL ./test-runner -p1 -Q -L -E -K
+    # From broker version 4.2 on, the runner expects share groups.
+    timeout 120 stdbuf -oL ./test-runner -p1 -Q -L -E -K -V 4.1.0
   ) >"$log" 2>&1 || true
   states=$(sed -nE 's/^\|[^ ]* ([0-9]{4}[^ ]*) +\| +(PASSED|FAILED|RUNNING) .*/\1 \2/p' "$log")
   if [[ -n $states ]]; then
@@ -85,7 +98,21 @@ run_test() {
   fi
 }
 
+check_test() {
+  local name state
+  while read -r name state; do
+    printf '%-45s %s\n' "$name" "$state"
+    if [[ $state == PASSED ]]; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
+    if [[ $state != PASSED ]] && ! grep --quiet --extended-regexp "^$name (fails|can fail): " "$expected"; then
+      unexpected+=("$name")
+    elif [[ $state == PASSED ]] && grep --quiet "^$name fails: " "$expected"; then
+      echo "$name passes now: remove it from $expected"
+    fi
+  done < <(run_test "$1")
+}
+
 pids=()
+port=${CARNAX_FIRST_PORT:-27400}
 folder=$(mktemp -d)
 trap 'stop_servers; rm -rf "$folder"' EXIT
 build_tests
@@ -99,18 +126,23 @@ numbers=("$@")
 passed=0
 failed=0
 unexpected=()
+with_token=()
+token=${CARNAX_TOKEN:-}
 for number in "${numbers[@]}"; do
   if (($# == 0)) && grep --quiet "^$number.* left out: " "$expected"; then continue; fi
-  while read -r name state; do
-    printf '%-45s %s\n' "$name" "$state"
-    if [[ $state == PASSED ]]; then passed=$((passed + 1)); else failed=$((failed + 1)); fi
-    if [[ $state != PASSED ]] && ! grep --quiet --extended-regexp "^$name (fails|can fail): " "$expected"; then
-      unexpected+=("$name")
-    elif [[ $state == PASSED ]] && grep --quiet "^$name fails: " "$expected"; then
-      echo "$name passes now: remove it from $expected"
-    fi
-  done < <(run_test "$number")
+  if [[ -z ${CARNAX_KAFKA_SERVERS:-} ]] && grep --quiet "^$number.* without a token: " "$expected"; then
+    check_test "$number"
+  else
+    with_token+=("$number")
+  fi
 done
+[[ -n ${CARNAX_KAFKA_SERVERS:-} ]] || create_token
+if [[ -n $token ]]; then
+  IFS=_ read -r _ token_id _ <<<"$token"
+  printf '%s\n' security.protocol=SASL_PLAINTEXT "sasl.mechanism=${MECHANISM:-PLAIN}" "sasl.username=$token_id" "sasl.password=$token" \
+    >>"$folder/test.conf"
+fi
+for number in "${with_token[@]}"; do check_test "$number"; done
 echo "$passed of $((passed + failed)) tests passed."
 if ((${#unexpected[@]})); then
   echo "Unexpected failures: ${unexpected[*]}. The logs are in $build/tests/." >&2
