@@ -1,7 +1,7 @@
-"""Groups of Kafka consumers lose a member: kafka_groups.py BOOTSTRAP_SERVERS [--file FILE] [--records N]
+"""Groups of Kafka consumers lose a member: kafka_groups.py BOOTSTRAP_SERVERS [--file FILE] [--records N] [--every-client]
 
 Idempotent producers append records. Three processes consume them as a group, and one is killed. The others have to receive all records in
-order, and again only those that the killed member had not committed. With a file, this is repeated with every client that is installed.
+order, and again only those that the killed member had not committed.
 """
 
 import argparse
@@ -20,12 +20,12 @@ import confluent_kafka
 import kafka
 from confluent_kafka import admin
 
-import kafka_clients
 import records
 
 TOPIC = "shared"
 PARTITIONS = 6
 MEMBERS = 3
+CLIENTS = ["confluent-kafka", "kafka-python", "aiokafka", "kcat", "kafkajs"]
 DEADLINE = 120
 SESSION_MS, HEARTBEAT_MS = 3_000, 500
 
@@ -126,7 +126,7 @@ def member_command(client, *arguments):
         flags = [flag for name, value in settings.items() for flag in ["-X", f"{name}={value}"]]
         return ["kcat", "-b", servers, *flags, "-q", "-u", "-f", "record %p %o\n", "-G", group, topic]
     if client == "kafkajs":
-        return ["node", pathlib.Path(__file__).with_name("kafka_client.js"), "member", servers, topic, group, size]
+        return ["node", pathlib.Path(__file__).with_name("kafka_client.js"), servers, topic, group, size]
     return [sys.executable, __file__, servers, "--member", client, topic, group, size]
 
 
@@ -247,6 +247,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("servers")
     parser.add_argument("--member", nargs=4, help=argparse.SUPPRESS)
+    parser.add_argument("--every-client", action="store_true", help="also " + ", ".join(CLIENTS[1:]))
     records.add_arguments(parser, 3_000)
     arguments = parser.parse_args()
     if arguments.member:
@@ -257,7 +258,7 @@ def main():
     client.create_topics([admin.NewTopic(TOPIC, PARTITIONS)])[TOPIC].result(DEADLINE)
     pairs = records.read(arguments)
     produce(arguments.servers, pairs)
-    for name in kafka_clients.clients() if arguments.file else ["confluent-kafka"]:
+    for name in CLIENTS if arguments.every_client else CLIENTS[:1]:
         check_group(name, arguments.servers, client, len(pairs))
 
 

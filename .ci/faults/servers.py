@@ -9,10 +9,11 @@ import re
 import secrets
 import shutil
 import signal
+import ssl
 import subprocess
 import tempfile
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from network import Network
@@ -32,6 +33,7 @@ class Server:
         self.address, self.prefix = network.add(name), network.on(name)
         self.arguments: list[str] = []
         self.settings: dict[str, str] = {}
+        self.tls: ssl.SSLContext | None = None
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
@@ -56,8 +58,9 @@ class Server:
     def open(self, method: str, path: str, body: object = None, headers: dict[str, str] | None = None) -> http.client.HTTPResponse:
         headers = {"authorization": f"Bearer {TOKEN}", "content-type": "application/json", **(headers or {})}
         data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"http://{self.address}:{HTTP_PORT}{path}", data, headers, method=method)
-        response: http.client.HTTPResponse = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=REQUEST_SECONDS)
+        request = urllib.request.Request(f"{'https' if self.tls else 'http'}://{self.address}:{HTTP_PORT}{path}", data, headers, method=method)
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls))
+        response: http.client.HTTPResponse = opener.open(request, timeout=REQUEST_SECONDS)
         return response
 
     def call(self, method: str, path: str, body: object = None, headers: dict[str, str] | None = None) -> Any:
@@ -86,7 +89,8 @@ class Cluster:
         self.frontends = [Server(f"frontend-{number}", programs / "carnax-frontend", network, folder) for number in [1, 2]]
         self.servers = [*self.nodes, *self.frontends]
 
-    def start(self) -> None:
+    def start(self, prepare: Callable[["Cluster"], None] | None = None) -> None:
+        """`prepare` may change the arguments of the servers."""
         self.store.arguments = ["--listen", f"{self.store.address}:{STORE_PORT}", "--latency", "s3"]
         self.store.start()
         wait_for("start of the store", lambda: "CARNAX_OBJECT_STORE" in self.store.log.read_text())
@@ -99,6 +103,8 @@ class Cluster:
         for frontend in self.frontends:
             frontend.settings = {**shared, "CARNAX_ACCESS": "tokens", "CARNAX_METADATA": nodes}
             frontend.arguments = ["--listen", f"{frontend.address}:{HTTP_PORT}", "--kafka-listen", f"{frontend.address}:{KAFKA_PORT}"]
+        if prepare is not None:
+            prepare(self)
         for server in self.servers:
             server.start()
         self.wait_until_healthy()
@@ -131,12 +137,12 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def running(programs: pathlib.Path, store: pathlib.Path, network: Network) -> Iterator[Cluster]:
+def running(programs: pathlib.Path, store: pathlib.Path, network: Network, prepare: Callable[[Cluster], None] | None = None) -> Iterator[Cluster]:
     """A healthy cluster. Ends all processes afterwards, and keeps their logs after a failure."""
     folder = pathlib.Path(tempfile.mkdtemp(prefix="carnax-faults-"))
     cluster = Cluster(programs, store, network, folder)
     try:
-        cluster.start()
+        cluster.start(prepare)
         yield cluster
     except BaseException:
         print(f"The logs are in {folder}.", flush=True)

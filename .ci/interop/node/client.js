@@ -1,0 +1,56 @@
+// kafkajs as a client of ../clients.py, which describes the arguments and the lines.
+const { once } = require('node:events');
+const fs = require('node:fs');
+const { text } = require('node:stream/consumers');
+const { CompressionTypes, Kafka, logLevel } = require('kafkajs');
+
+const NULL = 'NULL';
+const BATCH_RECORDS = 1000;
+const { env } = process;
+
+const kafka = new Kafka({
+  brokers: env.KAFKA_SERVERS.split(','),
+  ssl: { ca: fs.readFileSync(env.KAFKA_CA) },
+  sasl: { mechanism: env.KAFKA_MECHANISM.toLowerCase(), username: env.KAFKA_USER, password: env.KAFKA_PASSWORD },
+  logLevel: logLevel.ERROR,
+  logCreator: () => entry => console.error(JSON.stringify(entry.log)),
+});
+
+async function produce(topic, codec) {
+  const producer = kafka.producer();
+  await producer.connect();
+  const compression = { none: CompressionTypes.None, gzip: CompressionTypes.GZIP }[codec];
+  const lines = (await text(process.stdin)).split('\n').slice(0, -1);
+  const messages = lines.map(line => {
+    const [timestamp, key, value] = line.split('\t');
+    return { timestamp, key, value: value === NULL ? null : value, headers: { source: ['test', ''] } };
+  });
+  while (messages.length > 0) {
+    await producer.send({ topic, compression, messages: messages.splice(0, BATCH_RECORDS) });
+  }
+  await producer.disconnect();
+}
+
+async function consume(topic, groupId) {
+  // A stopping consumer waits for its fetch, which takes 5 s by default.
+  const consumer = kafka.consumer({ groupId, rackId: env.KAFKA_ZONE, maxWaitTimeInMs: 500 });
+  consumer.on(consumer.events.CRASH, event => fail(event.payload.error));
+  await consumer.connect();
+  await consumer.subscribe({ topic, fromBeginning: true });
+  await consumer.run({
+    eachMessage: async ({ partition, message: { offset, timestamp, key, value, headers } }) => {
+      const pairs = Object.entries(headers).flatMap(([name, values]) => [values].flat().map(one => `${name}=${one}`));
+      console.log(['record', partition, offset, timestamp, key, value ?? NULL, pairs.join(',')].join('\t'));
+    },
+  });
+  await once(process.stdin.resume(), 'end');
+  await consumer.disconnect();
+}
+
+function fail(error) {
+  console.error(error);
+  process.exit(1);
+}
+
+const [command, ...rest] = process.argv.slice(2);
+({ produce, consume })[command](...rest).catch(fail);

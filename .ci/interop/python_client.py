@@ -1,0 +1,175 @@
+"""A Python library as a client of clients.py, which describes the arguments and the lines: python_client.py LIBRARY ARGUMENT...
+
+Each function imports its library, so that a process loads only one.
+"""
+
+import asyncio
+import logging
+import os
+import ssl
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+NULL = "NULL"
+HEADERS: list[Any] = [("source", b"test"), ("source", b"")]
+POLL_MS = 100
+
+
+def produce_with_librdkafka(topic: str, codec: str) -> None:
+    import confluent_kafka
+
+    producer = confluent_kafka.Producer({**librdkafka_settings(), "compression.type": codec})
+    for timestamp, key, value in input_records():
+        producer.produce(topic, value, key, timestamp=timestamp, headers=HEADERS, on_delivery=lambda error, _: fail_on(error))
+        producer.poll(0)
+    while producer.flush(POLL_MS / 1000):
+        pass
+
+
+def consume_with_librdkafka(topic: str, group: str) -> None:
+    import confluent_kafka
+
+    assigned, stopped = 0, end_of_input()
+
+    def on_commit(error: Any, partitions: list[Any]) -> None:
+        if error is None or error.name() != "_NO_OFFSET":
+            fail_on(error or next((partition.error for partition in partitions if partition.error), None))
+
+    def on_change(sign: int) -> Callable[[Any, list[Any]], None]:
+        def count(_: Any, partitions: list[Any]) -> None:
+            nonlocal assigned
+            assigned += sign * len(partitions)
+            print("assigned", assigned, sep="\t", flush=True)
+
+        return count
+
+    optional = {"client.rack": "KAFKA_ZONE", "group.protocol": "KAFKA_GROUP_PROTOCOL"}
+    settings = {name: os.environ[variable] for name, variable in optional.items() if variable in os.environ}
+    settings |= {"group.id": group, "auto.offset.reset": "earliest"}
+    consumer = confluent_kafka.Consumer({**librdkafka_settings(), **settings, "on_commit": on_commit})
+    consumer.subscribe([topic], on_assign=on_change(1), on_revoke=on_change(-1))
+    while not stopped.is_set():
+        message: Any = consumer.poll(POLL_MS / 1000)
+        if message is not None:
+            fail_on(message.error())
+            show(message.partition(), message.offset(), message.timestamp()[1], message.key(), message.value(), message.headers())
+    consumer.close()
+
+
+def librdkafka_settings() -> dict[str, Any]:
+    def on_error(error: Any) -> None:
+        # These report closed connections, which the library opens again. The last one may have another code, if a login was in progress.
+        if error.name() not in ["_TRANSPORT", "_SSL", "_ALL_BROKERS_DOWN"] and "Broker transport failure" not in error.str():
+            fail_on(error)
+
+    return {
+        "bootstrap.servers": os.environ["KAFKA_SERVERS"],
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": os.environ["KAFKA_CA"],
+        "sasl.mechanism": os.environ["KAFKA_MECHANISM"],
+        "sasl.username": os.environ["KAFKA_USER"],
+        "sasl.password": os.environ["KAFKA_PASSWORD"],
+        "error_cb": on_error,
+    }
+
+
+def produce_with_kafka_python(topic: str, codec: str) -> None:
+    import kafka
+
+    producer = kafka.KafkaProducer(**python_settings(), compression_type=None if codec == "none" else codec)
+    for result in [producer.send(topic, value, key, HEADERS, timestamp_ms=timestamp) for timestamp, key, value in input_records()]:
+        result.get()
+    producer.close()
+
+
+def consume_with_kafka_python(topic: str, group: str) -> None:
+    import kafka
+
+    consumer = kafka.KafkaConsumer(topic, **python_settings(), group_id=group, auto_offset_reset="earliest")
+    stopped = end_of_input()
+    while not stopped.is_set():
+        show_batches(consumer.poll(POLL_MS).values())
+    consumer.close()
+
+
+def produce_with_aiokafka(topic: str, codec: str) -> None:
+    import aiokafka
+
+    async def produce() -> None:
+        async with aiokafka.AIOKafkaProducer(**python_settings(), compression_type=None if codec == "none" else codec) as producer:
+            sent = [await producer.send(topic, value, key, None, timestamp, HEADERS) for timestamp, key, value in input_records()]
+            await asyncio.gather(*sent)
+
+    asyncio.run(produce())
+
+
+def consume_with_aiokafka(topic: str, group: str) -> None:
+    import aiokafka
+
+    async def consume() -> None:
+        stopped = end_of_input()
+        async with aiokafka.AIOKafkaConsumer(topic, **python_settings(), group_id=group, auto_offset_reset="earliest") as consumer:
+            while not stopped.is_set():
+                show_batches((await consumer.getmany(timeout_ms=POLL_MS)).values())
+
+    asyncio.run(consume())
+
+
+def python_settings() -> dict[str, Any]:
+    """For kafka-python and aiokafka."""
+    return {
+        "bootstrap_servers": os.environ["KAFKA_SERVERS"].split(","),
+        "security_protocol": "SASL_SSL",
+        "ssl_context": ssl.create_default_context(cafile=os.environ["KAFKA_CA"]),
+        "sasl_mechanism": os.environ["KAFKA_MECHANISM"],
+        "sasl_plain_username": os.environ["KAFKA_USER"],
+        "sasl_plain_password": os.environ["KAFKA_PASSWORD"],
+    }
+
+
+def input_records() -> Iterator[tuple[int, bytes, bytes | None]]:
+    for line in sys.stdin:
+        timestamp, key, value = line.rstrip("\n").split("\t")
+        yield int(timestamp), key.encode(), None if value == NULL else value.encode()
+
+
+def end_of_input() -> threading.Event:
+    def read() -> None:
+        os.read(sys.stdin.fileno(), 1)
+        ended.set()
+
+    ended = threading.Event()
+    threading.Thread(target=read, daemon=True).start()
+    return ended
+
+
+def show_batches(batches: Iterable[list[Any]]) -> None:
+    for batch in batches:
+        for record in batch:
+            show(record.partition, record.offset, record.timestamp, record.key, record.value, record.headers)
+
+
+def show(partition: int, offset: int, timestamp: int, key: bytes, value: bytes | None, headers: Iterable[tuple[str, bytes]]) -> None:
+    pairs = ",".join(f"{name}={content.decode()}" for name, content in headers)
+    print("record", partition, offset, timestamp, key.decode(), NULL if value is None else value.decode(), pairs, sep="\t", flush=True)
+
+
+def fail_on(error: object) -> None:
+    """Ends the process, also from a callback."""
+    if error is not None:
+        print(error, file=sys.stderr, flush=True)
+        os._exit(1)
+
+
+COMMANDS = {
+    "librdkafka": {"produce": produce_with_librdkafka, "consume": consume_with_librdkafka},
+    "kafka-python": {"produce": produce_with_kafka_python, "consume": consume_with_kafka_python},
+    "aiokafka": {"produce": produce_with_aiokafka, "consume": consume_with_aiokafka},
+}
+
+if __name__ == "__main__":
+    logging.basicConfig(level=logging.WARNING)
+    library, command, *arguments = sys.argv[1:]
+    COMMANDS[library][command](*arguments)
