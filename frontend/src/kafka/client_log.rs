@@ -18,11 +18,14 @@ pub(super) struct ClientLog(LogRate<(&'static str, IpAddr, String)>);
 impl ClientLog {
     pub(super) fn warn(&self, event: &'static str, address: IpAddr, client: &str, reason: &dyn Display) {
         // Both can contain any text of the client. Fields of this type are escaped.
-        let shortened = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect::<String>();
         let (client, reason) = (shortened(client), shortened(&reason.to_string()));
         match self.0.admit((event, address, client.clone())) {
             Some(suppressed) => tracing::warn!(%address, client, reason, suppressed, "{event}"),
             None => tracing::debug!(%address, client, reason, "{event}"),
         }
     }
+}
+
+pub(super) fn shortened(text: &str) -> String {
+    text.chars().take(TEXT_CHARS_MAX).collect()
 }

@@ -22,9 +22,9 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::client_log::CLOSED;
+use super::client_log::{CLOSED, shortened};
 use super::connection_state::ConnectionState;
-use super::frame_reader::{Frame, read_frame};
+use super::frame_reader::{Frame, Idle, read_frame};
 use super::incoming::Incoming;
 use super::memory::IDLE_MEMORY_TIMEOUT;
 use super::reply::Reply;
@@ -67,6 +67,9 @@ pub(super) async fn serve(
     let report = |error: io::Error| match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::TimedOut => {
             server.client_log.warn(CLOSED, peer, state.client(), &error);
+        }
+        _ if error.get_ref().is_some_and(|cause| cause.is::<Idle>()) => {
+            tracing::info!(address = %peer, client = shortened(state.client()), reason = %error, "{CLOSED}");
         }
         _ => tracing::debug!(%error, "Kafka connection lost"),
     };

@@ -42,12 +42,17 @@ pub(super) struct Frame {
     pub(super) memory: OwnedSemaphorePermit,
 }
 
+/// The error for a connection that is no longer used.
+#[derive(Debug, thiserror::Error)]
+#[error("no request for {} s", IDLE_TIMEOUT.as_secs())]
+pub(super) struct Idle;
+
 /// Reads the next request; `None` if the client closed the connection.
 ///
 /// Waits until quotas allow an append, and there is memory for the request, before its bytes are read.
 ///
 /// # Errors
-/// A timeout, an invalid or excessive length, and errors of the connection.
+/// [`Idle`], a timeout, an invalid or excessive length, and errors of the connection.
 pub(super) async fn read_frame(
     server: &KafkaServer,
     stream: &mut (impl AsyncRead + Unpin),
@@ -58,7 +63,7 @@ pub(super) async fn read_frame(
         Ok(Ok(_)) => {}
         Ok(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
         Ok(Err(_)) => return Ok(None),
-        Err(_) => return Err(timed_out(format!("no request for {} s", IDLE_TIMEOUT.as_secs()))),
+        Err(_) => return Err(io::Error::other(Idle)),
     }
     if length.starts_with(&TLS_START) {
         return Err(invalid("TLS handshake on a port without TLS".to_owned()));
@@ -99,7 +104,7 @@ async fn receive(
     bytes: &mut [u8],
 ) -> io::Result<()> {
     let received = timeout(server.api.settings.http.body_timeout, stream.read_exact(bytes)).await;
-    let late = |_| timed_out(format!("{} not received in time", name(start)));
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("{} not received in time", name(start)));
     received.map_err(late)?.map(drop)
 }
 
@@ -121,10 +126,6 @@ fn limits(server: &KafkaServer, is_append: bool, may_be_large: bool) -> (&Arc<Se
 fn name(start: Option<RequestStart>) -> String {
     let api = start.and_then(|start| ApiKey::from_key(start.api_key));
     api.map_or_else(|| "request".to_owned(), |api| format!("{} request", api.name()))
-}
-
-fn timed_out(reason: String) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, reason)
 }
 
 fn invalid(reason: String) -> io::Error {
