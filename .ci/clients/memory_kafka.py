@@ -10,6 +10,7 @@ Each kind gets a new frontend. The connections read nothing until the frontend h
 
 import argparse
 import contextlib
+import gzip
 import json
 import pathlib
 import re
@@ -19,6 +20,7 @@ import sys
 import threading
 import time
 import urllib.request
+import zlib
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -128,6 +130,24 @@ def batch(value_bytes: int) -> bytes:
     return i64(0) + blob(i32(-1) + b"\x02" + struct.pack(">I", crc32c(covered)) + covered)
 
 
+def old_message(value: bytes, codec: int) -> bytes:
+    """A message with magic 0."""
+    covered = bytes([0, codec]) + i32(-1) + blob(value)
+    return i64(0) + blob(struct.pack(">I", zlib.crc32(covered)) + covered)
+
+
+def old_produce() -> bytes:
+    """Version 2, with messages that decompress to more than a request may have."""
+    compressed = old_message(gzip.compress(old_message(b"x" * (7 * MIB), 0)), 1)
+    return produce(FULL, range(16), compressed).removeprefix(i16(-1))
+
+
+def old_fetch() -> bytes:
+    """Version 2."""
+    wanted = array(i32(partition) + i64(0) + i32(16 * MIB) for partition in range(FULL_PARTITIONS))
+    return i32(-1) + i32(100) + i32(1) + array([text(FULL) + wanted])
+
+
 def produce(topic: bytes, partitions: Iterable[int], records: bytes) -> bytes:
     appends = array(i32(partition) + blob(records) for partition in partitions)
     return i16(-1) + i16(-1) + i32(30_000) + array([text(topic) + appends])
@@ -160,6 +180,9 @@ def data_kinds() -> list[Kind]:
         Kind("Fetch, most records", 1, 4, lambda: fetch(FULL, range(FULL_PARTITIONS)), WITH_RECORDS),
         Kind("Fetch, one partition repeated", 1, 4, lambda: fetch(FULL, [0] * len(every)), WITH_RECORDS),
         Kind("Fetch, most partitions", 1, 4, lambda: fetch(WIDE, every)),
+        Kind("Fetch, old format", 1, 2, old_fetch, WITH_RECORDS),
+        Kind("Produce, old format", 0, 2, old_produce, WITH_RECORDS),
+        Kind("OffsetForLeaderEpoch", 23, 0, lambda: by_partition(lambda number: i32(number) + i32(0))),
         Kind("ListOffsets", 2, 1, lambda: i32(-1) + by_partition(lambda number: i32(number) + i64(-1))),
         Kind("Metadata, one topic repeated", 3, 4, lambda: array(most(lambda _: text(WIDE))) + b"\0"),
         Kind("Metadata, most topics", 3, 4, lambda: names() + b"\0"),
