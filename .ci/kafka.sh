@@ -13,7 +13,7 @@ target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 programs=${CARNAX_BIN_DIR:-$target/debug}
 export PYTHONDONTWRITEBYTECODE=1
 
-# Groups whose members join, leave and are killed, on `carnax dev` without tokens.
+# On `carnax dev` without tokens: groups whose members join, leave and are killed, and kafka-go, which cannot log in.
 groups_on_dev() {
   folder=$(mktemp -d)
   "$programs/carnax" dev --dir "$folder/data" --listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0 >/dev/null 2>"$folder/log" &
@@ -29,6 +29,7 @@ groups_on_dev() {
   python3 .ci/clients/kafka_consumer_protocol.py "$servers" &
   consumer_protocol=$!
   python3 .ci/clients/kafka_groups.py "$servers" "$@"
+  [[ ! -f $target/ci-clients/go/installed ]] || "$target/ci-clients/go/kafka-go" "$servers"
   wait "$consumer_protocol"
 }
 

@@ -19,9 +19,11 @@ if [[ -f $clients/go/installed ]]; then
   # Go first compiles its own library, which is faster without optimization.
   export GO111MODULE=off GOENV=off GOFLAGS="'-gcflags=all=-N -l -dwarf=false'" CGO_ENABLED=0
   "$GOROOT/bin/gofmt" -d "$here/go" | diff /dev/null -
-  "$GOROOT/bin/go" vet "$here/go/main.go"
-  "$GOROOT/bin/go" build -o "$clients/go/sarama" "$here/go/main.go"
-  sed 's|github.com/IBM/|github.com/Shopify/|' "$here/go/main.go" >"$clients/go/old.go"
+  for program in sarama kafka-go; do
+    "$GOROOT/bin/go" vet "$here/go/$program/main.go"
+    "$GOROOT/bin/go" build -o "$clients/go/$program" "$here/go/$program/main.go"
+  done
+  sed 's|github.com/IBM/|github.com/Shopify/|' "$here/go/sarama/main.go" >"$clients/go/old.go"
   "$GOROOT/bin/go" build -o "$clients/go/sarama-old" "$clients/go/old.go"
 fi
 

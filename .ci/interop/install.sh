@@ -39,12 +39,12 @@ install_java() {
   cp 3.9/snappy-java-*.jar 4.3/
 }
 
-# Go and both generations of Sarama, from Debian 13. Its packages of kafka-go and optiopay/kafka are too old for SASL.
+# Go, both generations of Sarama, and kafka-go, from Debian 13.
 install_go() {
   local packages package
   debian_apt trixie update
-  packages=$(debian_apt trixie install --simulate --no-install-recommends golang-1.24-go golang-github-{ibm-sarama,shopify-sarama,xdg-go-scram}-dev |
-    awk '$1 == "Inst" && $2 ~ /^golang-/ { print $2 }')
+  packages=$(debian_apt trixie install --simulate --no-install-recommends golang-1.24-go \
+    golang-github-{ibm-sarama,shopify-sarama,segmentio-kafka-go,xdg-go-scram}-dev | awk '$1 == "Inst" && $2 ~ /^golang-/ { print $2 }')
   # shellcheck disable=SC2086 # One argument for each package.
   (cd "$scratch" && debian_apt trixie download $packages)
   for package in "$scratch"/*.deb; do

@@ -1,4 +1,4 @@
-// Sarama as a client of ../clients.py, which describes the arguments and the lines.
+// Sarama as a client of ../../clients.py, which describes the arguments and the lines.
 package main
 
 import (
