@@ -131,7 +131,7 @@ DIFFERENCES: dict[str, list[list[Difference]]] = {
         error("produce/sequences", "INVALID_RECORD", "negative epoch"),
         value("produce/topic_configuration", "*/records", ["0-0 none until start+0, 0 start+0 'k'='v'"], "fetch with compression.type"),
     ],
-    "Messages of the formats 0 and 1 are converted one by one, and without compression. Empty and incomplete ones are refused.": [
+    "Messages of the formats 0 and 1 are converted one by one, and fetched without compression. Empty and incomplete ones are refused.": [
         value("old_versions/old_producers", "*/records", CONVERTED_BATCHES, "fetch in the current format"),
         success("old_versions/old_producers", "both formats", "other format inside", "zstd"),
         error("old_versions/old_producers", "INVALID_RECORD", "no bytes", "incomplete message", "incomplete second message"),
