@@ -40,6 +40,7 @@ build_tests() {
 start_servers() {
   local nodes node
   if [[ -z ${CARNAX_OBJECT_STORE:-} ]]; then
+    touch "$folder/store"
     "$programs/carnax-s3-test-server" --listen "127.0.0.1:$port" >"$folder/store" &
     pids+=($!)
     until [[ $(wc -l <"$folder/store") -ge 3 ]]; do sleep 0.1; done
@@ -87,8 +88,8 @@ run_test() {
     cd "$build/tests"
     export LD_LIBRARY_PATH=$build/src:$build/src-cpp RDKAFKA_TEST_CONF=$folder/test.conf TESTS=$1
     # After a failure, the runner aborts, and unwritten output would be lost.
-    # From broker version 4.2 on, the runner expects share groups.
-    timeout 120 stdbuf -oL ./test-runner -p1 -Q -L -E -K -V 4.1.0
+    # With a broker of version 4, the runner skips the old message formats, and from 4.2 on it expects share groups.
+    timeout 120 stdbuf -oL ./test-runner -p1 -Q -L -E -K -V 3.9.0
   ) >"$log" 2>&1 || true
   states=$(sed -nE 's/^\|[^ ]* ([0-9]{4}[^ ]*) +\| +(PASSED|FAILED|RUNNING) .*/\1 \2/p' "$log")
   if [[ -n $states ]]; then
