@@ -104,7 +104,7 @@ impl Brokers {
         for (request, result) in requests.iter().zip(&results) {
             let (api, Err(failure)) = (request.api, result) else { continue };
             tracing::debug!(?api, ?failure, ?transferred, host, now = ?now(), "Kafka request failed");
-            if failure.is_fatal() {
+            if failure.is_fatal() && !request.expected_error.is_some_and(|error| failure.is(error)) {
                 let error = format!("{api:?} at {host} after {:?}: {failure:?}", now());
                 self.recorder.lock().kafka.fatal_errors.push(error);
             }

@@ -173,6 +173,11 @@ impl Consumer<'_> {
         };
         let caller = Caller { member: &self.id, generation };
         let heartbeat = ConsumerHeartbeat { caller, instance: self.instance, is_full: false, owned: None };
-        self.brokers.ask_coordinator(self.group, self.group.consumer_heartbeat(heartbeat)).await.map(drop)
+        let mut request = self.group.consumer_heartbeat(heartbeat);
+        // The process could not join, because its instance id still belongs to the one before it. Kafka answers the same.
+        if self.epoch == ConsumerGroupHeartbeatRequest::JOIN {
+            request.expected_error = Some(KafkaError::FencedInstanceId);
+        }
+        self.brokers.ask_coordinator(self.group, request).await.map(drop)
     }
 }

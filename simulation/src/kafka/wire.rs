@@ -60,6 +60,8 @@ pub(super) struct Request<T> {
     pub(super) api: ApiKey,
     /// How long the broker may hold the request.
     pub(super) wait: Duration,
+    /// An error that is the right answer to this request, although clients do not retry it.
+    pub(super) expected_error: Option<KafkaError>,
     version: i16,
     frame: Vec<u8>,
     decode: Decode<T>,
@@ -80,7 +82,14 @@ impl<T> Request<T> {
         writer.no_tags();
         encode(&mut writer);
         writer.no_tags();
-        Self { api, wait: Duration::ZERO, version, frame: writer.finish().concat(), decode }
+        Self {
+            api,
+            wait: Duration::ZERO,
+            expected_error: None,
+            version,
+            frame: writer.finish().concat(),
+            decode,
+        }
     }
 
     pub(super) fn waiting(self, wait: Duration) -> Self {
