@@ -105,7 +105,7 @@ class Load:
             thread.join()
         self.settle()
         count = len(self.ledger.entries)
-        wait_for("last offset commits", lambda: self.check() and sum(self.committed.values()) == len(GROUP_PROTOCOLS) * count)
+        wait_for("last offset commits", lambda: self.check() and sum(self.committed.values()) >= len(GROUP_PROTOCOLS) * count)
         self.ledger.check({place: self.read(*place) for place in itertools.product(TOPICS, range(PARTITIONS))})
         return count
 

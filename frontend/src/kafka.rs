@@ -30,6 +30,7 @@ mod connection_state;
 mod describe_cluster;
 mod dispatch;
 mod error;
+mod failed_appends;
 mod fetch;
 mod frame_reader;
 mod groups;

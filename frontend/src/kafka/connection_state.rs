@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_util::sync::CancellationToken;
 
+use super::failed_appends::FailedAppends;
 use super::incoming::Incoming;
 use super::throttle::AppendThrottle;
 
@@ -20,6 +21,7 @@ pub(super) struct ConnectionState {
     /// The first name that the client has given itself, for logs.
     pub(super) client: OnceLock<String>,
     pub(super) append_throttle: AppendThrottle,
+    pub(super) failed_appends: FailedAppends,
 }
 
 impl ConnectionState {
@@ -31,6 +33,7 @@ impl ConnectionState {
             expects_bare_credentials: AtomicBool::new(false),
             client: OnceLock::new(),
             append_throttle: AppendThrottle::default(),
+            failed_appends: FailedAppends::default(),
         }
     }
 

@@ -238,8 +238,11 @@ impl Session {
         };
         let Some(produced) = submitted else { return Reply::Abandoned };
         let throttle_time_ms = throttle.time_ms();
+        let state = Arc::clone(&self.state);
         Reply::Pending(Box::pin(async move {
-            let response = Throttled { response: produced.await, throttle_time_ms };
+            let mut response = produced.await;
+            state.failed_appends.hide_gaps(&mut response);
+            let response = Throttled { response, throttle_time_ms };
             match expects_response {
                 true => Ok(Some(envelope.reply(&response).with_reservation(reservation))),
                 false => produce::reason_to_close(&response.response).map_or(Ok(None), Err),
