@@ -90,8 +90,8 @@ pub enum SettleAction {
     Reject,
     /// It was not given to a worker: it is due again, and the delivery does not count.
     Return,
-    /// The frontend has read the log and found no records at these offsets. They are finished regardless of their lease.
-    /// The range may reach beyond the delivered offsets, so that one command passes a hole of any size.
+    /// The frontend has read the log and found no records at these offsets. They are finished, unless another valid lease
+    /// has them. The range may reach beyond the delivered offsets, so that one command passes a hole of any size.
     Skip,
 }
 

@@ -64,7 +64,7 @@ impl Queue {
         for (index, settlement) in settlements.iter().enumerate() {
             touched.add(self, topics, settlement.range.on);
             if settlement.action == SettleAction::Skip {
-                self.skip(topics, settlement.range);
+                self.skip(topics, now, settlement.range, &settlement.lease);
                 continue;
             }
             self.settle_range(now, settlement, &mut |from, to, reason| {
@@ -183,7 +183,9 @@ impl Queue {
     }
 
     /// Finishes offsets without records. A hole below the stable offset is never filled, so this needs no lease.
-    fn skip(&mut self, topics: &Topics, range: MessageRange) {
+    ///
+    /// The valid leases of others stay: their holders may have read the records before key compaction removed them.
+    fn skip(&mut self, topics: &Topics, now: Timestamp, range: MessageRange, lease: &LeaseRef) {
         let (Some(position), Some(partition)) =
             (self.positions.get(&range.on), partition_of(topics, range.on))
         else {
@@ -192,7 +194,11 @@ impl Queue {
         if (range.from..range.to).contains(&position.next) {
             self.set_next(range.on, range.to.min(partition.stable_offset()));
         }
-        self.runs.remove_range(range);
+        let is_free = |run: &Run| run.lease.is_none() || run.due <= now || run.is_held_by(lease);
+        let free = self.runs.parts(range).filter(|(_, run)| is_free(run)).map(|(part, _)| part);
+        for part in free.collect::<Vec<_>>() {
+            self.runs.take(part);
+        }
     }
 }
 

@@ -62,11 +62,25 @@ fn one_skip_passes_a_hole_inside_a_slice_but_not_the_stable_offset() {
     workers.append_open(0, 5);
     workers.receive(1, 10);
     assert_eq!(workers.settle(7, 20..50, Skip), [], "the offsets before it are not delivered");
-    assert_eq!(workers.settle(7, 1..99_999, Skip), []);
+    assert_eq!(workers.settle(1, 1..99_999, Skip), []);
     assert_eq!((workers.counts().leased, workers.receive(2, 10)), (1, vec![(0, 99_999..100_000, 1)]));
     workers.settle(7, 100_000..u64::MAX, Skip);
     workers.end_transaction(true);
     assert_eq!(workers.receive(3, 10), [(0, 100_000..100_005, 1)]);
+}
+
+#[test]
+fn a_skip_leaves_the_valid_leases_of_other_workers() {
+    let mut workers = Workers::new(1, &[]);
+    workers.append(0, 10);
+    workers.receive(1, 2);
+    workers.receive(2, 2);
+    workers.settle(1, 0..9, Skip);
+    assert_eq!(workers.counts().leased, 2);
+    assert_eq!(workers.settle(2, 2..3, Acknowledge), []);
+    workers.wait(3_600_000);
+    workers.settle(1, 0..9, Skip);
+    assert_eq!(workers.receive(3, 10), [(0, 9..10, 1)], "an expired lease does not keep a hole");
 }
 
 #[test]
