@@ -1,0 +1,104 @@
+//! Types and values that are the same for all formats.
+
+use std::sync::Arc;
+
+/// The type of a decoded value. Every type also admits [`Value::Null`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Type {
+    /// True or false.
+    Boolean,
+    /// A signed integer of 32 bits.
+    Int,
+    /// A signed integer of 64 bits.
+    Long,
+    /// A floating-point number of 32 bits.
+    Float,
+    /// A floating-point number of 64 bits.
+    Double,
+    /// A [`Value::Decimal`], or with 20 digits and scale 0 also a [`Value::Unsigned`].
+    Decimal {
+        /// The number of digits, from 1 to 38.
+        precision: u8,
+        /// The number of digits after the point, at most `precision`.
+        scale: u8,
+    },
+    /// A day.
+    Date,
+    /// A time of day.
+    Time,
+    /// A day and a time.
+    Timestamp {
+        /// False for a local time without a zone.
+        utc: bool,
+    },
+    /// Text, an enum symbol or a UUID.
+    String,
+    /// Binary data.
+    Bytes,
+    /// Any [`Value`]: a union, a recursive type, a struct without fields, or a part beyond the limits.
+    Json,
+    /// At least one field, in the order of the schema.
+    Struct(Vec<Field>),
+    /// A list with items of this type.
+    List(Box<Type>),
+    /// A map from strings to this type.
+    Map(Box<Type>),
+}
+
+/// A field of a [`Type::Struct`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Field {
+    /// The name, which is unique in its struct.
+    pub name: Arc<str>,
+    /// The type of its values.
+    pub kind: Type,
+}
+
+/// A decoded value.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Value {
+    /// No value.
+    Null,
+    /// See [`Type::Boolean`].
+    Boolean(bool),
+    /// See [`Type::Int`].
+    Int(i32),
+    /// See [`Type::Long`].
+    Long(i64),
+    /// Protobuf's `uint64` and `fixed64`.
+    Unsigned(u64),
+    /// See [`Type::Float`].
+    Float(f32),
+    /// See [`Type::Double`].
+    Double(f64),
+    /// A decimal number, within the precision of its type.
+    Decimal {
+        /// The digits, without the point.
+        unscaled: i128,
+        /// The number of digits after the point.
+        scale: u8,
+    },
+    /// Days since 1970-01-01.
+    Date(i32),
+    /// Microseconds since midnight, less than a day.
+    Time(i64),
+    /// A day and a time.
+    Timestamp {
+        /// Nanoseconds since 1970-01-01.
+        nanos: i128,
+        /// False for a local time without a zone.
+        utc: bool,
+    },
+    /// See [`Type::String`].
+    String(String),
+    /// See [`Type::Bytes`].
+    Bytes(Vec<u8>),
+    /// JSON text for which a JSON Schema declares no type, or another type.
+    Json(String),
+    /// Fields with unique names. Declared fields may be missing, and JSON may have undeclared ones.
+    Struct(Vec<(Arc<str>, Value)>),
+    /// See [`Type::List`].
+    List(Vec<Value>),
+    /// Entries with unique keys. Protobuf's integer and boolean keys become text.
+    Map(Vec<(String, Value)>),
+}
