@@ -1,5 +1,34 @@
 //! Avro, Protobuf and JSON Schema: parsing, compatibility and values; no I/O.
+//!
+//! ```text
+//! text + references ── Schema::parse ──▶ Schema ── Compatibility::check ──▶ incompatibilities
+//! record ── Frame::parse ──▶ Frame ── Schema::decode ──▶ Type + Value ──▶ JSON ── Schema::encode ──▶ record
+//! ```
+//!
+//! Libraries parse the schemas, read and write Protobuf, and validate JSON. They do not bound their time, memory and stack, so each
+//! format checks the [`limits`] before it calls its library. A reference is never loaded from a URL or a file.
+#![warn(missing_docs)]
 
+mod avro;
+mod budget;
+mod calendar;
+mod compatibility;
+mod decimal;
+mod error;
+mod frame;
+mod json;
+mod json_schema;
+pub mod limits;
 mod model;
+mod protobuf;
+mod render;
+mod schema;
+mod source;
+mod varint;
 
-pub use model::{Field, Type, Value};
+pub use compatibility::{Compatibility, Direction, Incompatibility};
+pub use error::{SchemaError, ValueError};
+pub use frame::{Frame, KEY_HEADER, SchemaId, VALUE_HEADER};
+pub use model::{Decoded, Field, Type, Value};
+pub use schema::Schema;
+pub use source::{Format, Reference};

@@ -102,3 +102,12 @@ pub enum Value {
     /// Entries with unique keys. Protobuf's integer and boolean keys become text.
     Map(Vec<(String, Value)>),
 }
+
+/// A value with the type that its schema declares.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Decoded {
+    /// Shared by all values of one schema and Protobuf message.
+    pub kind: Arc<Type>,
+    /// Avro and Protobuf values always fit `kind`. JSON values may not.
+    pub value: Value,
+}

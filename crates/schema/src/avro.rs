@@ -1,0 +1,48 @@
+//! Avro.
+//!
+//! `apache-avro` parses schemas. Values and compatibility work on a graph of its result, because the library has no budget for a whole
+//! value, and an array of nulls can claim any length.
+
+mod compare;
+mod decode;
+mod encode;
+mod graph;
+mod parse;
+mod rewrite;
+
+use std::sync::Arc;
+
+use serde_json::value::RawValue;
+
+use self::graph::Graph;
+use crate::error::{SchemaError, ValueError, Violation};
+use crate::model::{Decoded, Type};
+use crate::source::Reference;
+
+pub(crate) struct Avro {
+    graph: Graph,
+    kind: Arc<Type>,
+}
+
+impl Avro {
+    pub(crate) fn parse(text: &str, references: &[Reference<'_>]) -> Result<Self, SchemaError> {
+        let graph = parse::parse(text, references)?;
+        Ok(Self { kind: Arc::new(graph.kind()), graph })
+    }
+
+    pub(crate) fn canonical(text: &str) -> Result<String, SchemaError> {
+        rewrite::canonical(text)
+    }
+
+    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Decoded, ValueError> {
+        Ok(Decoded { kind: self.kind.clone(), value: decode::decode(&self.graph, bytes)? })
+    }
+
+    pub(crate) fn encode(&self, json: &RawValue) -> Result<Vec<u8>, ValueError> {
+        encode::encode(&self.graph, json)
+    }
+
+    pub(crate) fn can_read(&self, writer: &Self) -> Result<(), Violation> {
+        compare::can_read(&self.graph, &writer.graph)
+    }
+}

@@ -1,0 +1,205 @@
+//! From JSON to Avro's binary encoding.
+
+use apache_avro::Uuid;
+use serde_json::value::RawValue;
+
+use super::graph::{Graph, Logical, Node, RecordField, Shape};
+use crate::budget::Budget;
+use crate::error::ValueError;
+use crate::json::{Json, Members};
+use crate::{calendar, decimal, varint};
+
+pub(super) fn encode(graph: &Graph, json: &RawValue) -> Result<Vec<u8>, ValueError> {
+    let mut encoder =
+        Encoder { graph, output: Vec::new(), budget: Budget::new(json.get().len()), in_default: false };
+    encoder.raw(graph.root, json, 0)?;
+    Ok(encoder.output)
+}
+
+struct Encoder<'a> {
+    graph: &'a Graph,
+    output: Vec<u8>,
+    budget: Budget,
+    /// In a default, bytes and decimals have one character per byte.
+    in_default: bool,
+}
+
+impl Encoder<'_> {
+    fn raw(&mut self, id: usize, raw: &RawValue, depth: usize) -> Result<(), ValueError> {
+        self.budget.spend(raw.get().len())?;
+        self.value(id, &Json::open(raw)?, depth)
+    }
+
+    fn value(&mut self, id: usize, json: &Json<'_>, depth: usize) -> Result<(), ValueError> {
+        self.budget.enter(depth)?;
+        let node = &self.graph.nodes[id];
+        let mismatch = || json.mismatch(node);
+        match (&node.shape, json) {
+            (Shape::Null, Json::Null) => {}
+            (Shape::Boolean, Json::Boolean(value)) => self.output.push(u8::from(*value)),
+            (Shape::Int, _) => {
+                varint::write(integer::<i32>(node, json).ok_or_else(mismatch)?.into(), &mut self.output)
+            }
+            (Shape::Long, _) => varint::write(integer(node, json).ok_or_else(mismatch)?, &mut self.output),
+            (Shape::Float, _) => self.output.extend(json.float::<f32>().ok_or_else(mismatch)?.to_le_bytes()),
+            (Shape::Double, _) => self.output.extend(json.float::<f64>().ok_or_else(mismatch)?.to_le_bytes()),
+            (Shape::String, Json::String(text)) => self.sized(text.as_bytes()),
+            (Shape::Bytes | Shape::Fixed(_), _) => self.binary(id, json)?,
+            (Shape::Enum { .. }, Json::String(symbol)) => {
+                varint::write_size(*node.positions.get(symbol).ok_or_else(mismatch)?, &mut self.output);
+            }
+            (Shape::Array(item), Json::Array(items)) => self
+                .block(items.iter().enumerate(), |this, (index, raw)| {
+                    this.raw(*item, raw, depth + 1).map_err(|error| error.at(index))
+                })?,
+            (Shape::Map(value), Json::Object(members)) => {
+                self.block(members.iter(), |this, (key, raw)| {
+                    this.sized(key.as_bytes());
+                    this.raw(*value, raw, depth + 1).map_err(|error| error.at(key))
+                })?
+            }
+            (Shape::Record(fields), Json::Object(members)) => {
+                self.record(node, fields, members, depth + 1)?
+            }
+            (Shape::Union(branches), _) => self.union(branches, json, depth)?,
+            _ => return Err(mismatch()),
+        }
+        Ok(())
+    }
+
+    fn record(
+        &mut self,
+        node: &Node,
+        fields: &[RecordField],
+        members: &Members<'_>,
+        depth: usize,
+    ) -> Result<(), ValueError> {
+        self.budget.spend(fields.len())?;
+        let mut values = vec![None; fields.len()];
+        for (name, raw) in members {
+            self.budget.spend(name.len())?;
+            let position =
+                node.positions.get(name).ok_or_else(|| ValueError::invalid("unknown field").at(name))?;
+            values[*position] = Some(*raw);
+        }
+        for (field, value) in fields.iter().zip(values) {
+            self.budget.spend(field.name.len())?;
+            let result = match value {
+                Some(raw) => self.raw(field.node, raw, depth),
+                None => self.missing(field, depth),
+            };
+            result.map_err(|error| error.at(&field.name))?;
+        }
+        Ok(())
+    }
+
+    /// Writes the field's default, or else null.
+    fn missing(&mut self, field: &RecordField, depth: usize) -> Result<(), ValueError> {
+        let outer = std::mem::replace(&mut self.in_default, true);
+        let result = self.raw(field.node, field.default.as_deref().unwrap_or(RawValue::NULL), depth);
+        self.in_default = outer;
+        match result {
+            Err(ValueError::Invalid { .. }) => {
+                Err(ValueError::invalid("missing field without a valid default"))
+            }
+            other => other,
+        }
+    }
+
+    /// Writes the first branch that fits, or else the branch that an object such as `{"int": 1}` names.
+    fn union(&mut self, branches: &[usize], json: &Json<'_>, depth: usize) -> Result<(), ValueError> {
+        let (graph, start) = (self.graph, self.output.len());
+        self.budget.spend(branches.len())?;
+        let mut order: Vec<_> = branches.iter().copied().enumerate().collect();
+        // Branches that would round a number or read text as base64 come last.
+        order.sort_by_key(|(_, id)| match graph.nodes[*id].shape {
+            Shape::Double | Shape::Bytes | Shape::Fixed(_) => 1,
+            Shape::Float => 2,
+            Shape::Null if !matches!(json, Json::Null) => 3,
+            _ => 0,
+        });
+        let mut first_error = None;
+        for (index, id) in order {
+            varint::write_size(index, &mut self.output);
+            match self.value(id, json, depth) {
+                Err(error @ ValueError::Invalid { .. }) => first_error = first_error.or(Some(error)),
+                result => return result,
+            }
+            self.output.truncate(start);
+        }
+        if let Json::Object(members) = json
+            && let [(tag, raw)] = members.as_slice()
+            && let Some(index) = branches.iter().position(|id| graph.nodes[*id].tag() == tag)
+        {
+            varint::write_size(index, &mut self.output);
+            return self.raw(branches[index], raw, depth);
+        }
+        Err(graph.optional(branches).and(first_error).unwrap_or_else(|| json.mismatch("a type of the union")))
+    }
+
+    fn binary(&mut self, id: usize, json: &Json<'_>) -> Result<(), ValueError> {
+        let node = &self.graph.nodes[id];
+        let size = if let Shape::Fixed(size) = node.shape { Some(size) } else { None };
+        self.budget.spend(json.numeral().map_or(0, |text| text.len().max(size.unwrap_or(0))))?;
+        let bytes = match node.logical {
+            _ if self.in_default => {
+                json.string().and_then(|text| text.chars().map(|byte| u8::try_from(byte).ok()).collect())
+            }
+            Some(Logical::Decimal { scale, .. }) => {
+                let number = json.numeral().and_then(|text| decimal::parse_scaled(text, scale.into()));
+                number.map(|number| sign_extend(&number.to_signed_bytes_be(), size.unwrap_or(0)))
+            }
+            Some(_) => {
+                json.string().and_then(|text| Uuid::parse_str(text).ok()).map(|uuid| uuid.as_bytes().to_vec())
+            }
+            None => json.base64(),
+        };
+        let Some(bytes) = bytes.filter(|bytes| size.is_none_or(|size| size == bytes.len())) else {
+            return Err(json
+                .mismatch(format_args!("{node}{}", if node.logical.is_none() { " in base64" } else { "" })));
+        };
+        // The schema "bytes" has no length: see the decoder.
+        if size.is_some() || (id == self.graph.root && node.logical.is_none()) {
+            self.output.extend(bytes);
+        } else {
+            self.sized(&bytes);
+        }
+        Ok(())
+    }
+
+    fn block<T>(
+        &mut self,
+        mut items: impl ExactSizeIterator<Item = T>,
+        write: impl Fn(&mut Self, T) -> Result<(), ValueError>,
+    ) -> Result<(), ValueError> {
+        if items.len() > 0 {
+            varint::write_size(items.len(), &mut self.output);
+        }
+        items.try_for_each(|item| write(self, item))?;
+        self.output.push(0);
+        Ok(())
+    }
+
+    fn sized(&mut self, bytes: &[u8]) {
+        varint::write_size(bytes.len(), &mut self.output);
+        self.output.extend(bytes);
+    }
+}
+
+/// A date or time is text, or a number in its unit.
+fn integer<T: TryFrom<i128>>(node: &Node, json: &Json<'_>) -> Option<T> {
+    let number = match (node.logical, json) {
+        (Some(Logical::Date), Json::String(text)) => calendar::parse_date(text)?,
+        (Some(Logical::Time(unit)), Json::String(text)) => calendar::parse_time(text)? / unit.nanos(),
+        (Some(Logical::Timestamp { unit, .. }), Json::String(text)) => {
+            calendar::parse_timestamp(text)?.div_euclid(unit.nanos())
+        }
+        _ => json.integer()?,
+    };
+    number.try_into().ok()
+}
+
+fn sign_extend(bytes: &[u8], size: usize) -> Vec<u8> {
+    let sign = if bytes.first() >= Some(&0x80) { 0xff } else { 0 };
+    [&vec![sign; size.saturating_sub(bytes.len())], bytes].concat()
+}

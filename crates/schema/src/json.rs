@@ -1,0 +1,158 @@
+//! JSON, read one level at a time. Unlike `serde_json::Value`, this keeps the order of members and all digits of numbers.
+
+use std::collections::BTreeSet;
+use std::fmt::{self, Display};
+use std::str::FromStr;
+
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use serde::de::{Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+use crate::decimal;
+use crate::error::{SchemaError, ValueError};
+use crate::limits::{DEPTH_MAX, SCHEMA_DEPTH_MAX};
+use crate::source::without_bom;
+
+/// The members of an object, with unique names.
+pub(crate) type Members<'a> = Vec<(String, &'a RawValue)>;
+
+pub(crate) enum Json<'a> {
+    Null,
+    Boolean(bool),
+    Number(&'a str),
+    String(String),
+    Array(Vec<&'a RawValue>),
+    Object(Members<'a>),
+}
+
+impl<'a> Json<'a> {
+    pub(crate) fn open(raw: &'a RawValue) -> Result<Self, ValueError> {
+        let text = raw.get();
+        let json = match text.as_bytes().first() {
+            Some(b'n') => Ok(Self::Null),
+            Some(b't' | b'f') => Ok(Self::Boolean(text == "true")),
+            Some(b'"') => serde_json::from_str(text).map(Self::String),
+            Some(b'[') => serde_json::from_str(text).map(Self::Array),
+            Some(b'{') => raw.deserialize_map(MembersVisitor).map(Self::Object),
+            _ => Ok(Self::Number(text)),
+        };
+        json.map_err(ValueError::invalid)
+    }
+
+    pub(crate) fn integer<T: TryFrom<i128>>(&self) -> Option<T> {
+        if let Self::Number(text) = self { decimal::parse_integer(text) } else { None }
+    }
+
+    pub(crate) fn float<T: FromStr + Into<f64> + Copy>(&self) -> Option<T> {
+        match self {
+            Self::Number(text) => text.parse().ok().filter(|number: &T| (*number).into().is_finite()),
+            Self::String(text) if matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity") => {
+                text.parse().ok()
+            }
+            _ => None,
+        }
+    }
+
+    pub(crate) fn string(&self) -> Option<&str> {
+        if let Self::String(text) = self { Some(text) } else { None }
+    }
+
+    /// The text of a number, with or without quotes.
+    pub(crate) fn numeral(&self) -> Option<&str> {
+        if let Self::Number(text) = self { Some(text) } else { self.string() }
+    }
+
+    pub(crate) fn base64(&self) -> Option<Vec<u8>> {
+        let text = self.string()?;
+        BASE64_STANDARD
+            .decode(text)
+            .or_else(|_| BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')))
+            .ok()
+    }
+
+    pub(crate) fn mismatch(&self, expected: impl Display) -> ValueError {
+        let actual = match self {
+            Self::Null => "null",
+            Self::Boolean(_) => "a boolean",
+            Self::Number(text) => &format!("{text:.60}"),
+            Self::String(text) => &format!("{:?}", &text[..text.floor_char_boundary(60)]),
+            Self::Array(_) => "an array",
+            Self::Object(_) => "an object",
+        };
+        ValueError::invalid(format_args!("expected {expected}, found {actual}"))
+    }
+}
+
+/// Checks the syntax and depth of a value.
+pub(crate) fn parse_value(bytes: &[u8]) -> Result<&RawValue, ValueError> {
+    let text = without_bom(str::from_utf8(bytes).map_err(|_| ValueError::invalid("not JSON: not UTF-8"))?);
+    if depth(text) > DEPTH_MAX {
+        return Err(ValueError::TooDeep);
+    }
+    serde_json::from_str(text).map_err(|error| ValueError::invalid(format_args!("not JSON: {error}")))
+}
+
+/// Checks the syntax and depth of a schema.
+pub(crate) fn parse_schema<'a, T: serde::Deserialize<'a>>(text: &'a str) -> Result<T, SchemaError> {
+    SchemaError::check_limit(depth(text), SCHEMA_DEPTH_MAX, "levels of nesting")?;
+    serde_json::from_str(without_bom(text))
+        .map_err(|error| SchemaError::invalid(format_args!("not JSON: {error}")))
+}
+
+/// Removes the white space between tokens.
+pub(crate) fn compact(text: &str) -> String {
+    scan(text)
+        .filter(|(character, quoted)| *quoted || !character.is_ascii_whitespace())
+        .map(|(kept, _)| kept)
+        .collect()
+}
+
+/// The deepest nesting of brackets, in JSON or in Protobuf's text format.
+pub(crate) fn depth(text: &str) -> usize {
+    let (mut depth, mut deepest) = (0_usize, 0);
+    for token in scan(text) {
+        match token {
+            ('{' | '[' | '<', false) => depth += 1,
+            ('}' | ']' | '>', false) => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        deepest = deepest.max(depth);
+    }
+    deepest
+}
+
+/// Of entries with the same key, keeps the last.
+pub(crate) fn remove_duplicates<T>(entries: &mut Vec<(String, T)>) {
+    let mut seen = BTreeSet::new();
+    let mut keep: Vec<bool> = entries.iter().rev().map(|(key, _)| seen.insert(key.as_str())).collect();
+    entries.retain(|_| keep.pop() == Some(true));
+}
+
+/// Returns each character, and whether it is inside a string.
+fn scan(text: &str) -> impl Iterator<Item = (char, bool)> {
+    let (mut quoted, mut escaped) = (false, false);
+    text.chars().map(move |character| {
+        quoted ^= character == '"' && !escaped;
+        escaped = character == '\\' && !escaped;
+        (character, quoted)
+    })
+}
+
+struct MembersVisitor;
+
+impl<'a> Visitor<'a> for MembersVisitor {
+    type Value = Members<'a>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut members = Vec::new();
+        while let Some(member) = map.next_entry()? {
+            members.push(member);
+        }
+        remove_duplicates(&mut members);
+        Ok(members)
+    }
+}

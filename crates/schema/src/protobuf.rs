@@ -1,0 +1,97 @@
+//! Protocol Buffers, on `protox` and `prost-reflect`.
+
+mod builtin;
+mod compare;
+mod decode;
+mod encode;
+mod kind;
+mod options;
+mod parse;
+mod print;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use prost_reflect::prost::Message;
+use prost_reflect::{FileDescriptor, MessageDescriptor};
+use serde_json::value::RawValue;
+
+use self::print::Order;
+use crate::error::{SchemaError, ValueError, Violation};
+use crate::frame::Frame;
+use crate::limits::TYPE_FIELDS_MAX;
+use crate::model::{Decoded, Type};
+use crate::source::Reference;
+
+/// The fields in the cached types of all messages of a file.
+const CACHED_FIELDS_MAX: usize = 100 * TYPE_FIELDS_MAX;
+
+pub(crate) struct Protobuf {
+    file: FileDescriptor,
+    serialized: String,
+    /// By message indexes.
+    messages: BTreeMap<Vec<usize>, Root>,
+}
+
+/// A message that a value can be.
+struct Root {
+    descriptor: MessageDescriptor,
+    kind: OnceLock<Arc<Type>>,
+}
+
+impl Protobuf {
+    /// Also returns the source text.
+    pub(crate) fn parse(text: &str, references: &[Reference<'_>]) -> Result<(Self, String), SchemaError> {
+        let (mut file, mut source) = (parse::compile(text, references)?, text.to_owned());
+        if parse::descriptor_bytes(text).is_some() {
+            // Compiling the printed text guarantees that both forms describe the same schema.
+            source = print::print(&file, Order::Declared);
+            file = parse::compile(&source, references)?;
+        }
+        let own = file.parent_pool().all_messages().filter(|message| message.parent_file() == file);
+        let messages = own
+            .map(|descriptor| (indexes(&descriptor), Root { descriptor, kind: OnceLock::new() }))
+            .collect();
+        Ok((Self { serialized: parse::serialize(&file)?, messages, file }, source))
+    }
+
+    pub(crate) fn canonical(&self) -> String {
+        print::print(&self.file, Order::Declared)
+    }
+
+    pub(crate) fn normalized(&self) -> String {
+        print::print(&self.file, Order::Sorted)
+    }
+
+    pub(crate) fn serialized(&self) -> &str {
+        &self.serialized
+    }
+
+    pub(crate) fn decode(&self, frame: &Frame<'_>) -> Result<Decoded, ValueError> {
+        let (indexes, bytes) = frame.split_indexes()?;
+        let Root { descriptor, kind } = self.root(&indexes)?;
+        let value = decode::decode(descriptor, bytes)?;
+        let fields_max = TYPE_FIELDS_MAX.min(CACHED_FIELDS_MAX / self.messages.len());
+        Ok(Decoded { kind: kind.get_or_init(|| Arc::new(kind::of(descriptor, fields_max))).clone(), value })
+    }
+
+    /// Returns the indexes of the first message, and its encoding.
+    pub(crate) fn encode(&self, json: &RawValue) -> Result<Vec<u8>, ValueError> {
+        Ok([vec![0], encode::encode(&self.root(&[0])?.descriptor, json)?.encode_to_vec()].concat())
+    }
+
+    pub(crate) fn can_read(&self, writer: &Self) -> Result<(), Violation> {
+        compare::can_read(&self.file, &writer.file)
+    }
+
+    fn root(&self, indexes: &[usize]) -> Result<&Root, ValueError> {
+        let unknown =
+            || ValueError::invalid(format_args!("the schema has no message at the indexes {indexes:?}"));
+        self.messages.get(indexes).ok_or_else(unknown)
+    }
+}
+
+/// A path alternates between a field of the descriptor and an index in it.
+fn indexes(message: &MessageDescriptor) -> Vec<usize> {
+    message.path().iter().skip(1).step_by(2).map(|index| index.unsigned_abs() as usize).collect()
+}

@@ -1,0 +1,191 @@
+//! A parsed schema of any format.
+
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use sha2::{Digest, Sha256};
+
+use crate::avro::Avro;
+use crate::error::{SchemaError, ValueError, Violation};
+use crate::frame::Frame;
+use crate::json;
+use crate::json_schema::JsonSchema;
+use crate::limits::{SCHEMA_BYTES_MAX, SCHEMA_WITH_REFERENCES_BYTES_MAX};
+use crate::model::Decoded;
+use crate::protobuf::Protobuf;
+use crate::source::{Format, Reference, without_bom};
+
+/// A schema with its references resolved. Clones share their content.
+#[derive(Clone)]
+pub struct Schema(Arc<Content>);
+
+struct Content {
+    parsed: Parsed,
+    text: String,
+    /// The text without differences that have no meaning.
+    canonical: String,
+}
+
+enum Parsed {
+    Avro(Avro),
+    Protobuf(Protobuf),
+    Json(JsonSchema),
+}
+
+impl Schema {
+    /// Parses `text`, which for Protobuf is source text or a `FileDescriptorProto` in base64.
+    ///
+    /// `references` has each direct and indirect reference once, after those that it uses.
+    pub fn parse(format: Format, text: &str, references: &[Reference<'_>]) -> Result<Self, SchemaError> {
+        SchemaError::check_limit(text.len(), SCHEMA_BYTES_MAX, "bytes")?;
+        let total = text.len() + references.iter().map(|reference| reference.text.len()).sum::<usize>();
+        SchemaError::check_limit(total, SCHEMA_WITH_REFERENCES_BYTES_MAX, "bytes with its references")?;
+        let text = without_bom(text);
+        if text.trim().is_empty() {
+            return Err(SchemaError::invalid("empty text"));
+        }
+        let content = catch_unwind(|| Content::parse(format, text, references));
+        Ok(Self(Arc::new(content.map_err(|_| SchemaError::invalid("the parser failed"))??)))
+    }
+
+    /// The schema's language.
+    pub fn format(&self) -> Format {
+        match self.0.parsed {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Protobuf(_) => Format::Protobuf,
+            Parsed::Json(_) => Format::Json,
+        }
+    }
+
+    /// JSON without white space, or Protobuf source text, which is printed if a descriptor was parsed.
+    pub fn text(&self) -> &str {
+        &self.0.text
+    }
+
+    /// A Protobuf descriptor in base64, or for other formats the [`text`](Self::text).
+    pub fn serialized(&self) -> String {
+        match &self.0.parsed {
+            Parsed::Protobuf(schema) => schema.serialized().to_owned(),
+            Parsed::Avro(_) | Parsed::Json(_) => self.0.text.clone(),
+        }
+    }
+
+    /// An equivalent text with full names, in which everything is sorted whose order has no effect on encoded values.
+    pub fn normalized(&self) -> String {
+        match &self.0.parsed {
+            Parsed::Protobuf(schema) => schema.normalized(),
+            Parsed::Avro(_) | Parsed::Json(_) => self.0.canonical.clone(),
+        }
+    }
+
+    /// SHA-256 of the format and the content, without references.
+    ///
+    /// It ignores white space, the order of JSON keys, how names are qualified, and Protobuf's form, file name and comments.
+    pub fn hash(&self) -> [u8; 32] {
+        let format = match self.format() {
+            Format::Avro => "AVRO\n",
+            Format::Protobuf => "PROTOBUF\n",
+            Format::Json => "JSON\n",
+        };
+        Sha256::new().chain_update(format).chain_update(&self.0.canonical).finalize().into()
+    }
+
+    /// Decodes a value that was written with this schema. JSON is not validated.
+    pub fn decode(&self, frame: &Frame<'_>) -> Result<Decoded, ValueError> {
+        guarded(|| match &self.0.parsed {
+            Parsed::Avro(schema) => schema.decode(frame.body),
+            Parsed::Protobuf(schema) => schema.decode(frame),
+            Parsed::Json(schema) => schema.decode(json::parse_value(frame.body)?),
+        })
+    }
+
+    /// Decodes JSON that has no schema id, without validating it. Fails unless this is a JSON Schema.
+    pub fn decode_plain(&self, value: &[u8]) -> Result<Decoded, ValueError> {
+        self.json_schema()?.decode(json::parse_value(value)?)
+    }
+
+    /// Checks that a value matches this schema.
+    pub fn validate(&self, frame: &Frame<'_>) -> Result<(), ValueError> {
+        match self.format() {
+            Format::Json => self.validate_plain(frame.body),
+            Format::Avro | Format::Protobuf => self.decode(frame).map(drop),
+        }
+    }
+
+    /// Checks JSON that has no schema id. Fails unless this is a JSON Schema.
+    pub fn validate_plain(&self, value: &[u8]) -> Result<(), ValueError> {
+        guarded(|| self.json_schema()?.validate(json::parse_value(value)?))
+    }
+
+    /// Returns a value as one line of JSON, in the form that [`encode`](Self::encode) accepts.
+    pub fn to_json(&self, frame: &Frame<'_>) -> Result<String, ValueError> {
+        match self.format() {
+            Format::Json => Ok(json::compact(json::parse_value(frame.body)?.get())),
+            Format::Avro | Format::Protobuf => Ok(self.decode(frame)?.value.to_json()),
+        }
+    }
+
+    /// Encodes JSON as a valid value with `id` in its prefix. For Protobuf, it is the first message of the file.
+    pub fn encode(&self, id: u32, json: &[u8]) -> Result<Vec<u8>, ValueError> {
+        let json = json::parse_value(json)?;
+        let mut value = Frame::prefix(id);
+        value.extend(guarded(|| match &self.0.parsed {
+            Parsed::Avro(schema) => schema.encode(json),
+            Parsed::Protobuf(schema) => schema.encode(json),
+            Parsed::Json(_) => Ok(json::compact(json.get()).into_bytes()),
+        })?);
+        self.validate(&Frame::parse(&value, None).expect("the value starts with a prefix"))?;
+        Ok(value)
+    }
+
+    pub(crate) fn can_read(&self, writer: &Self) -> Result<(), Violation> {
+        match (&self.0.parsed, &writer.0.parsed) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.can_read(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.can_read(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.can_read(writer),
+            _ => Err(Violation::new("", "SCHEMA_TYPE_CHANGED", "the schemas have different formats")),
+        }
+    }
+
+    fn json_schema(&self) -> Result<&JsonSchema, ValueError> {
+        match &self.0.parsed {
+            Parsed::Json(schema) => Ok(schema),
+            Parsed::Avro(_) | Parsed::Protobuf(_) => {
+                Err(ValueError::invalid("no schema id, which Avro and Protobuf require"))
+            }
+        }
+    }
+}
+
+impl Content {
+    fn parse(format: Format, text: &str, references: &[Reference<'_>]) -> Result<Self, SchemaError> {
+        Ok(match format {
+            Format::Avro => Self {
+                parsed: Parsed::Avro(Avro::parse(text, references)?),
+                text: json::compact(text),
+                canonical: Avro::canonical(text)?,
+            },
+            Format::Protobuf => {
+                let (schema, text) = Protobuf::parse(text, references)?;
+                Self { canonical: schema.canonical(), text, parsed: Parsed::Protobuf(schema) }
+            }
+            Format::Json => Self {
+                canonical: json::parse_schema::<serde_json::Value>(text)?.to_string(),
+                parsed: Parsed::Json(JsonSchema::parse(text, references)?),
+                text: json::compact(text),
+            },
+        })
+    }
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_tuple("Schema").field(&self.format()).field(&self.text()).finish()
+    }
+}
+
+/// A bug in a library refuses one value, and does not stop a table for ever. Schemas are immutable, so no state can break.
+fn guarded<T>(work: impl FnOnce() -> Result<T, ValueError>) -> Result<T, ValueError> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(ValueError::invalid("the decoder failed")))
+}
