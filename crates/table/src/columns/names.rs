@@ -1,0 +1,34 @@
+//! Names of columns that all readers can tell apart.
+
+use std::collections::BTreeMap;
+
+use super::column::{Column, Kind, envelope};
+
+/// Query engines provide these columns themselves.
+const RESERVED: [&str; 7] =
+    ["_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number"];
+
+/// Returns `wanted`, or a similar name if that is not usable beside `siblings`.
+pub(super) fn unique(wanted: &str, kind: &Kind, siblings: &[Column]) -> String {
+    let is_nested = |kind: &Kind| !kind.children().is_empty();
+    let mut taken = BTreeMap::from(RESERVED.map(|name| (name.to_owned(), false)));
+    taken.extend(
+        envelope().iter().chain(siblings).map(|column| (column.name.to_lowercase(), is_nested(&column.kind))),
+    );
+    // Readers index nested columns by paths with dots, so `a.b` cannot stand beside a struct `a`.
+    let is_inside =
+        |name: &str, parent: &str| name.strip_prefix(parent).is_some_and(|rest| rest.starts_with('.'));
+    let is_taken = |name: &str| {
+        taken.contains_key(name) || (is_nested(kind) && taken.keys().any(|other| is_inside(other, name)))
+    };
+
+    let mut base =
+        if wanted.is_empty() { "_empty".to_owned() } else { wanted.replace(char::is_control, "_") };
+    let lowercase = base.to_lowercase();
+    if taken.iter().any(|(other, is_nested)| *is_nested && is_inside(&lowercase, other)) {
+        base = base.replace('.', "_");
+    }
+    let numbered = (2..).map(|number| format!("{base}_{number}"));
+    let mut candidates = std::iter::once(base.clone()).chain(numbered);
+    candidates.find(|name| !is_taken(&name.to_lowercase())).expect("there are more numbers than columns")
+}

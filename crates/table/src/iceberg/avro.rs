@@ -1,0 +1,140 @@
+//! Avro container files with one uncompressed block.
+//!
+//! The schemas are constant text, so that their field ids reach readers unchanged, and equal input gives equal bytes.
+
+use bytes::Bytes;
+
+use crate::error::Error;
+
+const MAGIC: &[u8] = b"Obj\x01";
+/// Readers search for the marker only to split a file into blocks, so it need not be random.
+const SYNC_MARKER: &[u8; 16] = b"\xffcarnax-table-1\xfe";
+
+#[derive(Debug, Default)]
+pub(super) struct Encoder(Vec<u8>);
+
+impl Encoder {
+    pub(super) fn file<T>(header: &[(&str, &str)], records: &[T], record: impl Fn(&mut Self, &T)) -> Bytes {
+        let mut file = Self(MAGIC.to_vec());
+        let header = [header, &[("avro.codec", "null"), ("format-version", "2")]].concat();
+        file.array(&header, |file, (key, value)| {
+            file.bytes(key).bytes(value);
+        });
+        file.0.extend(SYNC_MARKER);
+        if !records.is_empty() {
+            let mut block = Self::default();
+            records.iter().for_each(|item| record(&mut block, item));
+            file.count(records.len() as u64).bytes(block.0).0.extend(SYNC_MARKER);
+        }
+        file.0.into()
+    }
+
+    pub(super) fn long(&mut self, value: i64) -> &mut Self {
+        let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
+        while rest >= 0x80 {
+            self.0.push(rest.to_le_bytes()[0] | 0x80);
+            rest >>= 7;
+        }
+        self.0.push(rest.to_le_bytes()[0]);
+        self
+    }
+
+    pub(super) fn count(&mut self, value: u64) -> &mut Self {
+        self.long(value.cast_signed())
+    }
+
+    /// Selects the second branch of a union with null.
+    pub(super) fn some(&mut self) -> &mut Self {
+        self.long(1)
+    }
+
+    pub(super) fn bytes(&mut self, value: impl AsRef<[u8]>) -> &mut Self {
+        self.count(value.as_ref().len() as u64).0.extend(value.as_ref());
+        self
+    }
+
+    pub(super) fn array<T>(&mut self, items: &[T], item: impl Fn(&mut Self, &T)) {
+        if !items.is_empty() {
+            self.count(items.len() as u64);
+            items.iter().for_each(|value| item(self, value));
+        }
+        self.long(0);
+    }
+}
+
+/// Reads what [`Encoder`] wrote. Every item takes at least one byte, so a claimed count allocates nothing.
+#[derive(Debug)]
+pub(super) struct Decoder<'a>(&'a [u8]);
+
+impl<'a> Decoder<'a> {
+    /// Returns a decoder for the records, and the value of `key` in the header.
+    pub(super) fn open(file: &'a [u8], key: &str) -> Result<(Self, &'a str), Error> {
+        let mut file = Self(file);
+        file.constant(MAGIC)?;
+        let header = file.array(|file| Ok((file.text()?, file.text()?)))?;
+        file.constant(SYNC_MARKER)?;
+        let entry = header.into_iter().find(|(name, _)| *name == key);
+        Ok((file, entry.ok_or_else(|| Error::invalid(format!("Avro header without {key}")))?.1))
+    }
+
+    pub(super) fn records<T>(
+        mut self,
+        mut record: impl FnMut(&mut Self) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        if self.0.is_empty() {
+            return Ok(Vec::new());
+        }
+        let count: u64 = self.number()?;
+        let mut block = Self(self.bytes()?);
+        let records = (0..count).map(|_| record(&mut block)).collect::<Result<_, _>>()?;
+        if !block.0.is_empty() || self.0 != SYNC_MARKER {
+            return Err(Error::invalid("wrong end of Avro block"));
+        }
+        Ok(records)
+    }
+
+    pub(super) fn long(&mut self) -> Result<i64, Error> {
+        let mut value = 0;
+        for (index, byte) in self.0.iter().take(10).enumerate() {
+            value |= u64::from(byte & 0x7f) << (7 * index);
+            if byte & 0x80 == 0 {
+                self.0 = &self.0[index + 1..];
+                return Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed());
+            }
+        }
+        Err(Error::invalid("unterminated Avro number"))
+    }
+
+    pub(super) fn number<T: TryFrom<i64>>(&mut self) -> Result<T, Error> {
+        T::try_from(self.long()?).map_err(|_| Error::invalid("Avro number out of range"))
+    }
+
+    pub(super) fn some(&mut self) -> Result<&mut Self, Error> {
+        self.constant(&[2]).map(|()| self)
+    }
+
+    pub(super) fn bytes(&mut self) -> Result<&'a [u8], Error> {
+        let length = self.number()?;
+        self.0.split_off(..length).ok_or_else(|| Error::invalid("truncated Avro file"))
+    }
+
+    pub(super) fn text(&mut self) -> Result<&'a str, Error> {
+        str::from_utf8(self.bytes()?).map_err(Error::invalid)
+    }
+
+    pub(super) fn array<T>(&mut self, item: impl Fn(&mut Self) -> Result<T, Error>) -> Result<Vec<T>, Error> {
+        let mut items = Vec::new();
+        while let count @ 1.. = self.number::<u64>()? {
+            for _ in 0..count {
+                items.push(item(self)?);
+            }
+        }
+        Ok(items)
+    }
+
+    fn constant(&mut self, expected: &[u8]) -> Result<(), Error> {
+        self.0 =
+            self.0.strip_prefix(expected).ok_or_else(|| Error::invalid("unexpected bytes in Avro file"))?;
+        Ok(())
+    }
+}

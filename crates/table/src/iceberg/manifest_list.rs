@@ -1,0 +1,79 @@
+//! A manifest list: the manifests of a snapshot.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::avro::{Decoder, Encoder};
+use super::manifest::{CONTENT_DATA, Origin};
+use super::relative_path;
+use crate::error::Error;
+use crate::run::{Contents, OffsetRange};
+
+/// The header entry with the number of manifests. Its name has the version of the list's layout.
+const COUNT_KEY: &str = "carnax.manifests.v1";
+/// The numbers that follow the path in a record.
+const NUMBERS: usize = 12;
+
+/// A manifest of the current snapshot. The metadata file repeats these, so an append reads no other file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub path: String,
+    pub bytes: u64,
+    pub origin: Origin,
+    pub sequence_min: i64,
+    pub added_files: u64,
+    pub added_rows: u64,
+    pub contents: Contents,
+    /// Each open run has a manifest of its own.
+    pub open: Option<OpenRun>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OpenRun {
+    /// How often its records were merged.
+    pub level: u8,
+    pub ranges: Vec<OffsetRange>,
+}
+
+/// Returns the paths of the manifests in a manifest list.
+///
+/// # Errors
+///
+/// [`Error::Invalid`] if the list is truncated or has another layout.
+pub fn listed_manifests(list: &[u8]) -> Result<Vec<String>, Error> {
+    let (file, count) = Decoder::open(list, COUNT_KEY)?;
+    let paths = file.records(|input| {
+        let path = relative_path(input.text()?)?.to_owned();
+        for _ in 0..NUMBERS {
+            input.long()?;
+        }
+        let _partitions = input.some()?.long()?;
+        Ok(path)
+    })?;
+    if count.parse() != Ok(paths.len()) {
+        return Err(Error::invalid("manifest list differs from its header"));
+    }
+    Ok(paths)
+}
+
+pub(crate) fn encode(location: &str, origin: Origin, manifests: &[Manifest]) -> Bytes {
+    let header = [
+        ("avro.schema", include_str!("manifest_list.avsc")),
+        ("snapshot-id", &origin.snapshot_id.to_string()),
+        ("sequence-number", &origin.sequence.to_string()),
+        (COUNT_KEY, &manifests.len().to_string()),
+    ];
+    Encoder::file(&header, manifests, |out, manifest| {
+        let (spec_id, deleted, partitions) = (0, 0, 0);
+        let totals = manifest.contents.totals;
+        out.bytes(format!("{location}/{}", manifest.path))
+            .count(manifest.bytes)
+            .long(spec_id)
+            .long(CONTENT_DATA);
+        out.long(manifest.origin.sequence).long(manifest.sequence_min).long(manifest.origin.snapshot_id);
+        for (added, all) in [(manifest.added_files, totals.files), (manifest.added_rows, totals.rows)] {
+            out.count(added).count(all.saturating_sub(added)).count(deleted);
+        }
+        out.some().count(partitions);
+    })
+}

@@ -1,0 +1,99 @@
+//! The metadata file: schemas and snapshots.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::columns::Columns;
+use crate::limits::{SCHEMAS_MAX, SNAPSHOTS_MAX};
+
+/// The summary entry with the real time of a commit, since `timestamp-ms` is backdated.
+pub(crate) const COMMITTED_KEY: &str = "carnax.committed-ms";
+
+/// The fields from which all others follow. The last schema and the last snapshot are the current ones.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Metadata {
+    pub table_uuid: String,
+    pub location: String,
+    pub last_sequence_number: i64,
+    pub last_updated_ms: i64,
+    pub schemas: Vec<Schema>,
+    pub snapshots: Vec<Snapshot>,
+    pub properties: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "type", rename = "struct")]
+pub(crate) struct Schema {
+    pub schema_id: i32,
+    pub fields: Columns,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Snapshot {
+    pub snapshot_id: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent_snapshot_id: Option<i64>,
+    pub sequence_number: i64,
+    pub timestamp_ms: i64,
+    pub manifest_list: String,
+    pub schema_id: i32,
+    pub summary: BTreeMap<String, String>,
+}
+
+impl Snapshot {
+    pub(crate) fn committed_ms(&self) -> i64 {
+        self.summary.get(COMMITTED_KEY).and_then(|time| time.parse().ok()).unwrap_or(self.timestamp_ms)
+    }
+}
+
+impl Metadata {
+    pub(crate) fn schema(&self) -> &Schema {
+        self.schemas.last().expect("a table is created and parsed with a schema")
+    }
+
+    pub(crate) fn set_columns(&mut self, columns: Columns) {
+        if self.schema().fields != columns {
+            let schema_id = self.schema().schema_id.saturating_add(1);
+            self.schemas.push(Schema { schema_id, fields: columns });
+        }
+    }
+
+    /// Drops the snapshots that exceed a limit or were replaced by `replaced_ms`, and their schemas.
+    pub(crate) fn drop_snapshots(&mut self, replaced_ms: i64) {
+        let replaced =
+            self.snapshots.iter().rposition(|next| next.committed_ms() <= replaced_ms).unwrap_or(0);
+        self.snapshots.drain(..replaced.max(self.snapshots.len().saturating_sub(SNAPSHOTS_MAX)));
+        let oldest_schema = self.schemas[self.schemas.len().saturating_sub(SCHEMAS_MAX)].schema_id;
+        self.snapshots.retain(|snapshot| snapshot.schema_id >= oldest_schema);
+        let current = self.schema().schema_id;
+        let is_used = |id| id == current || self.snapshots.iter().any(|snapshot| snapshot.schema_id == id);
+        self.schemas.retain(|schema| is_used(schema.schema_id));
+    }
+
+    pub(crate) fn to_json(&self) -> Value {
+        let log = self.snapshots.iter().map(
+            |snapshot| json!({"snapshot-id": snapshot.snapshot_id, "timestamp-ms": snapshot.timestamp_ms}),
+        );
+        let mut file = json!(self);
+        file["format-version"] = json!(2);
+        file["current-schema-id"] = json!(self.schema().schema_id);
+        file["last-column-id"] = json!(self.schema().fields.last_id());
+        file["partition-specs"] = json!([{"spec-id": 0, "fields": []}]);
+        file["default-spec-id"] = json!(0);
+        // Ids of partition fields start at 1,000.
+        file["last-partition-id"] = json!(999);
+        file["sort-orders"] = json!([{"order-id": 0, "fields": []}]);
+        file["default-sort-order-id"] = json!(0);
+        file["snapshot-log"] = log.collect();
+        file["metadata-log"] = json!([]);
+        if let Some(current) = self.snapshots.last() {
+            file["current-snapshot-id"] = json!(current.snapshot_id);
+            file["refs"] = json!({"main": {"snapshot-id": current.snapshot_id, "type": "branch"}});
+        }
+        file
+    }
+}

@@ -1,0 +1,79 @@
+//! The top-level fields of a plain JSON object. Nested values are checked without recursion, and stay text.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::Deserializer as _;
+use serde::de::{MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+use crate::limits::JSON_FIELDS_MAX;
+
+/// Any decimal number with so many digits may be the text of a double.
+const DOUBLE_DIGITS: usize = 17;
+
+/// Returns the JSON text of each name and value, of at most [`JSON_FIELDS_MAX`] + 1 fields.
+pub(crate) fn fields(value: &[u8]) -> Result<Vec<(&str, &str)>, String> {
+    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{', 0, ..] | [0, b'{', ..] = value {
+        return Err("value is UTF-16, expected UTF-8".to_owned());
+    }
+    let text = str::from_utf8(value).map_err(|error| format!("value is not JSON: {error}"))?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    if !text.trim_start().starts_with('{') {
+        return Err("value is not a JSON object".to_owned());
+    }
+    let mut parser = serde_json::Deserializer::from_str(text);
+    let fields = parser.deserialize_map(Fields).and_then(|fields| parser.end().map(|()| fields));
+    fields.map_err(|error| format!("value is not JSON: {error}"))
+}
+
+/// The content of a JSON string. `None` for other values, and for a lone surrogate, which UTF-8 cannot express.
+pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
+    let content = json.strip_prefix('"')?.strip_suffix('"')?;
+    if content.contains('\\') {
+        serde_json::from_str(json).ok().map(Cow::Owned)
+    } else {
+        Some(content.into())
+    }
+}
+
+/// The double for a JSON number, unless the number is out of range or has more digits than a double keeps.
+pub(crate) fn double(json: &str) -> Option<f64> {
+    let value = json.parse::<f64>().ok().filter(|value| value.is_finite())?;
+    let is_kept = if !json.contains(['.', 'e', 'E']) {
+        format!("{value:.0}") == json
+    } else if value.is_normal() && json.len() <= DOUBLE_DIGITS + 1 {
+        true
+    } else {
+        let digits = significant_digits(json);
+        let precision = digits.len().saturating_sub(1).min(usize::from(u8::MAX));
+        (value.is_normal() && digits.len() <= DOUBLE_DIGITS)
+            || significant_digits(&format!("{value:.precision$e}")) == digits
+    };
+    is_kept.then_some(value)
+}
+
+fn significant_digits(number: &str) -> String {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.trim_matches(['-', '0', '.']).replace('.', "")
+}
+
+struct Fields;
+
+impl<'a> Visitor<'a> for Fields {
+    type Value = Vec<(&'a str, &'a str)>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut object: A) -> Result<Self::Value, A::Error> {
+        let mut fields = Vec::with_capacity(32);
+        while let Some((name, value)) = object.next_entry::<&RawValue, &RawValue>()? {
+            if fields.len() <= JSON_FIELDS_MAX {
+                fields.push((name.get(), value.get()));
+            }
+        }
+        Ok(fields)
+    }
+}

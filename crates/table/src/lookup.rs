@@ -1,0 +1,72 @@
+//! The maps that are consulted for each record.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use carnax_schema::Type;
+
+const TYPES_MAX: usize = 256;
+
+/// A map from field names. Records mostly have their fields in the same order, so it predicts the next name.
+#[derive(Debug)]
+pub(crate) struct ByName<T> {
+    positions: BTreeMap<String, usize>,
+    entries: Vec<Named<T>>,
+    last: usize,
+}
+
+#[derive(Debug)]
+struct Named<T> {
+    name: String,
+    value: T,
+    successor: usize,
+}
+
+impl<T> ByName<T> {
+    pub(crate) fn new() -> Self {
+        Self { positions: BTreeMap::new(), entries: Vec::new(), last: 0 }
+    }
+
+    pub(crate) fn get(&mut self, name: &str) -> Option<&mut T> {
+        let mut position = self.entries.get(self.last)?.successor;
+        if self.entries[position].name != name {
+            position = *self.positions.get(name)?;
+            self.entries[self.last].successor = position;
+        }
+        self.last = position;
+        Some(&mut self.entries[position].value)
+    }
+
+    pub(crate) fn get_or_insert(&mut self, name: &str, value: T) -> &mut T {
+        let position = *self.positions.entry(name.to_owned()).or_insert_with(|| {
+            self.entries.push(Named { name: name.to_owned(), value, successor: 0 });
+            self.entries.len() - 1
+        });
+        &mut self.entries[position].value
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
+        self.entries.iter().map(|entry| (&*entry.name, &entry.value))
+    }
+}
+
+/// A bounded cache by the identity of a type.
+#[derive(Debug)]
+pub(crate) struct ByType<T>(Vec<(Arc<Type>, T)>);
+
+impl<T> ByType<T> {
+    pub(crate) fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    pub(crate) fn get_or_insert_with(&mut self, kind: &Arc<Type>, value: impl FnOnce() -> T) -> &mut T {
+        let position = self.0.iter().rposition(|(known, _)| Arc::ptr_eq(known, kind)).unwrap_or_else(|| {
+            if self.0.len() == TYPES_MAX {
+                self.0.remove(0);
+            }
+            self.0.push((Arc::clone(kind), value()));
+            self.0.len() - 1
+        });
+        &mut self.0[position].1
+    }
+}

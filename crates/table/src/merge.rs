@@ -1,0 +1,69 @@
+//! Which open runs are exported again as one.
+
+use std::collections::BTreeMap;
+
+use crate::iceberg::manifest_list::{Manifest, OpenRun};
+use crate::run::{Contents, OffsetRange, Run, Totals};
+
+/// So many open runs of one level become a run of the next.
+const RUNS_PER_LEVEL: usize = 8;
+
+/// A planned merge. Its run is written with the table's columns, without a survey.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Merge {
+    /// The offsets to export again, in order. A partition can have several ranges.
+    pub ranges: Vec<OffsetRange>,
+    /// The paths of the manifests that it replaces.
+    pub(crate) sources: Vec<String>,
+    /// `None` if the result is a closed run.
+    pub(crate) level: Option<u8>,
+    pub(crate) retained_from_ms: i64,
+    contents: Contents,
+}
+
+impl Merge {
+    /// Whether `run` has as many rows and errors as the sources, and its values in the same columns.
+    ///
+    /// They differ after retention, a trim, or a change of the mode or of a schema.
+    pub fn matches(&self, run: &Run) -> bool {
+        let facts = |of: Contents| (of.totals.rows, of.totals.errors, of.placement);
+        facts(self.contents) == facts(run.file.contents)
+    }
+
+    pub(crate) fn plan(manifests: &[Manifest]) -> Option<Self> {
+        let open: Vec<_> =
+            manifests.iter().filter_map(|manifest| Some((manifest, manifest.open.as_ref()?))).collect();
+        let mut levels = BTreeMap::<u8, Vec<_>>::new();
+        let mut together = Totals::default();
+        for (index, &(manifest, run)) in open.iter().enumerate() {
+            together = together.plus(manifest.contents.totals);
+            if together.is_full() {
+                return Some(Self::of(&open[..=index], None));
+            }
+            levels.entry(run.level).or_default().push((manifest, run));
+        }
+        let (level, sources) = levels.into_iter().find(|(_, runs)| runs.len() >= RUNS_PER_LEVEL)?;
+        Some(Self::of(&sources, level.checked_add(1)))
+    }
+
+    fn of(sources: &[(&Manifest, &OpenRun)], level: Option<u8>) -> Self {
+        let mut ranges: Vec<_> = sources.iter().flat_map(|(_, run)| &run.ranges).copied().collect();
+        ranges.sort_unstable();
+        // The offsets between two ranges belong to another run, or have expired.
+        ranges.dedup_by(|next, last| {
+            let adjacent = (last.partition, last.end) == (next.partition, next.start);
+            if adjacent {
+                last.end = next.end;
+            }
+            adjacent
+        });
+        let contents = sources.iter().map(|(manifest, _)| manifest.contents);
+        Self {
+            ranges,
+            sources: sources.iter().map(|(manifest, _)| manifest.path.clone()).collect(),
+            level,
+            retained_from_ms: contents.clone().map(|run| run.retained_from_ms).fold(i64::MIN, i64::max),
+            contents: Contents::of(contents),
+        }
+    }
+}

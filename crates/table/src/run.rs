@@ -1,0 +1,120 @@
+//! A run: one Parquet file, and the offsets that it was made from.
+
+use serde::{Deserialize, Serialize};
+
+use crate::limits::{RUN_FILE_BYTES_MAX, RUN_RECORD_BYTES_MAX};
+
+/// A written Parquet file that is not yet part of a table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Run {
+    pub(crate) file: DataFile,
+    pub(crate) ranges: Vec<OffsetRange>,
+}
+
+impl Run {
+    /// Where the file belongs, relative to the table's location.
+    pub fn path(&self) -> &str {
+        &self.file.path
+    }
+
+    /// The size of the run.
+    pub fn totals(&self) -> Totals {
+        self.file.contents.totals
+    }
+}
+
+/// Offsets of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OffsetRange {
+    /// The index of the partition.
+    pub partition: u32,
+    /// Inclusive.
+    pub start: u64,
+    /// Exclusive.
+    pub end: u64,
+}
+
+/// The size of some data files.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Totals {
+    /// Parquet files.
+    pub files: u64,
+    /// Rows, including those with an error.
+    pub rows: u64,
+    /// Rows in which `_error` is set.
+    pub errors: u64,
+    /// Bytes of Parquet.
+    pub file_bytes: u64,
+    /// Uncompressed bytes: of each record or of its row, whichever is larger.
+    pub record_bytes: u64,
+}
+
+impl Totals {
+    /// Whether a run of this size is closed.
+    pub(crate) fn is_full(self) -> bool {
+        self.file_bytes >= RUN_FILE_BYTES_MAX || self.record_bytes >= RUN_RECORD_BYTES_MAX
+    }
+
+    pub(crate) fn plus(self, other: Self) -> Self {
+        Self {
+            files: self.files.saturating_add(other.files),
+            rows: self.rows.saturating_add(other.rows),
+            errors: self.errors.saturating_add(other.errors),
+            file_bytes: self.file_bytes.saturating_add(other.file_bytes),
+            record_bytes: self.record_bytes.saturating_add(other.record_bytes),
+        }
+    }
+}
+
+impl std::iter::Sum for Totals {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), Self::plus)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct DataFile {
+    pub path: String,
+    pub contents: Contents,
+    pub statistics: Statistics,
+}
+
+/// What the planners need to know about one or more data files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Contents {
+    pub totals: Totals,
+    /// The sum of a hash of the field id of each value. It changes when a value moves to another column.
+    pub placement: u32,
+    pub partition_min: u32,
+    pub partition_max: u32,
+    /// Retention counts from here: the newest record of a file, and the earliest such time of several files.
+    pub retained_from_ms: i64,
+}
+
+impl Contents {
+    pub(crate) fn of(all: impl IntoIterator<Item = Self>) -> Self {
+        let none = Self {
+            totals: Totals::default(),
+            placement: 0,
+            partition_min: u32::MAX,
+            partition_max: 0,
+            retained_from_ms: i64::MAX,
+        };
+        all.into_iter().fold(none, |sum, next| Self {
+            totals: sum.totals.plus(next.totals),
+            placement: sum.placement.wrapping_add(next.placement),
+            partition_min: sum.partition_min.min(next.partition_min),
+            partition_max: sum.partition_max.max(next.partition_max),
+            retained_from_ms: sum.retained_from_ms.min(next.retained_from_ms),
+        })
+    }
+}
+
+/// Counts and bounds by field id, with which readers skip files.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Statistics {
+    pub values: Vec<(i32, u64)>,
+    pub nulls: Vec<(i32, u64)>,
+    pub lower: Vec<(i32, Vec<u8>)>,
+    pub upper: Vec<(i32, Vec<u8>)>,
+}

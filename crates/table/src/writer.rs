@@ -1,0 +1,121 @@
+//! The second pass over a run, which writes its Parquet file.
+//!
+//! The memory holds the compressed file and one uncompressed row group. Columns are encoded one after another, so
+//! there is one dictionary and one compressor at a time.
+
+mod envelope;
+mod group;
+mod layout;
+mod leaf;
+mod typed;
+mod values;
+
+use bytes::Bytes;
+use parquet::file::writer::SerializedFileWriter;
+
+use self::group::{RowGroup, with_leaves};
+use self::values::ValueColumns;
+use crate::columns::Columns;
+use crate::error::Error;
+use crate::limits::BOUNDED_COLUMNS_MAX;
+use crate::record::Record;
+use crate::run::{Contents, DataFile, OffsetRange, Run, Statistics};
+
+const ROW_GROUP_BYTES: usize = 16 << 20;
+
+/// Writes one row for each record.
+#[derive(Debug)]
+pub struct Writer {
+    file: SerializedFileWriter<Vec<u8>>,
+    group: RowGroup,
+    values: ValueColumns,
+    /// The leaves that get statistics in the manifest.
+    bounded: Vec<usize>,
+    contents: Contents,
+}
+
+impl Writer {
+    /// Starts a file.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Parquet`] if the library refuses the columns.
+    pub fn new(columns: &Columns) -> Result<Self, Error> {
+        let all = columns.all();
+        let mut group = RowGroup::default();
+        group.add_leaves(&all);
+        let primitive = with_leaves(&all, 0).filter(|(column, _)| column.kind.children().is_empty());
+        Ok(Self {
+            file: layout::create_file(&all)?,
+            group,
+            values: ValueColumns::new(&columns.values),
+            bounded: primitive.map(|(_, leaves)| leaves.start).take(BOUNDED_COLUMNS_MAX).collect(),
+            contents: Contents { retained_from_ms: i64::MIN, ..Contents::of([]) },
+        })
+    }
+
+    /// Adds a row, also to a full run.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Parquet`] if the library fails. A record that does not fit the columns becomes a row with `_error`.
+    pub fn add(&mut self, record: &Record<'_>) -> Result<(), Error> {
+        let Self { group, contents, .. } = self;
+        let buffered = group.bytes;
+        envelope::start_row(group, record);
+        self.values.write(group, record);
+        let has_error = envelope::end_row(group, record);
+
+        contents.totals.rows += 1;
+        contents.totals.errors += u64::from(has_error);
+        // Counting the row limits the row groups, whose metadata stays in memory, if small records fill many columns.
+        contents.totals.record_bytes += record.bytes().max(group.bytes - buffered) as u64;
+        contents.partition_min = contents.partition_min.min(record.partition);
+        contents.partition_max = contents.partition_max.max(record.partition);
+        contents.retained_from_ms = contents.retained_from_ms.max(record.timestamp_ms);
+        if group.bytes >= ROW_GROUP_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    /// Whether the run has reached a limit. The file grows by whole row groups.
+    pub fn is_full(&self) -> bool {
+        self.contents.totals.is_full()
+    }
+
+    /// Returns the run and its file. `id` is a unique name, and `ranges` are the offsets that were read.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Parquet`] if the library fails.
+    pub fn finish(mut self, id: &str, mut ranges: Vec<OffsetRange>) -> Result<(Run, Bytes), Error> {
+        if self.group.rows > 0 {
+            self.flush()?;
+        }
+        let Self { file, group, bounded, mut contents, .. } = self;
+        let bytes = Bytes::from(file.into_inner()?);
+        contents.totals.files = 1;
+        contents.totals.file_bytes = bytes.len() as u64;
+        contents.placement = group.leaves.iter().fold(0, |sum, leaf| leaf.placement().wrapping_add(sum));
+        let mut statistics = Statistics::default();
+        for leaf in bounded {
+            group.leaves[leaf].add_statistics(contents.totals.rows, &mut statistics);
+        }
+        ranges.retain(|range| range.start < range.end);
+        Ok((
+            Run { file: DataFile { path: format!("data/{id}.parquet"), contents, statistics }, ranges },
+            bytes,
+        ))
+    }
+
+    fn flush(&mut self) -> Result<(), Error> {
+        let mut columns = self.file.next_row_group()?;
+        for leaf in &mut self.group.leaves {
+            let mut column = columns.next_column()?.expect("the file has a column for each leaf");
+            leaf.flush(self.group.rows, column.untyped())?;
+            column.close()?;
+        }
+        columns.close()?;
+        (self.group.rows, self.group.bytes) = (0, 0);
+        self.contents.totals.file_bytes = self.file.bytes_written() as u64;
+        Ok(())
+    }
+}

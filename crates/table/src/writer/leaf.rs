@@ -1,0 +1,195 @@
+//! The buffer of one Parquet column for the current row group, and its statistics for the whole file.
+#![allow(clippy::cast_possible_truncation, reason = "a scalar was checked against the type of its column")]
+
+use std::mem::take;
+
+use bytes::Bytes;
+use parquet::column::writer::{ColumnWriter, ColumnWriterImpl};
+use parquet::data_type::DataType;
+use parquet::errors::Result;
+
+use super::layout::decimal_bytes;
+use crate::columns::Primitive;
+use crate::run::Statistics;
+use crate::scalar::Scalar;
+
+/// Levels are expanded for the Parquet library in batches of about this size.
+const BATCH_LEVELS: usize = 4_096;
+
+/// The place of a value or a null among nested columns.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Levels {
+    /// How many optional or repeated fields on its path are present.
+    pub definition: i16,
+    /// The depth of the list that it continues; 0 starts a row.
+    pub repetition: i16,
+}
+
+/// Rows without the column take no memory, and no time until the row group is written.
+#[derive(Debug)]
+pub(super) struct Leaf {
+    pub id: i32,
+    pub kind: Primitive,
+    buffer: Buffer,
+    values: u64,
+    integer_bounds: Option<[i128; 2]>,
+    real_bounds: Option<[f64; 2]>,
+}
+
+/// Only the vectors for the type of the column are used.
+#[derive(Debug, Default)]
+struct Buffer {
+    rows: u32,
+    /// Run-length encoded.
+    levels: Vec<(Levels, u32)>,
+    integers: Vec<i64>,
+    decimals: Vec<i128>,
+    reals: Vec<f64>,
+    bytes: Vec<u8>,
+    lengths: Vec<usize>,
+}
+
+impl Leaf {
+    pub(super) fn new(id: i32, kind: Primitive) -> Self {
+        Self { id, kind, buffer: Buffer::default(), values: 0, integer_bounds: None, real_bounds: None }
+    }
+
+    /// Adds a value or a null to a row of the row group, and returns the bytes that this took.
+    pub(super) fn push(&mut self, row: u32, levels: Levels, value: Option<&Scalar<'_>>) -> usize {
+        let buffer = &mut self.buffer;
+        let runs = buffer.levels.len();
+        buffer.skip_to(row);
+        buffer.rows = row + 1;
+        buffer.push_levels(levels, 1);
+        self.values += u64::from(value.is_some());
+        let bytes = match value {
+            None => 0,
+            Some(Scalar::Integer(value)) => push(&mut buffer.integers, *value),
+            Some(Scalar::Decimal(value)) => push(&mut buffer.decimals, *value),
+            Some(Scalar::Real(value)) => push(&mut buffer.reals, *value),
+            Some(Scalar::Text(value)) => buffer.push_bytes(value.as_bytes()),
+            Some(Scalar::Bytes(value)) => buffer.push_bytes(value),
+        };
+        bytes + size_of_val(&buffer.levels[runs..])
+    }
+
+    /// Writes a row group of `rows` rows, and frees the buffer.
+    pub(super) fn flush(&mut self, rows: u32, column: &mut ColumnWriter<'_>) -> Result<()> {
+        self.buffer.skip_to(rows);
+        let Buffer { levels, integers, decimals, reals, bytes, lengths, .. } = take(&mut self.buffer);
+        let integers = integers.iter().map(|value| i128::from(*value)).chain(decimals.iter().copied());
+        self.integer_bounds = widen(self.integer_bounds, integers.clone(), |a, b| a < b);
+        self.real_bounds = widen(self.real_bounds, reals.iter().copied(), |a, b| a.total_cmp(&b).is_lt());
+        match column {
+            ColumnWriter::BoolColumnWriter(to) => write(to, &levels, integers.map(|value| value != 0)),
+            ColumnWriter::Int32ColumnWriter(to) => write(to, &levels, integers.map(|value| value as i32)),
+            ColumnWriter::Int64ColumnWriter(to) => write(to, &levels, integers.map(|value| value as i64)),
+            ColumnWriter::FloatColumnWriter(to) => {
+                write(to, &levels, reals.iter().map(|value| *value as f32))
+            }
+            ColumnWriter::DoubleColumnWriter(to) => write(to, &levels, reals.into_iter()),
+            ColumnWriter::ByteArrayColumnWriter(to) => {
+                let mut bytes = Bytes::from(bytes);
+                write(to, &levels, lengths.iter().map(|length| bytes.split_to(*length).into()))
+            }
+            ColumnWriter::FixedLenByteArrayColumnWriter(to) => {
+                let start = size_of::<i128>() - usize::try_from(to.get_descriptor().type_length())?;
+                write(to, &levels, integers.map(|value| value.to_be_bytes()[start..].to_vec().into()))
+            }
+            ColumnWriter::Int96ColumnWriter(_) => unreachable!("no type is stored as INT96"),
+        }
+    }
+
+    /// Its part of [`Contents::placement`](crate::run::Contents::placement).
+    pub(super) fn placement(&self) -> u32 {
+        let hash = self.id.cast_unsigned().wrapping_mul(0x9e37_79b1);
+        ((hash ^ (hash >> 15)) | 1).wrapping_mul(self.values as u32)
+    }
+
+    /// Adds the counts and bounds of a top-level column in a file with `rows` rows.
+    pub(super) fn add_statistics(&self, rows: u64, statistics: &mut Statistics) {
+        statistics.values.push((self.id, rows));
+        statistics.nulls.push((self.id, rows - self.values));
+        if let Some([lower, upper]) = self.bounds() {
+            statistics.lower.push((self.id, lower));
+            statistics.upper.push((self.id, upper));
+        }
+    }
+
+    fn bounds(&self) -> Option<[Vec<u8>; 2]> {
+        let integers = |width| Some(self.integer_bounds?.map(|bound| bound.to_le_bytes()[..width].to_vec()));
+        // Engines disagree about the order of NaN, so a file with one is never skipped.
+        let reals = self.real_bounds.filter(|bounds| bounds.iter().all(|bound| !bound.is_nan()));
+        match self.kind {
+            Primitive::Int | Primitive::Date => integers(size_of::<i32>()),
+            Primitive::Long | Primitive::Time | Primitive::Timestamp { .. } => integers(size_of::<i64>()),
+            Primitive::Decimal { .. } => Some(self.integer_bounds?.map(decimal_bytes)),
+            Primitive::Float => Some(reals?.map(|bound| (bound as f32).to_le_bytes().to_vec())),
+            Primitive::Double => Some(reals?.map(|bound| bound.to_le_bytes().to_vec())),
+            Primitive::Boolean | Primitive::String | Primitive::Binary => None,
+        }
+    }
+}
+
+impl Buffer {
+    fn skip_to(&mut self, row: u32) {
+        if row > self.rows {
+            self.push_levels(Levels::default(), row - self.rows);
+        }
+    }
+
+    fn push_levels(&mut self, levels: Levels, count: u32) {
+        match self.levels.last_mut() {
+            Some((last, length)) if *last == levels => *length += count,
+            _ => self.levels.push((levels, count)),
+        }
+    }
+
+    fn push_bytes(&mut self, value: &[u8]) -> usize {
+        self.bytes.extend_from_slice(value);
+        push(&mut self.lengths, value.len()) + value.len()
+    }
+}
+
+fn push<T>(values: &mut Vec<T>, value: T) -> usize {
+    values.push(value);
+    size_of::<T>()
+}
+
+fn widen<T: Copy>(
+    bounds: Option<[T; 2]>,
+    values: impl Iterator<Item = T>,
+    less: impl Fn(T, T) -> bool,
+) -> Option<[T; 2]> {
+    values.fold(bounds, |bounds, value| {
+        let [lower, upper] = bounds.unwrap_or([value; 2]);
+        Some([if less(value, lower) { value } else { lower }, if less(upper, value) { value } else { upper }])
+    })
+}
+
+fn write<T: DataType>(
+    column: &mut ColumnWriterImpl<'_, T>,
+    runs: &[(Levels, u32)],
+    mut values: impl Iterator<Item = T::T>,
+) -> Result<()> {
+    let present = column.get_descriptor().max_def_level();
+    let (mut definitions, mut repetitions, mut batch) = (Vec::new(), Vec::new(), Vec::new());
+    for &(levels, length) in runs {
+        for start in (0..length).step_by(BATCH_LEVELS) {
+            // A batch must start with a row.
+            if levels.repetition == 0 && definitions.len() >= BATCH_LEVELS {
+                column.write_batch(&batch, Some(&definitions), Some(&repetitions))?;
+                definitions.clear();
+                repetitions.clear();
+                batch.clear();
+            }
+            let count = BATCH_LEVELS.min((length - start) as usize);
+            definitions.resize(definitions.len() + count, levels.definition);
+            repetitions.resize(repetitions.len() + count, levels.repetition);
+            if levels.definition == present {
+                batch.extend(values.by_ref().take(count));
+            }
+        }
+    }
+    column.write_batch(&batch, Some(&definitions), Some(&repetitions)).map(drop)
+}

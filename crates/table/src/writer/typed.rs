@@ -1,0 +1,153 @@
+//! Splits decoded values into leaves. The columns for a type are selected once, as a tree of routes.
+
+use std::ops::Range;
+
+use carnax_schema::{Type, Value};
+
+use super::group::{RowGroup, with_leaves};
+use super::leaf::Levels;
+use crate::columns::{Column, Kind};
+use crate::limits::ROW_CELLS_MAX;
+use crate::lookup::ByName;
+use crate::record::root_fields;
+use crate::scalar::{NANOS_PER_MICRO, Scalar};
+
+/// Where the values of one type go.
+#[derive(Debug)]
+pub(super) struct Route {
+    /// The position of its column among its siblings.
+    position: usize,
+    leaves: Range<usize>,
+    shape: Shape,
+}
+
+#[derive(Debug)]
+enum Shape {
+    Scalar,
+    JsonText,
+    /// With the leaves of each column of the struct, and whether the current value has filled them.
+    Struct {
+        fields: ByName<Route>,
+        columns: Vec<(Range<usize>, bool)>,
+    },
+    List(Box<Route>),
+    Map(Box<Route>),
+}
+
+/// The levels of a null in the current position, and the number of lists and maps around it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Place {
+    null: Levels,
+    lists: i16,
+}
+
+/// Selects for each field of `kind` the first of `columns` that holds its type.
+pub(super) fn routes(kind: &Type, columns: &[Column], first_leaf: usize) -> ByName<Route> {
+    let mut fields = ByName::new();
+    for (field, kind) in root_fields(kind) {
+        fields.get_or_insert(field, kind);
+    }
+    let mut routes = ByName::new();
+    for (position, (column, leaves)) in with_leaves(columns, first_leaf).enumerate() {
+        if let Some(kind) = fields.get(column.field())
+            && column.kind.holds(&Kind::of(kind))
+        {
+            routes.get_or_insert(column.field(), Route { position, ..Route::new(kind, column, leaves) });
+        }
+    }
+    routes
+}
+
+impl Route {
+    fn new(kind: &Type, column: &Column, leaves: Range<usize>) -> Self {
+        let Range { start, end } = leaves;
+        let shape = match (kind, &column.kind) {
+            (Type::Struct(_), Kind::Struct(columns)) => Shape::Struct {
+                fields: routes(kind, columns, start),
+                columns: with_leaves(columns, start).map(|(_, leaves)| (leaves, false)).collect(),
+            },
+            (Type::List(kind), Kind::List(element)) => {
+                Shape::List(Self::new(kind, element, start..end).into())
+            }
+            (Type::Map(kind), Kind::Map(entry)) => {
+                Shape::Map(Self::new(kind, &entry[1], start + 1..end).into())
+            }
+            (Type::Json, _) => Shape::JsonText,
+            _ => Shape::Scalar,
+        };
+        Self { position: 0, leaves, shape }
+    }
+
+    /// Writes the value of `field`. A part that does not fit becomes null and an error of the row.
+    pub(super) fn write(&mut self, group: &mut RowGroup, field: &str, value: &Value, place: Place) {
+        let (leaf, leaves) = (self.leaves.start, self.leaves.clone());
+        let present = Levels { definition: place.null.definition + 1, ..place.null };
+        let inside = Place { null: present, ..place };
+        let refuse = |group: &mut RowGroup| {
+            group.fail_field("value does not fit its column", field);
+            group.push_nulls(leaves.clone(), place.null);
+        };
+        match (&mut self.shape, value) {
+            (_, Value::Null) => group.push_nulls(leaves, place.null),
+            (Shape::JsonText, _) => group.push(leaf, present, &Scalar::Text(value.to_json().into())),
+            (Shape::Scalar, _) => {
+                let Some(scalar) = Scalar::from_value(value, group.leaves[leaf].kind) else {
+                    return refuse(group);
+                };
+                group.row.is_rounded |=
+                    matches!(value, Value::Timestamp { nanos, .. } if nanos % NANOS_PER_MICRO != 0);
+                group.push(leaf, present, &scalar);
+            }
+            (Shape::Struct { fields, columns }, Value::Struct(values)) => {
+                for (field, value) in values.iter().filter(|(_, value)| *value != Value::Null) {
+                    match fields.get(field) {
+                        Some(route) if columns[route.position].1 => {
+                            group.fail_field("duplicate field", field)
+                        }
+                        Some(route) => {
+                            columns[route.position].1 = true;
+                            route.write(group, field, value, inside);
+                        }
+                        None => group.fail_field("nested field is undeclared or exceeds a limit", field),
+                    }
+                }
+                for (leaves, is_filled) in columns {
+                    if !std::mem::take(is_filled) {
+                        group.push_nulls(leaves.clone(), present);
+                    }
+                }
+            }
+            (Shape::List(_), Value::List(items)) if items.is_empty() => group.push_nulls(leaves, present),
+            (Shape::Map(_), Value::Map(entries)) if entries.is_empty() => group.push_nulls(leaves, present),
+            (Shape::List(route), Value::List(items)) => {
+                repeat(group, items, inside, |group, item, place| route.write(group, field, item, place));
+            }
+            (Shape::Map(route), Value::Map(entries)) => {
+                repeat(group, entries, inside, |group, (key, value), place| {
+                    group.push(leaf, place.null, &Scalar::Text(key.into()));
+                    route.write(group, field, value, place);
+                })
+            }
+            _ => refuse(group),
+        }
+    }
+}
+
+fn repeat<T>(
+    group: &mut RowGroup,
+    items: &[T],
+    list: Place,
+    mut write: impl FnMut(&mut RowGroup, &T, Place),
+) {
+    let mut place =
+        Place { null: Levels { definition: list.null.definition + 1, ..list.null }, lists: list.lists + 1 };
+    for item in items {
+        write(group, item, place);
+        place.null.repetition = place.lists;
+        // One byte of a record can be a struct with a thousand nulls.
+        if group.row.cells > ROW_CELLS_MAX {
+            return group
+                .fail(format_args!("lists are cut off: more than {ROW_CELLS_MAX} values in the row"));
+        }
+    }
+}
