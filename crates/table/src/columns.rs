@@ -39,6 +39,11 @@ impl Columns {
         self.all().into_iter().map(|column| (column.name, column.kind.to_string())).collect()
     }
 
+    /// For each column of [`Columns::describe`], the name of its field in records, if that differs.
+    pub fn fields(&self) -> Vec<Option<String>> {
+        self.all().into_iter().map(|column| column.doc).collect()
+    }
+
     /// Returns one column for each field, with a type that holds the values of all its columns.
     ///
     /// The columns have new ids, so they suit only a [restarted](crate::Table::restarted) table.

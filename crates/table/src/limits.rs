@@ -5,7 +5,9 @@ const MIB: u64 = 1 << 20;
 /// Value columns of a table. A nested column counts once for each primitive type in it.
 pub const COLUMNS_MAX: usize = 1_000;
 /// Nested structs, lists and maps in a column. Deeper values are JSON text.
-pub const COLUMN_DEPTH_MAX: usize = 32;
+///
+/// The time that DuckDB 1.5 needs for a column doubles with each nested list.
+pub const COLUMN_DEPTH_MAX: usize = 16;
 /// The name of a field that becomes a column.
 pub const COLUMN_NAME_BYTES_MAX: usize = 1_024;
 /// Fields of a plain JSON object, including those that are null.

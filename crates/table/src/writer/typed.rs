@@ -6,7 +6,7 @@ use carnax_schema::{Type, Value};
 
 use super::group::{RowGroup, with_leaves};
 use super::leaf::Levels;
-use crate::columns::{Column, Kind};
+use crate::columns::{Column, Kind, Primitive};
 use crate::limits::ROW_CELLS_MAX;
 use crate::lookup::ByName;
 use crate::record::root_fields;
@@ -76,6 +76,10 @@ impl Route {
             _ => Shape::Scalar,
         };
         Self { position: 0, leaves, shape }
+    }
+
+    pub(super) fn is_text(&self, group: &RowGroup) -> bool {
+        matches!(self.shape, Shape::Scalar) && group.leaves[self.leaves.start].kind == Primitive::String
     }
 
     /// Writes the value of `field`. A part that does not fit becomes null and an error of the row.

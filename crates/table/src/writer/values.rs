@@ -1,5 +1,7 @@
 //! Fills the value columns of a row.
 
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use carnax_schema::{Type, Value};
@@ -57,9 +59,8 @@ impl ValueColumns {
                 Ok(fields) => self.write_plain(group, &fields),
                 Err(reason) => group.fail(reason),
             },
-            Content::Decoded { kind, value } | Content::Declared { kind, value } => {
-                self.write_typed(group, kind, value)
-            }
+            Content::Decoded { kind, value } => self.write_typed(group, kind, value, None),
+            Content::Declared { kind, value } => self.write_typed(group, kind, value, record.value),
         }
     }
 
@@ -79,11 +80,24 @@ impl ValueColumns {
         }
     }
 
-    fn write_typed(&mut self, group: &mut RowGroup, kind: &Arc<Type>, value: &Value) {
+    fn write_typed(&mut self, group: &mut RowGroup, kind: &Arc<Type>, value: &Value, plain: Option<&[u8]>) {
+        let original = LazyCell::new(|| {
+            let fields = plain.and_then(|plain| json::fields(plain).ok()).unwrap_or_default();
+            BTreeMap::from_iter(
+                fields.into_iter().filter_map(|(name, json)| Some((json::string(name)?, json))),
+            )
+        });
         let routes = self.routes.get_or_insert_with(kind, || routes(kind, &self.columns, envelope::LEAVES));
         let mut write = |name: &str, value: &Value| {
             let Some(field) = self.fields.claim(group, name, *value == Value::Null) else { return };
-            match routes.get(name) {
+            let route = routes.get(name);
+            // Text columns keep the spelling of plain JSON, such as the zone of a time.
+            let is_respelled =
+                !matches!(value, Value::String(_)) && route.as_ref().is_none_or(|route| route.is_text(group));
+            if is_respelled && let Some(json) = original.get(name) {
+                return field.write_json(group, name, json);
+            }
+            match route {
                 Some(route) => route.write(group, name, value, Place::default()),
                 None => field.write_json(group, name, &value.to_json()),
             }
