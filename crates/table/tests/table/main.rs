@@ -1,0 +1,8 @@
+//! Tables through the public interface, with a map as the bucket.
+
+mod bucket;
+mod external;
+mod plain;
+mod random;
+mod typed;
+mod versions;

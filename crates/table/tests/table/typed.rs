@@ -1,0 +1,121 @@
+//! Goal: values of registered schemas keep their types, also when the schema changes.
+//!
+//! Method: export decoded values, and read the files with the reader of the Parquet library.
+
+use std::sync::Arc;
+
+use carnax_schema::{Decoded, Format, Schema, Type, Value};
+use carnax_table::Content;
+use carnax_table::limits::{COLUMN_DEPTH_MAX, COLUMNS_MAX, ROW_CELLS_MAX};
+
+use crate::bucket::{Bucket, decoded, object, plain, record, struct_of};
+use crate::random::Random;
+
+fn append(bucket: &mut Bucket, kind: Type, values: &[Value]) {
+    bucket.append(&decoded(&Arc::new(kind), values));
+}
+
+#[test]
+fn nested_columns_are_promoted_extended_and_split() {
+    let mut bucket = Bucket::new();
+    let old = Type::List(struct_of([("a", Type::Int), ("b", Type::Boolean)]).into());
+    let items = vec![object([("b", Value::Boolean(true))]), Value::Null, object([("a", Value::Int(1))])];
+    append(&mut bucket, old, &[Value::List(items), Value::List(Vec::new()), Value::Null]);
+    let new = struct_of([("c", Type::Map(Type::Int.into())), ("b", Type::Long), ("a", Type::Long)]);
+    let item = object([("c", Value::Map(vec![("k".into(), Value::Null)])), ("b", Value::Long(2))]);
+    append(&mut bucket, Type::List(new.into()), &[Value::List(vec![item])]);
+
+    assert_eq!(
+        bucket.types(),
+        ["value list<struct<a: long, b: boolean, c: map<string, int>, b_long: long>>"]
+    );
+    let last = r#"[{a: null, b: null, c: {"k" -> null}, b_long: 2}]"#;
+    assert_eq!(bucket.column("value"), ["[{a: null, b: true}, null, {a: 1, b: null}]", "[]", "null", last]);
+    assert_eq!(bucket.restart().types(), ["value list<struct<a: long, b: string, c: map<string, int>>>"]);
+}
+
+#[test]
+fn unions_and_empty_structs_are_json_text() {
+    let mut bucket = Bucket::new();
+    let kind = struct_of([("union", Type::Json), ("empty", Type::Struct(Vec::new()))]);
+    let values = [Value::Long(1), Value::String("1".into())]
+        .map(|value| object([("union", value), ("empty", object([]))]));
+    append(&mut bucket, kind, &values);
+    assert_eq!(bucket.column("union"), ["1", r#""1""#]);
+    assert_eq!(bucket.column("empty"), ["{}", "{}"]);
+}
+
+#[test]
+fn a_row_keeps_the_value_if_a_column_would_change_it() {
+    let time = |nanos| (Type::Timestamp { utc: true }, Value::Timestamp { nanos, utc: true });
+    let undeclared = (struct_of([("a", Type::Int)]), object([("a", Value::Int(1)), ("b", Value::Long(2))]));
+    for ((kind, value), column, kept, errors) in [
+        (time(2_000), "2", "null", 0),
+        (time(-1), "-1", "encoded", 0),
+        (time(i128::from(i64::MAX) * 1_000_000), "null", "encoded", 1),
+        ((Type::Double, Value::Long((1 << 53) + 1)), "null", "encoded", 1),
+        ((Type::Long, Value::String("1".into())), "null", "encoded", 1),
+        (undeclared, "{a: 1}", "encoded", 1),
+    ] {
+        let mut bucket = Bucket::new();
+        append(
+            &mut bucket,
+            struct_of([("x", kind)]),
+            &[object([("x", value), ("inferred", Value::Long(7))])],
+        );
+        assert_eq!(["x", "_value", "inferred"].map(|name| bucket.column(name)), [[column], [kept], ["7"]]);
+        assert_eq!(bucket.table.totals().errors, errors);
+    }
+}
+
+#[test]
+fn a_rebuild_replaces_inferred_types_by_declared_ones() {
+    let json = br#"{"a": {"b": 1}, "a.b": 2, "at": "1970-01-01T02:00:01+02:00"}"#;
+    let schema = r#"{"type": "object", "properties": {
+        "a": {"type": "object", "properties": {"b": {"type": "integer"}}},
+        "at": {"type": "string", "format": "date-time"}}}"#;
+    let Decoded { kind, value } =
+        Schema::parse(Format::Json, schema, &[]).unwrap().decode_plain(json).unwrap();
+    let declared = [record(0, json, Content::Declared { kind: &kind, value: &value })];
+    let mut bucket = Bucket::new();
+    assert_eq!(bucket.append(&plain(&[json])).append(&declared).column("a"), [r#"{"b": 1}"#; 2]);
+    assert_eq!(bucket.column("at"), ["1970-01-01T02:00:01+02:00"; 2]);
+    assert_eq!(
+        bucket.restart().append(&declared).types(),
+        ["a_2 struct<b: long>", "a.b long", "at timestamptz"]
+    );
+    assert_eq!(["a_2", "a.b", "at"].map(|name| bucket.column(name)), [["{b: 1}"], ["2"], ["1000000"]]);
+}
+
+#[test]
+fn depth_width_and_cells_are_limited() {
+    let nest = |(kind, value), _| (struct_of([("x", kind)]), object([("x", value)]));
+    let (kind, value) = (0..COLUMN_DEPTH_MAX + 2).fold((Type::Int, Value::Int(1)), nest);
+    let mut bucket = Bucket::new();
+    append(&mut bucket, kind, &[value]);
+    assert!(bucket.column("x")[0].contains(r#"{x: "{"x":1}"}"#));
+
+    let wide = struct_of((0..=COLUMNS_MAX).map(|index| (format!("f{index}"), Type::Int)));
+    let one = |field| vec![object([(field, Value::Int(1))])];
+    let rows = [one("f999"), one("f1000"), vec![Value::Null; ROW_CELLS_MAX / COLUMNS_MAX + 2]];
+    let mut bucket = Bucket::new();
+    append(&mut bucket, Type::List(wide.into()), &rows.map(Value::List));
+    assert_eq!(bucket.table.totals().errors, 2);
+}
+
+#[test]
+fn any_sequence_of_schemas_has_columns_for_its_values() {
+    for seed in 0..40 {
+        let (mut random, mut bucket) = (Random::new(seed), Bucket::new());
+        let schemas = [(); 4].map(|()| random.rows(3));
+        let log: Vec<_> = schemas.iter().flat_map(|(kind, values)| decoded(kind, values)).collect();
+        bucket.append(&log[..6]).append(&log[6..]);
+        for rebuilt in [false, true] {
+            assert_eq!(bucket.table.totals().errors, 0, "seed {seed}, rebuilt: {rebuilt}");
+            assert_eq!(bucket.survey(&log), *bucket.table.columns(), "seed {seed}");
+            bucket.restart().append(&log[..3]);
+            assert!(!bucket.table.should_widen(&bucket.survey(&log)), "seed {seed}");
+            bucket.append(&log[3..]);
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Goal: each change leaves exactly the right rows, in few files, under snapshots that readers select correctly.
+//!
+//! Method: commit changes, and follow the metadata to the rows as a reader does.
+
+use std::sync::Arc;
+
+use carnax_schema::{Type, Value};
+use carnax_table::limits::{MANIFEST_FILES_MAX, SCHEMAS_MAX, SNAPSHOTS_MAX};
+use carnax_table::{Change, Columns, Commit, Content, Error, Record, Table, data_files, listed_manifests};
+
+use crate::bucket::{Bucket, CREATED_MS, GRACE_MS, STEP_MS, decoded, plain, record};
+
+const COMMIT: Commit = Commit { now_ms: 0, grace_ms: 0, complete_at_ms: None };
+
+fn log(records: u64) -> Vec<Record<'static>> {
+    (0..records).map(|offset| record(offset, br#"{"x":1}"#, Content::Plain)).collect()
+}
+
+fn one_run_each(log: &[Record<'_>]) -> Bucket {
+    let mut bucket = Bucket::new();
+    for record in log {
+        bucket.append(&[*record]);
+    }
+    bucket
+}
+
+fn offsets(bucket: &Bucket) -> Vec<u64> {
+    let mut offsets: Vec<_> =
+        bucket.column("_offset").iter().map(|text| text.parse().expect("a number")).collect();
+    offsets.sort_unstable();
+    offsets
+}
+
+fn listed(bucket: &Bucket, after_ms: i64, list: &str) -> Vec<serde_json::Value> {
+    bucket.table.for_readers(bucket.now_ms + after_ms, GRACE_MS)[list].as_array().expect("a list").clone()
+}
+
+#[test]
+fn a_thousand_exports_leave_fewer_than_forty_files() {
+    let log: Vec<_> =
+        log(1_000).into_iter().flat_map(|first| [first, Record { partition: 1, ..first }]).collect();
+    let mut bucket = Bucket::new();
+    for records in log.chunks(2) {
+        assert!(bucket.append(records).table.totals().files < 40);
+        while let Some(merge) = bucket.merge(&log) {
+            assert!(bucket.table.manifests_for(&merge).is_empty());
+            bucket.commit(&merge);
+        }
+    }
+    // 1,000 is 1750 in base 8.
+    assert_eq!(bucket.data_files().len(), 1 + 7 + 5);
+    assert_eq!(offsets(&bucket), Vec::from_iter(log.iter().map(|record| record.offset)));
+    assert_eq!(listed(&bucket, 0, "snapshots").len(), SNAPSHOTS_MAX);
+    assert!(bucket.table.to_json().len() < 100_000);
+}
+
+#[test]
+fn runs_are_closed_unchanged_if_the_log_gives_other_rows() {
+    let log = log(8);
+    let read_as = |content| log.iter().map(|record| Record { content, ..*record }).collect();
+    for changed in
+        [log[1..].to_vec(), Vec::new(), read_as(Content::Raw), read_as(Content::Error("no schema"))]
+    {
+        let mut bucket = one_run_each(&log);
+        let (files, merge) = (bucket.data_files(), bucket.merge(&changed).unwrap());
+        bucket.commit(&merge);
+        assert_eq!(
+            (bucket.data_files(), bucket.table.manifests().len(), bucket.table.next_merge()),
+            (files, 1, None)
+        );
+    }
+}
+
+#[test]
+fn a_merge_survives_an_append_but_not_the_loss_of_a_source() {
+    let log = log(9);
+    let mut bucket = one_run_each(&log[..8]);
+    let merge = bucket.merge(&log).unwrap();
+    bucket.append(&log[8..]).commit(&merge);
+    assert_eq!((offsets(&bucket), bucket.data_files().len()), ((0..9).collect(), 2));
+    assert!(matches!(bucket.table.apply(&merge, &[], COMMIT, &mut String::new), Err(Error::Stale)));
+}
+
+#[test]
+fn open_runs_that_reach_the_limit_together_become_a_closed_run() {
+    let (large, kind, values) = (vec![0; 8 << 20], Arc::new(Type::Int), vec![Value::Int(1); 256]);
+    let log: Vec<_> =
+        decoded(&kind, &values).into_iter().map(|small| Record { value: Some(&large), ..small }).collect();
+    let mut bucket = Bucket::new();
+    assert_eq!(bucket.append(&log[..64]).append(&log[64..192]).table.next_merge(), None);
+    let merge = bucket.append(&log[192..]).merge(&log).unwrap();
+    bucket.commit(&merge);
+    assert_eq!(offsets(&bucket), Vec::from_iter(0..256));
+    assert_eq!(
+        (bucket.data_files().len(), bucket.table.manifests().len(), bucket.table.next_merge()),
+        (2, 1, None)
+    );
+    assert!(!bucket.table.should_widen(&bucket.survey(&plain(&[r#"{"value":true}"#]))));
+}
+
+#[test]
+fn expired_rows_do_not_return_in_a_merge() {
+    let mut log = log(9);
+    (log[3].timestamp_ms, log[4].timestamp_ms) = (-5, i64::MAX);
+    let mut bucket = one_run_each(&log);
+    assert_eq!([-1, 100].map(|retention| bucket.table.next_expiry(retention)), [None, Some(96)]);
+    bucket.commit(&Change::Expire { before_ms: 0 });
+    let merge = bucket.merge(&log).unwrap();
+    bucket.commit(&merge);
+    assert_eq!((offsets(&bucket), bucket.data_files().len()), (vec![0, 1, 2, 4, 5, 6, 7, 8], 1));
+
+    let export_of_future_record = CREATED_MS + 5 * STEP_MS;
+    assert_eq!(bucket.table.next_expiry(0), Some(export_of_future_record + 1));
+    bucket.commit(&Change::Expire { before_ms: export_of_future_record + 1 });
+    assert_eq!((bucket.data_files().len(), bucket.table.next_expiry(0)), (0, None));
+}
+
+#[test]
+fn a_rewrite_replaces_only_its_partitions_and_combines_manifests() {
+    let rewrite = |bucket: &mut Bucket, partitions: Vec<u32>, offset: Option<u64>| {
+        let columns = Columns::default();
+        let rows = |partition| offset.map(|offset| Record { partition, offset, ..Record::default() });
+        let runs = partitions
+            .iter()
+            .map(|index| bucket.write(&columns, rows(*index).as_slice(), Vec::new()))
+            .collect();
+        bucket.commit(&Change::Rewrite { columns, partitions, runs });
+        bucket.table.manifests().len()
+    };
+    let mut bucket = Bucket::new();
+    assert_eq!(rewrite(&mut bucket, (0..).take(MANIFEST_FILES_MAX + 1).collect(), Some(0)), 2);
+    assert_eq!(rewrite(&mut bucket, vec![3], None), 2);
+    assert_eq!(rewrite(&mut bucket, vec![5, 700], Some(1)), 1);
+    assert_eq!(offsets(&bucket), [vec![0; MANIFEST_FILES_MAX - 2], vec![1; 2]].concat());
+}
+
+#[test]
+fn a_snapshot_starts_when_its_parent_may_lack_a_record() {
+    let times = |bucket: &Bucket, after_ms| -> Vec<_> {
+        listed(bucket, after_ms, "snapshots")
+            .iter()
+            .map(|of| of["timestamp-ms"].as_i64().unwrap() - CREATED_MS)
+            .collect()
+    };
+    let (log, mut bucket) = (log(3), Bucket::new());
+    bucket.append(&log[..1]).append(&log[1..2]);
+    (0..2).for_each(|_| bucket.commit(&Change::Expire { before_ms: 0 }));
+    bucket.append(&log[2..]);
+    assert_eq!(times(&bucket, 0), [0, 10_001, 19_001, 19_002, 20_001]);
+    assert_eq!(times(&bucket, GRACE_MS - 1), [19_002, 20_001]);
+    assert_eq!(times(&bucket, GRACE_MS), [20_001]);
+    assert_eq!(bucket.table.committed_ms(), Some(bucket.now_ms));
+    assert_eq!(times(bucket.restart().append(&log), 0), [0]);
+}
+
+#[test]
+fn a_new_column_in_each_export_does_not_accumulate_schemas() {
+    let values: Vec<_> = (0..2 * SCHEMAS_MAX).map(|index| format!(r#"{{"f{index}":1}}"#)).collect();
+    let bucket = one_run_each(&plain(&values));
+    let ids = |list| Vec::from_iter(listed(&bucket, 0, list).iter().map(|item| item["schema-id"].as_i64()));
+    assert_eq!((ids("schemas").len(), ids("schemas")), (SCHEMAS_MAX, ids("snapshots")));
+}
+
+const METADATA: &[u8] = include_bytes!("../../golden/v1.metadata.json");
+const LIST: &[u8] = include_bytes!("../../golden/v1.list.avro");
+const MANIFEST: &[u8] = include_bytes!("../../golden/v1.manifest.avro");
+
+#[test]
+fn files_of_version_1_can_be_read_and_changed() {
+    let table = Table::parse(METADATA).unwrap();
+    let json = |file: &[u8]| serde_json::from_slice::<serde_json::Value>(file).unwrap();
+    assert_eq!(json(&table.to_json()), json(METADATA));
+    assert_eq!(listed_manifests(LIST).unwrap(), table.manifests());
+    assert_eq!(data_files(MANIFEST).unwrap(), ["data/0.parquet"]);
+    let next =
+        table.apply(&Change::Expire { before_ms: i64::MAX }, &[MANIFEST.into()], COMMIT, &mut String::new);
+    assert_eq!((table.totals().rows, next.unwrap().table.totals().rows), (3, 0));
+}
+
+/// A sweep would delete the data files that a truncated file no longer names.
+#[test]
+fn truncated_files_are_refused() {
+    assert!((0..MANIFEST.len()).all(|length| data_files(&MANIFEST[..length]).is_err()));
+    assert!((0..LIST.len()).all(|length| listed_manifests(&LIST[..length]).is_err()));
+}
