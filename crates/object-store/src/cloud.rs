@@ -32,6 +32,8 @@ use crate::requests::RequestCounter;
 use crate::store::{GetRange, ListedObject, ObjectHead};
 use crate::url::Cloud;
 use crate::version::Version;
+
+pub(crate) use connect::azure_host;
 use connect::Client;
 
 /// Opens a store with the settings and credentials in `variables`, usually those of the environment. Sends no request.

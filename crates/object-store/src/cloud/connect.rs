@@ -72,6 +72,17 @@ fn settings<'a, K: FromStr>(
     set.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse().ok()?, value.as_str())))
 }
 
+/// The host that names the storage account in `abfss://` URLs.
+pub(crate) fn azure_host(variables: &[(String, String)]) -> Option<String> {
+    let variables = azure_variables(variables).ok()?;
+    let variable = |name: &str| {
+        variables.iter().rfind(|(it, value)| it == name && !value.is_empty()).map(|(_, value)| value.as_str())
+    };
+    let suffix = variable("AZURE_STORAGE_ENDPOINT").and_then(|endpoint| endpoint.split_once(".blob."));
+    let suffix = suffix.map_or("core.windows.net", |(_, suffix)| suffix.trim_end_matches('/'));
+    Some(format!("{}.dfs.{suffix}", variable("AZURE_STORAGE_ACCOUNT_NAME")?))
+}
+
 /// Adds the variables of the library for those that Azure's own tools use. Later ones have precedence.
 fn azure_variables(variables: &[(String, String)]) -> Result<Vec<(String, String)>, ObjectStoreError> {
     let variable = |name: &str| {
