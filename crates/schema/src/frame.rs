@@ -55,6 +55,11 @@ impl<'a> Frame<'a> {
         [&[0][..], &id.to_be_bytes()].concat()
     }
 
+    /// The serializer of KafkaJS writes no indexes. A field's tag is at least 8, and so differs from a count of up to three indexes.
+    pub(crate) fn may_lack_indexes(&self) -> bool {
+        self.header_indexes.is_none() && self.body.first().is_none_or(|byte| *byte >= 8)
+    }
+
     /// Returns the message indexes, of which there is at least one, and the encoded message.
     pub(crate) fn split_indexes(&self) -> Result<(Vec<usize>, &'a [u8]), ValueError> {
         let mut rest = self.header_indexes.unwrap_or(self.body);

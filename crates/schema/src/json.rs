@@ -13,7 +13,7 @@ use crate::error::{SchemaError, ValueError};
 use crate::limits::{DEPTH_MAX, SCHEMA_DEPTH_MAX};
 use crate::source::without_bom;
 
-/// The members of an object, with unique names.
+/// The members of an object, in the order of the text.
 pub(crate) type Members<'a> = Vec<(String, &'a RawValue)>;
 
 pub(crate) enum Json<'a> {
@@ -26,7 +26,18 @@ pub(crate) enum Json<'a> {
 }
 
 impl<'a> Json<'a> {
+    /// Refuses an object that repeats a name, because one of its values would be lost.
     pub(crate) fn open(raw: &'a RawValue) -> Result<Self, ValueError> {
+        let (json, mut seen) = (Self::open_with_duplicates(raw)?, BTreeSet::new());
+        if let Self::Object(members) = &json
+            && let Some((name, _)) = members.iter().find(|(name, _)| !seen.insert(name))
+        {
+            return Err(ValueError::invalid(format_args!("duplicate key {name:?}")));
+        }
+        Ok(json)
+    }
+
+    pub(crate) fn open_with_duplicates(raw: &'a RawValue) -> Result<Self, ValueError> {
         let text = raw.get();
         let json = match text.as_bytes().first() {
             Some(b'n') => Ok(Self::Null),
@@ -152,7 +163,6 @@ impl<'a> Visitor<'a> for MembersVisitor {
         while let Some(member) = map.next_entry()? {
             members.push(member);
         }
-        remove_duplicates(&mut members);
         Ok(members)
     }
 }

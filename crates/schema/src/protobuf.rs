@@ -68,8 +68,11 @@ impl Protobuf {
     }
 
     pub(crate) fn decode(&self, frame: &Frame<'_>) -> Result<Decoded, ValueError> {
-        let (indexes, bytes) = frame.split_indexes()?;
-        let Root { descriptor, kind } = self.root(&indexes)?;
+        let indexed = frame.split_indexes().and_then(|(indexes, bytes)| Ok((self.root(&indexes)?, bytes)));
+        let (Root { descriptor, kind }, bytes) = match indexed {
+            Err(_) if frame.may_lack_indexes() => (self.root(&[0])?, frame.body),
+            indexed => indexed?,
+        };
         let value = decode::decode(descriptor, bytes)?;
         let fields_max = TYPE_FIELDS_MAX.min(CACHED_FIELDS_MAX / self.messages.len());
         Ok(Decoded { kind: kind.get_or_init(|| Arc::new(kind::of(descriptor, fields_max))).clone(), value })

@@ -295,7 +295,11 @@ impl<'a> Parser<'a> {
     }
 
     fn open(&self, id: usize, raw: &'a RawValue) -> Result<Json<'a>, SchemaError> {
-        Json::open(raw).map_err(|error| self.invalid(id, error))
+        let mut json = Json::open_with_duplicates(raw).map_err(|error| self.invalid(id, error))?;
+        if let Json::Object(members) = &mut json {
+            json::remove_duplicates(members);
+        }
+        Ok(json)
     }
 
     fn invalid(&self, id: usize, reason: impl Display) -> SchemaError {

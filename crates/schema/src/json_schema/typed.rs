@@ -89,7 +89,7 @@ fn value(kind: &Type, raw: &RawValue, budget: &mut Budget) -> Result<Value, Valu
     let json = Json::open(raw)?;
     let declared = match (kind, &json) {
         (Type::Long, Json::Number(text)) => decimal::parse_integer(text).map(Value::Long),
-        (Type::Double, Json::Number(_)) => json.float().map(Value::Double),
+        (Type::Double, Json::Number(text)) => double(text),
         (Type::Date, Json::String(text)) => {
             calendar::parse_date(text).and_then(|days| days.try_into().ok()).map(Value::Date)
         }
@@ -126,11 +126,21 @@ fn object(fields: &[Field], members: &Members<'_>, budget: &mut Budget) -> Resul
     Ok(Value::Struct(values))
 }
 
+/// Returns `None` for a number that a double would alter. Programs print a double with at most 17 significant digits.
+fn double(text: &str) -> Option<Value> {
+    let number: f64 = text.parse().ok()?;
+    let mantissa = text.split(['e', 'E']).next()?;
+    let digits = mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit).count();
+    let is_rounded_integer = digits > 15 && !text.contains(['.', 'e', 'E']) && number.to_string() != text;
+    let is_in_range = number.is_finite() && (number != 0.0 || digits == 0);
+    (digits <= 17 && is_in_range && !is_rounded_integer).then_some(Value::Double(number))
+}
+
 fn scalar(json: Json<'_>) -> Option<Value> {
     match json {
         Json::Null => Some(Value::Null),
         Json::Boolean(value) => Some(Value::Boolean(value)),
-        Json::Number(text) if text.contains(['.', 'e', 'E']) => json.float().map(Value::Double),
+        Json::Number(text) if text.contains(['.', 'e', 'E']) => double(text),
         Json::Number(text) => text.parse().ok().map(Value::Long),
         Json::String(text) => Some(Value::String(text)),
         Json::Array(_) | Json::Object(_) => None,

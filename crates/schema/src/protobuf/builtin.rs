@@ -1,6 +1,8 @@
 //! The imports that Confluent's serializers use without registering them, and the messages among them that stand for a simpler value.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::MessageDescriptor;
+use prost_reflect::prost::Message;
 use protox::file::{FileResolver, GoogleFileResolver};
 
 /// A message that is not shown as a struct.
@@ -28,7 +30,8 @@ impl WellKnown {
     }
 }
 
-pub(super) fn source(path: &str) -> Option<String> {
+/// Returns source text or a descriptor in base64.
+pub(super) fn text(path: &str) -> Option<String> {
     let (folder, name) = path.strip_suffix(".proto")?.rsplit_once('/')?;
     let body = match (folder, name) {
         ("google/type", _) => google_type(name)?,
@@ -36,7 +39,10 @@ pub(super) fn source(path: &str) -> Option<String> {
         ("confluent/type", "decimal") => message("Decimal", "bytes value, uint32 precision, int32 scale"),
         ("confluent/type", "variant") => message("Variant", "bytes metadata, bytes value"),
         ("confluent/types", "decimal") => r#"import public "confluent/type/decimal.proto";"#.to_owned(),
-        _ => return GoogleFileResolver::new().open_file(path).ok()?.source().map(str::to_owned),
+        _ => {
+            let file = GoogleFileResolver::new().open_file(path).ok()?;
+            return Some(BASE64_STANDARD.encode(file.file_descriptor_proto().encode_to_vec()));
+        }
     };
     Some(format!(r#"syntax = "proto3"; package {}; {body}"#, folder.replace('/', ".")))
 }

@@ -95,12 +95,9 @@ fn compare_types(read: &FieldDescriptor, written: &FieldDescriptor) -> Result<()
         (Kind::Message(_), Kind::Message(_)) => "FIELD_NAMED_TYPE_CHANGED",
         (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
         (one, other) if encoding(&one) != encoding(&other) => "FIELD_SCALAR_KIND_CHANGED",
-        _ if written.is_packed() && !read.is_list() => {
-            return refuse(
-                read,
-                "FIELD_NUMERIC_LABEL_CHANGED",
-                "written as a packed list, read as one value",
-            );
+        // Lists of numbers may be packed.
+        (_, kind) if written.is_list() && !read.is_list() && *encoding(&kind) != Kind::Bytes => {
+            return refuse(read, "FIELD_NUMERIC_LABEL_CHANGED", "written as a list, read as one value");
         }
         _ => return Ok(()),
     };

@@ -3,7 +3,9 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{FileDescriptorProto, UninterpretedOption};
-use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Value};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage, Value,
+};
 use protox::file::File;
 
 use super::builtin;
@@ -19,6 +21,11 @@ const EDITIONS: &str = "Protobuf editions are not supported: use the syntax prot
 pub(super) fn compile(text: &str, references: &[Reference<'_>]) -> Result<FileDescriptor, SchemaError> {
     let mut linker = Linker { pool: DescriptorPool::new(), references };
     linker.add(ROOT, text, 0)?;
+    linker
+        .pool
+        .all_messages()
+        .filter(MessageDescriptor::is_map_entry)
+        .try_for_each(|entry| check_map_entry(&entry))?;
     Ok(linker.pool.get_file_by_name(ROOT).expect("the file was added"))
 }
 
@@ -63,7 +70,7 @@ impl Linker<'_> {
             if self.pool.get_file_by_name(path).is_some() {
                 continue;
             }
-            let builtin = builtin::source(path);
+            let builtin = builtin::text(path);
             let reference = self.references.iter().rfind(|reference| reference.name == path && path != ROOT);
             let text = builtin.as_deref().or(reference.map(|reference| reference.text));
             self.add(path, text.ok_or_else(|| SchemaError::Unresolved(shorten(path)))?, depth + 1)?;
@@ -78,7 +85,7 @@ fn parse_source(name: &str, text: &str) -> Result<FileDescriptorProto, SchemaErr
         Err(error) if error.to_string().ends_with("'edition'") => return Err(SchemaError::invalid(EDITIONS)),
         Err(error) => return Err(located(error)),
     };
-    // With locations, the linker would search all of them for each option and error.
+    // With locations, the linker would search all of them for each error.
     file.source_code_info = None;
     Inspection { from_source: true, declarations: 0 }.check(&without_comments(&file.encode_to_vec())?, 0)?;
     Ok(file)
@@ -120,6 +127,7 @@ impl Inspection {
         let name = part.get_field_by_name("package").or_else(|| part.get_field_by_name("name"));
         let name_bytes = scope_bytes + name.as_deref().and_then(Value::as_str).map_or(0, str::len);
         SchemaError::check_limit(name_bytes, NAME_BYTES_MAX, "bytes in a name")?;
+        check_ranges(part)?;
         for (_, value) in part.fields() {
             for child in
                 value.as_list().unwrap_or(std::slice::from_ref(value)).iter().filter_map(Value::as_message)
@@ -129,4 +137,43 @@ impl Inspection {
         }
         Ok(())
     }
+}
+
+/// The linker makes an error for each pair of a field and a range that contains it.
+fn check_ranges(part: &DynamicMessage) -> Result<(), SchemaError> {
+    let is_inclusive = part.descriptor().name() == "EnumDescriptorProto";
+    let mut ranges = Vec::new();
+    for list in
+        ["reserved_range", "extension_range"].into_iter().filter_map(|name| part.get_field_by_name(name))
+    {
+        for range in list.as_list().into_iter().flatten().filter_map(Value::as_message) {
+            let bound =
+                |name| range.get_field_by_name(name).and_then(|bound| bound.as_i32()).map_or(0, i64::from);
+            ranges.push((bound("start"), bound("end") + i64::from(is_inclusive)));
+        }
+    }
+    ranges.sort_unstable();
+    let mut previous_end = i64::MIN;
+    for (start, end) in ranges {
+        if start < previous_end || end <= start {
+            return Err(SchemaError::invalid(format_args!(
+                "the range of numbers from {start} is empty or overlaps another"
+            )));
+        }
+        previous_end = end;
+    }
+    Ok(())
+}
+
+/// The library accepts `option map_entry` on any message, and would panic when it decodes one.
+fn check_map_entry(entry: &MessageDescriptor) -> Result<(), SchemaError> {
+    let fields: Vec<_> = entry.fields().collect();
+    let has_two_fields = fields
+        .iter()
+        .map(|field| (field.number(), field.is_list() || field.is_map()))
+        .eq([(1, false), (2, false)]);
+    if has_two_fields && fields[0].kind().default_value().into_map_key().is_some() {
+        return Ok(());
+    }
+    Err(SchemaError::invalid(format_args!("{} is not a valid map entry", entry.full_name())))
 }
