@@ -13,14 +13,17 @@ mod mutate;
 mod partition_frames;
 mod records;
 mod rpc_messages;
+mod schema;
 mod segment_footer;
 mod segment_key;
 mod snapshot;
+mod table_files;
+mod table_rows;
 mod topic_config;
 
 type Target = fn(&[u8]);
 
-const TARGETS: [(&str, Target); 13] = [
+const TARGETS: [(&str, Target); 18] = [
     ("append_envelope", append_envelope::fuzz),
     ("archive", archive::fuzz),
     ("batch", batch::fuzz),
@@ -30,9 +33,14 @@ const TARGETS: [(&str, Target); 13] = [
     ("partition_frames", partition_frames::fuzz),
     ("records", records::fuzz),
     ("rpc_messages", rpc_messages::fuzz),
+    ("schema_avro", schema::avro),
+    ("schema_json", schema::json),
+    ("schema_protobuf", schema::protobuf),
     ("segment_footer", segment_footer::fuzz),
     ("segment_key", segment_key::fuzz),
     ("snapshot", snapshot::fuzz),
+    ("table_files", table_files::fuzz),
+    ("table_rows", table_rows::fuzz),
     ("topic_config", topic_config::fuzz),
 ];
 
