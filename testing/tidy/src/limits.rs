@@ -73,6 +73,7 @@ fn groups() -> Vec<Limit> {
         ("subscription data of such a member", size(limits::CLASSIC_METADATA_BYTES_MAX)),
         ("subscription data and assignments of a classic group", size(limits::CLASSIC_GROUP_BYTES_MAX)),
         ("the same in all classic groups", size(limits::CLASSIC_BYTES_MAX)),
+        ("tables, including dropped ones until their files are deleted", count(limits::TABLES_MAX)),
         ("queues", count(limits::QUEUES_MAX)),
         ("topics of a queue", count(limits::QUEUE_TOPICS_MAX)),
         ("queues of a topic", count(limits::TOPIC_QUEUES_MAX)),
@@ -117,6 +118,19 @@ fn cluster() -> Vec<Limit> {
     ]
 }
 
+fn tables() -> Vec<Limit> {
+    use carnax_table::limits;
+    vec![
+        ("value columns, counting each primitive type in a nested column", count(limits::COLUMNS_MAX)),
+        ("nested structs, lists and maps in a column", count(limits::COLUMN_DEPTH_MAX)),
+        ("name of a field", size(limits::COLUMN_NAME_BYTES_MAX)),
+        ("top-level fields of a JSON object without a schema", count(limits::JSON_FIELDS_MAX)),
+        ("values and nulls in a row", count(limits::ROW_CELLS_MAX)),
+        ("snapshots for time travel", count(limits::SNAPSHOTS_MAX)),
+        ("different schemas among these snapshots", count(limits::SCHEMAS_MAX)),
+    ]
+}
+
 fn count(number: impl TryInto<u64, Error: Debug>) -> String {
     with_commas(number.try_into().unwrap())
 }
@@ -148,8 +162,13 @@ fn values_have_their_unit() {
 
 #[test]
 fn limits_are_current() {
-    let sections =
-        [("names", names()), ("requests", requests()), ("groups", groups()), ("cluster", cluster())];
+    let sections = [
+        ("names", names()),
+        ("requests", requests()),
+        ("groups", groups()),
+        ("cluster", cluster()),
+        ("tables", tables()),
+    ];
     check("docs/reference/limits.md", |page| {
         sections
             .iter()
