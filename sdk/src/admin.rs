@@ -1,10 +1,11 @@
-//! Administration of topics, groups, queues, producers, access tokens and the metadata cluster.
+//! Administration of topics, tables, groups, queues, producers, access tokens and the metadata cluster.
 
 pub(crate) mod cluster;
 pub(crate) mod group;
 pub(crate) mod producer;
 pub(crate) mod queue;
 pub(crate) mod route;
+pub(crate) mod table;
 pub(crate) mod token;
 pub(crate) mod topic;
 pub(crate) mod transaction;

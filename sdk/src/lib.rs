@@ -47,6 +47,7 @@ mod producer;
 mod queue;
 mod raw;
 mod record;
+mod registry;
 mod retry;
 mod route;
 mod transport;
@@ -62,8 +63,9 @@ pub use carnax_core::http::{
     PartitionDetailsResponse, PartitionFrame, PartitionResponse, ProducerResponse, QueuePartitionResponse,
     QueueResponse, QueueWakeupResponse, ReceiptResult, ReceiveResponse, ReceivedMessage, ResetOffset,
     ResetOffsetsRequest, ResetOffsetsResponse, ResetTo, SettingsResponse, SettleResponse, SettleResult,
-    TokenUsageResponse, TopicDetailsResponse, TopicResponse, TopicUsageResponse, TransactionDetailsResponse,
-    TransactionPartitionResponse, TransactionResponse, UsageCost, UsageResponse, dead_letter_header,
+    TableColumn, TableDetailsResponse, TableResponse, TokenUsageResponse, TopicDetailsResponse,
+    TopicResponse, TopicUsageResponse, TransactionDetailsResponse, TransactionPartitionResponse,
+    TransactionResponse, UsageCost, UsageResponse, dead_letter_header,
 };
 pub use carnax_core::id::{NodeId, PartitionIndex, TopicId};
 pub use carnax_core::metadata::{
@@ -98,5 +100,6 @@ pub use producer::{Delivery, ProduceError, Producer, RecordMetadata};
 pub use queue::{Outcome, Queue, Receive, Settle, WorkOptions};
 pub use raw::{FetchRequest, FetchResponse, Raw};
 pub use record::Record;
+pub use registry::{Deleted, Registry, SchemaReference, SchemaSource, SchemaType, SubjectVersion};
 pub use retry::RetrySettings;
 pub use transport::{Connection, Connector, TcpConnector};

@@ -5,9 +5,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax_core::error_code::ErrorCode;
+use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::http::content_type;
-use carnax_core::problem::{Problem, ProblemDocument};
+use carnax_core::problem::{Facts, Problem, ProblemDocument};
 use http::header::{ACCEPT, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
@@ -90,7 +90,12 @@ impl ApiResponse {
                 let detail = format!("throttled by a gateway: {}", quoted(&self.body));
                 ProblemDocument::from_problem(&Problem::new(ErrorCode::TooManyRequests, detail), None)
             }
-            Err(_) => return self.unexpected(format_args!("not a problem document: {}", quoted(&self.body))),
+            Err(_) => match serde_json::from_slice::<RegistryError>(&self.body) {
+                Ok(error) => error.into_document(self.status),
+                Err(_) => {
+                    return self.unexpected(format_args!("not a problem document: {}", quoted(&self.body)));
+                }
+            },
         };
         let header = self.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
         let retry_after_seconds: Option<u64> = header.or(document.facts.retry_after_seconds);
@@ -99,6 +104,30 @@ impl ApiResponse {
             document: Box::new(document),
             retry_after: retry_after_seconds.map(Duration::from_secs),
             endpoint: self.endpoint,
+        }
+    }
+}
+
+/// An error in the format of schema registries.
+#[derive(serde::Deserialize)]
+struct RegistryError {
+    error_code: u32,
+    message: String,
+}
+
+impl RegistryError {
+    fn into_document(self, status: StatusCode) -> ProblemDocument {
+        let is_failure = status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED;
+        ProblemDocument {
+            problem_type: "about:blank".to_owned(),
+            title: status.canonical_reason().unwrap_or_default().to_lowercase(),
+            status: status.as_u16(),
+            code: self.error_code.to_string(),
+            retryable: is_failure,
+            side_effects: if is_failure { SideEffects::Possible } else { SideEffects::None },
+            detail: self.message,
+            request_id: None,
+            facts: Facts::default(),
         }
     }
 }
