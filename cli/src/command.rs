@@ -11,7 +11,9 @@ mod group;
 mod mirror;
 mod produce;
 mod queue;
+mod schema;
 mod segment;
+mod table;
 mod token;
 mod topic;
 mod transaction;
@@ -79,6 +81,12 @@ enum Command {
     /// Manage queues, try their messages by hand, and send dead letters back
     #[command(subcommand, after_help = "Example: carnax queue create work --topic jobs")]
     Queue(queue::Queue),
+    /// Inspect, rebuild and drop the Iceberg tables of topics with table.mode=columns or raw
+    #[command(subcommand, after_help = "Example: carnax table describe flights")]
+    Table(table::Table),
+    /// Manage Avro, Protobuf and JSON schemas
+    #[command(subcommand, after_help = "Example: carnax schema register orders-value order.avsc")]
+    Schema(schema::Schema),
     /// Inspect and manage the metadata cluster
     #[command(subcommand, after_help = "Example: carnax cluster status")]
     Cluster(cluster::Cluster),
@@ -120,6 +128,8 @@ async fn execute(arguments: Arguments) -> anyhow::Result<()> {
         Command::Group(group) => group.run(&global, &mut out).await?,
         Command::Transaction(transaction) => transaction.run(&global, &mut out).await?,
         Command::Queue(queue) => Box::pin(queue.run(&global, &mut out)).await?,
+        Command::Table(table) => table.run(&global, &mut out).await?,
+        Command::Schema(schema) => Box::pin(schema.run(&global, &mut out)).await?,
         Command::Cluster(cluster) => cluster.run(&global, &mut out).await?,
         Command::Segment(segment) => segment.run(&mut out).await?,
         Command::Doctor(doctor) => Box::pin(doctor.run(&global, &mut out)).await?,

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use carnax::Client;
+use carnax::{Client, ClientBuilder};
 use carnax_platform::quantity;
 use clap::Args;
 
@@ -80,6 +80,14 @@ impl GlobalOptions {
     }
 
     pub(crate) fn client(&self) -> anyhow::Result<Client> {
+        let mut builder = self.builder_without_token()?;
+        if let Some(token) = self.token()? {
+            builder = builder.token(token);
+        }
+        Ok(builder.build()?)
+    }
+
+    pub(crate) fn builder_without_token(&self) -> anyhow::Result<ClientBuilder> {
         let connect_timeout = self.connect_timeout.min(self.timeout);
         let request_timeout = self.timeout.min(REQUEST_TIMEOUT_MAX);
         let timeouts =
@@ -91,15 +99,12 @@ impl GlobalOptions {
             .operation_timeout(self.timeout)
             .request_timeout(request_timeout)
             .on_attempt(self.wait_notice.listener(&self.endpoint, timeouts));
-        if let Some(token) = self.token()? {
-            builder = builder.token(token);
-        }
         if let Some(path) = given(self.ca_file.as_deref()) {
             let pem = std::fs::read(path);
             builder = builder
                 .ca_certificates(pem.with_context(|| format!("cannot read CA file {}", path.display()))?);
         }
-        Ok(builder.build()?)
+        Ok(builder)
     }
 
     fn token(&self) -> anyhow::Result<Option<String>> {

@@ -24,3 +24,4 @@ pub(crate) use format::{Encoding, LineFormat, LineRecord};
 pub(crate) use key_field::field_text;
 pub(crate) use lines::{Chunk, Input, InputOptions, ReadError, Splitting};
 pub(crate) use looks::other_format;
+pub(crate) use text::read_document;

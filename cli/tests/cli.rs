@@ -18,6 +18,10 @@ mod proxies;
 mod queues;
 #[path = "cli/records.rs"]
 mod records;
+#[path = "cli/schemas.rs"]
+mod schemas;
+#[path = "cli/tables.rs"]
+mod tables;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;

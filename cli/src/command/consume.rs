@@ -1,21 +1,24 @@
 //! `carnax consume`: prints records as lines.
 
 mod csv;
+mod decoder;
 mod group;
 mod writer;
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use carnax::{Client, ConsumedRecord, Consumer, Offset, PartitionIndex, Start, Timestamp, TopicResponse};
-use clap::Args;
+use carnax_core::json_record;
+use clap::{Args, ValueEnum};
 
 use crate::exit::UsageError;
 use crate::options::GlobalOptions;
 use crate::output::{Format, Output};
 use crate::parse;
-use crate::records::Encoding;
 
+use decoder::Decoder;
 use group::GroupReader;
 use writer::RecordWriter;
 
@@ -62,12 +65,25 @@ pub(crate) struct Consume {
     /// Print the key and this separator before each value (text output)
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<String>,
-    /// Set the encoding of keys and values (JSON output)
-    #[arg(long, value_enum, default_value = "text")]
-    encoding: Encoding,
+    /// Set the encoding of keys and values (JSON output; schema also applies to the others) [default: text; schema for
+    /// text output to a terminal]
+    #[arg(long, value_enum)]
+    encoding: Option<Encoding>,
     /// Print these fields of JSON values as columns, such as carrier or user.id (CSV output)
     #[arg(long, value_name = "FIELD[,FIELD…]", value_delimiter = ',')]
     fields: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Encoding {
+    /// UTF-8 strings
+    Text,
+    /// Base64 strings, for any bytes
+    Base64,
+    /// Values as JSON, keys as UTF-8 strings
+    Json,
+    /// As json, and values with a registered schema are decoded
+    Schema,
 }
 
 /// Which records to print, and when to stop.
@@ -120,7 +136,16 @@ impl Consume {
             until: self.until,
             key: self.key.clone(),
         };
-        let mut writer = RecordWriter::new(out, self.key_separator.as_deref(), self.encoding.into());
+        // Pipes and files get the stored bytes unless they ask for others.
+        let is_for_person = global.output == Format::Text && io::stdout().is_terminal();
+        let default = if is_for_person { Encoding::Schema } else { Encoding::Text };
+        let (encoding, decoder) = match self.encoding.unwrap_or(default) {
+            Encoding::Text => (json_record::Encoding::Text, None),
+            Encoding::Base64 => (json_record::Encoding::Base64, None),
+            Encoding::Json => (json_record::Encoding::Json, None),
+            Encoding::Schema => (json_record::Encoding::Json, Some(Decoder::new(client.registry()))),
+        };
+        let mut writer = RecordWriter::new(out, self.key_separator.as_deref(), encoding, decoder);
         if global.output == Format::Csv {
             writer.start_csv(&self.fields)?;
         } else if !self.fields.is_empty() {
@@ -166,7 +191,7 @@ async fn read(
     while limits.remaining > 0 && limits.ends.as_ref().is_none_or(|ends| !ends.is_empty()) {
         for record in consumer.poll(limits.poll_records(), POLL_WAIT).await? {
             if limits.admit(&record) {
-                writer.write(&record)?;
+                writer.write(&record).await?;
                 limits.remaining -= 1;
             }
         }

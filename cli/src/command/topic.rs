@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::confirm::Confirmation;
 use crate::exit::UsageError;
 use crate::options::GlobalOptions;
-use crate::output::{Output, table};
+use crate::output::{Output, message, table};
 use crate::parse;
 
 #[derive(Debug, Subcommand)]
@@ -76,9 +76,10 @@ impl Topic {
         let admin = global.client()?.admin();
         match self {
             Self::Create(Create { topic, partitions, config }) => {
-                let config: Vec<(&str, &str)> =
+                let entries: Vec<(&str, &str)> =
                     config.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-                out.document(&admin.create_topic(&topic, partitions, &config).await?, summary)?;
+                out.document(&admin.create_topic(&topic, partitions, &entries).await?, summary)?;
+                explain_table(&topic, &config);
             }
             Self::List { prefix } => {
                 let topics = admin.list_topics(&prefix).await?;
@@ -90,6 +91,7 @@ impl Topic {
             Self::Alter(alter) => {
                 let change = alter.change()?;
                 out.document(&admin.alter_topic(&alter.topic, &change).await?, summary)?;
+                explain_table(&alter.topic, &alter.config);
             }
             Self::Delete { topic, confirmation } => {
                 if confirmation.is_needed() {
@@ -123,12 +125,27 @@ impl Alter {
     }
 }
 
+/// Says what a change of `table.mode` means for data that must be erased.
+fn explain_table(topic: &str, config: &[(String, String)]) {
+    let Some((_, mode)) = config.iter().rfind(|(name, _)| name == "table.mode") else { return };
+    message(&if mode.eq_ignore_ascii_case("off") {
+        format!("note: a paused table keeps its rows; `carnax table drop {topic}` erases them")
+    } else {
+        format!(
+            "note: rows of the table outlive deleted and expired records; `carnax table rebuild {topic}` erases them\n\
+             `carnax table describe {topic}` shows how to query the table"
+        )
+    });
+}
+
 /// The question before a topic is deleted, with the amount of data.
 fn question(topic: &TopicResponse) -> String {
     let bounds = || topic.partition_offsets.iter();
     let offsets: u64 = bounds().map(|bounds| bounds.high_watermark.since(bounds.log_start_offset)).sum();
     let bytes = HumanBytes(bounds().map(|bounds| bounds.bytes).sum());
-    format!("delete topic {} with {offsets} records ({bytes}) for good?", topic.name)
+    let has_table = topic.config.get("table.mode").is_some_and(|mode| mode != "off");
+    let table = if has_table { " and its table" } else { "" };
+    format!("delete topic {} with {offsets} records ({bytes}){table} for good?", topic.name)
 }
 
 fn summary(topic: &TopicResponse) -> String {

@@ -148,6 +148,20 @@ fn refused(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("input is {reason}"))
 }
 
+/// Reads a whole input, with line feeds as its line ends.
+pub(crate) fn read_document(input: impl Read, bytes_max: usize) -> io::Result<String> {
+    let text = Text::decode(input, Source::File { is_named_gzip: false })?;
+    let mut bytes = Vec::new();
+    if text.reader.take(bytes_max as u64 + 1).read_to_end(&mut bytes)? > bytes_max {
+        return Err(refused(&format!("too large: limit {bytes_max} bytes")));
+    }
+    let text = std::str::from_utf8(&bytes).map_err(|error| {
+        let line = bytes[..error.valid_up_to()].split(|byte| *byte == text.line_end).count();
+        refused(&format!("not UTF-8 in line {line}: save it as UTF-8"))
+    })?;
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
 /// Reads the next line without its line end; none at the end of the input.
 pub(super) fn read_line(text: &mut Text<'_>, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();

@@ -180,6 +180,10 @@ fn description(report: &Report) -> String {
         HumanBytes(bucket.bytes),
         report.backup.objects
     );
+    let tables = &report.tables;
+    if tables.objects > 0 {
+        text.push_str(&format!("tables        {} files, {}\n", tables.objects, HumanBytes(tables.bytes)));
+    }
     for (reason, objects) in &report.unreferenced {
         text.push_str(&format!("unreferenced  {}\n", unreferenced_line(*reason, objects)));
     }

@@ -20,20 +20,20 @@ pub(super) fn write_heading(out: &mut Vec<u8>, fields: &[String]) {
     }
 }
 
-pub(super) fn write_row(out: &mut Vec<u8>, record: &ConsumedRecord, fields: &[String]) {
+pub(super) fn write_row(out: &mut Vec<u8>, record: &ConsumedRecord, value: Option<&[u8]>, fields: &[String]) {
     out.extend_from_slice(
         format!("{},{},{:.3}", record.partition, record.offset, Utc(record.timestamp)).as_bytes(),
     );
     write_cell(out, &text(record.key.as_deref()));
     if fields.is_empty() {
-        write_cell(out, &text(record.value.as_deref()));
+        write_cell(out, &text(value));
         let header = |header: &carnax::Header| {
             format!("{}={}", text(Some(&header.key)), text(header.value.as_deref()))
         };
         write_cell(out, &record.headers.iter().map(header).collect::<Vec<_>>().join("\n"));
     }
     for field in fields {
-        write_cell(out, &text(record.value.as_deref().and_then(|value| field_text(value, field)).as_deref()));
+        write_cell(out, &text(value.and_then(|value| field_text(value, field)).as_deref()));
     }
 }
 

@@ -66,7 +66,7 @@ impl GroupReader<'_> {
             };
             if !records.is_empty() {
                 for record in &records {
-                    writer.write(record)?;
+                    writer.write(record).await?;
                     limits.remaining -= 1;
                 }
                 writer.flush()?;

@@ -6,12 +6,14 @@ use carnax::ConsumedRecord;
 use carnax_core::json_record::{Encoding, StoredRecord};
 
 use super::csv;
+use super::decoder::{Decoded, Decoder};
 use crate::output::{Output, message};
 
 pub(super) struct RecordWriter<'a> {
     out: &'a mut Output,
     key_separator: Option<&'a str>,
     encoding: Encoding,
+    decoder: Option<Decoder>,
     /// The fields of values that are columns; none unless the output is CSV.
     csv_fields: Option<&'a [String]>,
     is_terminal: bool,
@@ -21,12 +23,18 @@ pub(super) struct RecordWriter<'a> {
 }
 
 impl<'a> RecordWriter<'a> {
-    pub(super) fn new(out: &'a mut Output, key_separator: Option<&'a str>, encoding: Encoding) -> Self {
+    pub(super) fn new(
+        out: &'a mut Output,
+        key_separator: Option<&'a str>,
+        encoding: Encoding,
+        decoder: Option<Decoder>,
+    ) -> Self {
         let is_terminal = io::stdout().is_terminal();
         Self {
             out,
             key_separator,
             encoding,
+            decoder,
             csv_fields: None,
             is_terminal,
             has_warned: false,
@@ -42,10 +50,15 @@ impl<'a> RecordWriter<'a> {
         self.out.bytes(&self.buffer)
     }
 
-    pub(super) fn write(&mut self, record: &ConsumedRecord) -> io::Result<()> {
+    pub(super) async fn write(&mut self, record: &ConsumedRecord) -> anyhow::Result<()> {
+        let decoded = match &mut self.decoder {
+            Some(decoder) => decoder.decode(record).await?,
+            None => None,
+        };
+        let value = decoded.as_ref().map(|decoded| decoded.json.as_bytes()).or(record.value.as_deref());
         self.buffer.clear();
         if let Some(fields) = self.csv_fields {
-            csv::write_row(&mut self.buffer, record, fields);
+            csv::write_row(&mut self.buffer, record, value, fields);
         } else if self.out.is_json() {
             let stored = StoredRecord {
                 topic: Some(&record.topic),
@@ -56,17 +69,20 @@ impl<'a> RecordWriter<'a> {
                 value: record.value.as_deref(),
                 headers: &record.headers,
             };
-            stored.write(&mut self.buffer, self.encoding);
+            match &decoded {
+                Some(Decoded { schema_id, json }) => stored.write_decoded(&mut self.buffer, *schema_id, json),
+                None => stored.write(&mut self.buffer, self.encoding),
+            }
         } else {
             if let Some(separator) = self.key_separator {
                 self.buffer.extend_from_slice(record.key.as_deref().unwrap_or_default());
                 self.buffer.extend_from_slice(separator.as_bytes());
             }
-            self.buffer.extend_from_slice(record.value.as_deref().unwrap_or_default());
+            self.buffer.extend_from_slice(value.unwrap_or_default());
             self.warn(record);
         }
         self.buffer.push(b'\n');
-        self.out.bytes(&self.buffer)
+        Ok(self.out.bytes(&self.buffer)?)
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {

@@ -100,7 +100,13 @@ pub(super) async fn ensure_topic(
             });
             // Clusters of a lower feature level refuse these, although they change nothing.
             let config = config.filter(|entry| *entry != ("append.durability", "bucket"));
-            let config: Vec<_> = config.filter(|(name, _)| IgnoredEntry::find(name).is_none()).collect();
+            let config = config.filter(|(name, _)| IgnoredEntry::find(name).is_none());
+            // These need the feature level and the schemas of the source.
+            let (omitted, config): (Vec<_>, Vec<_>) = config
+                .partition(|(name, _)| name.starts_with("table.") || *name == "value.schema.validation");
+            for (entry, value) in omitted {
+                meter.message(&format!("warning: {entry}={value} of {name} is not copied"));
+            }
             let created = admin.create_topic(name, source.partitions, &config).await;
             created.with_context(|| format!("cannot create topic {name} in the destination"))?
         }

@@ -1,0 +1,57 @@
+//! The statements with which query engines read a table.
+
+use carnax::TopicName;
+
+/// Topic names have no quotes or backslashes, so they only need to be enclosed in quotes.
+pub(super) fn examples(endpoint: &str, topic: &TopicName, location: &str) -> String {
+    let catalog = format!("{}/iceberg", in_quotes(endpoint.trim().trim_end_matches('/')));
+    let is_s3 = location.starts_with("s3://");
+    let secret = if is_s3 { "  CREATE SECRET (TYPE s3, PROVIDER credential_chain);\n" } else { "" };
+    let own_credentials = if location.starts_with("file:") { "" } else { ", ACCESS_DELEGATION_MODE 'none'" };
+    let mut text = format!(
+        r#"
+Readers need their own access to the files. If the cluster has access tokens, replace YOUR_TOKEN by one that may read the topic.
+
+DuckDB:
+{secret}  ATTACH '' AS carnax (TYPE iceberg, ENDPOINT '{catalog}', TOKEN 'YOUR_TOKEN'{own_credentials});
+  SELECT * FROM carnax.topics."{topic}" LIMIT 10;
+
+PyIceberg:
+  from pyiceberg.catalog import load_catalog
+  table = load_catalog("carnax", uri="{catalog}", token="YOUR_TOKEN").load_table(("topics", "{topic}"))
+  print(table.scan(limit=10).to_arrow())
+
+Polars, with that table:
+  import polars
+  print(polars.scan_iceberg(table).head(10).collect())
+"#
+    );
+    if is_s3 {
+        text += &format!(
+            r"
+ClickHouse:
+  SET allow_experimental_database_iceberg = 1;
+  CREATE DATABASE carnax ENGINE = DataLakeCatalog('{catalog}/v1', 'YOUR_ACCESS_KEY', 'YOUR_SECRET_KEY')
+    SETTINGS catalog_type = 'rest', warehouse = 'carnax', vended_credentials = false, auth_header = 'Authorization: Bearer YOUR_TOKEN';
+  SELECT * FROM carnax.`topics.{topic}` LIMIT 10;
+"
+        );
+    }
+    text
+}
+
+/// The same URL, without the characters that would end a string in SQL or Python.
+fn in_quotes(url: &str) -> String {
+    url.replace('\'', "%27").replace('"', "%22").replace('\\', "%5C")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_cannot_end_its_string() {
+        let text = examples(r#"http://a/'"\/"#, &"t".parse().unwrap(), "s3://b/tables/1");
+        assert_eq!(text.matches("http://a/%27%22%5C/iceberg").count(), 3, "{text}");
+    }
+}

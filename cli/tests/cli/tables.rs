@@ -1,0 +1,39 @@
+//! `carnax table` with a server.
+
+use serde_json::Value;
+
+use super::records::Server;
+use super::text;
+
+#[test]
+fn a_table_is_enabled_described_rebuilt_and_dropped() {
+    let server = Server::start();
+    let run = |line: &str| server.succeed(&line.split(' ').collect::<Vec<_>>(), b"");
+    assert!(!text(&server.run(&["topic", "create", "a.b"], b"").stderr).contains("note"));
+    server.succeed(&["produce", "a.b"], b"{\"id\":1,\"\\u001b[2J\":2}\n{\"id\":2}\nno JSON\n");
+    let note = text(&server.run(&["topic", "alter", "a.b", "--config", "table.mode=columns"], b"").stderr);
+    assert!(note.contains("outlive deleted") && note.contains("carnax table rebuild a.b"), "{note}");
+    assert_eq!(run("table rebuild a.b"), "rebuilt table a.b: 3 rows\n");
+    assert_eq!(run("table list"), "topic  mode     backlog\na.b    columns  0\n");
+
+    let description = run("table describe a.b");
+    for part in
+        ["rows: 3, 1 with _error", r"long (field \u{1b}[2J)", r#"carnax.topics."a.b""#, &server.endpoint]
+    {
+        assert!(description.contains(part), "{part}: {description}");
+    }
+
+    server.trim("a.b", 0, 1);
+    assert!(run("table describe a.b").contains("rows: 3,"));
+    assert_eq!(run("table rebuild a.b"), "rebuilt table a.b: 2 rows\n");
+    run("table drop a.b");
+    assert!(server.fail(&["table", "describe", "a.b"], b"").contains("table_not_found"));
+    assert_eq!(server.records("a.b").len(), 2);
+
+    run("topic alter a.b --config table.mode=raw");
+    let created: Value = serde_json::from_str(&run("token create --grant admin --output json")).unwrap();
+    let token = created["token"].as_str().unwrap();
+    let output = server.command(&["table", "describe", "a.b"]).env("CARNAX_TOKEN", token).output().unwrap();
+    let description = text(&output.stdout);
+    assert!(description.contains("YOUR_TOKEN") && !description.contains(token), "{description}");
+}
