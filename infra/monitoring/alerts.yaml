@@ -98,6 +98,23 @@ groups:
           summary: "Dead messages of queue {{ $labels.queue }} are not copied"
           description: "{{ $value | humanize }} wait. The dead-letter topic is missing, or no maintenance worker runs."
 
+      - alert: CarnaxTableBehind
+        # The time counts from the end of table.interval.ms.
+        expr: max by (topic) (carnax_metadata_table_overdue_seconds) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Table {{ $labels.topic }} falls behind"
+          description: "Its export has been due for {{ $value | humanizeDuration }}. Retention waits for it, so the bucket grows."
+
+      - alert: CarnaxTableFailing
+        expr: max by (topic) (carnax_metadata_table_failures) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The maintenance of table {{ $labels.topic }} fails"
+          description: Files with erased rows may stay in the bucket. The logs of the workers have the reason.
+
       - alert: CarnaxBackupBehind
         expr: carnax_metadata_backup_waiting_seconds > 300
         labels: { severity: critical }

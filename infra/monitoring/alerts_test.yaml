@@ -65,3 +65,31 @@ tests:
             exp_annotations:
               summary: Dead messages of queue stopped are not copied
               description: 3 wait. The dead-letter topic is missing, or no maintenance worker runs.
+  - name: a table whose exports fail is reported until it has caught up, and a busy one is not
+    interval: 1m
+    input_series:
+      - series: carnax_metadata_table_overdue_seconds{instance="node-1",topic="stuck"}
+        values: 0+60x35 0
+      - series: carnax_metadata_table_overdue_seconds{instance="node-1",topic="busy"}
+        values: 20x36
+      - series: carnax_metadata_table_failures{instance="node-1",topic="stuck"}
+        values: 0+1x35 0
+      - series: carnax_metadata_table_failures{instance="node-1",topic="busy"}
+        values: 0x34 1 0
+    alert_rule_test:
+      - { alertname: CarnaxTableBehind, eval_time: 20m }
+      - alertname: CarnaxTableBehind
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: warning, topic: stuck }
+            exp_annotations:
+              summary: Table stuck falls behind
+              description: Its export has been due for 25m 0s. Retention waits for it, so the bucket grows.
+      - { alertname: CarnaxTableBehind, eval_time: 36m }
+      - alertname: CarnaxTableFailing
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: { severity: warning, topic: stuck }
+            exp_annotations:
+              summary: The maintenance of table stuck fails
+              description: Files with erased rows may stay in the bucket. The logs of the workers have the reason.

@@ -7,6 +7,11 @@ output "object_store" {
   value       = module.storage.object_store
 }
 
+output "table_reader_policy" {
+  description = "IAM policy (JSON) for query engines, which allows reading the files of all tables."
+  value       = module.storage.table_reader_policy
+}
+
 output "artifacts" {
   description = "S3 URL of the binaries that the instances install."
   value       = local.artifacts

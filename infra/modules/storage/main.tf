@@ -71,3 +71,13 @@ resource "aws_s3_bucket_policy" "log" {
   # S3 returns a conflict if both resources change the policy status of the bucket at the same time.
   depends_on = [aws_s3_bucket_public_access_block.log]
 }
+
+# For query engines. The catalog names every file, so they need no listing. No lifecycle rule may expire or archive these files: old
+# ones are still in use.
+data "aws_iam_policy_document" "table_reader" {
+  statement {
+    sid       = "ReadTables"
+    actions   = ["s3:GetObject"]
+    resources = ["${aws_s3_bucket.log.arn}/${var.log_prefix}/tables/*"]
+  }
+}

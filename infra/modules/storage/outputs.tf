@@ -12,8 +12,13 @@ output "object_store" {
 }
 
 output "log_objects_arn" {
-  description = "ARN pattern of all objects of the cluster."
+  description = "ARN pattern of all objects of the cluster, including the files of tables."
   value       = "${aws_s3_bucket.log.arn}/${var.log_prefix}/*"
+}
+
+output "table_reader_policy" {
+  description = "IAM policy (JSON) for query engines, which allows reading the files of all tables."
+  value       = data.aws_iam_policy_document.table_reader.json
 }
 
 output "artifacts_prefix" {

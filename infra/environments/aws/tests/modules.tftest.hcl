@@ -75,3 +75,21 @@ run "the_public_url_serves_browsers" {
     error_message = "The function does not know the origins."
   }
 }
+
+run "servers_reach_the_files_of_tables_and_readers_nothing_else" {
+  module { source = "../../modules/storage" }
+
+  variables {
+    bucket = "test"
+  }
+
+  assert {
+    condition     = one(one(data.aws_iam_policy_document.table_reader.statement).resources) == "${trimsuffix(output.log_objects_arn, "*")}tables/*"
+    error_message = "Readers get other objects than the tables below the prefix of the servers."
+  }
+
+  assert {
+    condition     = one(one(data.aws_iam_policy_document.table_reader.statement).actions) == "s3:GetObject"
+    error_message = "Readers may do more than read."
+  }
+}
