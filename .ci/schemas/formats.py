@@ -71,7 +71,12 @@ JSON = Format(
     "JSON",
     "https://shop.invalid/Customer",
     json_object("Customer", name={"type": "string"}),
-    json_object("Order", id={"type": "integer"}, customer={"$ref": "https://shop.invalid/Customer"}, prices={"items": {"type": "number"}}),
+    json_object(
+        "Order",
+        id={"type": "integer"},
+        customer={"$ref": "https://shop.invalid/Customer"},
+        prices={"type": "array", "items": {"type": "number"}},
+    ),
     "integer",
 )
 PROTOBUF = Format(
