@@ -12,6 +12,7 @@ mod kafka;
 mod manifests;
 mod queues;
 mod scrape;
+mod tables;
 mod tokens;
 mod topics;
 mod transactions;

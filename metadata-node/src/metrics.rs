@@ -2,6 +2,7 @@
 
 pub(crate) mod group_lag;
 pub(crate) mod queues;
+pub(crate) mod tables;
 
 use std::time::Duration;
 

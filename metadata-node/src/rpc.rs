@@ -39,6 +39,11 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         .query::<metadata::ListPages>(answer::list_pages)
         .query::<metadata::ListDead>(answer::list_dead)
         .query::<metadata::ListTokens>(answer::list_tokens)
+        .query::<metadata::DescribeSubject>(|state, request| Ok(answer::describe_subject(state, request)))
+        .query::<metadata::FindSchemas>(|state, request| Ok(answer::find_schemas(state, request)))
+        .query::<metadata::ListSchemaVersions>(|state, request| {
+            Ok(answer::list_schema_versions(state, request))
+        })
         .query::<metadata::FindScramKeys>(|state, request| Ok(answer::find_scram_keys(state, request)))
         .query::<metadata::DescribeSettings>(|state, _| Ok(answer::describe_settings(state)));
     let router = unary! {
@@ -79,6 +84,9 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         metadata::PlanPage => plan_page,
         metadata::FindDead => find_dead,
         metadata::DescribeMaintenance => describe_maintenance,
+        metadata::PlanTable => plan_table,
+        metadata::ListTables => list_tables,
+        metadata::TakeTable => take_table,
         metadata::ListManifests => list_manifests,
         metadata::FindToken => find_token,
         metadata::DescribeUsage => describe_usage,

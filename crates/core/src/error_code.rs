@@ -77,6 +77,8 @@ error_codes! {
     GroupNotFound = "group_not_found", 404, false, None;
     /// The queue does not exist.
     QueueNotFound = "queue_not_found", 404, false, None;
+    /// The topic has no table.
+    TableNotFound = "table_not_found", 404, false, None;
     /// The topic has no such wake-up, or it was changed concurrently.
     WakeupNotFound = "wakeup_not_found", 404, false, None;
     /// The access token does not exist.

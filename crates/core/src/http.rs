@@ -6,6 +6,7 @@ mod fetch;
 mod frame;
 mod group;
 mod queue;
+mod table;
 mod token;
 mod transaction;
 mod usage;
@@ -41,6 +42,7 @@ pub use queue::{
     ReceiveResponse, ReceivedMessage, ReleasedReceipt, SettleRequest, SettleResponse, SettleResult,
     dead_letter_header,
 };
+pub use table::{DroppedTableResponse, TableColumn, TableDetailsResponse, TableResponse, TablesResponse};
 pub use token::{
     AlterTokenRequest, CreateTokenRequest, CreatedTokenResponse, RevokedTokenResponse, TokensResponse,
 };

@@ -6,10 +6,13 @@
 //! | [`PartitionIndex`] | 0, 1, 2 … within a topic | the state machine | never within a topic id |
 //! | [`SegmentId`] | ULID | the frontend that writes the object | never |
 //! | [`PageId`] | ULID | the worker that writes the object | never |
+//! | [`TableId`] | ULID | the state machine | never |
+//! | [`TableFileId`] | ULID | the frontend that writes the file | never |
 //! | [`SegmentNumber`] | 0, 1, 2 … in commit order | the state machine | never |
 //! | [`SessionId`] | log index of the opening command | the state machine | never within an incarnation |
 //! | [`CommitNumber`] | 1, 2, 3 … within a session | the frontend | never within a session |
 //! | [`KafkaProducerId`] | incarnation · 2⁴⁰ + 0, 1, 2 … | the state machine | never |
+//! | [`SchemaId`] | 1, 2, 3 … | the state machine, or an import | only by an import |
 //! | [`NodeId`] | log index of the registering command; 1 for the first node | the state machine | never |
 //! | [`ClusterId`] | ULID | the node that bootstraps the cluster, or a restore | never |
 //! | [`Incarnation`] | 1, 2, 3 … | `cluster/incarnation`, by compare-and-swap | never |
@@ -139,8 +142,23 @@ ulid_id! {
 }
 
 ulid_id! {
+    /// Identifies the table of a topic. A table that is dropped and created again gets a new id.
+    TableId, "table id"
+}
+
+ulid_id! {
+    /// Identifies a file of a table. Its time determines whether it can still be committed, and when it can be swept.
+    TableFileId, "table file id"
+}
+
+ulid_id! {
     /// Identifies a metadata cluster, from its bootstrap or from the restore that created it.
     ClusterId, "cluster id"
+}
+
+number_id! {
+    /// Identifies a registered schema. Records contain it.
+    SchemaId(u32)
 }
 
 number_id! {

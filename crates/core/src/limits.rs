@@ -295,6 +295,34 @@ pub const QUEUE_DELIVERIES_MAX: u32 = 1_000;
 /// Milliseconds in which a worker copies dead messages before another one takes them.
 pub const DEAD_LETTER_LEASE_MS: u32 = 30_000;
 
+/// Tables per cluster, including dropped ones whose files are not deleted yet.
+pub const TABLES_MAX: usize = 10_000;
+/// Tables per page of a list.
+pub const TABLES_PAGE_MAX: u32 = 1_000;
+/// Stored bytes of unexported records that make an export due before `table.interval.ms`.
+pub const TABLE_BACKLOG_BYTES: u64 = 128 * 1024 * 1024;
+
+/// Length of the name of a subject in bytes.
+pub const SUBJECT_NAME_BYTES_MAX: usize = 512;
+/// Subjects per cluster.
+pub const SUBJECTS_MAX: usize = 100_000;
+/// Versions per subject, including those that are marked as deleted.
+pub const SUBJECT_VERSIONS_MAX: usize = 10_000;
+/// Versions of all subjects.
+pub const SCHEMA_VERSIONS_MAX: usize = 100_000;
+/// Bytes of all registered schemas.
+pub const REGISTRY_BYTES_MAX: usize = 64 * MIB;
+/// Highest schema id and version number. Clients use signed 32-bit integers.
+pub const SCHEMA_NUMBER_MAX: u32 = i32::MAX.unsigned_abs();
+/// Schema ids that are skipped after a restore, because the lost tail may have assigned them.
+pub const SCHEMA_IDS_SKIPPED: u32 = 10_000;
+/// Schemas that one schema refers to, directly or not.
+pub const SCHEMA_REFERENCES_MAX: usize = 1_000;
+/// Length of a chain of references between schemas.
+pub const SCHEMA_REFERENCE_DEPTH_MAX: usize = 32;
+/// Schemas or versions per query.
+pub const SCHEMAS_PAGE_MAX: usize = 10_000;
+
 /// Length of a wake-up name in bytes.
 pub const WAKEUP_NAME_BYTES_MAX: usize = 64;
 /// Length of a queue URL in bytes.

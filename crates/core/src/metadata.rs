@@ -24,6 +24,7 @@ mod maintenance;
 mod notice;
 mod producer;
 mod queue;
+mod schema;
 mod settings;
 mod token;
 mod transaction;
@@ -89,6 +90,11 @@ pub use maintenance::replace::{
     DeadForgotten, DeadObject, DeadObjects, DeadPage, FindDead, ForgetDead, MergePart, MergePlan, PlanMerge,
     ReplaceSlices, ReplacedPart, SlicesReplaced, SourceSlice,
 };
+pub use maintenance::table::{
+    CommitTable, DropTable, ListTables, MarkTable, PlanTable, ReportTable, TableChanged, TableJob, TablePage,
+    TablePartition, TablePlan, TableProgress, TableSchedule, TableSummary, TableSweep, TableTaken,
+    TableVersion, TakeTable,
+};
 pub use notice::{ExchangeNotices, FrontendNotices};
 pub use producer::{DescribeProducer, FencedEpoch, KeptReply, ProducerDescription, RaiseProducerEpoch};
 pub use queue::{
@@ -99,6 +105,12 @@ pub use queue::{
     QueuePage, QueuePartition, QueueReset, QueueStart, QueueTopic, QueueTotals, QueueWakeupList,
     ReadableRange, ReceiveMessages, ReceiveScope, ResetQueue, SettleAction, SettleMessages, Settlement,
     TakeDeadLetters, UnitSettlement, Unsettled, UnsettledReason,
+};
+pub use schema::{
+    CompatibilityLevel, ConfigureSubject, DeleteSchemas, DescribeSubject, FindSchemas, ListSchemaVersions,
+    RegisterSchema, SchemaFormat, SchemaGuid, SchemaKey, SchemaReference, SchemaVersion, SchemaVersionPage,
+    SchemasFound, StoredSchema, SubjectChanged, SubjectConfig, SubjectDescription, SubjectMode,
+    SubjectVersion, VersionFilter,
 };
 pub use settings::{
     AlterSettings, ClusterSettings, DescribeSettings, ExtendedSettings, InvalidSetting, SettingsDescription,
@@ -220,6 +232,12 @@ calls! {
     LeaveQueue => LeftGroup;
     PutQueueWakeup => WakeupDescription;
     ListQueueWakeups => QueueWakeupList;
+    RegisterSchema => SchemaVersion;
+    DeleteSchemas => SubjectChanged;
+    ConfigureSubject => SubjectChanged;
+    DescribeSubject => SubjectDescription;
+    FindSchemas => SchemasFound;
+    ListSchemaVersions => SchemaVersionPage;
     AnnounceFrontend => LiveFrontends;
     ReportLoad => RankedFrontends;
     ListFrontends => FrontendList;
@@ -245,6 +263,13 @@ calls! {
     ListDead => DeadList;
     ListPages => PageList;
     DescribeMaintenance => MaintenanceDescription;
+    PlanTable => TablePlan;
+    ListTables => TablePage;
+    CommitTable => TableChanged;
+    DropTable => TableChanged;
+    TakeTable => TableTaken;
+    ReportTable => TableChanged;
+    MarkTable => TableChanged;
     CreateToken => TokenDescription;
     CreateScramToken => TokenDescription;
     AlterToken => TokenDescription;

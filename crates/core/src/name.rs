@@ -138,6 +138,12 @@ name! {
 }
 
 name! {
+    /// The name under which the versions of a schema are registered. It must be percent-encoded in URLs.
+    SubjectName, "subject", limits::SUBJECT_NAME_BYTES_MAX, "bytes of text without control characters",
+    |text| !text.chars().any(char::is_control)
+}
+
+name! {
     /// The name of a wake-up of a topic.
     WakeupName, "wake-up name", limits::WAKEUP_NAME_BYTES_MAX, "characters of A-Z a-z 0-9 . _ -",
     |text| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-'))

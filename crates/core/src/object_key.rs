@@ -10,6 +10,9 @@
 //! <incarnation>/archive/off-<term>-<applied>               marks that a leader deletes objects without an archive
 //! <incarnation>/snapshots/<last>                           the index of a snapshot
 //! <incarnation>/snapshot-parts/<last>-<attempt>/<part>     the state after entry `last`, in parts
+//! tables/<table id>/data/<ULID>.parquet                    rows of a table
+//! tables/<table id>/metadata/<ULID>.avro                   its manifests and manifest lists
+//! tables/<table id>/metadata/<n>-<ULID>.metadata.json      its version `n`
 //! ```
 //!
 //! The two hex digits spread the load over S3 prefixes; the age of an object can be read from its ULID.
@@ -23,8 +26,10 @@ use crate::checksum;
 use crate::id::{Incarnation, PageId, PartitionIndex, SegmentId, TopicPartition};
 
 mod backup;
+mod table;
 
 pub use backup::{ArchiveKey, BackupOffKey, SnapshotKey, SnapshotPartKey};
+pub use table::{TABLES, parse_table_file, table_folder, table_metadata};
 
 /// The bootstrap document.
 pub const BOOTSTRAP: &str = "cluster/bootstrap.json";

@@ -3,6 +3,7 @@
 mod extended;
 mod ignored;
 mod kafka_value;
+mod table;
 #[cfg(test)]
 mod tests;
 
@@ -14,9 +15,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::extended::ExtendedTopicConfig;
+pub use self::extended::{ExtendedTopicConfig, SchemaValidation};
 pub use self::ignored::{IgnoredEntry, IgnoredValues};
 pub use self::kafka_value::{KafkaValue, nearest_entries};
+pub use self::table::{TABLE_MODE, TableConfig, TableMode, TableReads};
 use crate::limits;
 use crate::quota::Quotas;
 
@@ -240,7 +242,7 @@ impl TopicConfig {
 
     /// The names of all entries that have an effect, as in Kafka if it has them, in order.
     pub fn names() -> Vec<&'static str> {
-        let mut names = [Self::NAMES.as_slice(), &[MAX_COMPACTION_LAG, TIMESTAMP_BEFORE_MAX]].concat();
+        let mut names = [Self::NAMES.as_slice(), &extended::NAMES].concat();
         names.sort_unstable();
         names
     }
@@ -248,7 +250,7 @@ impl TopicConfig {
     /// The feature level that introduced an entry; `None` if it does not exist.
     pub fn level_of(name: &str) -> Option<u32> {
         match name {
-            MAX_COMPACTION_LAG | TIMESTAMP_BEFORE_MAX => Some(12),
+            _ if extended::NAMES.contains(&name) => Some(12),
             _ if !Self::NAMES.contains(&name) => IgnoredEntry::find(name).map(|_| 12),
             "append.durability" => Some(10),
             TIMESTAMP_AFTER_MAX => Some(7),

@@ -20,7 +20,7 @@ use super::{Handle, stale_incarnation};
 /// This many partitions are searched in about a millisecond.
 const PARTITIONS_INLINE_MAX: u64 = 5_000;
 /// Workers accept a scan of this age, in case the leader is late with the next one.
-const WORKER_SCAN_AGE_MAX: Duration = Duration::from_secs(10);
+pub(super) const WORKER_SCAN_AGE_MAX: Duration = Duration::from_secs(10);
 
 impl Handle {
     /// If no job is due, the answer comes from the leader's state, so that idle workers write nothing to the log.

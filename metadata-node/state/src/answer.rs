@@ -31,6 +31,8 @@ mod page;
 mod partitions;
 mod producer;
 mod queue;
+mod registry;
+mod table;
 mod time_search;
 mod timestamp_type;
 mod token;
@@ -63,6 +65,8 @@ pub use queue::{
     list_queue_wakeups, list_queues, must_receive, queue_announcements, queue_assignment,
     queue_commands_per_second, queue_counts, queues_with_expired_leases, received,
 };
+pub use registry::{describe_subject, find_schemas, list_schema_versions};
+pub use table::{DueTables, TableHealth, has_tables, list_tables, plan_table, table_health};
 pub use token::{find_scram_keys, find_token, has_admin, list_tokens};
 pub use transaction::{describe_transaction, has_overdue_transaction, list_transactions};
 pub use usage::{describe_usage, has_usage_report};

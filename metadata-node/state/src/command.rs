@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carnax_core::id::{
-    ClusterId, Incarnation, LogIndex, NodeId, PageId, PartitionIndex, TopicId, TopicPartition,
+    ClusterId, Incarnation, LogIndex, NodeId, PageId, PartitionIndex, TableId, TopicId, TopicPartition,
 };
 use carnax_core::metadata::{self, Call};
 use carnax_core::name::{GroupName, MemberId, TransactionalId, WakeupName};
@@ -394,6 +394,40 @@ commands! {
 
     /// Adds or changes a wake-up that starts the workers of a queue.
     PutQueueWakeup(PutQueueWakeup { wakeup, queue }) -> [WakeupPut], level(12), rpc;
+
+    /// Adds a version to a subject of the schema registry.
+    RegisterSchema(RegisterSchema { subject, revision, schema, id, version })
+        -> SchemaRegistered(metadata::SchemaVersion), level(12), rpc;
+
+    /// Deletes versions of a subject.
+    DeleteSchemas(DeleteSchemas { subject, revision, versions, permanent })
+        -> SubjectChanged(metadata::SubjectChanged), level(12), rpc;
+
+    /// Replaces the configuration of a subject, or the defaults.
+    ConfigureSubject(ConfigureSubject { subject, revision, config }) -> [SubjectChanged], level(12), rpc;
+
+    /// Makes an uploaded version of a table the current one.
+    CommitTable(CommitTable { incarnation, table, version, oldest_file, offsets, restart, complete_at, schedule })
+        -> TableChanged(metadata::TableChanged), level(12), rpc;
+
+    /// Removes the table of a topic.
+    DropTable(DropTable { topic }) -> [TableChanged], level(12), rpc;
+
+    /// Leases a table to a worker. The reply is false if another worker was faster.
+    LeaseTable {
+        /// The table; chosen by the proposer.
+        table: TableId,
+        /// The name of the worker.
+        worker: String,
+        /// Whether the worker will upload files.
+        exports: bool,
+    } -> TableLeased(bool), level(12), internal;
+
+    /// Renews or ends the lease of a table.
+    ReportTable(ReportTable { table, worker, progress }) -> [TableChanged], level(12), rpc;
+
+    /// Ends a sweep of a table.
+    MarkTable(MarkTable { incarnation, table, swept }) -> [TableChanged], level(12), rpc;
 }
 
 /// The result of a command: its reply, or the reason for refusing it without side effects.

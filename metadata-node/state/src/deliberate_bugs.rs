@@ -115,6 +115,14 @@ pub enum DeliberateBug {
     OvertakeKey,
     /// Queues that are restored from a snapshot treat all delivered messages as finished.
     SnapshotForgetsRuns,
+    /// A table commit succeeds regardless of the current version and offsets.
+    CommitWithoutCompare,
+    /// The log does not wait for the export to a table.
+    RetainPastExport,
+    /// A table is swept although its mark is not archived.
+    SweepBeforeArchive,
+    /// A sweep also deletes files that could still be committed when its mark was set.
+    SweepYoungFiles,
 }
 
 /// Enables a bug in this process. Only the first call has an effect.

@@ -22,6 +22,8 @@ use crate::usage::Period;
 
 mod group;
 mod queue;
+mod registry;
+mod table;
 mod transaction;
 #[cfg(feature = "deliberate-bugs")]
 mod watch;
@@ -76,6 +78,8 @@ pub fn check(state: &State) -> Vec<String> {
     broken.extend(names.into_iter().map(str::to_owned));
     broken.extend(group::check(state));
     broken.extend(queue::check(state));
+    broken.extend(registry::check(state));
+    broken.extend(table::check(state));
     broken.extend(transaction::check(state));
     broken
 }

@@ -29,6 +29,7 @@ pub mod invariant;
 mod log;
 mod maintenance;
 mod producer;
+mod registry;
 pub mod restore;
 pub mod snapshot;
 mod state;

@@ -4,3 +4,4 @@ pub(crate) mod compact;
 pub(crate) mod job;
 pub(crate) mod merge;
 pub(crate) mod retention;
+pub(crate) mod table;

@@ -9,12 +9,14 @@
 //! | offsets | skipped by [gaps](GapSegment): segments whose batches take offsets but contain no records |
 //! | member epochs of groups | increased by 2¹⁶ |
 //! | versions of queues | increased by 2³² |
+//! | schema ids | the next registration skips 10,000 |
 //! | partitions of known topics | created if a segment of the tail has records for them |
 //!
 //! State of processes of the former incarnation is removed: nodes, sessions, members of groups, leases of jobs, Kafka
 //! producers (the sequence numbers of a lost tail would look like gaps), transactional ids. Open transactions are aborted.
 //! Topics, slices, other producers, keys, committed offsets, wake-ups, settings and log time are kept. Segments keep the
 //! incarnation in their object key. Queues are kept without their members, and their leases end.
+//! Tables continue from their restored versions and offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -194,6 +196,7 @@ pub fn begin(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
     let queues = state.groups.queues.restored(&state.topics, state.log_time);
     state.groups = Groups { queues, ..without_members(&state.groups, state.log_time) };
     state.jobs.cluster_restored(state.log_time);
+    state.tables.cluster_restored(&state.settings.typed, at);
     // The new cluster has its own archive.
     state.inline_window = InlineWindow::default();
     Ok(node)
@@ -247,6 +250,7 @@ pub fn skip(state: &mut State, gap: &GapSegment) -> Result<(), Problem> {
     let mut live = 0;
     for (on, slice) in new {
         let topic = state.topics.get_mut(on.topic).expect("the topic was found above");
+        state.tables.appended(topic, state.log_time);
         let partition = topic.partition_mut(on.partition).expect("the partition was found above");
         if partition.append(slice) {
             live += 1;

@@ -45,7 +45,9 @@
 //! | `inline`, `inline_window` | 10 |
 //! | `transactions`, `transaction_parts`, `open_ranges`, `pending_offsets`, `aborted_offsets` | 12 |
 //! | `queues`, then for each queue: `queue`, `queue_members`, `queue_positions`, `queue_runs` | 12 |
+//! | `tables` | 12 |
 //! | `workers_of` in `wakeups` | 12 |
+//! | `registry`, `schemas`, `subjects`, `schema_versions` | 12 |
 //! | `end` | 1 |
 //!
 //! `end` contains the number of frames before it and a CRC32C over all their contents, to detect missing or reordered
@@ -67,7 +69,9 @@ mod kafka;
 mod page;
 mod queue;
 mod read;
+mod registry;
 mod remembered;
+mod table;
 mod token;
 mod transaction;
 mod usage;

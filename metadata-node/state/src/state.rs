@@ -16,10 +16,12 @@ use crate::log::segment::Segments;
 use crate::log::topic::Topics;
 use crate::maintenance::compact::Compactions;
 use crate::maintenance::job::Jobs;
+use crate::maintenance::table::Tables;
 use crate::producer::http::Producers;
 use crate::producer::idempotency::IdempotencyKeys;
 use crate::producer::kafka::KafkaProducers;
 use crate::producer::transaction::Transactions;
+use crate::registry::Registry;
 use crate::token::Tokens;
 use crate::usage::Usage;
 use crate::wakeup::Wakeups;
@@ -43,9 +45,11 @@ pub struct State {
     pub(crate) wakeups: Wakeups,
     pub(crate) jobs: Jobs,
     pub(crate) compactions: Compactions,
+    pub(crate) tables: Tables,
     pub(crate) dead_pages: DeadPages,
     pub(crate) tokens: Tokens,
     pub(crate) usage: Usage,
+    pub(crate) registry: Registry,
 }
 
 impl Default for State {
@@ -67,9 +71,11 @@ impl Default for State {
             wakeups: Wakeups::default(),
             jobs: Jobs::default(),
             compactions: Compactions::default(),
+            tables: Tables::default(),
             dead_pages: DeadPages::default(),
             tokens: Tokens::default(),
             usage: Usage::default(),
+            registry: Registry::default(),
         }
     }
 }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, SegmentId};
 use carnax_core::metadata::{
-    AfterReport, AlterSettings, DescribeMaintenance, FindOrphans, JobAnnouncement, JobKind, JobLease,
-    ReportJob, TakeJob,
+    AfterReport, AlterSettings, CreateTopic, DescribeMaintenance, FindOrphans, JobAnnouncement, JobKind,
+    JobLease, PlanTable, ReportJob, TakeJob, TakeTable,
 };
 use carnax_core::object_key::SEGMENT_FOLDERS;
 use carnax_core::time::Timestamp;
@@ -75,4 +75,23 @@ async fn each_leader_announces_a_due_job_and_only_one_worker_gets_it() {
     let described = cluster.call(DescribeMaintenance {}).await.unwrap();
     let orphans = described.jobs.iter().find(|job| job.job == JobKind::CollectOrphans).unwrap();
     assert!(orphans.last_success.is_some(), "{described:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_due_table_is_announced_and_its_lease_outlasts_the_leader() {
+    let mut cluster = TestCluster::start(3).await;
+    let queue = cluster.queues.get(MAINTENANCE_QUEUE);
+    let config = [("table.mode".to_owned(), "raw".to_owned())].into();
+    cluster.call(CreateTopic { name: "t".parse().unwrap(), partitions: 2, config }).await.unwrap();
+    let JobAnnouncement { job, .. } = serde_json::from_str(&queue.next_body().await).unwrap();
+    assert_eq!(job, JobKind::CollectDead);
+    assert_eq!(cluster.call(take("of version 0.2")).await.unwrap().job, None);
+    let take_table = |worker: &str| TakeTable { worker: worker.to_owned() };
+    let job = cluster.call(take_table("a")).await.unwrap().job.unwrap();
+
+    cluster.kill_node(cluster.leader().await);
+    let plan = cluster.call(PlanTable { topic: job.export.clone().unwrap() }).await.unwrap();
+    assert_eq!((plan.table.id, plan.partitions.len()), (job.table, 2));
+    assert_eq!(cluster.call(take_table("b")).await.unwrap().job, None);
+    assert_eq!(cluster.call(take_table("a")).await.unwrap().job, Some(job));
 }

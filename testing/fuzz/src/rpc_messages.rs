@@ -41,6 +41,9 @@ messages! {
     PutQueue, DescribeQueue, QueueDescription, ListQueues, QueuePage, ResetQueue, DeleteQueue, ReceiveMessages,
     MessagesReceived, SettleMessages, MessagesSettled, TakeDeadLetters, DeadLettersTaken, JoinQueue, HeartbeatQueue,
     LeaveQueue, PutQueueWakeup, ListQueueWakeups, QueueWakeupList,
+    PlanTable, TablePlan, ListTables, TablePage, CommitTable, DropTable, TakeTable, TableTaken, ReportTable, MarkTable,
+    RegisterSchema, DeleteSchemas, ConfigureSubject, DescribeSubject, SubjectDescription, FindSchemas, SchemasFound,
+    ListSchemaVersions, SchemaVersionPage,
 }
 
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(data: &[u8]) {

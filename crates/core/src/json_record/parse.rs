@@ -39,6 +39,8 @@ pub struct JsonRecord<'a> {
     /// Ignored, so that fetched records can be appended unchanged.
     #[serde(default, rename = "offset")]
     _offset: IgnoredAny,
+    #[serde(default, rename = "schema_id")]
+    _schema_id: IgnoredAny,
     /// The topic name, which the caller interprets.
     #[serde(borrow, default)]
     pub topic: Option<Cow<'a, str>>,
@@ -67,6 +69,11 @@ impl JsonRecord<'_> {
     /// Whether there are more than [`limits::RECORD_HEADERS_MAX`] headers, so that the record cannot be decoded.
     pub fn has_too_many_headers(&self) -> bool {
         self.headers.len() > limits::RECORD_HEADERS_MAX
+    }
+
+    /// Whether the value is given as `value_base64`, to which no encoding applies.
+    pub fn has_raw_value(&self) -> bool {
+        self.value_base64.is_some()
     }
 
     /// Decodes keys, values and headers.

@@ -38,6 +38,18 @@ impl StoredRecord<'_> {
 
     /// Appends the record to `out` as one JSON object without line breaks.
     pub fn write(&self, out: &mut Vec<u8>, encoding: Encoding) {
+        self.write_with(out, encoding, None);
+    }
+
+    /// As [`write`](Self::write) with [`Encoding::Json`], for a value that a registered schema has decoded to `json`.
+    pub fn write_decoded(&self, out: &mut Vec<u8>, schema_id: u32, json: &str) {
+        // The value `null` differs from a tombstone.
+        let value =
+            if json.trim_ascii() == "null" { Representation::Other } else { Representation::Json(json) };
+        self.write_with(out, Encoding::Json, Some((schema_id, value)));
+    }
+
+    fn write_with(&self, out: &mut Vec<u8>, encoding: Encoding, decoded: Option<(u32, Representation<'_>)>) {
         let is_large = self.bytes() > limits::BATCH_BYTES_MAX;
         out.push(b'{');
         if let Some(topic) = self.topic {
@@ -53,9 +65,13 @@ impl StoredRecord<'_> {
         );
         write_field(out, "key", self.key, Representation::of(self.key, encoding, is_large));
         out.push(b',');
-        let value = match encoding {
-            Encoding::Json => self.value.map_or(Representation::Null, Representation::of_json),
-            Encoding::Text | Encoding::Base64 => Representation::of(self.value, encoding, is_large),
+        let value = match (decoded, encoding) {
+            (Some((schema_id, value)), _) => {
+                out.extend_from_slice(format!("\"schema_id\":{schema_id},").as_bytes());
+                value
+            }
+            (None, Encoding::Json) => self.value.map_or(Representation::Null, Representation::of_json),
+            (None, Encoding::Text | Encoding::Base64) => Representation::of(self.value, encoding, is_large),
         };
         write_field(out, "value", self.value, value);
         out.extend_from_slice(b",\"headers\":[");

@@ -5,3 +5,4 @@ pub(super) mod job;
 pub(super) mod manifest;
 pub(super) mod page;
 pub(super) mod replace;
+pub(super) mod table;

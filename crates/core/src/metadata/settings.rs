@@ -134,6 +134,9 @@ pub struct ExtendedSettings {
     /// `queue.unfinished.max`: maximum number of messages of a queue that were delivered or read ahead and are not
     /// finished; beyond it, only these are delivered. 1 to 1,000,000, default 100,000.
     pub queue_unfinished_max: u64,
+    /// `table.grace.ms`: how long the files of a table stay for running queries after they were replaced. 1 s to 366 days,
+    /// default 1 hour.
+    pub table_grace: Duration,
 }
 
 impl Default for ExtendedSettings {
@@ -145,6 +148,7 @@ impl Default for ExtendedSettings {
             transactional_id_window: days(7),
             queue_commands_per_second: 10_000,
             queue_unfinished_max: 100_000,
+            table_grace: Duration::from_secs(60 * 60),
         }
     }
 }
@@ -257,6 +261,7 @@ settings! {
     "queue.commands.per.second" => queue_commands_per_second, level 12, 1..=1_000_000;
     "queue.unfinished.max" => queue_unfinished_max, level 12, 1..=limits::UNFINISHED_MESSAGES_MAX;
     "slices.max" => base.slices_max, level 7, 1_000..=1_000_000_000;
+    "table.grace.ms" => table_grace, level 12, 1_000..=366 * DAY;
 }
 
 impl ExtendedSettings {

@@ -56,6 +56,22 @@ fn owned(entries: &[(&str, &str)]) -> ConfigEntries {
 }
 
 #[test]
+fn entries_of_tables_and_schemas_round_trip() {
+    for (name, valid, invalid) in [
+        ("table.interval.ms", ["1000", "86400000"], "999"),
+        ("table.mode", ["raw", "columns"], "on"),
+        ("table.reads", ["current", "committed"], "latest"),
+        ("table.retention.ms", ["-1", "5"], "-2"),
+        ("value.schema.validation", ["id", "full"], "true"),
+    ] {
+        for value in valid {
+            assert_eq!(read(&[(name, value)]).unwrap().to_entries()[name], value);
+        }
+        assert!(matches!(read(&[(name, invalid)]), Err(InvalidConfig::InvalidValue { .. })), "{name}");
+    }
+}
+
+#[test]
 fn the_maximum_compaction_lag_is_positive_and_not_below_the_minimum() {
     let lags = |min, max| read(&[("min.compaction.lag.ms", min), (MAX_COMPACTION_LAG, max)]);
     assert_eq!(lags("5", "5").unwrap().max_compaction_lag, Some(Duration::from_millis(5)));

@@ -12,6 +12,8 @@ mod messages;
 mod messages_group;
 mod messages_kafka;
 mod messages_maintenance;
+mod messages_schemas;
+mod messages_tables;
 mod messages_tokens;
 mod messages_transactions;
 mod messages_usage;

@@ -132,6 +132,9 @@ pub(super) fn estimated_bytes(command: &Command) -> usize {
         Command::AssignClassicGroup(sync) => {
             512 + sync.assignments.iter().map(|(_, assignment)| 160 + assignment.len()).sum::<usize>()
         }
+        Command::RegisterSchema(register) => 1_024 + register.schema.bytes(),
+        Command::DeleteSchemas(delete) => 1_024 + delete.versions.len() * 5,
+        Command::CommitTable(commit) => 512 + commit.offsets.len() * 9,
         _ => 512,
     }
 }

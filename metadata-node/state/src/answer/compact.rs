@@ -8,7 +8,7 @@ use carnax_core::metadata::{CompactionPlan, CompactionRound, PlanCompaction, Sou
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::TopicConfig;
+use carnax_core::topic::{TableMode, TopicConfig};
 
 use super::partitions::partitions_from;
 use super::planned;
@@ -56,7 +56,7 @@ pub(super) fn compaction_candidate(
         return None;
     }
     let known = state.compactions.get(on);
-    let (due_since, until) = range_to_compact(state, topic, partition, &known, now)?;
+    let (due_since, until) = range_to_compact(state, PartitionRef { on, topic, partition }, &known, now)?;
     let removable = known.removable_tombstones(partition, config.delete_retention, now);
     let tombstones_until = removable.map_or(Offset::ZERO, |(until, _)| until);
     Some(CompactionCandidate { on, due_since, known, tombstones_until, until })
@@ -67,10 +67,11 @@ pub(super) fn compaction_candidate(
 /// A round is due when `min.cleanable.dirty.ratio` of the compactable bytes are new, when a new record is older than
 /// `max.compaction.lag.ms`, or when tombstones can be removed. It waits for `compact.interval.ms` after the last round, or
 /// for that lag if it is shorter, unless many new bytes have arrived.
+///
+/// A round ends at the exported offset of a table, and is due at once if the export waits for it.
 fn range_to_compact(
     state: &State,
-    topic: &Topic,
-    partition: &Partition,
+    of @ PartitionRef { topic, partition, .. }: PartitionRef<'_>,
     known: &Compaction,
     now: Timestamp,
 ) -> Option<(Timestamp, Offset)> {
@@ -87,7 +88,9 @@ fn range_to_compact(
     let interval = state.settings.typed.compact_interval;
     let pause = config.max_compaction_lag.map_or(interval, |lag| lag.min(interval));
     let next_round = known.finished.1.saturating_add(pause);
-    if next_round > now && all_new < limits::COMPACT_BYTES_ENOUGH {
+    let is_awaited = config.table.mode != TableMode::Off
+        && state.tables.of(topic).is_some_and(|(_, table)| table.schedule.needs_compaction);
+    if next_round > now && all_new < limits::COMPACT_BYTES_ENOUGH && !is_awaited {
         return None;
     }
     if !one_plan_covers(partition, known.clean_until) {
@@ -98,7 +101,10 @@ fn range_to_compact(
         oldest_new_record(state, topic, partition, known).is_some_and(|oldest| now.since(oldest) >= lag)
     });
     let enough = |new: u64| {
-        new > 0 && (is_overdue || config.min_cleanable_ratio.is_reached(new, clean_bytes.saturating_add(new)))
+        new > 0
+            && (is_awaited
+                || is_overdue
+                || config.min_cleanable_ratio.is_reached(new, clean_bytes.saturating_add(new)))
     };
     let mut since = removable.map(|(_, since)| since);
     let mut new_bytes = 0_u64;
@@ -107,9 +113,13 @@ fn range_to_compact(
         let mut first = None;
         let mut seen = 0;
         let end = compactable_end(partition);
+        let exported = state.tables.held_from(of);
         slices.visit_from(known.clean_until, &mut |slice| {
+            // The keys of a single slice can be too many for an export.
+            let is_held = if is_awaited { slice.base >= exported } else { slice.end() > exported };
             if seen >= limits::COMPACT_SLICES_MAX
                 || slice.end() > end
+                || is_held
                 || is_too_young(state, config, slice, now)
             {
                 return ControlFlow::Break(());

@@ -17,6 +17,7 @@ use super::merge::{MergePlanner, Run};
 use super::page::slices_to_page;
 use super::partitions::partitions_from;
 use super::queue::due_dead_letters;
+use super::table::DueTables;
 use crate::State;
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::Slice;
@@ -32,6 +33,8 @@ pub struct DueWork {
     merged_objects: u64,
     /// When a job of each kind was last assigned.
     given: BTreeMap<JobKind, Timestamp>,
+    /// The tables that need a worker.
+    pub tables: DueTables,
 }
 
 /// The due work of one kind.
@@ -69,8 +72,9 @@ impl DueWork {
 
     /// Same as [`find`](Self::find), but the slices that a planner has given to workers are not due.
     pub fn find_with(planner: &mut MergePlanner, state: &State, now: Timestamp, archived: LogIndex) -> Self {
+        let tables = DueTables::find(state, now, archived);
         let mut due =
-            Self { scanned: now, found: BTreeMap::new(), merged_objects: 0, given: BTreeMap::new() };
+            Self { scanned: now, found: BTreeMap::new(), merged_objects: 0, given: BTreeMap::new(), tables };
         let mut merges = MergeTotals::default();
         let (round, other_plans) = planner.backlog(state, now);
         let round_since = round.iter().map(|run| append_time(state, &run.slices)).max();
@@ -162,8 +166,8 @@ pub fn next_job(state: &State, due: &DueWork, worker: &str, now: Timestamp) -> N
     NextJob::Wait(wait)
 }
 
-/// Due jobs that need another worker, to be announced. Dead letters are announced as dead objects: workers of every version
-/// can read that, and look for all kinds of work when they are woken.
+/// Due jobs that need another worker, to be announced. Dead letters and tables are announced as dead objects: workers of
+/// every version can read that, and look for all kinds of work when they are woken.
 pub fn due_jobs(state: &State, due: &DueWork, now: Timestamp) -> Vec<DueJob> {
     let needed = JobKind::ALL
         .into_iter()
@@ -171,9 +175,8 @@ pub fn due_jobs(state: &State, due: &DueWork, now: Timestamp) -> Vec<DueJob> {
     let mut jobs: Vec<DueJob> =
         needed.filter_map(|kind| Some(DueJob { kind, since: due.since(state, kind, now)? })).collect();
     if jobs.iter().all(|job| job.kind != JobKind::CollectDead) {
-        jobs.extend(
-            due_dead_letters(state, now).map(|(since, _)| DueJob { kind: JobKind::CollectDead, since }),
-        );
+        let since = due_dead_letters(state, now).map(|(since, _)| since).or(due.tables.since(now));
+        jobs.extend(since.map(|since| DueJob { kind: JobKind::CollectDead, since }));
     }
     jobs
 }

@@ -26,7 +26,6 @@ use crate::State;
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::Slice;
 use crate::log::segment::{Moment, SegmentNumber};
-use crate::log::topic::PartitionRef;
 use crate::maintenance::retention;
 
 /// Plans merges, and remembers the plans that workers are executing. It is not replicated: after a change of the leader,
@@ -168,8 +167,9 @@ fn part(state: &State, run: &Run<'_>) -> MergePart {
 pub fn due_retention(state: &State, now: Timestamp, limit: usize) -> Vec<TopicPartition> {
     let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
     let at = Moment { index: state.applied, time: now, level };
-    let due = state.topics.partition_refs().filter(|PartitionRef { topic, partition, .. }| {
-        retention::log_start(partition, &state.segments, &topic.typed, at).is_some()
-    });
+    let due = state
+        .topics
+        .partition_refs()
+        .filter(|partition| retention::log_start(*partition, &state.segments, &state.tables, at).is_some());
     due.map(|partition| partition.on).take(limit).collect()
 }

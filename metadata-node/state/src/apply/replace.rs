@@ -19,6 +19,7 @@ use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::{Partition, Slice};
 use crate::log::segment::{Moment, Segment, Segments};
+use crate::log::topic::PartitionRef;
 use crate::maintenance::retention;
 use crate::state::State;
 
@@ -61,7 +62,8 @@ impl Apply for command::Retain<'_> {
         for on in self.partitions {
             let Some(topic) = state.topics.get(on.topic) else { continue };
             let Ok(partition) = topic.partition(on.partition) else { continue };
-            let start = retention::log_start(partition, &state.segments, &topic.typed, at);
+            let known = PartitionRef { on: *on, topic, partition };
+            let start = retention::log_start(known, &state.segments, &state.tables, at);
             let Some(start) = start else { continue };
             moved += 1;
             state.move_log_start(at, *on, start);

@@ -9,7 +9,7 @@ use carnax_core::metadata::{
 use carnax_core::name::FencingToken;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_core::topic::TopicName;
+use carnax_core::topic::{TABLE_MODE, TopicName};
 
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::feature_level::FeatureLevel;
@@ -21,10 +21,12 @@ impl Apply for command::CreateTopic<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         if !state.topics.by_name.contains_key(&self.request.name) {
             state.groups.queues.check_growth(&state.topics, &self.request.name, self.request.partitions)?;
+            state.check_table_room(self.request.config.get(TABLE_MODE))?;
         }
         let created = state.topics.create(*self.id, self.request, at, state.settings.default_durability())?;
         if created.newly_created {
             state.groups.topic_grew(&state.topics, at.level, &created.name);
+            state.configure_table(created.topic_id, at);
         }
         Ok(Reply::TopicCreated(created))
     }
@@ -33,6 +35,7 @@ impl Apply for command::CreateTopic<'_> {
 impl Apply for AlterTopic {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         state.groups.queues.check_growth(&state.topics, &self.topic.name, self.partitions.unwrap_or(0))?;
+        state.check_table_config(self)?;
         let partitions = state.topics.partition_count;
         let altered = state.topics.alter(at, self, &state.segments, state.settings.default_durability())?;
         if at.level >= FeatureLevel::INLINE && state.topics.partition_count > partitions {
@@ -41,6 +44,7 @@ impl Apply for AlterTopic {
         if self.partitions.is_some() {
             state.groups.topic_grew(&state.topics, at.level, &altered.name);
         }
+        state.configure_table(altered.topic_id, at);
         Ok(Reply::TopicAltered(altered))
     }
 }
@@ -61,6 +65,7 @@ impl Apply for DeleteTopic {
         state.groups.topic_deleted(&state.topics, at.level, topic_id, &topic.name);
         state.wakeups.topic_deleted(topic_id);
         state.compactions.topic_deleted(topic_id);
+        state.tables.drop_of(&topic.name, &state.settings.typed, at);
         state.usage.topic_deleted(topic_id);
         state.kafka_producers.topic_deleted(topic_id, at.level);
         state.transactions.parts.topic_deleted(topic_id);
@@ -106,6 +111,7 @@ impl Apply for TrimPartition {
             }));
         }
         let on = TopicPartition { topic: id, partition: self.partition };
+        state.check_exported(PartitionRef { on, topic, partition }, self.before)?;
         Ok(Reply::PartitionTrimmed(TrimmedPartition { log_start: state.move_log_start(at, on, self.before) }))
     }
 }

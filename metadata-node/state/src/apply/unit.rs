@@ -255,6 +255,7 @@ impl State {
             let partition = *partition;
             let records = *records;
             let found = self.topics.get_mut(topic).expect("the topic was checked");
+            self.tables.appended(found, at.time);
             let max_timestamp = if found.stamps_append_time() { at.time } else { *max_timestamp };
             let found = found.partition_mut(partition).expect("the partition was checked");
             let narrow =

@@ -27,9 +27,15 @@ fields! {
     ProducerStamp { producer, epoch, sequence, mode, body_hash }
     ReplacedPart { on, base_offset, end_offset, sources, bytes, max_timestamp }
     Routing { topic, partition_count }
+    SchemaReference { name, to, id }
     SegmentCommit { segment, size, units, content }
     Settlement { range, lease, action }
     StagedOffset { on, offset, metadata }
+    StoredSchema { guid, format, text, references }
+    SubjectConfig { compatibility, normalize, mode }
+    SubjectVersion { subject, version }
+    TableSchedule { needs_merge, expires_from, not_before, needs_compaction }
+    TableVersion { number, file }
     TakeDeadLetters { lease, max_messages, max_bytes }
     TopicRef { name, id }
     UnitCommit { slices, routing, producer, idempotency, batch, conditions, group }

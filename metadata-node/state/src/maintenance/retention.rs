@@ -7,23 +7,24 @@ use std::time::Duration;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::TopicConfig;
 
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
-use crate::log::partition::Partition;
 use crate::log::segment::{Moment, Segments};
+use crate::log::topic::PartitionRef;
+use crate::maintenance::table::Tables;
 
 /// The log start that retention requires, if it is above the current one.
 ///
 /// A slice is removed if it has expired, or if the slices after it contain at least `retention.bytes`, and only if all
-/// slices before it are removed. The log start never passes the stable offset.
+/// slices before it are removed. The log start never passes the stable offset, or the offset that a table has exported.
 pub(crate) fn log_start(
-    partition: &Partition,
+    known: PartitionRef<'_>,
     segments: &Segments,
-    config: &TopicConfig,
+    tables: &Tables,
     at: Moment,
 ) -> Option<Offset> {
+    let (partition, config) = (known.partition, &known.topic.typed);
     if !config.cleanup_delete || (config.retention.is_none() && config.retention_bytes.is_none()) {
         return None;
     }
@@ -35,15 +36,15 @@ pub(crate) fn log_start(
         left = left.saturating_sub(bytes);
         is_too_old || config.retention_bytes.is_some_and(|kept| left >= kept)
     };
+    let end = partition.stable_offset().min(tables.held_from(known));
     for page in partition.pages.all() {
-        if !is_removable(page.latest(at.level), page.written(), page.bytes) {
+        if page.end > end || !is_removable(page.latest(at.level), page.written(), page.bytes) {
             return (start > partition.log_start).then_some(start);
         }
         start = start.max(page.end);
     }
-    let stable_offset = partition.stable_offset();
     partition.slices.visit_from(start, &mut |slice| {
-        if slice.end() > stable_offset {
+        if slice.end() > end {
             return ControlFlow::Break(());
         }
         let append_time = segments.get(slice.segment).map_or(at.time, |segment| segment.append_time);

@@ -21,7 +21,9 @@ use super::job::{JobsRow, LeaseRow, SeatRow};
 use super::kafka::{KafkaBatchesRow, KafkaProducerRow};
 use super::page::{DeadPageRow, PageRow};
 use super::queue::{PositionRow, QueueHead, RunRow};
+use super::registry::{SchemaRow, SubjectRow, VersionRow};
 use super::remembered::{KeyRow, ProducerRow};
+use super::table::TableRow;
 use super::token::TokenRow;
 use super::transaction::{OpenRangeRow, PartRow, PendingOffsetRow, TransactionRow};
 use super::usage::{self, UsageRow};
@@ -30,6 +32,7 @@ use crate::cluster::node::Node;
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
+use crate::registry::RegistryHead;
 
 pub(super) const MAGIC: [u8; 8] = *b"CARNAXST";
 pub(super) const VERSION: u32 = 1;
@@ -101,6 +104,11 @@ pub(super) enum Frame {
     QueueMembers(Vec<QueueMemberDescription>),
     QueuePositions(Vec<PositionRow>),
     QueueRuns(Vec<RunRow>),
+    Tables(Vec<TableRow>),
+    Registry(RegistryHead),
+    Schemas(Vec<SchemaRow>),
+    Subjects(Vec<SubjectRow>),
+    SchemaVersions(Vec<VersionRow>),
     End(End),
 }
 

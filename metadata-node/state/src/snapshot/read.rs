@@ -18,7 +18,7 @@ use super::frame::{
 };
 use super::group::GroupsReader;
 use super::remembered::{add_keys, add_producers};
-use super::{compact, inline, job, kafka, page, queue, token, transaction, usage, wakeup};
+use super::{compact, inline, job, kafka, page, queue, registry, table, token, transaction, usage, wakeup};
 use crate::State;
 use crate::cluster::node::{Cluster, Node};
 use crate::cluster::session::Session;
@@ -120,6 +120,7 @@ fn read_frames(from: &mut dyn Read, limits: Limits) -> Result<State, ReadError> 
                 reader.end_topic().map_err(|what| frames.contradiction(what))?;
                 reader.groups.end(&mut reader.state).map_err(|what| frames.contradiction(what))?;
                 queue::end(&mut reader.state).map_err(|what| frames.contradiction(what))?;
+                registry::end(&reader.state).map_err(|what| frames.contradiction(what))?;
                 if frames.from.read(&mut [0])? != 0 {
                     return Err(frames.contradiction("trailing bytes"));
                 }
@@ -291,6 +292,11 @@ impl StateReader {
             Frame::QueueMembers(rows) => self.add_rows(rows, queue::add_member),
             Frame::QueuePositions(rows) => self.add_rows(rows, queue::add_position),
             Frame::QueueRuns(rows) => self.add_rows(rows, queue::add_run),
+            Frame::Tables(rows) => self.end_topic().and_then(|()| self.add_rows(rows, table::add)),
+            Frame::Registry(head) => registry::set_head(&mut self.state, head),
+            Frame::Schemas(rows) => self.add_rows(rows, registry::add_schema),
+            Frame::Subjects(rows) => self.add_rows(rows, registry::add_subject),
+            Frame::SchemaVersions(rows) => self.add_rows(rows, registry::add_version),
             Frame::Former(former) => self.add_former(former),
             Frame::Topic(head) => self.begin_topic(head),
             Frame::Partitions(rows) => rows.into_iter().try_for_each(|row| self.add_partition(row)),

@@ -13,8 +13,8 @@ use super::frame::{
     slice_to_row,
 };
 use super::{
-    classic_group, compact, group, inline, job, kafka, page, queue, remembered, token, transaction, usage,
-    wakeup,
+    classic_group, compact, group, inline, job, kafka, page, queue, registry, remembered, token, transaction,
+    usage, wakeup,
 };
 use crate::State;
 use crate::feature_level::FeatureLevel;
@@ -96,6 +96,8 @@ fn write_frames(state: &State, to: &mut dyn Write) -> io::Result<()> {
     }
     write_transactions(state, &mut frames)?;
     write_queues(&state.groups.queues, &mut frames)?;
+    frames.put_rows(state.tables.by_id.clone().into_iter(), Frame::Tables)?;
+    write_registry(state, &mut frames)?;
     let end = End { frames: frames.frames, checksum: frames.checksum };
     frames.put(&Frame::End(end))
 }
@@ -125,6 +127,15 @@ fn write_head(state: &State, frames: &mut Frames<'_>) -> io::Result<()> {
     }))?;
     let nodes = state.cluster.iter().flat_map(|cluster| &cluster.nodes);
     frames.put_rows(nodes.map(|(id, node)| (*id, node.clone())), Frame::Nodes)
+}
+
+fn write_registry(state: &State, frames: &mut Frames<'_>) -> io::Result<()> {
+    if let Some(head) = registry::head(state) {
+        frames.put(&Frame::Registry(head))?;
+    }
+    frames.put_weighed(registry::schema_rows(state), Frame::Schemas)?;
+    frames.put_rows(registry::subject_rows(state), Frame::Subjects)?;
+    frames.put_rows(registry::version_rows(state), Frame::SchemaVersions)
 }
 
 /// Small partitions share frames; a partition with many slices continues in `slices` frames.

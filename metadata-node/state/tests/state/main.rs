@@ -16,6 +16,7 @@ mod producer_model;
 mod producers;
 mod queues;
 mod record_lifecycle;
+mod registry;
 mod restore;
 mod support;
 mod tokens;

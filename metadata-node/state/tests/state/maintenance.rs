@@ -10,3 +10,4 @@ pub(crate) mod orphans;
 pub(crate) mod page_in;
 pub(crate) mod retention;
 pub(crate) mod rounds;
+pub(crate) mod tables;

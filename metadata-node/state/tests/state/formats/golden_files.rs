@@ -13,8 +13,9 @@ use carnax_metadata_state::{Command, Entry, FeatureLevel, invariant};
 pub(crate) use self::levels_1_to_4::{cluster_with_jobs, cluster_with_producers, log_entry};
 pub(crate) use self::maintenance::cluster_with_maintenance;
 use crate::levels::{feature_level_7, feature_level_8, feature_level_9, feature_level_10, feature_level_11};
+use crate::maintenance::tables;
 use crate::support::{Cluster, START, read_snapshot, snapshot_bytes};
-use crate::{queues, tokens, transactions, usage};
+use crate::{queues, registry, tokens, transactions, usage};
 
 /// The content of a pair of golden files.
 struct Example {
@@ -89,6 +90,13 @@ fn examples() -> Vec<Example> {
             queues::golden::cluster(),
             &["queues", "queue_members", "queue_positions", "queue_runs", "workers_of"],
         ),
+        example(
+            "-registry",
+            registry::golden_entry(),
+            registry::golden_cluster(),
+            &["registry", "schemas", "subjects", "schema_versions"],
+        ),
+        example("-tables", tables::golden::entry(), tables::golden::cluster(), &["tables"]),
     ]
 }
 

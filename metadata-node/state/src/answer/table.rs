@@ -1,0 +1,211 @@
+//! Tables: their plans and backlogs, and the work that is due.
+
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carnax_core::id::{LogIndex, TableId};
+use carnax_core::limits;
+use carnax_core::metadata::{
+    ListTables, PlanTable, TableJob, TablePage, TablePartition, TablePlan, TableSummary, TableSweep, TopicRef,
+};
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_core::topic::{TableMode, TopicName};
+
+use super::page_limit;
+use crate::State;
+use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::log::topic::{PartitionRef, Topic};
+use crate::maintenance::table::{Table, lease_duration};
+
+/// The tables that had due work at a scan, in the order in which workers get them.
+#[derive(Debug, Clone)]
+pub struct DueTables {
+    /// Each with the time since which it waits for a worker.
+    waiting: Arc<[(Timestamp, TableId)]>,
+    archived: LogIndex,
+}
+
+/// What operators watch about a table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TableHealth {
+    /// The table and its backlog.
+    pub summary: TableSummary,
+    /// For how long an export has been due by `table.interval.ms`.
+    pub overdue: Duration,
+    /// Consecutive failed jobs.
+    pub failures: u32,
+}
+
+/// Plans an export. `now` must have been read before the state, which then has all that was acknowledged by that time.
+///
+/// # Errors
+/// `topic_not_found`, `topic_recreated`, `table_not_found`.
+pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<TablePlan, Problem> {
+    let (topic_id, topic) = state.topics.resolve(&request.topic)?;
+    let (id, table) = state.tables.resolve(topic)?;
+    let partitions =
+        topic.partition_refs(topic_id).map(|PartitionRef { on, partition, .. }| TablePartition {
+            log_start: partition.log_start,
+            exported: table.current.offset(on.partition),
+            stable: partition.stable_offset(),
+            clean_until: state.compactions.get(on).clean_until,
+        });
+    Ok(TablePlan {
+        table: summary(id, table, topic, now),
+        topic: topic.describe(topic_id),
+        partitions: partitions.collect(),
+        incarnation: state.cluster()?.incarnation,
+        log_time: now,
+        grace_ms: millis(state.settings.typed.table_grace),
+        commit_deadline_ms: millis(state.settings.typed.commit_deadline),
+        schedule: table.schedule,
+    })
+}
+
+/// Lists tables in order of their topic names.
+///
+/// # Errors
+/// `invalid_value` for a limit out of range.
+pub fn list_tables(state: &State, request: &ListTables, now: Timestamp) -> Result<TablePage, Problem> {
+    let limit = page_limit(request.limit, limits::TABLES_PAGE_MAX)?;
+    let from = request.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+    let named = state.tables.by_topic.range::<_, TopicName>((from, Bound::Unbounded));
+    let mut named = named.filter(|(name, _)| name.as_str().starts_with(&request.prefix));
+    let page = named.by_ref().take(limit).filter_map(|(_, id)| {
+        let table = state.tables.by_id.get(id)?;
+        Some(summary(*id, table, state.topics.get(table.topic?)?, now))
+    });
+    let tables = page.collect();
+    let more = named.next().is_some();
+    let dropped = state.tables.by_id.iter().filter(|(_, table)| !more && table.topic.is_none());
+    Ok(TablePage { tables, more, dropped: dropped.map(|(id, _)| *id).collect() })
+}
+
+/// The health of all tables that are not paused or dropped.
+pub fn table_health(state: &State, now: Timestamp) -> Vec<TableHealth> {
+    let health = state.tables.by_id.iter().filter_map(|(id, table)| {
+        let topic = exported_topic(state, table)?;
+        let summary = summary(*id, table, topic, now);
+        let due = interval_end(table, topic).max(table.schedule.not_before).filter(|_| summary.backlog > 0);
+        Some(TableHealth { summary, overdue: now.since(due.unwrap_or(now)), failures: table.failures })
+    });
+    health.collect()
+}
+
+/// Whether the cluster has tables, including paused and dropped ones.
+pub fn has_tables(state: &State) -> bool {
+    !state.tables.by_id.is_empty()
+}
+
+impl DueTables {
+    /// Scans all tables. A sweep is due only if its mark is in the archive, that is, at `archived` or before.
+    pub fn find(state: &State, now: Timestamp, archived: LogIndex) -> Self {
+        let due = state.tables.by_id.iter().filter_map(|(id, table)| {
+            let sweep = due_sweep(state, table, now, archived).map(|(since, _)| since);
+            let since = export_due_since(state, table, now).into_iter().chain(sweep).min()?;
+            // A table that fails, or never catches up, goes to the end after each job.
+            Some((since.max(table.free_at), *id))
+        });
+        let mut waiting: Vec<_> = due.collect();
+        waiting.sort_unstable();
+        Self { waiting: waiting.into(), archived }
+    }
+
+    /// The job for a worker. Tables that have had a worker since the scan come last.
+    pub fn next_job(&self, state: &State, worker: &str, now: Timestamp) -> Option<TableJob> {
+        let free = self.waiting.iter().filter_map(|(since, id)| {
+            let table = state.tables.by_id.get(id).filter(|table| table.is_free_for(worker, now))?;
+            Some((table.free_at.max(*since), *id, table))
+        });
+        let mut free: Vec<_> = free.collect();
+        // A worker that has missed the reply gets the same table again.
+        free.sort_by_key(|(since, _, table)| (table.free_at <= now, *since));
+        free.into_iter().find_map(|(_, id, table)| self.job(state, id, table, now))
+    }
+
+    /// Since when a table has been waiting for a worker.
+    pub(super) fn since(&self, now: Timestamp) -> Option<Timestamp> {
+        self.waiting.first().map(|(since, _)| *since).filter(|since| *since <= now)
+    }
+
+    fn job(&self, state: &State, id: TableId, table: &Table, now: Timestamp) -> Option<TableJob> {
+        let topic = export_due_since(state, table, now).and(exported_topic(state, table));
+        let job = TableJob {
+            table: id,
+            incarnation: state.cluster.as_ref()?.incarnation,
+            expires_in_ms: millis(lease_duration(&state.settings.typed)),
+            export: topic.map(|topic| TopicRef { name: topic.name.clone(), id: table.topic }),
+            sweep: due_sweep(state, table, now, self.archived).map(|(_, sweep)| sweep),
+        };
+        (job.export.is_some() || job.sweep.is_some()).then_some(job)
+    }
+}
+
+/// Since when a table needs a new version.
+fn export_due_since(state: &State, table: &Table, now: Timestamp) -> Option<Timestamp> {
+    let topic = exported_topic(state, table)?;
+    let at_once = table.last_active.unwrap_or(now).min(now);
+    if table.current.version.is_none() || table.former.is_some() || table.schedule.needs_merge {
+        return Some(at_once);
+    }
+    let expiry = table.schedule.expires_from.zip(topic.typed.table.retention);
+    let expiry = expiry.map(|(from, retention)| from.saturating_add(retention)).filter(|at| *at < now);
+    if expiry.is_some() || table.schedule.not_before > Some(now) || table.backlog(topic) == 0 {
+        return expiry;
+    }
+    let by_interval = interval_end(table, topic).filter(|end| *end <= now);
+    by_interval.or_else(|| (backlog_bytes(table, topic) >= limits::TABLE_BACKLOG_BYTES).then_some(at_once))
+}
+
+/// The sweep that may run, and since when.
+fn due_sweep(
+    state: &State,
+    table: &Table,
+    now: Timestamp,
+    archived: LogIndex,
+) -> Option<(Timestamp, TableSweep)> {
+    let mark = table.mark.as_ref()?;
+    let since = mark.time.saturating_add(state.settings.typed.table_grace);
+    let is_archived = mark.index <= archived || deliberate_bugs::makes(DeliberateBug::SweepBeforeArchive);
+    let before =
+        if deliberate_bugs::makes(DeliberateBug::SweepYoungFiles) { mark.time } else { table.closed_before };
+    (since <= now && is_archived)
+        .then(|| (since, TableSweep { mark: mark.index, before, keep: mark.versions.clone() }))
+}
+
+/// The topic of a table that is neither paused nor dropped.
+fn exported_topic<'a>(state: &'a State, table: &Table) -> Option<&'a Topic> {
+    state.topics.get(table.topic?).filter(|topic| topic.typed.table.mode != TableMode::Off)
+}
+
+fn interval_end(table: &Table, topic: &Topic) -> Option<Timestamp> {
+    Some(table.behind_since?.saturating_add(topic.typed.table.interval))
+}
+
+/// The size of the slices with records that can be exported.
+fn backlog_bytes(table: &Table, topic: &Topic) -> u64 {
+    let bytes = topic.partitions.iter().zip(table.current.each()).map(|(partition, exported)| {
+        let slices = &partition.slices;
+        slices.bytes_from(exported).saturating_sub(slices.bytes_from(partition.stable_offset()))
+    });
+    bytes.fold(0, u64::saturating_add)
+}
+
+fn summary(id: TableId, table: &Table, topic: &Topic, now: Timestamp) -> TableSummary {
+    let backlog = table.backlog(topic);
+    TableSummary {
+        id,
+        topic: topic.name.clone(),
+        mode: topic.typed.table.mode,
+        version: table.current.version,
+        published: table.published(),
+        backlog,
+        backlog_ms: table.behind_since.filter(|_| backlog > 0).map_or(0, |since| millis(now.since(since))),
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,65 @@
+//! Examples of every command of tables, and of their frame.
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::id::LogIndex;
+use carnax_core::metadata::{CommitTable, DropTable, MarkTable, ReportTable, TableProgress, TableSchedule};
+use carnax_metadata_state::{Command, Entry, FeatureLevel};
+
+use super::{Fixture, ON};
+use crate::support::{Cluster, INCARNATION, START, code, create, delete, topic_id, topic_ref};
+use crate::writer::{alter_settings, at};
+
+fn rebuild(fixture: &Fixture) -> CommitTable {
+    let schedule = TableSchedule {
+        needs_merge: true,
+        expires_from: Some(at(5)),
+        not_before: Some(at(START)),
+        needs_compaction: true,
+    };
+    CommitTable { restart: true, schedule, ..fixture.request(&[0, 0]) }
+}
+
+/// A cluster with a leased table in a rebuild, and a dropped one.
+pub(crate) fn cluster() -> Cluster {
+    let mut fixture = Fixture::new(&[ON]);
+    fixture.append(0, 10);
+    fixture.export(&[10, 0]);
+    fixture.commit(rebuild(&fixture)).unwrap();
+    fixture.take("a").unwrap();
+    fixture.cluster.apply_all(vec![create("u", topic_id(2), 1, &[ON]), delete("u")]);
+    fixture.cluster
+}
+
+pub(crate) fn entry() -> Entry {
+    let commit = rebuild(&Fixture::new(&[ON]));
+    let table = commit.table;
+    let report = |progress| Command::ReportTable(ReportTable { table, worker: "a".to_owned(), progress });
+    let mut commands = vec![
+        Command::CommitTable(commit),
+        Command::DropTable(DropTable { topic: topic_ref("t") }),
+        Command::LeaseTable { table, worker: "a".to_owned(), exports: true },
+        report(TableProgress::Working),
+        report(TableProgress::Released),
+        report(TableProgress::Failed),
+        Command::MarkTable(MarkTable { incarnation: INCARNATION, table, swept: LogIndex(7) }),
+        alter_settings(&[("table.grace.ms", Some("1000"))]),
+    ];
+    let config = [
+        ON,
+        ("table.interval.ms", "1000"),
+        ("table.reads", "committed"),
+        ("table.retention.ms", "1"),
+        ("value.schema.validation", "full"),
+    ];
+    commands.extend(config.map(|entry| create("t", topic_id(1), 1, &[entry])));
+    Entry { level: FeatureLevel(12), log_time: at(START), commands }
+}
+
+#[test]
+fn every_command_and_setting_of_tables_needs_level_12() {
+    let mut cluster = Cluster::of_level(FeatureLevel(11));
+    for command in entry().commands {
+        assert_eq!(command.level(), FeatureLevel(12), "{command:?}");
+        assert_eq!(code(cluster.apply(command)), ErrorCode::FeatureLevelTooLow);
+    }
+}
