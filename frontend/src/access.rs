@@ -8,6 +8,7 @@
 //! The table in [`http::routes`](crate::http) contains the permission for each route. Handlers check the permissions
 //! for resources in the body with the [`Caller`].
 
+pub(crate) mod admission;
 mod credentials;
 mod scram;
 mod token_cache;
@@ -16,6 +17,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use carnax_core::access::{self, Grant, Operation, Resource, Token, TokenId};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::metadata::{KnownToken, TouchToken};
@@ -83,6 +86,23 @@ impl Access {
     /// verified.
     pub(crate) async fn authenticate(&self, headers: &HeaderMap) -> Result<Caller, Problem> {
         self.authenticate_token(bearer_token(headers)?, self.requirement).await
+    }
+
+    /// Authenticates a client that cannot omit its token, such as DuckDB: a text that is no access token counts as none.
+    ///
+    /// # Errors
+    /// As [`authenticate`](Self::authenticate).
+    pub(crate) async fn authenticate_leniently(&self, headers: &HeaderMap) -> Result<Caller, Problem> {
+        self.authenticate_token(bearer_token(headers).unwrap_or(None), self.requirement).await
+    }
+
+    /// Authenticates a request whose token may also be the password of Basic authentication, with any user name.
+    ///
+    /// # Errors
+    /// As [`authenticate`](Self::authenticate).
+    pub(crate) async fn authenticate_with_basic(&self, headers: &HeaderMap) -> Result<Caller, Problem> {
+        let token = bearer_token(headers).or_else(|_| basic_token(headers).map(Some))?;
+        self.authenticate_token(token, self.requirement).await
     }
 
     /// Authenticates a request for metrics or the status of the cluster. They are needed most while no metadata leader is
@@ -291,6 +311,21 @@ fn bearer_token(headers: &HeaderMap) -> Result<Option<Token>, Problem> {
     };
     let invalid = || unauthenticated("invalid Authorization header: expected `Bearer carnax_<id>_<secret>`");
     parse(value).map(Some).ok_or_else(invalid)
+}
+
+fn basic_token(headers: &HeaderMap) -> Result<Token, Problem> {
+    let parse = || {
+        let mut values = headers.get_all(AUTHORIZATION).iter();
+        let value = values.next().filter(|_| values.next().is_none())?;
+        let (scheme, encoded) = value.to_str().ok()?.trim().split_once(' ')?;
+        let pair = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        str::from_utf8(&pair).ok()?.split_once(':')?.1.parse().ok()
+    };
+    parse().ok_or_else(|| {
+        unauthenticated(
+            "invalid Authorization header: expected `carnax_<id>_<secret>` as bearer token or as password",
+        )
+    })
 }
 
 fn unauthenticated(detail: &str) -> Problem {

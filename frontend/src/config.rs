@@ -136,6 +136,9 @@ pub struct Settings {
     /// requests, such as Lambda.
     #[arg(skip)]
     pub watch_commits_on_demand: bool,
+    /// Whether the role `maintain` polls for the jobs of tables. Simulations without tables turn it off.
+    #[arg(skip = true)]
+    pub table_worker: bool,
     /// Queues to poll and append to topics.
     #[arg(skip)]
     pub ingest: Option<IngestRules>,

@@ -81,6 +81,7 @@ const ASSETS: &[Asset] = assets! {
         "shortcuts.js" SCRIPT;
         "notices.js" SCRIPT;
         "values/bytes.js" SCRIPT;
+        "values/decoded.js" SCRIPT;
         "values/export.js" SCRIPT;
         "values/filter.js" SCRIPT;
         "values/json.js" SCRIPT;
@@ -88,6 +89,8 @@ const ASSETS: &[Asset] = assets! {
         "views/chart.js" SCRIPT;
         "views/queues.js" SCRIPT;
         "views/refresh.js" SCRIPT;
+        "views/schemas.js" SCRIPT;
+        "views/tables.js" SCRIPT;
         "views/transactions.js" SCRIPT;
     }
 };

@@ -5,12 +5,16 @@
 //! task. There are at most as many blocking tasks as cores, which also limits the memory that such work needs while it
 //! runs. Results that are kept for longer need a reservation.
 
+mod computation;
+
 use std::num::NonZero;
 use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
 use std::thread::available_parallelism;
 
 use carnax_core::record::{Batch, BatchError, RecordStream};
 use tokio::runtime::{Handle, RuntimeFlavor};
+
+pub(crate) use computation::compute;
 
 /// Bytes that are processed on the current thread, which takes a few milliseconds.
 pub(crate) const INLINE_BYTES_MAX: usize = 1024 * 1024;
@@ -55,6 +59,11 @@ pub(crate) fn with_records<T>(mut work: impl FnMut(&mut Budget) -> T) -> T {
         return result;
     }
     drop(result);
+    with_all_records(work)
+}
+
+/// Processes records in a blocking task without a limit.
+pub(crate) fn with_all_records<T>(work: impl FnOnce(&mut Budget) -> T) -> T {
     run_blocking(|| work(&mut Budget { left: None, exceeded: false }))
 }
 

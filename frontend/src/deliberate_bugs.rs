@@ -31,6 +31,8 @@ pub enum DeliberateBug {
     FeedStaysOnIsolatedNode,
     /// A frontend stays in the broker list although it cannot reach the object store or the metadata nodes.
     StayBrokerWhenCutOff,
+    /// The load of a table is answered from an export that was planned before the load arrived.
+    ShareOlderExport,
 }
 
 impl DeliberateBugs {

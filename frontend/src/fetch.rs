@@ -19,12 +19,14 @@ pub(crate) mod follow;
 pub(crate) mod idle;
 pub(crate) mod keyed;
 pub(crate) mod memory;
+pub(crate) mod newest;
 pub(crate) mod pages;
 pub(crate) mod partitions;
 mod plan;
 mod planned;
 mod read;
 pub(crate) mod read_ahead;
+pub(crate) mod record_writer;
 pub(crate) mod resolve;
 pub(crate) mod respond;
 mod shares;
@@ -51,6 +53,7 @@ use crate::config::FetchSettings;
 use crate::deliberate_bugs::DeliberateBugs;
 use crate::metadata_client::MetadataClient;
 use crate::metadata_client::feed::CommitFeed;
+use crate::metadata_client::schemas::Schemas;
 use crate::metadata_client::topics::{Topic, Topics};
 use crate::metrics::Metrics;
 use crate::quota::QuotaLimiter;
@@ -76,6 +79,7 @@ pub(crate) struct Fetch {
     pub(crate) bugs: DeliberateBugs,
     pub(crate) client: Arc<MetadataClient>,
     pub(crate) topics: Arc<Topics>,
+    pub(crate) schemas: Schemas,
     pub(crate) feed: Arc<CommitFeed>,
     pub(crate) cache: Arc<ReadCache>,
     pub(crate) read_ahead: ReadAhead,
@@ -193,6 +197,25 @@ impl Fetch {
             self.fetch_all(vec![request], size, wait, None, std::future::pending()).await?;
         let (fetched, topic) = results.pop().expect("one result for each request")?;
         Ok((Fetched { memory, ..fetched }, topic))
+    }
+
+    /// Fetches partitions of one topic for the frontend itself: quotas do not apply, and no usage is counted.
+    ///
+    /// # Errors
+    /// The first error of a partition.
+    pub(crate) async fn fetch_without_quotas(
+        &self,
+        topic: &Arc<Topic>,
+        requests: Vec<FetchRequest>,
+        size: ResponseSize,
+    ) -> Result<(Vec<Fetched>, Option<MemoryPermit>), Problem> {
+        let found = vec![Ok(()); requests.len()];
+        let mut targets: Vec<_> =
+            requests.into_iter().map(|request| Target::new(request, Arc::clone(topic))).collect();
+        self.plan_or_wait(&mut targets, 1, Duration::ZERO, None, std::future::pending()).await?;
+        let (results, memory) = self.read_targets(targets, found, size).await?;
+        let fetched = results.into_iter().map(|result| result.map(|(fetched, _)| fetched));
+        Ok((fetched.collect::<Result<_, _>>()?, memory))
     }
 
     /// Resolves, plans and reads partitions. The first ones have precedence if not all records fit.

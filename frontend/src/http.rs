@@ -6,9 +6,11 @@
 mod append_timing;
 pub(crate) mod body;
 mod body_buffer;
+mod confluent;
 mod content_coding;
 mod cors;
 mod handlers;
+mod iceberg;
 mod openapi;
 mod parameters;
 pub(crate) mod problem;

@@ -4,6 +4,7 @@
 //! append       accept → accumulate → seal → upload → commit → acknowledge   (module append, one file per step)
 //! fetch        resolve → plan → read → respond                              (module fetch, one file per step)
 //! queue        lease → read → deliver                                       (module queue)
+//! export       plan → read → convert → upload → commit                      (module table, one file per step)
 //! maintenance  lease a job → run it → report the result                     (module maintenance)
 //! verify       compare the manifests with the objects in the bucket         (module verify)
 //! ```
@@ -19,7 +20,6 @@
 //! The feature `deliberate-bugs` (off by default, for the simulation only) enables the bugs in [`deliberate_bugs`].
 
 mod access;
-mod admission;
 mod append;
 pub mod config;
 mod console;
@@ -39,6 +39,7 @@ mod quota;
 mod read_cache;
 mod run;
 mod services;
+mod table;
 mod usage;
 pub mod verify;
 

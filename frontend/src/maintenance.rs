@@ -12,7 +12,6 @@
 mod append_load;
 mod batch_limit;
 mod compact;
-mod computation;
 mod dead;
 mod dead_letters;
 mod lease_renewal;
@@ -20,6 +19,7 @@ mod merge;
 mod orphans;
 mod page_out;
 mod sources;
+mod tables;
 mod throttle;
 mod upload;
 mod worker;
@@ -44,6 +44,7 @@ use crate::deliberate_bugs::DeliberateBugs;
 use crate::metadata_client::{CommandError, MetadataClient};
 use crate::metrics::Metrics;
 use crate::read_cache::ReadCache;
+use crate::table::Tables;
 
 pub(crate) use append_load::AppendLoad;
 pub(crate) use dead_letters::DeadLetterWorker;
@@ -73,6 +74,7 @@ pub struct Maintenance {
     /// Notified when a worker of this process starts a merge plan.
     pub(crate) merging: Arc<Notify>,
     pub(crate) dead_letters: DeadLetterWorker,
+    pub(crate) tables: Arc<Tables>,
     pub(crate) bugs: DeliberateBugs,
     /// Identifies the worker in the metadata cluster; unique.
     pub(crate) name: String,
@@ -91,7 +93,7 @@ pub struct JobTotals {
     pub paged: u64,
     /// Objects examined.
     pub seen: u64,
-    /// Orphans and dead objects deleted.
+    /// Orphans, dead objects and table files deleted.
     pub deleted: u64,
     /// The size of the deleted objects.
     pub deleted_bytes: u64,
@@ -167,6 +169,9 @@ pub enum MaintenanceError {
     /// The object store does not match the plan.
     #[error("invalid maintenance plan: {0}")]
     Plan(String),
+    /// A table could not be exported, or its files could not be read.
+    #[error("table job failed: {0}")]
+    Table(Problem),
 }
 
 impl From<Problem> for MaintenanceError {
@@ -194,25 +199,32 @@ impl Maintenance {
     ) -> Result<JobTotals, MaintenanceError> {
         let deadline = Instant::now() + JOB_TIME_MAX;
         let copied = self.dead_letters.copy_due(&|| stop() || Instant::now() >= deadline).await;
-        let totals = self.run_jobs(stop, &CancellationToken::new()).await?;
-        Ok(JobTotals { next_poll_after: totals.next_poll_after.min(copied?), ..totals })
+        let never = CancellationToken::new();
+        let mut totals = JobTotals::default();
+        // Tables get a short turn first and the remaining time last, so that neither they nor the log are starved.
+        let deadline = Instant::now() + JOB_TIME_MAX;
+        let first = self.run_table_jobs(&|| stop() || Instant::now() >= deadline, &never, &mut totals).await;
+        let mut totals = self.run_jobs(stop, &never, totals).await?;
+        let last = self.run_table_jobs(stop, &never, &mut totals).await;
+        Ok(JobTotals { next_poll_after: totals.next_poll_after.min(copied?).min(first.and(last)?), ..totals })
     }
 
-    /// Runs jobs as [`run_due_jobs`](Self::run_due_jobs) does, but `stop` also cancels the current step, which may wait for
-    /// the object store for minutes. Its job is released.
+    /// Runs the due jobs of the log. `stop` also cancels the current step, which may wait for the object store for
+    /// minutes. Its job is released.
     pub(crate) async fn run_due_jobs_until(
         &self,
         stop: &CancellationToken,
     ) -> Result<JobTotals, MaintenanceError> {
-        self.run_jobs(&|| stop.is_cancelled(), stop).await
+        self.run_jobs(&|| stop.is_cancelled(), stop, JobTotals::default()).await
     }
 
     async fn run_jobs(
         &self,
         stop: StopCheck<'_>,
         cancel: &CancellationToken,
+        totals: JobTotals,
     ) -> Result<JobTotals, MaintenanceError> {
-        let result = self.run_until(stop, cancel).await;
+        let result = self.run_until(stop, cancel, totals).await;
         if result.is_err() {
             self.metrics.maintenance.failures.inc();
         }
@@ -223,8 +235,8 @@ impl Maintenance {
         &self,
         stop: StopCheck<'_>,
         cancel: &CancellationToken,
+        mut totals: JobTotals,
     ) -> Result<JobTotals, MaintenanceError> {
-        let mut totals = JobTotals::default();
         // An interrupted job is released only after the next `TakeJob`, which may return the same job again.
         let mut held: Option<JobLease> = None;
         while !stop() {

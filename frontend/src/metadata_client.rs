@@ -9,6 +9,7 @@
 pub(crate) mod feed;
 mod isolation;
 mod level;
+pub(crate) mod schemas;
 pub(crate) mod topics;
 
 use std::collections::BTreeMap;
@@ -110,7 +111,7 @@ impl MetadataClient {
             let (index, node) = self.current();
             let error = match node.call(query.clone(), self.try_timeout(end)).await {
                 Ok(answer) => return Ok(answer),
-                Err(CallError::Refused(problem)) if !is_node_error(problem.code) => return Err(problem),
+                Err(CallError::Refused(problem)) if is_final(&problem) => return Err(problem),
                 Err(error) => error,
             };
             tracing::debug!(%error, call = C::NAME, "metadata query failed, retrying");
@@ -137,7 +138,7 @@ impl MetadataClient {
                 Err(CallError::Refused(problem)) if problem.code.side_effects() == SideEffects::Possible => {
                     return Err(CommandError::Unknown(problem));
                 }
-                Err(CallError::Refused(problem)) if !is_node_error(problem.code) => {
+                Err(CallError::Refused(problem)) if is_final(&problem) => {
                     return Err(CommandError::NotDone(problem));
                 }
                 Err(error @ CallError::NoAnswer { .. }) => {
@@ -183,7 +184,7 @@ impl MetadataClient {
         loop {
             let error = match self.try_command(command.clone(), self.try_timeout(end)).await {
                 Ok(reply) => return Ok(reply),
-                Err(CallError::Refused(problem)) if !is_node_error(problem.code) => {
+                Err(CallError::Refused(problem)) if is_final(&problem) => {
                     return Err(match unknown {
                         Some(_) => CommandError::RefusedRetry(problem),
                         None => CommandError::NotDone(problem),
@@ -237,7 +238,7 @@ impl MetadataClient {
             Err(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {
                 self.update_leader(problem.facts.leader_address.as_deref(), node.address(), index);
             }
-            Err(CallError::Refused(problem)) if !is_node_error(problem.code) => {}
+            Err(CallError::Refused(problem)) if is_final(problem) => {}
             Err(_) => self.update_leader(None, node.address(), index),
             Ok(_) => {}
         }
@@ -385,6 +386,16 @@ impl Retries {
         tokio::time::sleep(delay).await;
         true
     }
+}
+
+/// Whether every node would refuse the call.
+fn is_final(problem: &Problem) -> bool {
+    !is_node_error(problem.code) || waits_for_table(problem)
+}
+
+/// Whether a trim was refused because its records are not exported yet. An overloaded node uses the same code.
+pub(crate) fn waits_for_table(problem: &Problem) -> bool {
+    problem.code == ErrorCode::TooManyRequests && problem.facts.next_offset.is_some()
 }
 
 /// Whether an error is caused by the state of the node, so that another node may succeed.

@@ -77,6 +77,7 @@ carnax_platform::metrics! {
         maintenance: MaintenanceMetrics();
         polling: PollingMetrics();
         queues: QueueMetrics();
+        tables: TableMetrics();
         tls: TlsMetrics(TLS);
     }
 
@@ -131,6 +132,25 @@ carnax_platform::metrics! {
         dead_letters: IntCounter("carnax_frontend_dead_letters_total");
         /// Dead letters without the content of their message, which was too large or damaged
         dead_letters_omitted: IntCounter("carnax_frontend_dead_letters_omitted_total");
+    }
+
+    struct TableMetrics {
+        /// Committed exports of tables
+        exports: IntCounter("carnax_frontend_table_exports_total");
+        /// Rows that exports have written; rebuilds and compacted topics write a row again
+        rows: IntCounter("carnax_frontend_table_rows_total");
+        /// Exported rows whose value did not fit the columns, so that they have an _error
+        error_rows: IntCounter("carnax_frontend_table_error_rows_total");
+        /// Committed merges of small table files
+        merges: IntCounter("carnax_frontend_table_merges_total");
+        /// Table commits that were refused because another one came first
+        conflicts: IntCounter("carnax_frontend_table_conflicts_total");
+        /// Bytes of uploaded table files
+        written_bytes: IntCounter("carnax_frontend_table_written_bytes_total");
+        /// Table files deleted by sweeps
+        deleted_files: IntCounter("carnax_frontend_table_deleted_files_total");
+        /// Time until the catalog has the version for a reader, including its export
+        load_seconds: Histogram("carnax_frontend_table_load_seconds", SECONDS.to_vec());
     }
 
     struct MaintenanceMetrics {

@@ -24,7 +24,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::access::Access;
-use crate::admission::RequestLimiter;
+use crate::access::admission::RequestLimiter;
 use crate::append::{Accept, AppendContext, UploadLoad, run_pipeline, submissions};
 use crate::config::{AppendSettings, Settings, TokenRequirement};
 use crate::fetch::Fetch;
@@ -40,12 +40,14 @@ use crate::ingest::{Ingest, IngestRules, Pollers, queue_url};
 use crate::maintenance::{AppendLoad, DeadLetterWorker, Maintenance, run_workers};
 use crate::metadata_client::MetadataClient;
 use crate::metadata_client::feed::CommitFeed;
+use crate::metadata_client::schemas::Schemas;
 use crate::metadata_client::topics::Topics;
 use crate::metrics::Metrics;
 use crate::queue::QueueEngine;
 use crate::quota::QuotaLimiter;
 use crate::read_cache::ReadCache;
 use crate::services::Services;
+use crate::table::Tables;
 use crate::usage::Usage;
 
 pub use error::RunError;
@@ -265,7 +267,9 @@ impl Frontend {
         let feed = Arc::new(CommitFeed::new(settings.deliberate_bugs));
         let fetch = Arc::new(fetch(settings, &context, Arc::clone(&topics), Arc::clone(&feed), cache));
         let (submissions, receiver) = submissions();
-        let accept = Accept { context: Arc::clone(&context), topics: Arc::clone(&topics), submissions };
+        let schemas = fetch.schemas.clone();
+        let accept =
+            Accept { context: Arc::clone(&context), topics: Arc::clone(&topics), schemas, submissions };
         let pipeline = AbortOnDropHandle::new(tokio::spawn(run_pipeline(context, receiver)));
         let commits = Arc::clone(&feed);
         let on_demand = settings.watch_commits_on_demand;
@@ -273,6 +277,7 @@ impl Frontend {
         let services = Arc::new(Services {
             settings: settings.clone(),
             access: access(token_requirement, &accept.context),
+            tables: tables(settings, &accept.context, Arc::clone(&fetch)),
             accept,
             queues: QueueEngine::new(Arc::clone(&fetch), Arc::clone(&entropy)),
             fetch,
@@ -332,6 +337,7 @@ impl Frontend {
             throttle: Arc::default(),
             merging: Arc::default(),
             dead_letters: DeadLetterWorker(Arc::clone(&self.services)),
+            tables: Arc::clone(&self.services.tables),
             appends: AppendLoad {
                 clock: Arc::clone(&self.services.clock),
                 appends: self.appends.clone(),
@@ -457,6 +463,7 @@ fn fetch(
         bugs: settings.deliberate_bugs,
         client: Arc::clone(&context.client),
         topics,
+        schemas: Schemas::new(Arc::clone(&context.client), Arc::clone(&context.clock)),
         feed,
         read_ahead: ReadAhead::new(
             Arc::clone(&cache),
@@ -477,6 +484,12 @@ fn fetch(
         shared: Default::default(),
         old_plans: Default::default(),
     }
+}
+
+fn tables(settings: &Settings, context: &AppendContext, fetch: Arc<Fetch>) -> Arc<Tables> {
+    let AppendContext { object_store, clock, entropy, .. } = context;
+    let store = Arc::clone(object_store);
+    Arc::new(Tables::new(&settings.object_store, store, fetch, Arc::clone(clock), Arc::clone(entropy)))
 }
 
 fn memory(bytes: u64) -> Arc<Semaphore> {

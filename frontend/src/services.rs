@@ -7,8 +7,8 @@ use carnax_platform::entropy::Entropy;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::admission::RequestLimiter;
 use crate::access::Access;
+use crate::access::admission::RequestLimiter;
 use crate::append::Accept;
 use crate::config::Settings;
 use crate::fetch::Fetch;
@@ -17,6 +17,7 @@ use crate::metadata_client::MetadataClient;
 use crate::metadata_client::topics::Topics;
 use crate::metrics::Metrics;
 use crate::queue::QueueEngine;
+use crate::table::Tables;
 use crate::usage::Usage;
 
 /// The time at which a long poll ends and returns the records available by then.
@@ -32,6 +33,7 @@ pub(crate) struct Services {
     pub(crate) accept: Accept,
     pub(crate) fetch: Arc<Fetch>,
     pub(crate) queues: QueueEngine,
+    pub(crate) tables: Arc<Tables>,
     pub(crate) client: Arc<MetadataClient>,
     pub(crate) health: Health,
     pub(crate) topics: Arc<Topics>,

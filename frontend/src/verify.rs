@@ -17,16 +17,17 @@ mod listing;
 mod objects;
 mod pages;
 mod report;
+mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::id::{PageId, SegmentId, SegmentNumber, TopicId, TopicPartition};
+use carnax_core::id::{PageId, SegmentId, SegmentNumber, TableId, TopicId, TopicPartition};
 use carnax_core::limits::{FIND_ORPHANS_MAX, MANIFEST_ROWS_MAX};
 use carnax_core::metadata::{FindOrphans, ListDead, ListManifests, ListTopics, ManifestList};
-use carnax_core::object_key::{PageKey, SegmentKey};
+use carnax_core::object_key::{PageKey, SegmentKey, parse_table_file};
 use carnax_core::problem;
 use carnax_object_store::{ListedObject, ObjectStore, ObjectStoreError};
 use carnax_platform::network::Network;
@@ -116,6 +117,8 @@ struct Verification<'a> {
     paged_with_wrong_size: BTreeSet<SegmentId>,
     /// Partitions with unreadable manifest pages.
     unreadable_pages: BTreeSet<TopicPartition>,
+    /// The tables whose files are in use, or will be swept.
+    tables: BTreeSet<TableId>,
 }
 
 /// An object in the bucket that is in no manifest, with the presumed reason.
@@ -157,12 +160,14 @@ pub async fn verify(
         reported: BTreeSet::new(),
         paged_with_wrong_size: BTreeSet::new(),
         unreadable_pages: BTreeSet::new(),
+        tables: BTreeSet::new(),
     };
     let end = first.end;
     // Manifests first, then pages: an object that is paged out in between is found in one of them.
     verification.load_manifests(first).await?;
     verification.load_pages().await?;
     verification.load_dead_objects().await?;
+    verification.check_tables().await?;
     verification.compare(end).await?;
     if settings.depth != Depth::Listing {
         verification.check_segments(end).await?;
@@ -283,6 +288,15 @@ impl Verification<'_> {
     ) -> Result<(), VerifyError> {
         let ListedObject { key, size } = &object;
         self.report.bucket.count(*size);
+        if let Some((table, file)) = parse_table_file(key) {
+            if self.tables.contains(&table) || file.time() >= self.report.log_time {
+                self.report.tables.count(*size);
+            } else {
+                // A restore has undone the creation of the table, so no sweep deletes its files.
+                self.report.add_unreferenced(Unreferenced::EarlierIncarnation, key, *size);
+            }
+            return Ok(());
+        }
         match self.known.classify(key, *size) {
             Verdict::Live | Verdict::Cluster => {}
             Verdict::Backup => self.report.backup.count(*size),

@@ -18,13 +18,13 @@ mod frontend {
     mod groups;
     mod guarantees;
     mod ingest;
-    mod invalid_group_requests;
     mod invalid_requests;
     mod jobs;
     mod kafka;
     mod limits;
     mod queues;
     mod quotas;
+    mod registry;
     mod stalled;
     mod usage;
     mod wakeups;

@@ -12,4 +12,6 @@ mod lambda {
     mod maintenance;
     mod monitor;
     mod queues;
+    mod tables;
+    mod registry;
 }

@@ -11,6 +11,7 @@ pub(crate) mod deduplication;
 pub(crate) mod partitions;
 pub(crate) mod route;
 mod timestamp;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,15 +20,17 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
 use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
-use carnax_core::topic::TopicName;
+use carnax_core::topic::{SchemaValidation, TopicName};
 use carnax_platform::requests::Cause;
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::acknowledge::Appended;
 use super::context::{AppendContext, draining};
+use super::memory::reserve;
 use super::submission::{Content, Submission, SubmissionGroup};
-use crate::cpu_bound::with_bytes;
+use crate::cpu_bound::{run_blocking, with_bytes};
+use crate::metadata_client::schemas::Schemas;
 use crate::metadata_client::topics::{Topic, Topics, TopicsByName, resolved_topic};
 use atomic::AtomicAppend;
 use deduplication::Deduplication;
@@ -46,6 +49,7 @@ const TOPIC_QUERIES_MAX: usize = 16;
 pub(crate) struct Accept {
     pub(crate) context: Arc<AppendContext>,
     pub(crate) topics: Arc<Topics>,
+    pub(crate) schemas: Schemas,
     pub(crate) submissions: mpsc::Sender<SubmissionGroup>,
 }
 
@@ -108,13 +112,14 @@ impl Accept {
         Err(Problem::new(ErrorCode::StaleRouting, "topic metadata changed repeatedly while routing records"))
     }
 
-    /// Looks up topic metadata. With `fresh`, the cache is not used.
+    /// Looks up topic metadata, with the rules for values where they are needed. With `fresh`, the cache is not used.
     async fn resolve(
         &self,
         request: &AppendRequest,
         names: &BTreeSet<TopicName>,
         fresh: bool,
     ) -> Result<TopicsByName, Problem> {
+        let needs_encoding = request.needs_encoding();
         let query = |name: TopicName| async move {
             let found = match fresh {
                 true => self.topics.refresh(&name).await,
@@ -128,7 +133,11 @@ impl Accept {
                 }
                 found => found?,
             };
-            Ok((name, topic))
+            if topic.is_missing() || (topic.validation == SchemaValidation::Off && !needs_encoding) {
+                return Ok((name, topic));
+            }
+            // An older schema may accept the same JSON, so no refusal would reveal that it is outdated.
+            Ok((name, Box::pin(self.with_rules(&topic, fresh || needs_encoding)).await?))
         };
         // Most requests have one topic. Concurrent queries would cost them several allocations.
         if let (Some(name), 1) = (names.first(), names.len()) {
@@ -136,6 +145,11 @@ impl Accept {
         }
         let queries = futures::stream::iter(names.iter().cloned().map(query));
         queries.buffered(TOPIC_QUERIES_MAX).try_collect().await
+    }
+
+    async fn with_rules(&self, topic: &Topic, fresh: bool) -> Result<Arc<Topic>, Problem> {
+        let rules = self.schemas.rules(&topic.name, topic.validation, fresh).await?;
+        Ok(Arc::new(Topic { value_rules: Some(rules), ..topic.clone() }))
     }
 
     fn route(&self, request: &AppendRequest, topics: &TopicsByName) -> Result<Content, Problem> {
@@ -146,7 +160,7 @@ impl Accept {
         if !deduplication.is_some() {
             request.check_ids(topics)?;
         }
-        with_bytes(request.encoded_bytes(), || match &request.records {
+        let route = || match &request.records {
             AppendRecords::Topic(records) => {
                 let topic = resolved_topic(topics, &records.topic)?;
                 records.route(topic, deduplication, now, request.memory.semaphore(), spread)
@@ -155,10 +169,21 @@ impl Accept {
                 let unit = records.route(topics, deduplication, now, spread)?;
                 Ok(Content::Unit(Box::new(unit)))
             }
-        })
+        };
+        // The work for a value depends on its schema, and not only on its size.
+        let has_rules = topics.values().any(|topic| topic.value_rules.is_some());
+        if has_rules { run_blocking(route) } else { with_bytes(request.encoded_bytes(), route) }
     }
 
     async fn submit_one(&self, content: Content, request: &AppendRequest) -> Result<Appended, Problem> {
+        // Encoded values can be larger than the memory that was reserved for their JSON.
+        let _growth = match &content {
+            Content::Unit(unit) if request.needs_encoding() => {
+                let bytes = usize::try_from(unit.bytes()).unwrap_or(usize::MAX);
+                Some(reserve(request.memory.semaphore(), bytes.saturating_sub(request.memory.num_permits()))?)
+            }
+            Content::Unit(_) | Content::Shared(_) => None,
+        };
         let (reply, result) = oneshot::channel();
         self.send(vec![request.submission(content, reply)])?;
         result.await.unwrap_or_else(|_| Err(no_result()))
@@ -187,6 +212,13 @@ impl AppendRequest {
             memory: Arc::clone(&self.memory),
             token: self.token.clone(),
             cause: Cause::current(),
+        }
+    }
+
+    fn needs_encoding(&self) -> bool {
+        match &self.records {
+            AppendRecords::Topic(records) => records.body.needs_encoding(),
+            AppendRecords::Atomic(records) => records.needs_encoding(),
         }
     }
 

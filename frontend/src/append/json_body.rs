@@ -6,7 +6,7 @@ mod envelope;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::{Encoding, JsonRecord, ParsedRecord};
+use carnax_core::json_record::{ExtendedEncoding, JsonRecord, ParsedRecord};
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -20,12 +20,31 @@ pub(crate) struct RequestRecord {
     pub(crate) timestamp: Option<Timestamp>,
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Bytes>,
+    pub(crate) kind: ValueKind,
     pub(crate) headers: PackedHeaders,
+}
+
+/// How the schemas of a topic apply to a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ValueKind {
+    /// It is stored as it is, and validated if the topic demands that.
+    Bytes,
+    /// It is JSON that the latest schema encodes.
+    ToEncode,
+    /// It is never validated: a refusal would keep the message in its queue forever.
+    DeadLetter,
 }
 
 impl From<ParsedRecord> for RequestRecord {
     fn from(ParsedRecord { partition, timestamp, key, value, headers }: ParsedRecord) -> Self {
-        Self { partition, timestamp, key, value, headers: PackedHeaders::new(&headers) }
+        Self {
+            partition,
+            timestamp,
+            key,
+            value,
+            kind: ValueKind::Bytes,
+            headers: PackedHeaders::new(&headers),
+        }
     }
 }
 
@@ -41,7 +60,7 @@ impl RequestRecord {
 ///
 /// # Errors
 /// `malformed` with the position, `too_large` above the limits of records and headers, `invalid_value` without records.
-pub(crate) fn parse_json(body: &[u8], encoding: Encoding) -> Result<Vec<RequestRecord>, Problem> {
+pub(crate) fn parse_json(body: &[u8], encoding: ExtendedEncoding) -> Result<Vec<RequestRecord>, Problem> {
     not_empty(envelope::parse(body, &["records"], |record| decode_plain(record, encoding))?.records)
 }
 
@@ -49,7 +68,7 @@ pub(crate) fn parse_json(body: &[u8], encoding: Encoding) -> Result<Vec<RequestR
 ///
 /// # Errors
 /// As [`parse_json`].
-pub(crate) fn parse_ndjson(body: &[u8], encoding: Encoding) -> Result<Vec<RequestRecord>, Problem> {
+pub(crate) fn parse_ndjson(body: &[u8], encoding: ExtendedEncoding) -> Result<Vec<RequestRecord>, Problem> {
     let mut records = Vec::new();
     for (index, line) in body.split(|byte| *byte == b'\n').enumerate() {
         if line.iter().all(u8::is_ascii_whitespace) {
@@ -88,7 +107,7 @@ fn located(unit: &str, number: usize, problem: Problem) -> Problem {
 }
 
 /// Decodes a record of a request whose path contains the topic.
-fn decode_plain(record: JsonRecord<'_>, encoding: Encoding) -> Result<RequestRecord, Problem> {
+fn decode_plain(record: JsonRecord<'_>, encoding: ExtendedEncoding) -> Result<RequestRecord, Problem> {
     if record.topic.is_some() || record.topic_id.is_some() {
         return Err(malformed(
             "topic and topic_id are only allowed in POST /v1/append; here, the topic is in the path",
@@ -97,11 +116,13 @@ fn decode_plain(record: JsonRecord<'_>, encoding: Encoding) -> Result<RequestRec
     decode(record, encoding)
 }
 
-fn decode(record: JsonRecord<'_>, encoding: Encoding) -> Result<RequestRecord, Problem> {
+fn decode(record: JsonRecord<'_>, encoding: ExtendedEncoding) -> Result<RequestRecord, Problem> {
     if record.has_too_many_headers() {
         let limit = limits::RECORD_HEADERS_MAX as u64;
         let problem = Problem::new(ErrorCode::TooLarge, format!("too many record headers: limit {limit}"));
         return Err(problem.with(|facts| facts.limit = Some(limit)));
     }
-    record.decode(encoding).map(RequestRecord::from).map_err(malformed)
+    let is_encoded = encoding == ExtendedEncoding::Schema && !record.has_raw_value();
+    let kind = if is_encoded { ValueKind::ToEncode } else { ValueKind::Bytes };
+    Ok(RequestRecord { kind, ..record.decode(encoding.base()).map_err(malformed)?.into() })
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::metadata::{DescribeTopic, FetchFrom, TopicRef};
 use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
@@ -86,7 +86,7 @@ pub(crate) struct TopicFollower {
     pub(crate) fetch: Arc<Fetch>,
     pub(crate) topic: TopicName,
     pub(crate) cursor: Cursor,
-    pub(crate) encoding: Encoding,
+    pub(crate) encoding: ExtendedEncoding,
     pub(crate) token: Option<TokenId>,
 }
 
@@ -172,9 +172,10 @@ impl TopicFollower {
             token: self.token.clone(),
         };
         let fetched = self.fetch.fetch(request).await?;
+        let writer = fetched.writer(self.encoding, &self.fetch.schemas).await?;
         let before = self.cursor.next[position];
         let cursor = &mut self.cursor;
-        let written = fetched.write_events(self.encoding, Some(partition), u32::MAX, |next| {
+        let written = fetched.write_events(&writer, Some(partition), u32::MAX, |next| {
             cursor.next[position] = next;
             cursor.to_string()
         });

@@ -6,15 +6,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::problem::{Problem, ProblemDocument};
 use carnax_core::topic::TopicName;
 
 use super::idle::IdlePartitions;
 use super::memory::MemoryPermit;
+use super::record_writer::RecordWriter;
 use super::respond::JsonSpace;
 use super::{Fetch, FetchRequest, Fetched, ResponseSize};
-use crate::cpu_bound::{Budget, with_records};
+use crate::cpu_bound::Budget;
+use crate::metadata_client::schemas::Schemas;
 
 /// Partitions with less text share a buffer of the response.
 const JOINED_BYTES: usize = 64 * 1024;
@@ -82,9 +84,30 @@ impl FetchedPartitions {
         (self.partitions.into_iter().map(|partition| partition.result).collect(), self.memory)
     }
 
+    /// The writer for up to `max_records` records in total.
+    ///
+    /// # Errors
+    /// As [`RecordWriter::new`].
+    pub(crate) async fn writer(
+        &self,
+        encoding: ExtendedEncoding,
+        schemas: &Schemas,
+        max_records: u32,
+    ) -> Result<RecordWriter, Problem> {
+        RecordWriter::new(encoding, schemas, |budget, used| {
+            let records_max = self.records_max(max_records);
+            for index in turns(self.partitions.len(), self.first) {
+                if let Ok(fetched) = &self.partitions[index].result {
+                    let _ = fetched.for_each_record(budget, records_max[index], |_, record| used.add(record));
+                }
+            }
+        })
+        .await
+    }
+
     /// Writes `{"partitions":[…]}` with up to `max_records` records in total, in several buffers.
-    pub(crate) fn write_json(&self, encoding: Encoding, max_records: u32, space: JsonSpace) -> Vec<Bytes> {
-        let texts = with_records(|budget| self.write_texts(budget, encoding, max_records, space));
+    pub(crate) fn write_json(&self, writer: &RecordWriter, max_records: u32, space: JsonSpace) -> Vec<Bytes> {
+        let texts = writer.with_records(|budget| self.write_texts(budget, writer, max_records, space));
         let mut body = Vec::new();
         let mut small = b"{\"partitions\":[".to_vec();
         for (index, text) in texts.into_iter().enumerate() {
@@ -106,7 +129,7 @@ impl FetchedPartitions {
     fn write_texts(
         &self,
         budget: &mut Budget,
-        encoding: Encoding,
+        writer: &RecordWriter,
         max_records: u32,
         space: JsonSpace,
     ) -> Vec<Vec<u8>> {
@@ -116,11 +139,11 @@ impl FetchedPartitions {
         for index in turns(self.partitions.len(), self.first) {
             let partition = &self.partitions[index];
             let records = if left.bytes == 0 { 0 } else { records_max[index] };
-            let mut written = partition.write_json(budget, encoding, records, left);
+            let mut written = partition.write_json(budget, writer, records, left);
             let is_too_large = written.as_ref().is_err_and(|problem| problem.code == ErrorCode::TooLarge);
             if is_too_large && left.bytes < space.bytes {
                 // There may be enough space when this partition has the first turn.
-                written = partition.write_json(budget, encoding, 0, left);
+                written = partition.write_json(budget, writer, 0, left);
             }
             left.first_may_exceed &= records == 0 || written.is_err();
             texts[index] = written.unwrap_or_else(|problem| partition.write_error(&problem));
@@ -150,13 +173,13 @@ impl FetchedPartition {
     fn write_json(
         &self,
         budget: &mut Budget,
-        encoding: Encoding,
+        writer: &RecordWriter,
         max_records: u32,
         space: JsonSpace,
     ) -> Result<Vec<u8>, Problem> {
         let fetched = self.result.as_ref().map_err(Problem::clone)?;
         let mut out = self.start();
-        fetched.write_fields(&mut out, budget, encoding, max_records, space)?;
+        fetched.write_fields(&mut out, budget, writer, max_records, space)?;
         Ok(out)
     }
 

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::{Encoding, StoredRecord};
+use carnax_core::json_record::{ExtendedEncoding, StoredRecord};
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -12,8 +12,10 @@ use carnax_core::record::{BATCH_HEADER_BYTES, BatchError, Record, set_base_offse
 use super::failure::damaged_batch;
 use super::keyed::{END_EVENT_ID, end_event, end_header};
 use super::memory::FetchMemory;
+use super::record_writer::RecordWriter;
 use super::{Fetched, FetchedBatch};
-use crate::cpu_bound::{Budget, with_records};
+use crate::cpu_bound::Budget;
+use crate::metadata_client::schemas::Schemas;
 use crate::read_cache::SHARED_BYTES_MIN;
 
 /// A JSON response has at most this size or one record, even if it ends within a batch: records can be many times larger
@@ -86,6 +88,21 @@ impl Fetched {
         next_offset >= self.high_watermark
     }
 
+    /// The writer for as many of the records as a response can have.
+    ///
+    /// # Errors
+    /// As [`RecordWriter::new`].
+    pub(crate) async fn writer(
+        &self,
+        encoding: ExtendedEncoding,
+        schemas: &Schemas,
+    ) -> Result<RecordWriter, Problem> {
+        RecordWriter::new(encoding, schemas, |budget, used| {
+            let _ = self.for_each_record(budget, limits::FETCH_RECORDS_MAX, |_, record| used.add(record));
+        })
+        .await
+    }
+
     /// Writes up to `max_records` records as JSON.
     ///
     /// # Errors
@@ -93,20 +110,20 @@ impl Fetched {
     pub(crate) fn write_json(
         &self,
         layout: Layout,
-        encoding: Encoding,
+        writer: &RecordWriter,
         max_records: u32,
         space: JsonSpace,
     ) -> Result<Written, Problem> {
-        with_records(|budget| {
+        writer.with_records(|budget| {
             let mut out = Vec::new();
             let next_offset = match layout {
                 Layout::Json => {
                     out.push(b'{');
-                    self.write_fields(&mut out, budget, encoding, max_records, space)?
+                    self.write_fields(&mut out, budget, writer, max_records, space)?
                 }
                 Layout::Lines => {
                     self.write_records(&mut out, budget, max_records, space, |out, stored| {
-                        stored.write(out, encoding);
+                        writer.write(out, stored);
                         out.push(b'\n');
                     })?
                 }
@@ -121,15 +138,15 @@ impl Fetched {
     /// `damaged_batch` if the first record is damaged.
     pub(crate) fn write_lines(
         &self,
-        encoding: Encoding,
+        writer: &RecordWriter,
         partition: PartitionIndex,
         end: Offset,
     ) -> Result<Written, Problem> {
-        with_records(|budget| {
+        writer.with_records(|budget| {
             let mut out = Vec::new();
             let next_offset = self.for_each_record(budget, u32::MAX, |offset, record| {
                 if offset < end {
-                    stored(Some(partition), offset, record).write(&mut out, encoding);
+                    writer.write(&mut out, &stored(Some(partition), offset, record));
                     out.push(b'\n');
                 }
                 offset < end && out.len() < EVENTS_BYTES_MAX
@@ -146,7 +163,7 @@ impl Fetched {
         &self,
         out: &mut Vec<u8>,
         budget: &mut Budget,
-        encoding: Encoding,
+        writer: &RecordWriter,
         max_records: u32,
         space: JsonSpace,
     ) -> Result<Offset, Problem> {
@@ -156,7 +173,7 @@ impl Fetched {
             if out.len() > start {
                 out.push(b',');
             }
-            stored.write(out, encoding);
+            writer.write(out, stored);
         })?;
         let partition = self.filter.as_ref().map(|filter| format!("\"partition\":{},", filter.partition));
         let tail = format!(
@@ -329,12 +346,12 @@ impl Fetched {
     /// As [`write_json`](Self::write_json).
     pub(crate) fn write_events(
         &self,
-        encoding: Encoding,
+        writer: &RecordWriter,
         partition: Option<PartitionIndex>,
         max_records: u32,
         mut id: impl FnMut(Offset) -> String,
     ) -> Result<Written, Problem> {
-        with_records(|budget| {
+        writer.with_records(|budget| {
             let mut out = Vec::new();
             let mut is_end = false;
             let mut known = self.start;
@@ -343,7 +360,7 @@ impl Fetched {
                 let end = self.filter.as_ref().and_then(|_| end_header(record));
                 let id = end.map_or_else(|| id(known), |_| END_EVENT_ID.to_owned());
                 out.extend_from_slice(format!("id: {id}\ndata: ").as_bytes());
-                stored(partition, offset, record).write(&mut out, encoding);
+                writer.write(&mut out, &stored(partition, offset, record));
                 out.extend_from_slice(b"\n\n");
                 if let Some(header) = end {
                     is_end = true;

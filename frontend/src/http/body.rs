@@ -106,12 +106,23 @@ impl Services {
         body: Body,
         headers: &HeaderMap,
     ) -> Result<(T, OwnedSemaphorePermit), Problem> {
+        self.document_of(body, headers, DOCUMENT_BYTES_MAX, &[content_type::JSON]).await
+    }
+
+    /// As [`document_with_memory`](Self::document_with_memory), with another limit and other names for JSON.
+    pub(crate) async fn document_of<T: serde::de::DeserializeOwned>(
+        &self,
+        body: Body,
+        headers: &HeaderMap,
+        bytes_max: u64,
+        media_types: &[&str],
+    ) -> Result<(T, OwnedSemaphorePermit), Problem> {
         let settings = &self.settings.http;
         let (bytes, mut memory) =
-            read_body(body, headers, DOCUMENT_BYTES_MAX, settings, &self.document_memory, 1, None).await?;
+            read_body(body, headers, bytes_max, settings, &self.document_memory, 1, None).await?;
         let media_type = parameters::media_type(headers, http::header::CONTENT_TYPE);
-        if !bytes.is_empty() && media_type != content_type::JSON {
-            return Err(unsupported_media_type(&media_type, &[content_type::JSON]));
+        if !bytes.is_empty() && !media_types.contains(&media_type.as_str()) {
+            return Err(unsupported_media_type(&media_type, media_types));
         }
         let document = if bytes.is_empty() { b"{}".as_slice() } else { &bytes };
         // serde would accept an array as the fields in order.

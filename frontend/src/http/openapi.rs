@@ -7,13 +7,13 @@ use std::sync::LazyLock;
 
 use axum::response::{IntoResponse, Response};
 use carnax_core::http::content_type;
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use http::header::CONTENT_TYPE;
 use utoipa::OpenApi;
 
 use super::handlers::{
-    append, atomic, cluster, fencing, fetch, fetch_partitions, groups, operations, producers, queues, tokens,
-    topic_records, topics, transactions, usage, wakeups,
+    append, atomic, cluster, fencing, fetch, fetch_partitions, groups, operations, producers, queues, tables,
+    tokens, topic_records, topics, transactions, usage, wakeups,
 };
 use modifiers::{AccessToken, OptionalFields, Parameters, Problems, RequiredBodies};
 
@@ -48,6 +48,10 @@ use modifiers::{AccessToken, OptionalFields, Parameters, Problems, RequiredBodie
         queues::delete,
         queues::receive::receive,
         queues::settle::settle,
+        tables::list,
+        tables::describe,
+        tables::rebuild,
+        tables::drop,
         topics::list,
         topics::create,
         topics::describe,
@@ -78,7 +82,7 @@ use modifiers::{AccessToken, OptionalFields, Parameters, Problems, RequiredBodie
         operations::readiness,
         operations::metrics,
     ),
-    components(schemas(carnax_core::problem::ProblemDocument, Encoding)),
+    components(schemas(carnax_core::problem::ProblemDocument, ExtendedEncoding)),
     security((), ("token" = [])),
     modifiers(&Problems, &AccessToken, &RequiredBodies, &Parameters, &OptionalFields)
 )]

@@ -13,7 +13,7 @@ use http::{HeaderValue, StatusCode, Uri};
 use tracing::Instrument;
 
 use super::content_coding::{self, ContentCoding};
-use super::request_memory;
+use super::{confluent, iceberg, request_memory};
 use crate::metadata_client::CommandError;
 use crate::services::Services;
 
@@ -63,12 +63,26 @@ pub(crate) async fn render<F: Future<Output = Response>>(
     let span = tracing::info_span!("request", id = %requests, %method, path, status = tracing::field::Empty);
     telemetry::continue_trace(&span, request.headers());
     let is_coding_supported = ContentCoding::of(request.headers()).is_ok();
+    let format = error_format(request.uri());
     let respond = async {
         let response = request_memory::account(&services.fetch.memory, request, handle).await;
         let response = response.map_err(Failure).into_response();
-        complete(services, id, response, is_coding_supported)
+        complete(services, id, response, is_coding_supported, format)
     };
     requests.scope(respond).instrument(span).await
+}
+
+/// Rewrites an error response for an API that others have specified.
+type ErrorFormat = fn(&mut Response, &Problem);
+
+fn error_format(uri: &Uri) -> Option<ErrorFormat> {
+    if iceberg::is_catalog(uri) {
+        Some(iceberg::write_error)
+    } else if confluent::is_registry(uri) {
+        Some(confluent::write_error)
+    } else {
+        None
+    }
 }
 
 fn complete(
@@ -76,6 +90,7 @@ fn complete(
     id: HeaderValue,
     mut response: Response,
     is_coding_supported: bool,
+    format: Option<ErrorFormat>,
 ) -> Response {
     if let Some(mut problem) = response.extensions_mut().remove::<Problem>() {
         shorten(&mut problem.detail);
@@ -86,6 +101,9 @@ fn complete(
             tracing::debug!(%problem, "request failed");
         }
         response = write(&problem, id.to_str().ok().map(str::to_owned));
+        if let Some(rewrite) = format {
+            rewrite(&mut response, &problem);
+        }
         if problem.code == ErrorCode::UnsupportedMediaType && !is_coding_supported {
             let accepted = HeaderValue::from_static(content_coding::ACCEPTED);
             response.headers_mut().insert(http::header::ACCEPT_ENCODING, accepted);
@@ -97,7 +115,7 @@ fn complete(
 }
 
 /// Removes the middle of a long detail. Errors of the JSON parser quote their input, which can have megabytes.
-fn shorten(detail: &mut String) {
+pub(super) fn shorten(detail: &mut String) {
     if detail.len() > DETAIL_BYTES_MAX {
         let start = detail.floor_char_boundary(DETAIL_BYTES_MAX / 2);
         let end = detail.ceil_char_boundary(detail.len() - DETAIL_BYTES_MAX / 2);
@@ -153,5 +171,7 @@ pub(crate) async fn no_such_method(State(services): State<Arc<Services>>, reques
 }
 
 async fn refuse(services: &Services, request: Request, problem: Problem) -> Response {
+    let changes_catalog = iceberg::is_catalog(request.uri()) && !request.method().is_safe();
+    let problem = if changes_catalog { iceberg::read_only(request.uri()) } else { problem };
     render(services, request, |_| async { Failure(problem).into_response() }).await
 }

@@ -34,7 +34,8 @@ pub(crate) async fn account<F: Future<Output = Response>>(
 ) -> Result<Response, Problem> {
     // Metrics and the status of the cluster are needed most when the memory is exhausted.
     let path = request.uri().path();
-    let can_refuse = request.method().is_safe() && path.starts_with("/v1/") && path != "/v1/cluster";
+    let is_api = ["/v1/", "/iceberg/", "/registry/"].iter().any(|prefix| path.starts_with(prefix));
+    let can_refuse = request.method().is_safe() && is_api && path != "/v1/cluster";
     let response = DOCUMENT.scope(RefCell::new(None), handle(request)).await;
     if can_refuse { reserved(response, memory).await } else { Ok(response) }
 }

@@ -27,13 +27,13 @@ use super::handlers::deduplication::ArrivalTime;
 use super::handlers::key_query::KeyQuery;
 use super::handlers::stream_permission::while_permitted;
 use super::handlers::{
-    append, atomic, cluster, fencing, fetch, fetch_partitions, groups, operations, producers, queues, tokens,
-    topic_records, topics, transactions, usage, wakeups,
+    append, atomic, cluster, fencing, fetch, fetch_partitions, groups, operations, producers, queues,
+    registry, tables, tokens, topic_records, topics, transactions, usage, wakeups,
 };
 use super::problem::{self, Failure};
-use super::{openapi, parameters};
+use super::{confluent, iceberg, openapi, parameters};
+use crate::access::admission::RequestPermit;
 use crate::access::{Access, CACHE_TTL, Caller, SignedRead};
-use crate::admission::RequestPermit;
 use crate::config::Role;
 use crate::console;
 use crate::health::Status;
@@ -53,6 +53,8 @@ pub enum Permission {
     Topic(Operation),
     /// Reading the topic in the path, or a signed URL for the requested key.
     ReadUrl,
+    /// An operation on the topic with the name of the subject in the path, without `-key` or `-value`.
+    Subject(Operation),
     /// An operation on at least one topic.
     SomeTopic(Operation),
     /// An operation on the group in the path. A queue is a group.
@@ -64,7 +66,7 @@ pub enum Permission {
 }
 
 use Operation::{Admin, Alter, Create, Describe, Read, Write};
-use Permission::{Checked, Cluster, Group, Public, ReadUrl, SomeTopic, Topic, Transaction};
+use Permission::{Checked, Cluster, Group, Public, ReadUrl, SomeTopic, Subject, Topic, Transaction};
 
 /// A route of the API.
 #[derive(Debug, Clone, Copy)]
@@ -134,6 +136,15 @@ routes! { API, api_routes:
     delete "/v1/queues/{queue}" Group(Operation::Group) => queues::delete;
     post "/v1/queues/{queue}/receive" Group(Operation::Group) => queues::receive::receive;
     post "/v1/queues/{queue}/settle" Group(Operation::Group) => queues::settle::settle;
+    get "/v1/tables" Checked => tables::list;
+    get "/v1/tables/{topic}" Topic(Describe) => tables::describe;
+    delete "/v1/tables/{topic}" Topic(Alter) => tables::drop;
+    post "/v1/tables/{topic}/rebuild" Topic(Alter) => tables::rebuild;
+    get "/iceberg/v1/config" Checked => tables::catalog::config;
+    get "/iceberg/v1/namespaces" Checked => tables::catalog::namespaces;
+    get "/iceberg/v1/namespaces/{namespace}" Checked => tables::catalog::namespace;
+    get "/iceberg/v1/namespaces/{namespace}/tables" Checked => tables::catalog::tables;
+    get "/iceberg/v1/namespaces/{namespace}/tables/{topic}" Checked => tables::catalog::load;
     get "/v1/cluster" Cluster(Describe) => cluster::describe;
     get "/v1/cluster/settings" Cluster(Describe) => cluster::settings;
     patch "/v1/cluster/settings" Cluster(Alter) => cluster::alter_settings;
@@ -148,6 +159,38 @@ routes! { API, api_routes:
     post "/v1/tokens" Cluster(Admin) => tokens::create;
     patch "/v1/tokens/{token}" Cluster(Admin) => tokens::alter;
     delete "/v1/tokens/{token}" Cluster(Admin) => tokens::revoke;
+    get "/registry" Checked => registry::read::root;
+    get "/registry/" Checked => registry::read::root;
+    get "/registry/schemas" Checked => registry::read::schemas;
+    get "/registry/schemas/types" Checked => registry::read::types;
+    get "/registry/schemas/ids/{id}" Checked => registry::read::by_id;
+    get "/registry/schemas/ids/{id}/schema" Checked => registry::read::text_by_id;
+    get "/registry/schemas/ids/{id}/subjects" Checked => registry::read::subjects_of_id;
+    get "/registry/schemas/ids/{id}/versions" Checked => registry::read::versions_of_id;
+    get "/registry/schemas/guids/{guid}" Checked => registry::read::by_guid;
+    get "/registry/subjects" Checked => registry::read::subjects;
+    post "/registry/subjects/{subject}" Subject(Describe) => registry::register::look_up;
+    delete "/registry/subjects/{subject}" Subject(Alter) => registry::delete::subject;
+    get "/registry/subjects/{subject}/versions" Subject(Describe) => registry::read::versions;
+    post "/registry/subjects/{subject}/versions" Subject(Write) => registry::register::register;
+    get "/registry/subjects/{subject}/versions/{version}" Subject(Describe) => registry::read::version;
+    delete "/registry/subjects/{subject}/versions/{version}" Subject(Alter) => registry::delete::version;
+    get "/registry/subjects/{subject}/versions/{version}/schema" Subject(Describe) => registry::read::text_of_version;
+    get "/registry/subjects/{subject}/versions/{version}/referencedby" Subject(Describe) => registry::read::referrers;
+    post "/registry/compatibility/subjects/{subject}/versions" Subject(Describe) => registry::register::check;
+    post "/registry/compatibility/subjects/{subject}/versions/{version}" Subject(Describe) => registry::register::check;
+    get "/registry/config" Checked => registry::config::get;
+    put "/registry/config" Cluster(Alter) => registry::config::put;
+    delete "/registry/config" Cluster(Alter) => registry::config::delete;
+    get "/registry/config/{subject}" Subject(Describe) => registry::config::get;
+    put "/registry/config/{subject}" Subject(Alter) => registry::config::put;
+    delete "/registry/config/{subject}" Subject(Alter) => registry::config::delete;
+    get "/registry/mode" Checked => registry::config::get_mode;
+    put "/registry/mode" Cluster(Alter) => registry::config::put_mode;
+    delete "/registry/mode" Cluster(Alter) => registry::config::delete_mode;
+    get "/registry/mode/{subject}" Subject(Describe) => registry::config::get_mode;
+    put "/registry/mode/{subject}" Subject(Alter) => registry::config::put_mode;
+    delete "/registry/mode/{subject}" Subject(Alter) => registry::config::delete_mode;
     get "/" Public => console::home;
     get "/console" Public => console::page;
     get "/console/" Public => console::redirect;
@@ -241,6 +284,7 @@ async fn guard(
 #[derive(Debug, Default)]
 struct Path {
     topic: Option<String>,
+    subject: Option<String>,
     /// A group or a transactional id.
     group: Option<String>,
 }
@@ -253,6 +297,7 @@ impl Path {
         };
         Self {
             topic: named("topic"),
+            subject: named("subject"),
             group: named("group").or_else(|| named("queue")).or_else(|| named("transaction")),
         }
     }
@@ -274,6 +319,8 @@ async fn admit(
     let caller = match signed {
         Some(read) => access.authenticate_url(read).await?,
         None if is_diagnosis => access.authenticate_for_diagnosis(headers, health).await?,
+        None if iceberg::is_catalog(uri) => access.authenticate_leniently(headers).await?,
+        None if confluent::is_registry(uri) => access.authenticate_with_basic(headers).await?,
         None => access.authenticate(headers).await?,
     };
     check(&caller, permission, path)?;
@@ -292,6 +339,9 @@ fn check(caller: &Caller, permission: Permission, path: &Path) -> Result<(), Pro
         Public | Checked => Ok(()),
         Topic(operation) => {
             caller.check(operation, Resource::Topic(path.topic.as_deref().ok_or_else(missing)?))
+        }
+        Subject(operation) => {
+            caller.check(operation, confluent::topic_of(path.subject.as_deref().ok_or_else(missing)?))
         }
         ReadUrl => check(caller, Topic(Read), path),
         Group(operation) | Transaction(operation) => {
@@ -349,6 +399,7 @@ impl fmt::Display for Permission {
             Self::ReadUrl => {
                 f.write_str("`read` on the topic, or a [signed URL](../security.md#signed-urls)")
             }
+            Self::Subject(operation) => write!(f, "`{operation}` on the topic of the subject"),
             Self::SomeTopic(operation) => write!(f, "`{operation}` on any topic"),
             Self::Group(operation) => write!(f, "`{operation}` on the group"),
             Self::Transaction(operation) => write!(f, "`{operation}` on the group with the name of the id"),

@@ -10,7 +10,6 @@
 //! of the keys ([`COMPACT_KEYS_MAX`](limits::COMPACT_KEYS_MAX)) and about twice a group
 //! ([`MERGED_BYTES_TARGET`](limits::MERGED_BYTES_TARGET)).
 
-mod newest;
 #[cfg(test)]
 mod tests;
 
@@ -27,13 +26,13 @@ use carnax_core::rewrite::{Keep, Part, Rewritten, for_each_record, in_slice, rew
 use carnax_core::segment::{SegmentFull, SegmentWriter};
 use carnax_core::time::Timestamp;
 
-use self::newest::{NewestOffsets, RecordFilter};
 use super::batch_limit::{SOURCE_BATCHES_MAX, fitting};
-use super::computation::compute;
 use super::sources::Sources;
 use super::upload::{PlanTime, replace, upload};
 use super::{JobTotals, Maintenance, MaintenanceError, Outcome, StopCheck, TimeLimit};
+use crate::cpu_bound::compute;
 use crate::deliberate_bugs::DeliberateBug;
+use crate::fetch::newest::{NewestOffsets, RecordFilter};
 use crate::metadata_client::CommandError;
 
 /// Executes rounds until there are none or the time limit is reached. Partitions with damaged or missing slices are

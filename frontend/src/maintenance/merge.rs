@@ -17,10 +17,10 @@ use carnax_core::rewrite::{Keep, Part, Rewritten, rewrite};
 use carnax_core::segment::{SegmentFull, SegmentWriter};
 
 use super::batch_limit::{SOURCE_BATCHES_MAX, divide};
-use super::computation::compute;
 use super::sources::Sources;
 use super::upload::{PlanTime, replace, upload};
 use super::{JobTotals, Maintenance, MaintenanceError, Outcome, TimeLimit};
+use crate::cpu_bound::compute;
 use crate::deliberate_bugs::DeliberateBug;
 
 /// A part that was not merged because one of its slices is damaged or missing.

@@ -8,8 +8,8 @@ use carnax_core::time::Timestamp;
 use carnax_object_store::Payload;
 use tokio::time::Instant;
 
-use super::computation::compute;
 use super::{Maintenance, MaintenanceError};
+use crate::cpu_bound::compute;
 use crate::metadata_client::CommandError;
 
 /// The log time of a plan plus the time since then. An object gets its id only when it is written: reading its sources

@@ -22,6 +22,8 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(5), max: Duration::from_secs(30) };
 /// Visibility timeout of a received message: about the duration of a job lease.
 const VISIBILITY: Duration = Duration::from_secs(60);
+/// Tables have workers of their own, each of which polls the leader.
+const TABLE_WORKERS_MAX: u64 = 4;
 
 struct Worker {
     maintenance: Maintenance,
@@ -53,6 +55,11 @@ pub(crate) fn run_workers(
         let maintenance = Maintenance { merging: Arc::clone(&merging), ..new() };
         let trigger = first.take().unwrap_or(Trigger::Merge);
         workers.spawn(Worker { maintenance, trigger, queues: Arc::clone(queues) }.run(stop.clone()));
+    }
+    if settings.table_worker {
+        for _ in 0..count.min(TABLE_WORKERS_MAX) {
+            workers.spawn(new().poll_tables(stop.clone()));
+        }
     }
     async move {
         workers.join_all().await;

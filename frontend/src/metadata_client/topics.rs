@@ -13,10 +13,11 @@ use carnax_core::limits;
 use carnax_core::metadata::{DescribeTopic, ListTopics, TopicDescription, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
-use carnax_core::topic::{AppendDurability, ExtendedTopicConfig, TimestampType, TopicName};
+use carnax_core::topic::{AppendDurability, ExtendedTopicConfig, SchemaValidation, TimestampType, TopicName};
 use carnax_platform::clock::Clock;
 
 use super::MetadataClient;
+use super::schemas::rules::ValueRules;
 
 /// Maximum number of entries; the cache is cleared when it is full.
 const TOPICS_MAX: usize = 10_000;
@@ -39,6 +40,9 @@ pub(crate) struct Topic {
     pub(crate) quorum: bool,
     /// Quotas of the topic, for all clients of this frontend together.
     pub(crate) quotas: Quotas,
+    pub(crate) validation: SchemaValidation,
+    /// Set by an append that validates or encodes values, in its own copy of the topic.
+    pub(crate) value_rules: Option<Arc<ValueRules>>,
 }
 
 /// The topics of one request.
@@ -172,6 +176,8 @@ impl Topic {
             timestamp_before_max: None,
             compacted: false,
             quorum: false,
+            validation: SchemaValidation::Off,
+            value_rules: None,
             quotas: Quotas::default(),
         }
     }
@@ -210,6 +216,8 @@ impl Topic {
             timestamp_before_max: config.timestamp_before_max.filter(|_| !log_append_time),
             compacted: config.cleanup_compact,
             quorum: config.append_durability == AppendDurability::Quorum,
+            validation: config.schema_validation,
+            value_rules: None,
             quotas: config.quotas,
         }
     }

@@ -200,6 +200,8 @@ pub struct Report {
     pub bucket: ObjectTotals,
     /// The objects of the backup, which are also included in `bucket`.
     pub backup: ObjectTotals,
+    /// The files of tables, also replaced ones. They are included in `bucket` too.
+    pub tables: ObjectTotals,
     /// The number of problems. The log is intact if it is 0.
     pub problem_count: u64,
     /// The first problems.
@@ -217,6 +219,7 @@ impl Report {
             checked: Checked::default(),
             bucket: ObjectTotals::default(),
             backup: ObjectTotals::default(),
+            tables: ObjectTotals::default(),
             problem_count: 0,
             problems: Vec::new(),
             unreferenced: BTreeMap::new(),

@@ -13,6 +13,7 @@ use super::support::{Frontend, Response, start_with};
 
 const PREFIX: &str = "flights";
 const OTHER: &str = "other";
+const LOAD_TABLE: &str = "/iceberg/v1/namespaces/{namespace}/tables/{topic}";
 
 /// Returns the path and body of a request with the topic and the group `flights-1`.
 fn request(route: &Route) -> (String, &'static str) {
@@ -22,6 +23,11 @@ fn request(route: &Route) -> (String, &'static str) {
         ("{transaction}", "flights-1"),
         // The queue must still exist for a receive, which needs a grant on its topics.
         ("{queue}", if route.method == "delete" { "flights-3" } else { "flights-2" }),
+        ("{subject}", "flights-1-value"),
+        ("{version}", "1"),
+        ("{id}", "1"),
+        ("{guid}", "g"),
+        ("{namespace}", "topics"),
         ("{partition}", "0"),
         ("{wakeup}", "w"),
         ("{producer}", "p"),
@@ -59,6 +65,14 @@ async fn call(frontend: &Frontend, route: &Route, token: Option<&str>) -> Respon
 #[track_caller]
 fn is_authorized(route: &Route, response: &Response) -> bool {
     match response.status {
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if route.path.starts_with("/registry") => {
+            assert!(matches!(response.outcome(), Err(40101 | 40301)), "{response:?}");
+            false
+        }
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if route.path.starts_with("/iceberg") => {
+            assert_eq!(response.json()["error"]["code"], response.status.as_u16());
+            false
+        }
         StatusCode::UNAUTHORIZED => {
             response.problem("unauthenticated");
             assert_eq!(response.header("www-authenticate"), "Bearer", "{route:?}");
@@ -83,7 +97,7 @@ fn sufficient(route: &Route) -> Vec<Vec<Grant>> {
     match route.permission {
         Permission::Public => vec![Vec::new()],
         Permission::ReadUrl => vec![vec![on_topics(&[Operation::Read], PREFIX)]],
-        Permission::Topic(operation) | Permission::SomeTopic(operation) => {
+        Permission::Topic(operation) | Permission::Subject(operation) | Permission::SomeTopic(operation) => {
             let operations = including(operation, &on_topic).into_iter();
             operations.map(|operation| vec![on_topics(&[operation], PREFIX)]).collect()
         }
@@ -114,7 +128,11 @@ fn sufficient(route: &Route) -> Vec<Vec<Grant>> {
         }
         Permission::Checked => match (route.method, route.path) {
             // Any token is accepted; the response lists only permitted names (see `access`).
-            ("get", "/v1/topics" | "/v1/groups" | "/v1/queues" | "/v1/transactions") => {
+            ("get", "/v1/topics" | "/v1/groups" | "/v1/queues" | "/v1/tables" | "/v1/transactions") => {
+                vec![vec![on_topics(&[Operation::Read], OTHER)]]
+            }
+            ("get", LOAD_TABLE) => vec![vec![on_topics(&[Operation::Read], PREFIX)]],
+            ("get", path) if path.starts_with("/registry") || path.starts_with("/iceberg") => {
                 vec![vec![on_topics(&[Operation::Read], OTHER)]]
             }
             ("post", "/v1/append") => vec![vec![on_topics(&[Operation::Write], PREFIX)]],
@@ -182,10 +200,8 @@ async fn every_route_rejects_invalid_tokens_and_tokens_without_its_permission() 
             rows += 1;
         }
         let with_other = call(&frontend, route, Some(&other)).await;
-        let is_list = matches!(
-            (route.method, route.path),
-            ("get", "/v1/topics" | "/v1/groups" | "/v1/queues" | "/v1/transactions")
-        );
+        let is_list =
+            route.method == "get" && route.permission == Permission::Checked && route.path != LOAD_TABLE;
         // Producers belong to no topic: write permission for any topic is sufficient.
         let accepts_any_topic =
             is_list || matches!(route.permission, Permission::Public | Permission::SomeTopic(_));
@@ -218,10 +234,8 @@ async fn every_route_accepts_exactly_the_grants_of_its_permission() {
             assert!(is_authorized(route, &response), "{route:?} with {grants:?}: {response:?}");
         }
         for (token, grant) in &singles {
-            let is_list = matches!(
-                (route.method, route.path),
-                ("get", "/v1/topics" | "/v1/groups" | "/v1/queues" | "/v1/transactions")
-            );
+            let is_list =
+                route.method == "get" && route.permission == Permission::Checked && route.path != LOAD_TABLE;
             let on_prefix = |grant: &Grant| Grant { topics: prefix(PREFIX), ..grant.clone() };
             let is_sufficient = match route.permission {
                 _ if is_list || grant.is_admin() => true,
@@ -256,6 +270,8 @@ async fn the_openapi_description_lists_the_same_routes_as_the_route_table() {
     let mut table: Vec<_> = routes().map(|route| (route.method.to_owned(), route.path.to_owned())).collect();
     // The console is not part of the API.
     table.retain(|(_, path)| path != "/" && path != "/openapi.json" && !path.starts_with("/console"));
+    // Confluent and Iceberg describe these APIs.
+    table.retain(|(_, path)| !path.starts_with("/registry") && !path.starts_with("/iceberg"));
     described.sort();
     table.sort();
     assert_eq!(table, described);

@@ -134,6 +134,10 @@ fn document(route: &Route) -> Value {
             json!({"ack": ["r"], "release": [{"receipt": "r", "delay_ms": 1}]})
         }
         (_, "/v1/topics/{topic}") => json!({"partitions": 2, "config": {"retention.ms": "-1"}}),
+        ("post", path) if path.starts_with("/registry") => {
+            json!({"schema": "\"long\"", "schemaType": "AVRO", "references": [], "id": 0, "version": 0})
+        }
+        (_, path) if path.starts_with("/registry/config") => json!({"compatibility": "FULL"}),
         (_, "/v1/cluster/settings") => json!({"settings": {"merge.slices": "8"}}),
         (_, "/v1/tokens") => {
             json!({"description": "d", "grants": [{"operations": ["read"], "topics": {"prefix": "t"}}]})
@@ -229,7 +233,11 @@ async fn no_request_causes_an_internal_error() {
         }
         let description = format!("seed {seed}: {request:?}");
         let response = frontend.send(request).await;
-        if response.status.is_client_error() || response.status.is_server_error() {
+        if path.contains("/registry") {
+            assert_ne!(response.outcome(), Err(500), "{description}\n{response:?}");
+        } else if path.contains("/iceberg/") {
+            assert!(!response.status.is_server_error(), "{description}\n{response:?}");
+        } else if response.status.is_client_error() || response.status.is_server_error() {
             let problem = response.json();
             let code = ErrorCode::ALL.iter().find(|code| problem["code"] == code.as_str());
             assert!(code.is_some_and(|code| *code != ErrorCode::Internal), "{description}\n{response:?}");

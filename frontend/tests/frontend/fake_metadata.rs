@@ -6,7 +6,9 @@ mod feed;
 mod frontends;
 mod jobs;
 mod queues;
+mod registry;
 mod status;
+mod tables;
 mod tokens;
 mod transactions;
 
@@ -69,6 +71,8 @@ struct Inner {
     plan_count: AtomicU64,
     receives: AtomicU64,
     has_no_quorum: AtomicBool,
+    has_no_registry: AtomicBool,
+    registry_queries: AtomicU64,
     lacks_tokens: AtomicBool,
     lacks_plans_of_several: AtomicBool,
     lacks_isolation: AtomicBool,
@@ -105,6 +109,8 @@ impl FakeMetadata {
             plan_count: AtomicU64::new(0),
             receives: AtomicU64::new(0),
             has_no_quorum: AtomicBool::new(false),
+            has_no_registry: AtomicBool::new(false),
+            registry_queries: AtomicU64::new(0),
             lacks_tokens: AtomicBool::new(false),
             lacks_plans_of_several: AtomicBool::new(false),
             lacks_isolation: AtomicBool::new(false),
@@ -131,7 +137,7 @@ impl FakeMetadata {
         *self.inner.commit_faults.lock().unwrap() = faults.into_iter().collect();
     }
 
-    /// Loses the request or the reply of the next group command, `EndTransaction` or `ReceiveMessages`.
+    /// Loses the request or the reply of the next group command, `CommitTable`, `EndTransaction` or `ReceiveMessages`.
     pub fn lose_group_command(&self, lost: Lost) {
         self.inner.group_faults.lock().unwrap().push_back(lost);
     }
@@ -324,6 +330,7 @@ fn can_be_lost(command: &Command) -> bool {
             | Command::CommitOffsets(_)
             | Command::DeleteGroup(_)
             | Command::ConfirmAssignment(_)
+            | Command::CommitTable(_)
             | Command::EndTransaction(_)
             | Command::ReceiveMessages(_)
     )
@@ -384,8 +391,9 @@ use command;
 fn router(inner: &Arc<Inner>) -> Router {
     let router = frontends::routes(feed::routes(Router::new(), inner), inner);
     let router = topic_routes(router, inner);
+    let router = registry::routes(router, inner);
     let router = classic_groups::routes(group_routes(router, inner), inner);
-    let router = job_routes(router, inner);
+    let router = tables::routes(job_routes(router, inner), inner);
     let router = queues::routes(token_routes(router, inner), inner);
     let router = transactions::routes(commits::routes(router, inner), inner);
     router

@@ -1,6 +1,8 @@
 //! Goal: group requests have their documented effect through any frontend, and lost requests and replies do no harm.
 //! Method: two frontends with one fake metadata node, which loses group commands on demand.
 
+pub(crate) mod invalid_requests;
+
 use std::time::Duration;
 
 use serde_json::{Value, json};

@@ -17,6 +17,7 @@ use carnax_platform::network::TcpNetwork;
 use carnax_queue::{MemoryQueue, MemoryQueues, MessageQueue, Receive};
 
 use super::fake_metadata::{CommitFault, FakeMetadata};
+use super::registry::json_schema;
 use super::support::{Frontend, start, wait_until};
 
 pub const FIFO: &str = "arn:aws:sqs:eu:1:flights.fifo";
@@ -339,4 +340,14 @@ async fn new_topics_and_new_partitions_are_used() {
         let all = expected(50);
         assert_eq!(sorted, in_order(&all[group]), "{group}: each once");
     }
+}
+
+#[tokio::test]
+async fn a_message_that_does_not_match_the_schema_of_its_topic_fails_alone() {
+    let (frontend, ingester) = start_with_topics(1).await;
+    frontend.register("t-value", &json_schema()).await.unwrap();
+    frontend.set_validation("t", "full").await;
+    let messages = vec![fifo_message_with_body(0, "{}"), fifo_message_with_body(1, r#"{"n":1}"#)];
+    assert_eq!(ingest(&ingester, messages).await, BTreeSet::from(["m-0".to_owned()]));
+    assert_eq!(frontend.values("t").await, [r#"{"n":1}"#]);
 }

@@ -4,4 +4,5 @@ pub(crate) mod compacting;
 pub(crate) mod maintenance;
 pub(crate) mod merging;
 pub(crate) mod paging;
+mod tables;
 pub(crate) mod verifying;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::function::Function;
 use super::metadata;
 
-async fn call(function: &Function, method: &str, path: &str, body: Value) -> Value {
+pub async fn call(function: &Function, method: &str, path: &str, body: Value) -> Value {
     let response = function.invoke(&function_url(method, path, "", Some(&body.to_string()))).await;
     assert!(matches!(response["statusCode"].as_u64(), Some(200 | 201)), "{response}");
     serde_json::from_str(response["body"].as_str().unwrap()).unwrap()

@@ -23,7 +23,9 @@ use super::batches::{SentBatches, ValidBatches, read_batches};
 use super::deduplication::Deduplication;
 use super::route::{RETRIES_ONLY, check_partition_count, check_record, too_many_partitions};
 use super::timestamp::{RequestTime, check_timestamp};
+use super::values::Values;
 use crate::access::Caller;
+use crate::append::json_body::ValueKind;
 use crate::append::json_body::atomic::AtomicRecord;
 use crate::append::memory::PARSED_RECORD_BYTES;
 use crate::append::topic_batch_builder::{RoutedRecord, TopicBatchBuilder};
@@ -181,6 +183,12 @@ impl AtomicAppend {
         }
     }
 
+    /// Whether a schema encodes any of its values.
+    pub(super) fn needs_encoding(&self) -> bool {
+        let AtomicRecords::Records(records) = &self.records else { return false };
+        records.iter().any(|atomic| atomic.record.kind == ValueKind::ToEncode)
+    }
+
     /// The group whose offsets are committed.
     pub(crate) fn group(&self) -> Option<&GroupName> {
         self.group.as_ref().map(|offsets| &offsets.group)
@@ -292,6 +300,7 @@ fn route_records(
     let mut builders: BTreeMap<TopicId, TopicBatchBuilder> = BTreeMap::new();
     let mut partition_counts = BTreeMap::new();
     let mut reserved = 0;
+    let mut values = Values::default();
     let mut routed = Vec::with_capacity(records.len());
     for (index, AtomicRecord { topic, topic_id, record }) in records.iter().enumerate() {
         let at_record =
@@ -312,13 +321,15 @@ fn route_records(
         if let Some(partition) = partition {
             check_partition(topic, topic_id, partition).map_err(at_record)?;
         }
-        let record = RoutedRecord {
+        let kind = record.kind;
+        let mut record = RoutedRecord {
             partition,
             timestamp: record.timestamp.unwrap_or(now.default),
             key: record.key.clone(),
             value: record.value.clone(),
             headers: record.headers.clone(),
         };
+        values.prepare(topic, kind, &mut record).map_err(at_record)?;
         check_record(topic, &record).map_err(at_record)?;
         let builder = builders.entry(topic_id).or_default();
         reserved += usize::from(partition.is_some_and(|partition| builder.reserve(topic, partition)));

@@ -10,6 +10,7 @@ use carnax_core::segment::CHUNK_BYTES_MIN;
 use carnax_core::time::Timestamp;
 
 use super::timestamp::check_batch_timestamps;
+use super::values::check_batches;
 use crate::cpu_bound::{INLINE_BYTES_MAX, run_blocking};
 use crate::metadata_client::topics::Topic;
 
@@ -79,7 +80,9 @@ impl ValidBatches {
     pub(super) fn check(&self, topic: &Topic, log_time: Timestamp) -> Result<(), Problem> {
         self.check_sizes(topic)?;
         self.check_timestamps(topic, log_time)?;
-        self.check_keys(topic)
+        self.check_keys(topic)?;
+        check_batches(topic, &self.batches)
+            .map_err(|invalid| invalid.problem.with(|facts| facts.partition = Some(self.partition)))
     }
 
     pub(super) fn check_sizes(&self, topic: &Topic) -> Result<(), Problem> {

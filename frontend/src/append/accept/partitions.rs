@@ -3,7 +3,7 @@
 //! Unlike other appends, they are submitted before the caller waits for their results, so that the next request can
 //! follow in order. Outdated topic metadata is an error: the client looks up the topic again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,18 +17,21 @@ use carnax_core::problem::Problem;
 use carnax_core::record::{Batch, BatchHeader, clear_transactional};
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::Timestamp;
+use carnax_core::topic::SchemaValidation;
 use carnax_platform::requests::Cause;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::batches::{SentBatches, ValidBatches, read_batches};
+use super::values::{InvalidRecord, check_batches};
 use super::{Accept, no_result};
 use crate::append::acknowledge::Appended;
 use crate::append::context::draining;
 use crate::append::memory::reserve_more;
 use crate::append::submission::{Content, Submission};
 use crate::append::unit::Unit;
+use crate::cpu_bound::run_blocking;
 use crate::metadata_client::topics::Topic;
 use crate::metrics::Metrics;
 
@@ -48,19 +51,26 @@ struct Target {
     transaction: Option<UnitTransaction>,
 }
 
+/// Keeps the partitions of one request from repeating the queries for rules.
+#[derive(Default)]
+struct RuleQueries {
+    refreshed: BTreeSet<TopicId>,
+    failed: Option<Problem>,
+}
+
 /// An append that was refused before it was submitted.
 #[derive(Debug, Clone)]
 pub(crate) struct RefusedAppend {
     pub(crate) problem: Problem,
-    /// The positions of the first records without a key, which a compacted topic requires.
-    pub(crate) records_without_key: Vec<i32>,
+    /// The positions of the first records that lack a required key, or of the first one with an invalid value.
+    pub(crate) invalid_records: Vec<i32>,
     /// Whether a timestamp is outside of the limits of the topic.
     pub(crate) has_invalid_timestamp: bool,
 }
 
 impl From<Problem> for RefusedAppend {
     fn from(problem: Problem) -> Self {
-        Self { problem, records_without_key: Vec::new(), has_invalid_timestamp: false }
+        Self { problem, invalid_records: Vec::new(), has_invalid_timestamp: false }
     }
 }
 
@@ -128,10 +138,16 @@ impl Accept {
         let memory = Arc::new(memory);
         let mut submissions = Vec::with_capacity(targets.len());
         let mut submitted = Vec::with_capacity(targets.len());
+        let mut queries = RuleQueries::default();
         for (target, result) in targets.into_iter().zip(results) {
             let log_append_time = target.topic.log_append_time;
-            let content =
-                result.map_err(RefusedAppend::from).and_then(|valid| self.content(target, valid, producers));
+            let result = match result {
+                Ok(valid) if target.topic.validation != SchemaValidation::Off => {
+                    Box::pin(self.check_values(&target.topic, &valid, &mut queries)).await.map(|()| valid)
+                }
+                result => result.map_err(RefusedAppend::from),
+            };
+            let content = result.and_then(|valid| self.content(target, valid, producers));
             submitted.push(content.map(|content| SubmittedAppend {
                 result: content.map(|content| {
                     let (reply, result) = oneshot::channel();
@@ -154,6 +170,30 @@ impl Accept {
         submitted
     }
 
+    /// Validates values with cached rules, and before a refusal with current ones: their schema may be new.
+    async fn check_values(
+        &self,
+        topic: &Topic,
+        valid: &ValidBatches,
+        queries: &mut RuleQueries,
+    ) -> Result<(), RefusedAppend> {
+        queries.failed.clone().map_or(Ok(()), Err)?;
+        let mut fresh = false;
+        loop {
+            let topic = self
+                .with_rules(topic, fresh)
+                .await
+                .inspect_err(|problem| queries.failed = Some(problem.clone()))?;
+            match run_blocking(|| check_batches(&topic, &valid.batches)) {
+                Ok(()) => return Ok(()),
+                Err(_) if queries.refreshed.insert(topic.id) => fresh = true,
+                Err(InvalidRecord { position, problem }) => {
+                    return Err(RefusedAppend { invalid_records: vec![position], ..problem.into() });
+                }
+            }
+        }
+    }
+
     /// The unit for an append; `None` if there are no records.
     fn content(
         &self,
@@ -171,7 +211,7 @@ impl Accept {
             return Err(RefusedAppend { has_invalid_timestamp: true, ..problem.into() });
         }
         if let Err(problem) = valid.check_keys(&topic) {
-            return Err(RefusedAppend { records_without_key: valid.missing_keys, ..problem.into() });
+            return Err(RefusedAppend { invalid_records: valid.missing_keys, ..problem.into() });
         }
         let ValidBatches { partition, batches, .. } = valid;
         if batches.is_empty() {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{PartitionFrame, read_frames};
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
 use carnax_core::metadata::{Routing, UnitCommit};
 use carnax_core::partitioner::partition_of;
@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 use super::batches::{SentBatches, ValidBatches, no_key, read_batches, too_long};
 use super::deduplication::Deduplication;
 use super::timestamp::{RequestTime, check_timestamp};
+use super::values::Values;
 use crate::append::json_body::{RequestRecord, parse_json, parse_ndjson};
 use crate::append::memory::{PARSED_RECORD_BYTES, reserve};
 use crate::append::submission::{Content, SharedRecords};
@@ -52,8 +53,8 @@ pub(crate) struct TopicAppend {
 /// The request body.
 #[derive(Debug)]
 pub(crate) enum AppendBody {
-    Json(Bytes, Encoding),
-    Ndjson(Bytes, Encoding),
+    Json(Bytes, ExtendedEncoding),
+    Ndjson(Bytes, ExtendedEncoding),
     /// The batches of each partition, and the size of the body.
     Batches(Vec<ValidBatches>, usize),
 }
@@ -79,6 +80,11 @@ impl AppendBody {
         };
         let sent: Vec<_> = frames.into_iter().map(sent).collect();
         Ok(Self::Batches(read_batches(&sent).into_iter().collect::<Result<_, _>>()?, length))
+    }
+
+    /// Whether a schema encodes its values.
+    pub(super) fn needs_encoding(&self) -> bool {
+        matches!(self, Self::Json(_, ExtendedEncoding::Schema) | Self::Ndjson(_, ExtendedEncoding::Schema))
     }
 
     pub(super) fn length(&self) -> usize {
@@ -138,6 +144,7 @@ impl TopicAppend {
             }
         };
         let mut keyed = false;
+        let mut values = Values::default();
         let mut routed = Vec::with_capacity(records.len());
         for (index, record) in records.into_iter().enumerate() {
             let at_record = |problem: Problem| Problem {
@@ -147,10 +154,12 @@ impl TopicAppend {
             if let Some(timestamp) = record.timestamp {
                 check_timestamp(topic, format_args!("record {index}"), timestamp, now.log_time)?;
             }
-            let record = self.route_record(topic, record, &mut keyed, now.default).map_err(at_record)?;
+            let kind = record.kind;
+            let mut record = self.route_record(topic, record, &mut keyed, now.default).map_err(at_record)?;
             if let Some(partition) = record.partition.filter(|_| is_current) {
                 topic.check_partition(partition).map_err(at_record)?;
             }
+            values.prepare(topic, kind, &mut record).map_err(at_record)?;
             check_record(topic, &record).map_err(at_record)?;
             routed.push(record);
         }

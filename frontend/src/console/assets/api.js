@@ -9,10 +9,10 @@ const LINE_LENGTH_MAX = 128 * 1024 * 1024;
 /** An error response of the server. */
 export class Problem extends Error {
   constructor(status, document, requestId) {
-    super(document.detail ?? document.title ?? `request failed with status ${status}`);
+    super(document.detail ?? document.message ?? document.title ?? `request failed with status ${status}`);
     this.name = "Problem";
     this.status = status;
-    this.code = document.code;
+    this.code = document.code ?? document.error_code;
     this.detail = this.message;
     this.retryable = document.retryable ?? status >= 500;
     this.sideEffects = document.side_effects;
@@ -77,6 +77,13 @@ export async function call(method, target, { body, headers, signal } = {}) {
     if (signal?.aborted) throw error;
     throw new Unreachable("invalid response from the server");
   }
+}
+
+/** Returns the lines of a response in NDJSON, unparsed. */
+export async function lines(target, signal) {
+  const headers = { accept: "application/x-ndjson" };
+  const response = await send("GET", target, { headers, signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT)]), pageSignal: signal });
+  return (await response.text()).split("\n").filter(Boolean);
 }
 
 async function send(method, target, { headers, body, signal, pageSignal }) {

@@ -12,6 +12,8 @@ import { topic } from "./topic.js";
 import { topics } from "./topics.js";
 import { usage } from "./usage.js";
 import { queue, queues } from "./views/queues.js";
+import { subject, subjects } from "./views/schemas.js";
+import { table, tables } from "./views/tables.js";
 import { transactions } from "./views/transactions.js";
 
 const main = document.getElementById("main");
@@ -26,6 +28,10 @@ const PAGES = [
   [["groups", "*"], "Group", group],
   [["queues"], "Queues", queues],
   [["queues", "*"], "Queue", queue],
+  [["tables"], "Tables", tables],
+  [["tables", "*"], "Table", table],
+  [["schemas"], "Schemas", subjects],
+  [["schemas", "*"], "Subject", subject],
   [["transactions"], "Open transactions", transactions],
   [["cluster"], "Cluster", cluster],
   [["usage"], "Usage and cost", usage],

@@ -2,6 +2,7 @@
 
 import { Problem, events, get, path } from "./api.js";
 import { normalized } from "./record.js";
+import { decodeValues } from "./values/decoded.js";
 
 /** Records per partition that a live view starts with. */
 export const LAST = 20;
@@ -35,17 +36,20 @@ export class Cursor {
   async *read(signal) {
     for await (const batch of events(this.#target(), { lastId: this.#lastId, signal })) {
       const records = [];
-      for (const { id, event, data } of batch) {
+      for (const { event, data } of batch) {
         if (event === "problem") {
           const document = JSON.parse(data);
           throw new Problem(document.status ?? 500, document, document.request_id);
         }
-        if (id !== undefined) this.#advance(id);
         if (event !== undefined || data === null) continue;
         const record = normalized(JSON.parse(data));
         record.partition ??= this.partition;
         records.push(record);
       }
+      await decodeValues(this.name, records, signal);
+      // Only now, so that the records are read again after a failure.
+      const last = batch.findLast(({ id }) => id !== undefined);
+      if (last) this.#advance(last.id);
       yield records;
     }
   }

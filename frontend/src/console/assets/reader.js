@@ -2,6 +2,7 @@
 
 import { get } from "./api.js";
 import { memorySize, normalized } from "./record.js";
+import { decodeValues } from "./values/decoded.js";
 
 const PAGE_SIZE = 100;
 const PAGE_BYTES_MAX = 8 * 1024 * 1024;
@@ -84,6 +85,7 @@ export class Reader {
       const query = { offset: end, max_records: limit - records.length, encoding: "base64" };
       const response = await get(["topics", this.name, "partitions", partition, "records"], query, signal);
       const fresh = response.records.map((record) => ({ partition, ...normalized(record) }));
+      await decodeValues(this.name, fresh, signal);
       records.push(...fresh);
       size += fresh.reduce((sum, record) => sum + memorySize(record), 0);
       end = response.next_offset;

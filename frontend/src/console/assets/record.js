@@ -110,7 +110,7 @@ function decodeTruncated(octets) {
 /** The approximate memory use of a record. */
 export function memorySize(record) {
   const headers = record.headers.reduce((sum, [name, value]) => sum + name.length + (value?.length ?? 0), 0);
-  return 200 + headers + (record.key?.length ?? 0) + (record.value?.length ?? 0);
+  return 200 + headers + (record.key?.length ?? 0) + (record.value?.length ?? 0) + (record.stored?.length ?? 0);
 }
 
 /** Opens a dialog with the whole record; closing it returns the focus to `opener`. */
@@ -122,15 +122,18 @@ export function open(record, opener) {
       ["Time", time(record.timestamp)],
       ["Timestamp", `${record.timestamp} ms`],
       ["Headers", record.headers.length > 0 ? h("ul", { class: "headers" }, headers) : "none"],
+      ...(record.schemaId === undefined ? [] : [["Schema id", String(record.schemaId)]]),
     ]),
     part("Value", record.value),
+    record.schemaId === undefined ? [] : part("Stored value", record.stored, "Hex"),
     part("Key", record.key),
   );
   shown.classList.add("record");
   shown.addEventListener("close", () => opener?.focus());
 }
 
-function part(title, base64) {
+/** A heading, and the views of some bytes, of which the `preferred` or the first is shown. */
+export function part(title, base64, preferred) {
   const found = decode(base64);
   const heading = h("h3", null, title, " ", h("small", null, describe(found)));
   if (found.kind === "null" || found.kind === "empty") return [heading];
@@ -150,7 +153,7 @@ function part(title, base64) {
     const button = h("button", { type: "button", click }, name);
     return button;
   });
-  buttons[0].click();
+  (buttons.find((button) => button.textContent === preferred) ?? buttons[0]).click();
   const copy = h("button", { type: "button", click: () => copyText(isText ? found.text : base64, content) }, isText ? "Copy" : "Copy as base64");
   return [h("div", { class: "part-head" }, heading, buttons.length > 1 ? buttons : null, copy), content];
 }

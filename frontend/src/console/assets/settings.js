@@ -2,6 +2,7 @@
 
 import { call, get, path } from "./api.js";
 import { Outcome, announce, dialog, field, h, onSubmit } from "./dom.js";
+import { ROWS_OUTLIVE } from "./views/tables.js";
 
 /** The buttons that open the dialogs; `changed` is called after a change. */
 export function topicActions(name, changed) {
@@ -27,7 +28,7 @@ async function edit(name, changed) {
     { autocomplete: "off" },
     h("p", null, "An empty field restores the default. A shorter retention deletes old records."),
     field("partitions", partitions, "The number cannot be reduced. More partitions change the partition of a key."),
-    h("div", { class: "fields" }, inputs.map(([key, , input]) => field(key, input))),
+    h("div", { class: "fields" }, inputs.map(([key, , input]) => field(key, input, key === "table.mode" ? ROWS_OUTLIVE : null))),
     h("button", { class: "main" }, "Save"),
   );
   onSubmit(form, outcome, async () => {
@@ -50,7 +51,7 @@ async function remove(name) {
   const form = h(
     "form",
     { autocomplete: "off" },
-    h("p", null, "All records of ", h("strong", { class: "name" }, name), " and the offsets that groups have committed for it are deleted. This cannot be undone."),
+    h("p", null, "All records of ", h("strong", { class: "name" }, name), ", its table, and the offsets that groups have committed for it are deleted. This cannot be undone."),
     field("Name of the topic", input, "Type the name to confirm."),
     button,
     outcome.element,

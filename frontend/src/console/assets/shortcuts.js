@@ -3,11 +3,13 @@
 import { announce, checkbox, dialog, h } from "./dom.js";
 
 const OFF = "carnax-shortcuts-off";
-const GO = { t: "topics", g: "groups", q: "queues", x: "transactions", c: "cluster", u: "usage", k: "tokens" };
+const GO = { t: "topics", g: "groups", q: "queues", b: "tables", s: "schemas", x: "transactions", c: "cluster", u: "usage", k: "tokens" };
 const KEYS = [
   [["g", "t"], "Topics"],
   [["g", "g"], "Groups"],
   [["g", "q"], "Queues"],
+  [["g", "b"], "Tables"],
+  [["g", "s"], "Schemas"],
   [["g", "x"], "Open transactions"],
   [["g", "c"], "Cluster"],
   [["g", "u"], "Usage and cost"],

@@ -91,6 +91,7 @@ function totals(topic, rows) {
     ...(inTransactions > 0 ? [["Behind open transactions", h("a", { href: "#/transactions" }, count(inTransactions))]] : []),
     ["Record rate", isKnown ? rate(sum((row) => row.recordRate)) : "–"],
     ["Partitions", count(topic.partitions)],
+    ...((topic.config["table.mode"] ?? "off") === "off" ? [] : [["Table", h("a", { href: pageHref("tables", topic.name) }, topic.config["table.mode"])]]),
     ["Created", time(topic.created)],
     ["Id", h("span", { class: "mono" }, topic.topic_id)],
   ]);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::metadata::FetchFrom;
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
@@ -26,7 +26,7 @@ const UNSENT_BYTES_MAX: u64 = 1024 * 1024;
 pub(crate) struct PartitionFollower {
     pub(crate) fetch: Arc<Fetch>,
     pub(crate) request: FetchRequest,
-    pub(crate) encoding: Encoding,
+    pub(crate) encoding: ExtendedEncoding,
     /// Whether the partition was chosen by the key. The stream then ends when added partitions move the key.
     pub(crate) is_routed_by_key: bool,
 }
@@ -60,7 +60,7 @@ impl PartitionFollower {
             let mut background = None;
             loop {
                 // This releases the memory of the fetch before waiting for the client.
-                match fetched.and_then(|fetched| self.write(fetched, &mut progress)) {
+                match self.write(fetched, &mut progress).await {
                     Ok(Written { body, is_end, .. }) => {
                         let chunk = if body.is_empty() { self.idle_event(&progress) } else { Some(body) };
                         if let Some(chunk) = chunk {
@@ -93,12 +93,17 @@ impl PartitionFollower {
     }
 
     /// Writes the events of a fetch, if it returned anything.
-    fn write(&mut self, fetched: Option<Fetched>, progress: &mut Progress) -> Result<Written, Problem> {
-        let Some(fetched) = fetched else {
+    async fn write(
+        &mut self,
+        fetched: Result<Option<Fetched>, Problem>,
+        progress: &mut Progress,
+    ) -> Result<Written, Problem> {
+        let Some(fetched) = fetched? else {
             return Ok(Written { body: Bytes::new(), next_offset: progress.next_offset, is_end: false });
         };
+        let writer = fetched.writer(self.encoding, &self.fetch.schemas).await?;
         let id = |next| event_id(&self.request, next);
-        let written = fetched.write_events(self.encoding, None, self.request.max_records, id)?;
+        let written = fetched.write_events(&writer, None, self.request.max_records, id)?;
         let written = written.held_by(&self.fetch.stream_memory)?;
         self.request.from = FetchFrom::Offset(written.next_offset);
         progress.next_offset = written.next_offset;

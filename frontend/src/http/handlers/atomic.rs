@@ -11,7 +11,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{
     AppendHead, AtomicAppendResponse, AtomicAppendResult, content_type, read_envelope_with_ack,
 };
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_core::request_hash::{RequestHasher, RequestTarget};
@@ -42,7 +42,7 @@ use crate::services::Services;
 #[utoipa::path(
     post, path = "/v1/append", operation_id = "append_atomically", tag = "records",
     params(
-        ("encoding" = Option<Encoding>, Query, description = "Representation of keys and values in JSON"),
+        ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON"),
         ("carnax-producer-id" = Option<String>, Header), ("carnax-producer-epoch" = Option<u32>, Header),
         ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
         ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),

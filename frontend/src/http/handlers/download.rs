@@ -14,7 +14,7 @@ use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{content_type, header};
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
 use carnax_core::metadata::{FetchFrom, TopicDescription};
 use carnax_core::offset::Offset;
@@ -38,7 +38,7 @@ pub(super) struct Download {
     caller: Caller,
     topic: TopicName,
     topic_id: TopicId,
-    encoding: Encoding,
+    encoding: ExtendedEncoding,
     /// The offsets that remain to be read, from the last partition to the first.
     ranges: Vec<(PartitionIndex, Range<Offset>)>,
 }
@@ -50,7 +50,7 @@ impl Download {
         caller: Caller,
         topic: TopicDescription,
         (at, until): (FetchFrom, FetchFrom),
-        encoding: Encoding,
+        encoding: ExtendedEncoding,
     ) -> Result<Self, Problem> {
         let starts = offsets(&services, &topic, at).await?;
         let ends = offsets(&services, &topic, until).await?;
@@ -153,7 +153,9 @@ impl Download {
             token: caller.token().cloned(),
         };
         let fetch = &self.services.fetch;
-        let written = fetch.fetch(request).await?.write_lines(self.encoding, partition, range.end)?;
+        let fetched = fetch.fetch(request).await?;
+        let writer = fetched.writer(self.encoding, &fetch.schemas).await?;
+        let written = fetched.write_lines(&writer, partition, range.end)?;
         if written.next_offset <= range.start {
             return Err(Problem::new(
                 ErrorCode::Unavailable,

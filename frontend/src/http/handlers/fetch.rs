@@ -13,7 +13,7 @@ use carnax_core::http::{
     OffsetResponse, PartitionOffsetResponse, TopicOffsetsResponse, content_type, header,
 };
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
 use carnax_core::metadata::{DescribeTopic, FetchFrom, TopicRef};
 use carnax_core::offset::Offset;
@@ -29,7 +29,7 @@ use crate::fetch::keyed::KeyFilter;
 use crate::fetch::memory::FetchMemory;
 use crate::fetch::resolve::Position;
 use crate::fetch::respond::{JsonSpace, Layout, ResponseLimit, Written};
-use crate::fetch::{FetchRequest, Fetched, Visibility};
+use crate::fetch::{Fetch, FetchRequest, Fetched, Visibility};
 use crate::http::openapi::schemas;
 use crate::http::parameters;
 use crate::http::problem::Failure;
@@ -50,7 +50,7 @@ struct FetchQuery {
     wait_ms: Option<u64>,
     follow: Option<String>,
     #[serde(default)]
-    encoding: Encoding,
+    encoding: ExtendedEncoding,
 }
 
 #[derive(Debug, Deserialize)]
@@ -70,7 +70,7 @@ struct OffsetsQuery {
         ("max_bytes" = Option<u64>, Query), ("max_records" = Option<u32>, Query),
         ("wait_ms" = Option<u64>, Query, description = "Maximum time to wait for the first record"),
         ("follow" = Option<bool>, Query, description = "Return server-sent events, as with Accept: text/event-stream"),
-        ("encoding" = Option<Encoding>, Query, description = "Representation of keys and values in JSON")),
+        ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON")),
     responses(
         (status = 200, body = schemas::FetchResponse,
             description = "Records as JSON. With Accept: application/x-ndjson, application/vnd.carnax.batches or text/event-stream, they are returned in that format"),
@@ -128,7 +128,7 @@ pub(crate) async fn records(
         let batches = fetched.write_batches();
         return Ok(response(&services.fetch.memory, batches, next_offset, content_type::BATCHES, fetched)?);
     }
-    Ok(json_response(&services.fetch.memory, &accept, query.encoding, max_records, fetched, limit)?)
+    Ok(json_response(&services.fetch, &accept, query.encoding, max_records, fetched, limit).await?)
 }
 
 /// Looks up the offset of a position or a timestamp in a partition.
@@ -249,10 +249,10 @@ pub(crate) fn wait(wait_ms: Option<u64>, deadline: Option<Deadline>) -> Result<D
 }
 
 /// Writes records as JSON, or as NDJSON if the client accepts it.
-pub(crate) fn json_response(
-    memory: &FetchMemory,
+pub(crate) async fn json_response(
+    Fetch { memory, schemas, .. }: &Fetch,
     accept: &str,
-    encoding: Encoding,
+    encoding: ExtendedEncoding,
     max_records: u32,
     fetched: Fetched,
     limit: Option<ResponseLimit>,
@@ -261,8 +261,9 @@ pub(crate) fn json_response(
         content_type::NDJSON => (Layout::Lines, content_type::NDJSON),
         _ => (Layout::Json, content_type::JSON),
     };
+    let writer = fetched.writer(encoding, schemas).await?;
     let Written { body, next_offset, .. } =
-        fetched.write_json(layout, encoding, max_records, JsonSpace::of(limit))?;
+        fetched.write_json(layout, &writer, max_records, JsonSpace::of(limit))?;
     response(memory, vec![body], next_offset, media_type, fetched)
 }
 

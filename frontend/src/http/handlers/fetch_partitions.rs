@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{FetchPartition, FetchPartitionsRequest, content_type};
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_object_store::BufferBody;
@@ -32,7 +32,7 @@ use crate::services::{Deadline, Services};
 #[serde(deny_unknown_fields)]
 struct EncodingQuery {
     #[serde(default)]
-    encoding: Encoding,
+    encoding: ExtendedEncoding,
 }
 
 /// Fetches records from several partitions.
@@ -41,7 +41,7 @@ struct EncodingQuery {
 /// partitions take turns.
 #[utoipa::path(
     post, path = "/v1/fetch", operation_id = "fetch_partitions", tag = "records",
-    params(("encoding" = Option<Encoding>, Query, description = "Representation of keys and values in JSON")),
+    params(("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON")),
     request_body = FetchPartitionsRequest,
     responses(
         (status = 200, body = FetchPartitionsResponse, description = "Records, or an error, for each partition"),
@@ -109,7 +109,8 @@ pub(crate) async fn fetch(
     if started.elapsed() >= CACHE_TTL {
         check_access(&services.access.reauthenticate(&caller).await?, &request.partitions)?;
     }
-    let body = fetched.write_json(encoding, max_records, JsonSpace::of(limit));
+    let writer = fetched.writer(encoding, &services.fetch.schemas, max_records).await?;
+    let body = fetched.write_json(&writer, max_records, JsonSpace::of(limit));
     let mut response =
         Body::new(BufferBody::new(services.fetch.memory.hold_all(body, fetched.memory)?)).into_response();
     let json = HeaderValue::from_static(content_type::JSON);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use carnax_core::access::{ReadSignature, ReadUrl};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -31,7 +31,7 @@ pub(crate) struct KeyQuery {
     pub(crate) wait_ms: Option<u64>,
     pub(crate) follow: Option<String>,
     #[serde(default)]
-    pub(crate) encoding: Encoding,
+    pub(crate) encoding: ExtendedEncoding,
     expires: Option<i64>,
     signature: Option<String>,
 }

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::Encoding;
+use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::metadata::{DescribeTopic, FetchFrom, TopicRef};
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
@@ -44,7 +44,7 @@ struct FollowQuery {
     at: Option<String>,
     until: Option<String>,
     #[serde(default)]
-    encoding: Encoding,
+    encoding: ExtendedEncoding,
 }
 
 /// Downloads a topic as NDJSON, follows it with server-sent events, or reads the records of one key.
@@ -57,7 +57,7 @@ struct FollowQuery {
         ("follow" = Option<bool>, Query, description = "Return server-sent events"),
         ("at" = Option<String>, Query, description = "earliest (default) or latest (default with follow and without a key); ignored with Last-Event-ID. For a download or a key also a timestamp in milliseconds or a time in ISO 8601"),
         ("until" = Option<String>, Query, description = "For a download: each partition ends before its first record at or after this time"),
-        ("encoding" = Option<Encoding>, Query, description = "Representation of keys and values in JSON"),
+        ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON"),
         ("key" = Option<String>, Query, description = "Return only the records with this key"),
         ("key_base64" = Option<String>, Query, description = "The key in base64, instead of key"),
         ("partition" = Option<u32>, Query, description = "With a key: its partition, if it was appended before partitions were added, or to a chosen partition"),
@@ -203,5 +203,5 @@ async fn read_key(
         let follower = PartitionFollower { fetch, request, encoding: query.encoding, is_routed_by_key };
         return Ok(event_response(follower.into_stream(fetched), topic_id));
     }
-    Ok(json_response(&services.fetch.memory, &accept, query.encoding, max_records, fetched, limit)?)
+    Ok(json_response(&services.fetch, &accept, query.encoding, max_records, fetched, limit).await?)
 }

@@ -203,7 +203,7 @@ pub(crate) async fn trim(
         parameters::invalid(&format!("before too large: {before}, maximum {}", Offset::MAX))
     })?;
     let command = TrimPartition { topic, partition, before };
-    let trimmed = services.client.command(command).await?;
+    let trimmed = services.tables.trim(command).await?;
     Ok(Json(TrimResponse { log_start_offset: trimmed.log_start }))
 }
 

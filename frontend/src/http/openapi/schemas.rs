@@ -28,7 +28,7 @@ pub(crate) struct NewRecord {
     /// The key in base64, instead of `key`.
     #[schema(value_type = String, required = false)]
     key_base64: Option<String>,
-    /// A string, or any JSON value with `encoding=json`; `null` is a tombstone.
+    /// A string, or any JSON value with `encoding=json` or `schema`; `null` is a tombstone.
     #[schema(required = false)]
     value: Value,
     /// The value in base64, instead of `value`.
@@ -43,6 +43,8 @@ pub(crate) struct NewRecord {
     partition: Option<u32>,
     /// Ignored, so that fetched records can be appended unchanged.
     offset: Option<Offset>,
+    /// Ignored, too: `encoding=schema` uses the latest schema.
+    schema_id: Option<u32>,
 }
 
 /// The JSON body of an atomic append.
@@ -172,12 +174,15 @@ pub(crate) struct Record {
     /// The key in base64, if it does not fit the encoding.
     #[schema(value_type = String, required = false)]
     key_base64: Option<String>,
-    /// A string, or any JSON value with `encoding=json`; `null` is a tombstone. Absent if `value_base64` is present.
+    /// A string, or any JSON value with `encoding=json` or `schema`; `null` is a tombstone. Absent if `value_base64` is present.
     #[schema(required = false)]
     value: Value,
     /// The value in base64, if it does not fit the encoding.
     #[schema(value_type = String, required = false)]
     value_base64: Option<String>,
+    /// With `encoding=schema`: the registered schema that has decoded the value, if any.
+    #[schema(required = false)]
+    schema_id: u32,
     /// Headers in order; names may repeat.
     headers: Vec<RecordHeader>,
 }

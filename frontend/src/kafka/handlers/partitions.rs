@@ -152,7 +152,7 @@ async fn trim(
     };
     let topic = TopicRef { name: topic.name.clone(), id: Some(topic.topic_id) };
     let command = TrimPartition { topic, partition, before };
-    let trimmed = server.services.client.command(command).await.map_err(CommandError::into_problem)?;
+    let trimmed = server.services.tables.trim(command).await?;
     Ok(trimmed.log_start)
 }
 

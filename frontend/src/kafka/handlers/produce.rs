@@ -237,7 +237,7 @@ impl From<RefusedAppend> for Failure {
             true => KafkaError::InvalidTimestamp,
             false => error::produce(refused.problem.code),
         };
-        Self { error, problem: refused.problem, record_errors: refused.records_without_key }
+        Self { error, problem: refused.problem, record_errors: refused.invalid_records }
     }
 }
 

@@ -125,6 +125,7 @@ pub(crate) fn value_type(name: &str) -> ConfigType {
         (_, Some(IgnoredValues::Boolean)) => ConfigType::Boolean,
         ("cleanup.policy", _) | (_, Some(IgnoredValues::Replicas)) => ConfigType::List,
         ("append.durability" | "message.timestamp.type", _)
+        | ("table.mode" | "table.reads" | "value.schema.validation", _)
         | (_, Some(IgnoredValues::Word(_) | IgnoredValues::Text)) => ConfigType::String,
         ("min.cleanable.dirty.ratio", _) => ConfigType::Double,
         ("max.message.bytes", _) | (_, Some(IgnoredValues::Int(..))) => ConfigType::Int,
@@ -153,9 +154,9 @@ fn spell(name: &str, value: String) -> String {
 fn below_level_12(changes: &Changes) -> Changes {
     let mut reduced = Changes::new();
     for (name, value) in changes {
-        let is_unlimited = value.as_ref().is_none_or(|value| value == NO_LIMIT || value == "-1");
+        let is_default = value.clone().is_none_or(|value| DEFAULTS.get(name) == Some(&spell(name, value)));
         let is_new = TopicConfig::level_of(name) == Some(12);
-        if is_new && (is_unlimited || IgnoredEntry::find(name).is_some()) {
+        if is_new && (is_default || IgnoredEntry::find(name).is_some()) {
             continue;
         }
         let nearest = value.as_ref().and_then(|value| KafkaValue::parse(name, value));
@@ -178,6 +179,7 @@ mod tests {
             ("max.message.bytes", Some("10485760")),
             ("retention.ms", None),
             ("segment.bytes", Some("1048576")),
+            ("table.mode", Some("off")),
             (MAX_COMPACTION_LAG, None),
             (TIMESTAMP_AFTER_MAX, None),
             (TIMESTAMP_BEFORE_MAX, Some(NO_LIMIT)),

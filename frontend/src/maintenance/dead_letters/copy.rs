@@ -9,8 +9,8 @@ use carnax_core::record::{BatchBuilder, Header, NewRecord, Record};
 use carnax_core::time::Timestamp;
 
 use super::BYTES_MAX;
-use crate::append::json_body::RequestRecord;
 use crate::append::json_body::atomic::AtomicRecord;
+use crate::append::json_body::{RequestRecord, ValueKind};
 use crate::append::packed_headers::PackedHeaders;
 use crate::cpu_bound::Budget;
 use crate::metadata_client::topics::Topic;
@@ -134,6 +134,7 @@ impl<'a> Copies<'a> {
             timestamp: None,
             key: key.map(Bytes::copy_from_slice),
             value: value.map(Bytes::copy_from_slice),
+            kind: ValueKind::DeadLetter,
             headers: PackedHeaders::new(headers),
         })
     }

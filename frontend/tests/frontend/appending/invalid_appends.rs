@@ -10,7 +10,7 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::record::Compression;
 use serde_json::{Value, json};
 
-use crate::frontend::invalid_group_requests::assert_field_rejected;
+use crate::frontend::groups::invalid_requests::assert_field_rejected;
 use crate::frontend::support::{Frontend, batch, start};
 
 const APPEND: &str = "/v1/append";

@@ -54,7 +54,14 @@ pub fn worker(frontend: &Frontend) -> Worker {
 
 impl Worker {
     pub async fn work(&self) -> Result<JobTotals, MaintenanceError> {
-        self.maintenance.run_due_jobs(&|| false).await
+        self.work_until(&|| false).await
+    }
+
+    pub async fn work_until(
+        &self,
+        stop: &(dyn Fn() -> bool + Send + Sync),
+    ) -> Result<JobTotals, MaintenanceError> {
+        self.maintenance.run_due_jobs(stop).await
     }
 
     /// The HTTP API of the worker's frontend.

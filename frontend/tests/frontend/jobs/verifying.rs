@@ -24,7 +24,7 @@ use super::paging;
 use crate::frontend::fake_metadata::START;
 use crate::frontend::support::{Frontend, start};
 
-async fn verify_log(frontend: &Frontend, depth: Depth) -> Report {
+pub async fn verify_log(frontend: &Frontend, depth: Depth) -> Report {
     verify_with_progress(frontend, depth, &|_| {}).await
 }
 

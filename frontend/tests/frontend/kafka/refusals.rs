@@ -18,6 +18,7 @@ use super::{UNKNOWN_TOPIC, start};
 use crate::frontend::access::{Tokens, on_topics};
 use crate::frontend::appending::invalid_appends::batches::pair;
 use crate::frontend::fake_metadata::START;
+use crate::frontend::registry::{TRUNCATED, VALID, avro};
 use crate::frontend::support::batch;
 
 const CORRUPT_MESSAGE: i16 = 2;
@@ -66,6 +67,24 @@ async fn each_flaw_of_an_append_has_its_error() {
     kafka.send(9, &produce("missing", valid).with_acks(0)).await;
     kafka.assert_closed().await;
     frontend.stop().await;
+}
+
+#[tokio::test]
+async fn a_value_that_does_not_match_its_schema_refuses_its_batch() {
+    let frontend = start().await;
+    frontend.create_topic("t", 1).await;
+    frontend.set_validation("t", "full").await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    let mut send = async |values: &[&str]| {
+        let produced = kafka.call(9, &produce("t", batch(values, Compression::Lz4))).await;
+        let partition = &produced.responses[0].partition_responses[0];
+        (partition.error_code, partition.record_errors.first().map(|error| error.batch_index))
+    };
+    assert_eq!(send(&[VALID]).await, (INVALID_RECORD, Some(0)));
+    frontend.register("t-value", &avro(&[])).await.unwrap();
+    assert_eq!(send(&[VALID]).await, (0, None));
+    assert_eq!(send(&[VALID, VALID, TRUNCATED]).await, (INVALID_RECORD, Some(2)));
+    assert_eq!(frontend.values("t").await, [VALID]);
 }
 
 #[tokio::test]

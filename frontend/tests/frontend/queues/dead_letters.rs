@@ -143,3 +143,12 @@ async fn a_frontend_process_copies_what_its_workers_reject() {
     wait_until("it is copied", async || frontend.metric("dead_letters_total").await == 1).await;
     assert_eq!(frontend.values("dead").await, ["a"]);
 }
+
+#[tokio::test]
+async fn dead_letters_are_not_validated() {
+    let frontend = start_with_queue(config()).await;
+    frontend.set_validation("dead", "full").await;
+    reject(&frontend, &["no schema"]).await;
+    worker(&frontend).work().await.unwrap();
+    assert_eq!(frontend.values("dead").await, ["no schema"]);
+}

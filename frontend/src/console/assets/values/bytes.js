@@ -8,7 +8,9 @@ const HEX_ROW = 16;
  * @property {number} offset
  * @property {number} timestamp
  * @property {string | null} key
- * @property {string | null} value
+ * @property {string | null} value as JSON if a schema has decoded it
+ * @property {number} [schemaId]
+ * @property {string} [stored] the value before it was decoded
  * @property {[string, string | null][]} headers
  */
 

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{ReceiveRequest, content_type};
-use carnax_core::json_record::{Encoding, StoredRecord};
+use carnax_core::json_record::{ExtendedEncoding, StoredRecord};
 use carnax_core::limits;
 use carnax_core::metadata::{MessageRange, SettleAction};
 use carnax_core::offset::Offset;
@@ -19,7 +19,8 @@ use http::{HeaderMap, Uri};
 use super::queue_name;
 use super::settle::{Receipts, lease_millis};
 use crate::access::{CACHE_TTL, Caller};
-use crate::cpu_bound::{Budget, with_records};
+use crate::cpu_bound::Budget;
+use crate::fetch::record_writer::RecordWriter;
 use crate::fetch::respond::{JsonSpace, ResponseLimit};
 use crate::http::handlers::append::AppendQuery;
 use crate::http::handlers::fetch;
@@ -34,7 +35,7 @@ use crate::services::{Deadline, Services};
 /// The messages of a response as JSON objects.
 struct Messages<'a> {
     received: &'a Received,
-    encoding: Encoding,
+    writer: &'a RecordWriter,
     space: JsonSpace,
     /// The start of the response, up to the last message.
     out: Vec<u8>,
@@ -51,7 +52,7 @@ struct Messages<'a> {
 /// The request waits until there is a message. No other worker gets a message until it is released or its lease ends.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/receive", operation_id = "receive_messages", tag = "queues",
-    params(("queue" = String, Path), ("encoding" = Option<Encoding>, Query, description = "Representation of keys and values in JSON")),
+    params(("queue" = String, Path), ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON")),
     request_body = ReceiveRequest,
     responses(
         (status = 200, description = "The messages; none if the wait has ended", body = ReceiveResponse),
@@ -94,8 +95,14 @@ pub(crate) async fn receive(
     if services.clock.monotonic().saturating_sub(started) >= CACHE_TTL {
         check_access(&services.access.reauthenticate(&caller).await?, &received)?;
     }
+    let writer = RecordWriter::new(encoding, &services.fetch.schemas, |budget, used| {
+        for records in &received.partitions {
+            let _ = records.for_each(budget, |_, _, record| used.add(record));
+        }
+    })
+    .await?;
     let Messages { mut out, count, unsent, error, .. } =
-        with_records(|budget| Messages::write(&received, budget, encoding, JsonSpace::of(limit)));
+        writer.with_records(|budget| Messages::write(&received, budget, &writer, JsonSpace::of(limit)));
     let Received { settled, lease_ms, partitions, memory, leases } = received;
     drop(partitions);
     let body = if let (0, Some(problem)) = (count, error) {
@@ -113,18 +120,15 @@ pub(crate) async fn receive(
 }
 
 impl<'a> Messages<'a> {
-    fn write(received: &'a Received, budget: &mut Budget, encoding: Encoding, space: JsonSpace) -> Self {
+    fn write(
+        received: &'a Received,
+        budget: &mut Budget,
+        writer: &'a RecordWriter,
+        space: JsonSpace,
+    ) -> Self {
         let out = b"{\"messages\":[".to_vec();
-        let mut messages = Self {
-            received,
-            encoding,
-            space,
-            out,
-            count: 0,
-            is_full: false,
-            unsent: Vec::new(),
-            error: None,
-        };
+        let mut messages =
+            Self { received, writer, space, out, count: 0, is_full: false, unsent: Vec::new(), error: None };
         for records in &received.partitions {
             let kept =
                 if messages.is_full { Offset::ZERO } else { messages.write_partition(records, budget) };
@@ -175,7 +179,7 @@ impl<'a> Messages<'a> {
         );
         // The fields of the record continue the object.
         let brace = self.out.len();
-        record.write(&mut self.out, self.encoding);
+        self.writer.write(&mut self.out, record);
         self.out[brace] = b',';
         if self.out.len() > bytes_max {
             self.out.truncate(before);

@@ -6,7 +6,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 /// single-threaded.
 ///
 /// It does not count towards the limit of blocking tasks in [`cpu_bound`](crate::cpu_bound): requests would wait for it.
-pub(super) fn compute<T>(work: impl FnOnce() -> T) -> T {
+pub(crate) fn compute<T>(work: impl FnOnce() -> T) -> T {
     let is_multi_threaded =
         Handle::try_current().is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread);
     if is_multi_threaded { tokio::task::block_in_place(work) } else { work() }

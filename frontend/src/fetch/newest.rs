@@ -1,4 +1,5 @@
-//! Decides which records of a partition remain: the newest of each key, as far as one round has read.
+//! Decides which records of a partition remain: the newest of each key, as far as one round has read. Key
+//! compaction and the tables of compacted topics use it.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -8,7 +9,7 @@ use carnax_core::record::{Record, key_hash};
 
 /// The newest offset of each key in the new part of a partition. It stores hashes, so its size does not depend on the
 /// keys.
-pub(super) struct NewestOffsets {
+pub(crate) struct NewestOffsets {
     /// Random for each round, so that clients cannot construct keys with equal hashes.
     seed: u64,
     keys_max: usize,
@@ -20,14 +21,14 @@ pub(super) struct NewestOffsets {
 }
 
 impl NewestOffsets {
-    pub(super) fn new(seed: u64, range: Range<Offset>, keys_max: usize) -> Self {
+    pub(crate) fn new(seed: u64, range: Range<Offset>, keys_max: usize) -> Self {
         let until = range.start;
         Self { seed, keys_max, offsets: HashMap::new(), range, until }
     }
 
     /// Adds a record, in order of offsets. Returns false when the round can take no further records; this one may be
     /// excluded.
-    pub(super) fn add(&mut self, offset: Offset, record: &Record) -> bool {
+    pub(crate) fn add(&mut self, offset: Offset, record: &Record) -> bool {
         if offset < self.range.start {
             return true;
         }
@@ -48,12 +49,17 @@ impl NewestOffsets {
     }
 
     /// Marks everything below `end` as read, which includes offsets without records.
-    pub(super) fn advance(&mut self, end: Offset) {
+    pub(crate) fn advance(&mut self, end: Offset) {
         self.until = self.until.max(end.min(self.range.end));
     }
 
-    pub(super) fn until(&self) -> Offset {
+    pub(crate) fn until(&self) -> Offset {
         self.until
+    }
+
+    /// Whether a record is the current value of its key, or has no key.
+    pub(crate) fn is_live(&self, offset: Offset, record: &Record) -> bool {
+        record.key.as_ref().is_none_or(|key| record.value.is_some() && !self.is_superseded(offset, key))
     }
 
     fn is_superseded(&self, offset: Offset, key: &[u8]) -> bool {
@@ -62,16 +68,16 @@ impl NewestOffsets {
 }
 
 /// Selects the records that remain, and notes whether tombstones are among them.
-pub(super) struct RecordFilter<'a> {
-    pub(super) newest: &'a NewestOffsets,
+pub(crate) struct RecordFilter<'a> {
+    pub(crate) newest: &'a NewestOffsets,
     /// Tombstones below this offset are removed.
-    pub(super) tombstones_until: Offset,
-    pub(super) tombstones_left: bool,
+    pub(crate) tombstones_until: Offset,
+    pub(crate) tombstones_left: bool,
 }
 
 impl RecordFilter<'_> {
     /// Records without a key remain, and so do all records that the round has not read.
-    pub(super) fn keeps(&mut self, offset: Offset, record: &Record) -> bool {
+    pub(crate) fn keeps(&mut self, offset: Offset, record: &Record) -> bool {
         let Some(key) = record.key.as_ref().filter(|_| offset < self.newest.until) else { return true };
         if self.newest.is_superseded(offset, key) {
             return false;

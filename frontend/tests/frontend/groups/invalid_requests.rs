@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::support::{Frontend, start};
+use crate::frontend::support::{Frontend, start};
 
 const MEMBERS: &str = "/v1/groups/g/members";
 const OFFSETS: &str = "/v1/groups/g/offsets";

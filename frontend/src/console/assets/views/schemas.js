@@ -1,0 +1,90 @@
+// The subjects of the schema registry, and their versions.
+
+import { call } from "../api.js";
+import { Table, definitions, field, h, nameFilter, options, pageHref } from "../dom.js";
+import { encode, part } from "../record.js";
+
+const PAGE_SIZE = 25;
+const TYPES = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
+
+/**
+ * @typedef {{ name: string, subject: string, version: number }} Reference
+ * @typedef {{ subject: string, version: number, id: number, schema: string, schemaType?: keyof TYPES, references?: Reference[] }} Version
+ */
+
+/** @type {(version: Version) => string} */
+const typeOf = (version) => TYPES[version.schemaType ?? "AVRO"];
+/** @type {(subject: string, version: number) => string} */
+const versionHref = (subject, version) => `${pageHref("schemas", subject)}?version=${version}`;
+
+/** @type {import("./queues.js").Columns<Version>} */
+const SUBJECT_COLUMNS = [
+  { title: "Subject", head: true, cell: (row) => h("a", { href: pageHref("schemas", row.subject) }, row.subject) },
+  { title: "Type", cell: typeOf },
+  { title: "Version", number: true, cell: ({ version }) => String(version) },
+  { title: "Id", number: true, cell: ({ id }) => String(id) },
+];
+
+/** @type {import("./queues.js").Columns<Reference>} */
+const REFERENCE_COLUMNS = [
+  { title: "Name", head: true, cell: ({ name }) => name },
+  { title: "Subject", cell: (row) => h("a", { href: versionHref(row.subject, row.version) }, `${row.subject}, version ${row.version}`) },
+];
+
+/**
+ * @param {string[]} parts
+ * @param {AbortSignal} signal
+ * @param {string} [search]
+ */
+function read(parts, signal, search = "") {
+  return call("GET", `registry/${parts.map(encodeURIComponent).join("/")}${search}`, { body: undefined, headers: {}, signal });
+}
+
+/**
+ * @param {import("./refresh.js").Page} page
+ * @returns {Promise<void>}
+ */
+export async function subjects({ main, query, signal }) {
+  const contains = query.get("contains") ?? "";
+  /** @type {string[]} */
+  const all = await read(["subjects"], signal);
+  const matching = all.filter((name) => name > (query.get("after") ?? "") && name.toLowerCase().includes(contains.toLowerCase())).sort();
+  const shown = matching.slice(0, PAGE_SIZE);
+  const empty = contains ? "No matching subjects." : "There are no schemas yet. Serializers and `carnax schema register` add them.";
+  const list = new Table("Subjects", SUBJECT_COLUMNS, (/** @type {Version} */ row) => row.subject, empty);
+  list.update(await Promise.all(shown.map((name) => read(["subjects", name, "versions", "latest"], signal))));
+  main.append(nameFilter("schemas", contains), list.element);
+  if (matching.length > PAGE_SIZE) {
+    const href = `#/schemas?${new URLSearchParams({ contains, after: shown[PAGE_SIZE - 1] })}`;
+    main.append(h("p", { class: "pages" }, h("a", { href }, "Next page")));
+  }
+}
+
+/**
+ * @param {import("./refresh.js").Page} page
+ * @returns {Promise<void>}
+ */
+export async function subject({ main, name, query, signal }) {
+  /** @type {[number[], Version, { compatibilityLevel: string }]} */
+  const [numbers, version, config] = await Promise.all([
+    read(["subjects", name, "versions"], signal),
+    read(["subjects", name, "versions", query.get("version") ?? "latest"], signal),
+    read(["config", name], signal, "?defaultToGlobal=true"),
+  ]);
+  const select = h("select", null, options(numbers.map((number) => [number, String(number)]), version.version));
+  const submit = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    location.hash = versionHref(name, Number(select.value));
+  };
+  main.append(
+    h("form", { class: "row", submit }, field("Version", select, null), h("button", null, "Show")),
+    definitions([["Type", typeOf(version)], ["Id", String(version.id)], ["Compatibility", config.compatibilityLevel]]),
+    h("h2", null, `Version ${version.version}`),
+    ...part("Schema", encode(version.schema), "Text"),
+  );
+  if (version.references) {
+    const references = new Table("References", REFERENCE_COLUMNS, (/** @type {Reference} */ row) => row.name);
+    references.update(version.references);
+    main.append(h("h2", null, "References"), references.element);
+  }
+}

@@ -1,0 +1,166 @@
+// The Iceberg tables of topics, with their backlog and columns.
+
+import { call, get, path } from "../api.js";
+import { Outcome, Table, definitions, dialog, field, h, onSubmit, options, pageHref } from "../dom.js";
+import { bytes, count, duration, time } from "../format.js";
+import { keepCurrent, nextPage } from "./refresh.js";
+
+const PAGE_SIZE = 200;
+export const ROWS_OUTLIVE = "Rows of a table outlive deleted and expired records. To erase them, rebuild or drop the table.";
+
+/**
+ * @typedef {{ topic: string, mode: string, backlog: number, backlog_ms: number }} Summary
+ * @typedef {{ name: string, type: string, field?: string }} Column
+ * @typedef {{ rows: number, errors: number, files: number, bytes: number, gap: number }} Totals
+ * @typedef {Summary & Totals & { reads: string, compacted: boolean, location: string, updated?: number, columns: Column[] }} Details
+ */
+
+/** @type {(table: Summary) => string} */
+const mode = (table) => (table.mode === "off" ? "paused" : table.mode);
+
+/** @type {import("./queues.js").Columns<Summary>} */
+const TABLE_COLUMNS = [
+  { title: "Table", head: true, fixed: true, cell: ({ topic }) => h("a", { href: pageHref("tables", topic) }, topic) },
+  { title: "Mode", cell: mode },
+  { title: "Backlog", number: true, cell: ({ backlog }) => count(backlog) },
+  { title: "Age", number: true, cell: (row) => duration(row.backlog > 0 ? row.backlog_ms : null) },
+];
+
+/** @type {import("./queues.js").Columns<Column>} */
+const COLUMN_COLUMNS = [
+  { title: "Column", head: true, cell: (column) => (column.field === undefined ? column.name : `${column.name} (field ${JSON.stringify(column.field)})`) },
+  { title: "Type", cell: ({ type }) => type },
+];
+
+/**
+ * @param {import("./refresh.js").Page} page
+ * @returns {Promise<void>}
+ */
+export async function tables(page) {
+  const list = new Table("Tables", TABLE_COLUMNS, (/** @type {Summary} */ row) => row.topic, "No topic has a table.");
+  const pages = h("p", { class: "pages" });
+  const introduction = h("p", null, "A topic can also be an Apache Iceberg table, for DuckDB and other query engines.");
+  await keepCurrent(page, [introduction, list.element, pages, enableForm(page.signal)], async () => {
+    const found = await get(["tables"], { after: page.query.get("after"), limit: PAGE_SIZE }, page.signal);
+    list.update(found.tables);
+    pages.replaceChildren(...nextPage("tables", found.next_after));
+  });
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @returns {HTMLElement}
+ */
+function enableForm(signal) {
+  const topic = h("input", { required: true, autocomplete: "off", spellcheck: "false", maxlength: "249" });
+  const values = h("select", null, options([["columns", "a column for each field"], ["raw", "one column with the bytes"]], "columns"));
+  const outcome = new Outcome();
+  const fields = h("div", { class: "fields" }, field("Topic", topic, null), field("Values", values, null));
+  const form = h("form", null, h("p", null, ROWS_OUTLIVE), fields, h("button", { class: "main" }, "Enable the table"), outcome.element);
+  onSubmit(form, outcome, async () => {
+    const name = topic.value.trim();
+    await call("PATCH", path(["topics", name], null), { body: { config: { "table.mode": values.value } }, headers: {}, signal });
+    location.hash = pageHref("tables", name);
+  });
+  return h("details", { class: "card" }, h("summary", null, "Enable a table"), form);
+}
+
+/**
+ * @param {import("./refresh.js").Page} page
+ * @returns {Promise<void>}
+ */
+export async function table(page) {
+  const summary = h("div", null);
+  const columns = new Table("Columns", COLUMN_COLUMNS, (/** @type {Column} */ row) => row.name, "The first export finds the columns.");
+  const query = h("pre", { tabindex: "0", "aria-label": "Query" });
+  const folder = h("pre", { tabindex: "0", "aria-label": "Folder" });
+  const content = [
+    summary,
+    h("h2", null, "Query with DuckDB"),
+    query,
+    h("p", null, h("code", null, "carnax table describe"), " has statements for other engines. All need access to this folder:"),
+    folder,
+    h("h2", null, "Columns"),
+    columns.element,
+    h("h2", null, "Erasure"),
+    h("p", null, ROWS_OUTLIVE),
+    ...actions(page),
+  ];
+  await keepCurrent(page, content, async () => {
+    /** @type {Details} */
+    const found = await get(["tables", page.name], null, page.signal);
+    summary.replaceChildren(totals(found));
+    columns.update(found.columns);
+    // New text would end a selection.
+    if (folder.textContent === found.location) return;
+    folder.textContent = found.location;
+    query.textContent = statements(found);
+  });
+}
+
+/**
+ * @param {Details} found
+ * @returns {HTMLElement}
+ */
+function totals(found) {
+  return definitions([
+    [found.compacted ? "Rows, one per key" : "Rows", count(found.rows)],
+    ["Rows with errors", count(found.errors)],
+    ["Backlog", found.backlog > 0 ? `${count(found.backlog)} for ${duration(found.backlog_ms)}` : "0"],
+    ...(found.gap > 0 ? [["Deleted while paused", count(found.gap)]] : []),
+    ["Files", `${count(found.files)} with ${bytes(found.bytes)}`],
+    ["Mode", mode(found)],
+    ["Reads", found.reads],
+    ["Exported", time(found.updated)],
+    ["Topic", h("a", { href: pageHref("topics", found.topic) }, found.topic)],
+  ]);
+}
+
+/**
+ * @param {Details} found its topic name has no quotes
+ * @returns {string}
+ */
+function statements(found) {
+  const catalog = new URL("iceberg", location.origin + location.pathname).href.replaceAll("'", "%27");
+  const ownCredentials = found.location.startsWith("file:") ? "" : ", ACCESS_DELEGATION_MODE 'none'";
+  return [
+    ...(found.location.startsWith("s3:") ? ["CREATE SECRET (TYPE s3, PROVIDER credential_chain);"] : []),
+    `ATTACH '' AS carnax (TYPE iceberg, ENDPOINT '${catalog}', TOKEN 'YOUR_TOKEN'${ownCredentials});`,
+    `SELECT * FROM carnax.topics."${found.topic}" LIMIT 10;`,
+  ].join("\n");
+}
+
+/**
+ * @param {import("./refresh.js").Page} page
+ * @returns {HTMLElement[]}
+ */
+function actions({ name, signal }) {
+  const outcome = new Outcome();
+  const request = { body: undefined, headers: {}, signal };
+  const rebuild = confirmed("Rebuild the table", "The rows of all deleted and expired records are lost for good.", async () => {
+    const { backlog } = await call("POST", path(["tables", name, "rebuild"], null), request);
+    outcome.succeeded(backlog > 0 ? "The rebuild has started." : "The table is rebuilt.");
+  });
+  const drop = confirmed("Drop the table", "All rows are deleted for good. The topic keeps its records.", async () => {
+    await call("DELETE", path(["tables", name], null), request);
+    location.hash = "#/tables";
+  });
+  return [h("p", { class: "buttons" }, rebuild, drop), outcome.element];
+}
+
+/**
+ * A button that asks before it acts.
+ * @param {string} label
+ * @param {string} warning
+ * @param {() => Promise<void>} action
+ * @returns {HTMLElement}
+ */
+function confirmed(label, warning, action) {
+  const click = () => {
+    const outcome = new Outcome();
+    const form = h("form", null, h("p", null, warning), h("button", { class: "danger" }, label), outcome.element);
+    const shown = dialog(`${label}?`, form);
+    onSubmit(form, outcome, () => action().then(() => shown.close()));
+  };
+  return h("button", { type: "button", class: "danger", click }, label);
+}

@@ -1,0 +1,79 @@
+//! Writes records as JSON in the requested encoding. For `encoding=schema`, their schemas are resolved first.
+
+use std::collections::BTreeSet;
+
+use carnax_core::json_record::{Encoding, ExtendedEncoding, StoredRecord};
+use carnax_core::problem::Problem;
+use carnax_core::record::Record;
+use carnax_schema::SchemaId;
+
+use crate::cpu_bound::{Budget, with_all_records, with_records};
+use crate::metadata_client::schemas::{Resolved, Schemas, frame};
+
+/// The bytes of records that are searched for schema ids: several times what the largest response contains.
+const SEARCHED_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct RecordWriter {
+    encoding: Encoding,
+    schemas: Resolved,
+}
+
+/// The schema ids in the records of a response.
+#[derive(Debug, Default)]
+pub(crate) struct UsedSchemas {
+    ids: BTreeSet<SchemaId>,
+    bytes: usize,
+}
+
+impl RecordWriter {
+    /// If schemas are needed, calls `search` to add the records that may be written. It can ignore damaged batches, which
+    /// are reported when they are written.
+    ///
+    /// # Errors
+    /// `no_quorum` if the schemas are unavailable.
+    pub(crate) async fn new(
+        encoding: ExtendedEncoding,
+        schemas: &Schemas,
+        search: impl Fn(&mut Budget, &mut UsedSchemas),
+    ) -> Result<Self, Problem> {
+        let mut writer = Self { encoding: encoding.base(), schemas: Resolved::default() };
+        if encoding == ExtendedEncoding::Schema {
+            let ids = with_records(|budget| {
+                let mut used = UsedSchemas::default();
+                search(budget, &mut used);
+                used.ids
+            });
+            writer.schemas = Box::pin(schemas.resolve(&ids)).await?;
+        }
+        Ok(writer)
+    }
+
+    /// As [`with_records`]. Decoding always gets a blocking task, because a small value can decode to many bytes.
+    pub(crate) fn with_records<T>(&self, work: impl FnMut(&mut Budget) -> T) -> T {
+        if self.schemas.is_empty() { with_records(work) } else { with_all_records(work) }
+    }
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>, record: &StoredRecord<'_>) {
+        match self.decode(record) {
+            Some((id, json)) => record.write_decoded(out, id, &json),
+            None => record.write(out, self.encoding),
+        }
+    }
+
+    fn decode(&self, record: &StoredRecord<'_>) -> Option<(u32, String)> {
+        let frame = frame(record.value.filter(|_| !self.schemas.is_empty())?, record.headers)?;
+        let registered = self.schemas.get(frame.id)?;
+        Some((registered.id, registered.schema.to_json(&frame).ok()?))
+    }
+}
+
+impl UsedSchemas {
+    /// Returns whether the search goes on.
+    pub(crate) fn add(&mut self, Record { key, value, headers, .. }: &Record) -> bool {
+        self.ids.extend(value.as_ref().and_then(|value| frame(value, headers)).map(|frame| frame.id));
+        let in_headers = headers.iter().flat_map(|header| header.value.iter().chain([&header.key]));
+        self.bytes += key.iter().chain(value).chain(in_headers).map(|field| 1 + field.len()).sum::<usize>();
+        self.bytes < SEARCHED_BYTES_MAX
+    }
+}

@@ -1,0 +1,188 @@
+//! A schema in the body of a request.
+
+use std::sync::Arc;
+
+use carnax_core::access::Operation;
+use carnax_core::limits;
+use carnax_core::metadata::{
+    CompatibilityLevel, SchemaFormat, SchemaGuid, SchemaKey, SchemaReference, SchemaVersion, SchemasFound,
+    StoredSchema, SubjectVersion,
+};
+use carnax_schema::limits::SCHEMA_WITH_REFERENCES_BYTES_MAX;
+use carnax_schema::{Compatibility, Schema};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::reply::{Error, refused};
+use super::request::{Request, subject_name};
+use super::subject::{self, Subject};
+use crate::cpu_bound::run_blocking;
+use crate::http::confluent::{Code, topic_of};
+use crate::http::parameters::quoted;
+use crate::metadata_client::schemas::Dependencies;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct SchemaBody {
+    schema: Option<String>,
+    schema_type: Option<String>,
+    references: Option<Vec<ReferenceBody>>,
+    pub(super) id: Option<i32>,
+    pub(super) version: Option<i32>,
+    metadata: Value,
+    rule_set: Value,
+}
+
+#[derive(Debug, Deserialize)]
+struct ReferenceBody {
+    name: String,
+    subject: String,
+    /// Negative for the latest one.
+    version: i32,
+}
+
+/// A valid schema that may not be registered.
+pub(super) struct Candidate {
+    schema: Schema,
+    pub(super) stored: Arc<StoredSchema>,
+}
+
+impl Candidate {
+    pub(super) async fn parse(
+        request: &Request,
+        subject: &Subject,
+        body: &SchemaBody,
+    ) -> Result<Self, Error> {
+        if !is_blank(&body.metadata) || !is_blank(&body.rule_set) {
+            return Err(invalid("metadata and ruleSet are not supported"));
+        }
+        let sent = body.schema.as_deref().filter(|text| !text.trim().is_empty());
+        let sent = sent.ok_or_else(|| invalid("the field schema is missing or empty"))?;
+        let format = match body.schema_type.as_deref() {
+            None | Some("" | "AVRO") => SchemaFormat::Avro,
+            Some("JSON") => SchemaFormat::Json,
+            Some("PROTOBUF") => SchemaFormat::Protobuf,
+            Some(other) => {
+                return Err(invalid(format!(
+                    "schemaType {}: expected AVRO, JSON or PROTOBUF",
+                    quoted(other)
+                )));
+            }
+        };
+        let (references, found) = resolve(request, body.references.as_deref().unwrap_or_default()).await?;
+        let normalize = request.query.normalize || subject::normalize(&subject.state) == Some(true);
+        let parsed = run_blocking(|| {
+            let dependencies = Dependencies::of(format, &references, &found)?;
+            let text = if normalize { dependencies.parse(sent)?.normalized() } else { sent.to_owned() };
+            let schema = dependencies.parse(&text)?;
+            // Protobuf stays in the form that was sent: source and descriptor each have details that the other lacks.
+            let text = if format == SchemaFormat::Protobuf { text } else { schema.text().to_owned() };
+            let guids =
+                references.iter().filter_map(|known| Some((known, found.schemas.get(&known.id)?.guid)));
+            Ok::<_, String>((SchemaGuid::of(&schema.hash(), guids), schema, text))
+        });
+        let (guid, schema, text) = parsed.map_err(|message| refused(Code::InvalidSchema, message))?;
+        Ok(Self { schema, stored: Arc::new(StoredSchema { guid, format, text, references }) })
+    }
+
+    /// Describes the incompatibilities with the newest of the `earlier` versions that has any.
+    pub(super) async fn incompatibilities(
+        &self,
+        request: &Request,
+        level: CompatibilityLevel,
+        earlier: &[SchemaVersion],
+    ) -> Result<Vec<String>, Error> {
+        let rule = match level {
+            CompatibilityLevel::None => return Ok(Vec::new()),
+            CompatibilityLevel::Backward => Compatibility::Backward,
+            CompatibilityLevel::BackwardTransitive => Compatibility::BackwardTransitive,
+            CompatibilityLevel::Forward => Compatibility::Forward,
+            CompatibilityLevel::ForwardTransitive => Compatibility::ForwardTransitive,
+            CompatibilityLevel::Full => Compatibility::Full,
+            CompatibilityLevel::FullTransitive => Compatibility::FullTransitive,
+        };
+        let mut rest =
+            if rule.is_transitive() { earlier } else { &earlier[earlier.len().saturating_sub(1)..] };
+        while !rest.is_empty() {
+            let found =
+                request.schemas().find(rest.iter().rev().map(|version| SchemaKey::Id(version.id))).await?;
+            for (&SchemaVersion { version, .. }, id) in rest.iter().rev().zip(&found.ids) {
+                // A schema is missing if its version was deleted meanwhile.
+                let Some(id) = id else { continue };
+                let Some(known) = request.schemas().parsed(&found, *id) else {
+                    return Ok(vec![format!("version {version} cannot be parsed")]);
+                };
+                let reasons = run_blocking(|| rule.check(&self.schema, &[(version, known.schema)]));
+                if !reasons.is_empty() {
+                    return Ok(reasons.iter().map(ToString::to_string).collect());
+                }
+            }
+            rest = &rest[..rest.len() - found.ids.len()];
+        }
+        Ok(Vec::new())
+    }
+}
+
+/// Whether a field has no content. Clients send empty objects for features that they do not use.
+pub(super) fn is_blank(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(is_blank),
+        Value::Bool(true) | Value::Number(_) => false,
+    }
+}
+
+/// The references with their ids, and all schemas that they lead to.
+async fn resolve(
+    request: &Request,
+    sent: &[ReferenceBody],
+) -> Result<(Vec<SchemaReference>, SchemasFound), Error> {
+    let (count_max, bytes_max) = (limits::SCHEMA_REFERENCES_MAX, SCHEMA_WITH_REFERENCES_BYTES_MAX);
+    let too_large = || {
+        invalid(format!(
+            "too many references, direct or not: limit {count_max} schemas with {bytes_max} bytes"
+        ))
+    };
+    if sent.is_empty() {
+        return Ok(Default::default());
+    }
+    if sent.len() > count_max {
+        return Err(too_large());
+    }
+    let mut targets = Vec::with_capacity(sent.len());
+    for reference in sent {
+        targets.push(target(request, reference).await?);
+    }
+    let found = request.schemas().find(targets.iter().cloned().map(SchemaKey::Version)).await?;
+    let bytes: usize = found.schemas.values().map(|schema| schema.bytes()).sum();
+    if found.ids.len() < sent.len() || found.schemas.len() > count_max || bytes > bytes_max {
+        return Err(too_large());
+    }
+    let mut references = Vec::with_capacity(sent.len());
+    for ((reference, to), id) in sent.iter().zip(targets).zip(&found.ids) {
+        let id = id.ok_or_else(|| missing(reference))?;
+        references.push(SchemaReference { name: reference.name.clone(), to, id });
+    }
+    Ok((references, found))
+}
+
+async fn target(request: &Request, reference: &ReferenceBody) -> Result<SubjectVersion, Error> {
+    let subject = subject_name(&reference.subject)?;
+    request.caller.check(Operation::Describe, topic_of(subject.as_str()))?;
+    if let Ok(version) = u32::try_from(reference.version) {
+        return Ok(SubjectVersion { subject, version });
+    }
+    let versions = request.describe(Some(&subject)).await?.versions;
+    let latest = versions.iter().rfind(|version| !version.deleted).ok_or_else(|| missing(reference))?;
+    Ok(SubjectVersion { subject, version: latest.version })
+}
+
+fn missing(ReferenceBody { name, subject, version }: &ReferenceBody) -> Error {
+    invalid(format!("reference {}: subject {subject} has no version {version}", quoted(name)))
+}
+
+fn invalid(reason: impl std::fmt::Display) -> Error {
+    refused(Code::InvalidSchema, format!("invalid schema: {reason}"))
+}

@@ -1,0 +1,117 @@
+//! `/iceberg/v1`: the part of Iceberg's REST catalog that readers need. Unknown parameters are ignored, and lists have
+//! one page.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use carnax_core::access::{Operation, Resource};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::metadata::TopicRef;
+use carnax_core::problem::Problem;
+use http::header::CACHE_CONTROL;
+use http::{Method, StatusCode, Uri};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::listing;
+use crate::access::Caller;
+use crate::http::parameters;
+use crate::http::problem::Failure;
+use crate::services::{Deadline, Services};
+use crate::table::files::metadata_key;
+
+/// The only namespace.
+const NAMESPACE: &str = "topics";
+/// Separates the levels of a namespace in a path.
+const LEVEL_SEPARATOR: char = '\u{1f}';
+const ENDPOINTS: [&str; 6] = [
+    "GET /v1/{prefix}/namespaces",
+    "GET /v1/{prefix}/namespaces/{namespace}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+];
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct NamespacesQuery {
+    parent: String,
+}
+
+pub(crate) async fn config() -> Json<Value> {
+    Json(json!({"defaults": {}, "overrides": {}, "endpoints": ENDPOINTS}))
+}
+
+pub(crate) async fn namespaces(uri: Uri) -> Result<Json<Value>, Failure> {
+    let NamespacesQuery { parent } = parameters::query(&uri)?;
+    if parent.is_empty() {
+        return Ok(Json(json!({"namespaces": [[NAMESPACE]]})));
+    }
+    check_namespace(&parent)?;
+    Ok(Json(json!({"namespaces": []})))
+}
+
+pub(crate) async fn namespace(method: Method, Path(namespace): Path<String>) -> Result<Response, Failure> {
+    check_namespace(&namespace)?;
+    if method == Method::HEAD {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    Ok(Json(json!({"namespace": [NAMESPACE], "properties": {}})).into_response())
+}
+
+pub(crate) async fn tables(
+    State(services): State<Arc<Services>>,
+    Path(namespace): Path<String>,
+    caller: Caller,
+) -> Result<Json<Value>, Failure> {
+    check_namespace(&namespace)?;
+    let tables = listing::visible(&services.client, &caller, String::new(), None, usize::MAX).await?;
+    let names: Value =
+        tables.iter().map(|table| json!({"namespace": [NAMESPACE], "name": table.topic})).collect();
+    Ok(Json(json!({"identifiers": names})))
+}
+
+pub(crate) async fn load(
+    State(services): State<Arc<Services>>,
+    method: Method,
+    Path((namespace, table)): Path<(String, String)>,
+    deadline: Option<Extension<Deadline>>,
+    caller: Caller,
+) -> Result<Response, Failure> {
+    let topic = topic(&namespace, &table)?;
+    let resource = Resource::Topic(topic.name.as_str());
+    let tables = &services.tables;
+    if method == Method::HEAD {
+        caller.check(Operation::Describe, resource)?;
+        tables.plan(&topic).await?;
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    caller.check(Operation::Read, resource)?;
+    let (plan, version) = tables.load(&topic, deadline.map(|Extension(Deadline(at))| at)).await?;
+    let table = tables.files.metadata(plan.table.id, version).await?;
+    let mut body =
+        json!({"metadata-location": tables.url(&metadata_key(plan.table.id, version)), "config": {}});
+    body["metadata"] = table.for_readers(plan.log_time.millis(), plan.grace_ms.cast_signed());
+    Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
+}
+
+/// Some clients split the name of a topic at its dots, and send the first parts as levels of the namespace.
+fn topic(namespace: &str, table: &str) -> Result<TopicRef, Problem> {
+    let mut levels = namespace.split([LEVEL_SEPARATOR, '.']);
+    check_namespace(levels.next().unwrap_or_default())?;
+    let name = levels.chain([table]).collect::<Vec<_>>().join(".");
+    let name = name.parse().map_err(|error| Problem::new(ErrorCode::TableNotFound, error))?;
+    Ok(TopicRef { name, id: None })
+}
+
+fn check_namespace(namespace: &str) -> Result<(), Problem> {
+    if namespace == NAMESPACE {
+        return Ok(());
+    }
+    let detail =
+        format!("namespace {} not found: all tables are in {NAMESPACE}", parameters::quoted(namespace));
+    Err(Problem::new(ErrorCode::RouteNotFound, detail))
+}

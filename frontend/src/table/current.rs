@@ -1,0 +1,138 @@
+//! Requests that need an export first: the load of a table, a rebuild, and a trim above the exported offset.
+//!
+//! A request notes the stable offsets at its arrival, and exports until the table has them. Concurrent requests wait for
+//! their turn and then usually find that one export has served them all.
+
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::metadata::{TableVersion, TopicRef, TrimPartition, TrimmedPartition};
+use carnax_core::problem::Problem;
+use carnax_core::topic::TableReads;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::Tables;
+use super::commit::Outcome;
+use super::plan::Plan;
+use super::upkeep::{COMMIT_ATTEMPTS, contended};
+use crate::deliberate_bugs::DeliberateBug;
+use crate::metadata_client::{CommandError, waits_for_table};
+
+/// How long a request exports. The engines that were tested wait that long.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// An export takes records for this fraction of the remaining time, and needs the rest to write them.
+const SURVEY_TIME_DIVISOR: u32 = 4;
+
+impl Tables {
+    /// Returns the version for a reader.
+    ///
+    /// # Errors
+    /// `unavailable` if the table is not current in time, and the errors of an export.
+    pub(crate) async fn load(
+        &self,
+        topic: &TopicRef,
+        deadline: Option<Instant>,
+    ) -> Result<(Plan, TableVersion), Problem> {
+        let started = Instant::now();
+        let mut plan = self.plan(topic).await?;
+        let name = &topic.name;
+        if plan.config.reads == TableReads::Current && !plan.is_paused() && !plan.covers(&plan) {
+            let Some(current) = self.catch_up(&plan, deadline).await? else {
+                let backlog = self.plan_again(&plan).await?.table.backlog;
+                let detail = format!(
+                    "table {name} is not current yet: {backlog} records are being exported; retry, or set table.reads=committed \
+                     to read the last export"
+                );
+                return Err(Problem::new(ErrorCode::Unavailable, detail));
+            };
+            plan = current;
+        }
+        self.fetch.metrics.tables.load_seconds.observe(started.elapsed().as_secs_f64());
+        match plan.table.published {
+            Some(version) => Ok((plan, version)),
+            None if plan.is_paused() => Err(Problem::new(
+                ErrorCode::TableNotFound,
+                format!("table {name} was paused before its first export"),
+            )),
+            None => Err(Problem::new(
+                ErrorCode::Unavailable,
+                format!("table {name} waits for its first export; retry"),
+            )),
+        }
+    }
+
+    /// Exports a table again from the log start. Workers continue where the time ends.
+    ///
+    /// # Errors
+    /// `conflict` if the table is paused.
+    pub(crate) async fn rebuild(&self, topic: &TopicRef, deadline: Option<Instant>) -> Result<Plan, Problem> {
+        let first = self.plan(topic).await?;
+        for _ in 0..COMMIT_ATTEMPTS {
+            // It takes no turn, because a worker can keep one for longer than a client waits.
+            let plan = self.plan_again(&first).await?;
+            if plan.is_paused() {
+                let detail = format!(
+                    "table {} is paused: set table.mode before a rebuild, or drop the table",
+                    topic.name
+                );
+                return Err(Problem::new(ErrorCode::Conflict, detail));
+            }
+            if Box::pin(self.restart(&plan)).await? == Outcome::Committed {
+                tracing::info!(topic = %topic.name, "rebuilding table on request");
+                if let Err(problem) = self.catch_up(&plan, deadline).await {
+                    tracing::warn!(topic = %topic.name, %problem, "failed to export table, leaving it to the workers");
+                }
+                return self.plan_again(&plan).await;
+            }
+        }
+        Err(contended(&first))
+    }
+
+    /// Trims a partition. Records that its table still needs are exported first.
+    pub(crate) async fn trim(&self, command: TrimPartition) -> Result<TrimmedPartition, Problem> {
+        let client = &self.fetch.client;
+        let mut refusal = match client.command(command.clone()).await.map_err(CommandError::into_problem) {
+            Err(problem) if waits_for_table(&problem) => problem,
+            result => return result,
+        };
+        let plan = self.plan(&command.topic).await?;
+        let cause = match self.catch_up(&plan, None).await {
+            Ok(Some(_)) => return client.command(command).await.map_err(CommandError::into_problem),
+            Ok(None) => "the export is running".to_owned(),
+            Err(problem) => problem.detail,
+        };
+        refusal.detail = format!(
+            "records not yet in table {}: {cause}; retry, or set table.mode=off to delete them without an export",
+            plan.topic.name
+        );
+        Err(refusal)
+    }
+
+    /// Returns a plan that covers `target`, or one of a paused table; `None` if the time has ended.
+    async fn catch_up(&self, target: &Plan, deadline: Option<Instant>) -> Result<Option<Plan>, Problem> {
+        let latest = Instant::now() + WAIT_MAX;
+        let deadline = deadline.map_or(latest, |deadline| deadline.min(latest));
+        timeout_at(deadline, Box::pin(self.export_until(target, deadline))).await.ok().transpose()
+    }
+
+    async fn export_until(&self, target: &Plan, deadline: Instant) -> Result<Plan, Problem> {
+        let mut turn = self.turns.take(target.table.id).await;
+        let shares_any = turn.has_waited && self.fetch.bugs.makes(DeliberateBug::ShareOlderExport);
+        let mut permit = None;
+        loop {
+            let plan = self.plan_again(target).await?;
+            if plan.covers(target) || plan.is_paused() || shares_any {
+                return Ok(plan);
+            }
+            if permit.is_none() {
+                // Planned again after the wait, the export also serves the requests that have arrived meanwhile.
+                sleep(turn.reserve_export()).await;
+                permit = Some(self.request_exports.acquire().await.expect("the semaphore is never closed"));
+                continue;
+            }
+            let now = Instant::now();
+            let late = now + deadline.saturating_duration_since(now) / SURVEY_TIME_DIVISOR;
+            self.export(&plan, &|| Instant::now() >= late).await?;
+        }
+    }
+}

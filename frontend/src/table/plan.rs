@@ -1,0 +1,129 @@
+//! The first step of an export: the version of a table and the offsets of its topic, from one state.
+
+use std::ops::{Deref, Range};
+use std::sync::Arc;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::metadata::{
+    ListTables, PlanTable, TablePage, TablePartition, TablePlan, TableVersion, TopicRef,
+};
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_core::topic::{ExtendedTopicConfig, TableConfig, TableMode, TopicName};
+use carnax_table::{OffsetRange, Table};
+use tokio::time::Instant;
+
+use super::Tables;
+use crate::metadata_client::{CommandError, MetadataClient};
+
+#[derive(Debug)]
+pub(crate) struct Plan {
+    answer: TablePlan,
+    answered: Instant,
+    pub(crate) config: TableConfig,
+    /// Whether the table has only the newest row of each key.
+    pub(crate) compacted: bool,
+}
+
+impl Tables {
+    /// # Errors
+    /// `topic_not_found`, `table_not_found`, `no_quorum`.
+    pub(crate) async fn plan(&self, topic: &TopicRef) -> Result<Plan, Problem> {
+        // Sent like a command, because only the leader answers.
+        let answer = match self.fetch.client.idempotent_command(PlanTable { topic: topic.clone() }).await {
+            Err(CommandError::Unknown(problem)) => {
+                return Err(Problem { code: ErrorCode::NoQuorum, ..problem });
+            }
+            answer => answer.map_err(|error| explain(error.into_problem(), &topic.name))?,
+        };
+        let config = ExtendedTopicConfig::from_known_entries(&answer.topic.config);
+        Ok(Plan { answer, answered: Instant::now(), config: config.table, compacted: config.cleanup_compact })
+    }
+
+    /// Plans the same topic again, never a new one with its name.
+    pub(super) async fn plan_again(&self, plan: &Plan) -> Result<Plan, Problem> {
+        self.plan(&TopicRef { name: plan.topic.name.clone(), id: Some(plan.topic.topic_id) }).await
+    }
+
+    /// The metadata of a version; that of an empty table before the first one.
+    pub(crate) async fn metadata(
+        &self,
+        plan: &Plan,
+        version: Option<TableVersion>,
+    ) -> Result<Arc<Table>, Problem> {
+        let id = plan.table.id;
+        match version {
+            Some(version) => self.files.metadata(id, version).await,
+            None => {
+                let uuid = u128::from_be_bytes(id.to_bytes());
+                Ok(Arc::new(Table::new(&self.location(id), uuid, plan.topic.created.millis())))
+            }
+        }
+    }
+}
+
+impl Plan {
+    /// An estimate of the log time.
+    pub(super) fn now(&self) -> Timestamp {
+        self.log_time.saturating_add(self.answered.elapsed())
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.config.mode == TableMode::Off
+    }
+
+    pub(super) fn is_rebuilding(&self) -> bool {
+        self.table.published != self.table.version
+    }
+
+    /// Whether readers get all records that were stable in a plan, except those that a restore has lost.
+    pub(super) fn covers(&self, plan: &Self) -> bool {
+        let mut partitions = self.partitions.iter().zip(&plan.partitions);
+        self.table.version.is_some()
+            && !self.is_rebuilding()
+            && partitions.all(|(own, other)| own.exported >= other.stable.min(own.stable))
+    }
+
+    /// One offset of each partition.
+    pub(super) fn offsets(&self, choose: fn(&TablePartition) -> Offset) -> Vec<Offset> {
+        self.partitions.iter().map(choose).collect()
+    }
+
+    /// One range of each partition, without the empty ones.
+    pub(super) fn ranges(&self, choose: fn(&TablePartition) -> Range<Offset>) -> Vec<OffsetRange> {
+        let ranges = (0..).zip(self.partitions.iter().map(choose)).filter(|(_, range)| !range.is_empty());
+        ranges
+            .map(|(partition, range)| OffsetRange { partition, start: range.start.0, end: range.end.0 })
+            .collect()
+    }
+}
+
+impl Deref for Plan {
+    type Target = TablePlan;
+
+    fn deref(&self) -> &TablePlan {
+        &self.answer
+    }
+}
+
+/// Queries a page of tables. Clusters of earlier versions have none.
+pub(crate) async fn list_tables(client: &MetadataClient, query: ListTables) -> Result<TablePage, Problem> {
+    match client.query(query).await {
+        Err(problem) if problem.code == ErrorCode::RouteNotFound => {
+            Ok(TablePage { tables: Vec::new(), more: false, dropped: Vec::new() })
+        }
+        page => page.map_err(Problem::described),
+    }
+}
+
+/// Describes the refusal of a call for a table.
+pub(crate) fn explain(problem: Problem, topic: &TopicName) -> Problem {
+    match problem.code {
+        ErrorCode::TableNotFound | ErrorCode::RouteNotFound | ErrorCode::FeatureLevelTooLow => {
+            let detail = format!("topic {topic} has no table: set its table.mode to columns or raw");
+            Problem::new(ErrorCode::TableNotFound, detail).with(|facts| facts.topic = Some(topic.to_string()))
+        }
+        _ => problem.described(),
+    }
+}

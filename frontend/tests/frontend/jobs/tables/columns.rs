@@ -1,0 +1,97 @@
+//! Goal: any value becomes a row, with the types of its schema or of the values so far.
+
+use serde_json::{Value, json};
+
+use super::reader::{append, column, configure, describe, load, rows, start_with_table, trim};
+use crate::frontend::jobs::maintenance::worker;
+use crate::frontend::support::Frontend;
+
+async fn append_values(frontend: &Frontend, values: &[&str]) {
+    append(frontend, values.iter().map(|value| json!({"partition": 0, "value": value})).collect()).await;
+}
+
+async fn register(frontend: &Frontend, kind: &str, schema: Value) {
+    let body = json!({"schemaType": kind, "schema": schema.to_string()});
+    assert_eq!(frontend.post("/registry/subjects/t-value/versions", body).await.ok()["id"], 1);
+}
+
+#[tokio::test]
+async fn rows_have_their_envelope_and_keep_values_that_are_not_columns() {
+    let frontend = start_with_table(json!({})).await;
+    let headers = json!([{"key": "h", "value": "v"}]);
+    let value = r#"{"id":1,"ID":"x"}"#;
+    append(
+        &frontend,
+        json!([{"partition": 0, "key": "k", "timestamp": 7, "headers": [["h", "v"]], "value": value}]),
+    )
+    .await;
+    append_values(&frontend, &["{broken"]).await;
+    load(&frontend).await;
+    configure(&frontend, "table.mode", "raw").await;
+    append_values(&frontend, &[value]).await;
+
+    let rows = rows(&frontend).await;
+    assert_eq!(
+        [&rows[0]["_key"], &rows[0]["_timestamp"], &rows[0]["_headers"]],
+        [&json!("k"), &json!(7_000), &headers]
+    );
+    assert_eq!(column(&rows, "id"), json!([1, null, null]));
+    assert_eq!(column(&rows, "_value"), json!([null, "{broken", value]));
+    assert_eq!(rows.iter().map(|row| row["_error"].is_string()).collect::<Vec<_>>(), [false, true, false]);
+    let table = describe(&frontend).await;
+    assert_eq!([&table["rows"], &table["errors"], &table["files"], &table["backlog"]], [3, 1, 2, 0]);
+    let last = table["columns"].as_array().unwrap().last().unwrap();
+    assert_eq!([&last["field"], &last["type"]], ["ID", "string"]);
+    assert_eq!(frontend.metric("table_error_rows_total").await, 1);
+}
+
+#[tokio::test]
+async fn a_type_conflict_widens_the_column_only_while_the_log_has_all_rows() {
+    for (policy, trimmed, price, other) in [
+        ("delete", 0, json!([10.0, 2.5]), json!([null, null])),
+        ("compact", 0, json!([10.0, 2.5]), json!([null, null])),
+        ("delete", 1, json!([10, null]), json!([null, 2.5])),
+    ] {
+        let frontend = start_with_table(json!({"cleanup.policy": policy})).await;
+        append(&frontend, json!([{"partition": 0, "key": "a", "value": r#"{"price":10}"#}])).await;
+        load(&frontend).await;
+        if trimmed > 0 {
+            trim(&frontend, trimmed).await;
+        }
+        append(&frontend, json!([{"partition": 1, "key": "b", "value": r#"{"price":2.5}"#}])).await;
+        let rows = rows(&frontend).await;
+        assert_eq!((column(&rows, "price"), column(&rows, "price_double")), (price, other), "{policy}");
+    }
+}
+
+#[tokio::test]
+async fn an_unknown_schema_is_an_error_row_but_an_unavailable_registry_fails_the_export() {
+    let frontend = start_with_table(json!({})).await;
+    let fields = json!([{"name": "legs", "type": {"type": "array", "items": "long"}}]);
+    register(&frontend, "AVRO", json!({"type": "record", "name": "Trip", "fields": fields})).await;
+    let legs = "\x04\x02\x06\0";
+    append_values(
+        &frontend,
+        &[&format!("\0\0\0\0\x01{legs}"), &format!("\0\0\0\0\x09{legs}"), "\0\0\0\0\x01\x04"],
+    )
+    .await;
+
+    frontend.metadata.set_registry_lost(true);
+    worker(&frontend).work().await.unwrap_err();
+    frontend.metadata.set_registry_lost(false);
+    let rows = rows(&frontend).await;
+    assert_eq!(column(&rows, "legs"), json!([[1, 3], null, null]));
+    assert_eq!(rows[1]["_error"], "schema not found: id 9");
+    assert!(rows[2]["_error"].is_string(), "{rows:?}");
+}
+
+#[tokio::test]
+async fn a_rebuild_gives_columns_the_types_of_a_json_schema() {
+    let frontend = start_with_table(json!({})).await;
+    append_values(&frontend, &[r#"{"legs":[1,3]}"#]).await;
+    assert_eq!(column(&rows(&frontend).await, "legs"), json!(["[1,3]"]));
+    let legs = json!({"type": "array", "items": {"type": "integer"}});
+    register(&frontend, "JSON", json!({"type": "object", "properties": {"legs": legs}})).await;
+    frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
+    assert_eq!(column(&rows(&frontend).await, "legs"), json!([[1, 3]]));
+}

@@ -1,0 +1,90 @@
+//! Goal: one invalid value refuses its whole append, and a valid one is accepted as soon as its schema is registered.
+//! The tests of Kafka, SQS and dead letters have the cases of their paths.
+
+use std::time::Duration;
+
+use carnax_core::record::Compression;
+use serde_json::json;
+
+use super::{TRUNCATED, VALID, avro, json_schema, optional};
+use crate::frontend::support::{Frontend, Response, batch, start};
+
+const RECORDS: &str = "/v1/topics/t/partitions/0/records";
+/// `{"n":21,"m":21}` with the id 2.
+const SECOND: &str = "\0\0\0\0\x02\x2a\x2a";
+
+async fn append_in_each_form(frontend: &Frontend, values: [&str; 2]) -> [Response; 4] {
+    let records = values.map(|value| json!({"value": value}));
+    let lines = format!("{}\n{}", records[0], records[1]);
+    let atomic = values.map(|value| json!({"topic": "t", "value": value}));
+    let batches = values.map(|value| batch(&[value], Compression::Zstd)).concat();
+    tokio::join!(
+        frontend.post(RECORDS, json!({"records": records})),
+        frontend.call("POST", RECORDS, &[("content-type", "application/x-ndjson")], lines),
+        frontend.post("/v1/append", json!({"records": atomic})),
+        frontend.call("POST", RECORDS, &[("content-type", "application/vnd.carnax.batches")], batches),
+    )
+    .into()
+}
+
+async fn accepts(frontend: &Frontend, value: Option<&str>) -> bool {
+    let response = frontend.post(RECORDS, json!({"records": [{"value": value}]})).await;
+    assert!(response.status == 200 || response.status == 422, "{response:?}");
+    response.status == 200
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_form_of_an_append_is_validated() {
+    let frontend = start().await;
+    frontend.create_topic("t", 1).await;
+    frontend.register("t-value", &avro(&[])).await.unwrap();
+    frontend.register("other-value", &avro(&[optional("m")])).await.unwrap();
+    let mut stored = 0;
+    for (validation, value, is_valid) in [
+        ("off", "text", true),
+        ("id", TRUNCATED, true),
+        ("id", SECOND, false),
+        ("id", "{\"n\":1}", false),
+        ("full", TRUNCATED, false),
+        ("full", VALID, true),
+    ] {
+        frontend.set_validation("t", validation).await;
+        frontend.metadata.take_registry_queries();
+        for response in Box::pin(append_in_each_form(&frontend, [VALID, value])).await {
+            if is_valid {
+                response.ok();
+                stored += 2;
+            } else {
+                assert!(
+                    response.problem("invalid_value")["detail"].as_str().unwrap().starts_with("record 1: ")
+                );
+            }
+        }
+        assert!(validation != "off" || frontend.metadata.take_registry_queries() == 0);
+        assert_eq!(frontend.values("t").await.len(), stored);
+    }
+}
+
+#[tokio::test]
+async fn a_new_version_applies_at_once_and_a_deletion_after_the_cache_has_expired() {
+    let frontend = start().await;
+    let other = frontend.start_another().await;
+    frontend.create_topic("t", 1).await;
+    frontend.set_validation("t", "full").await;
+    assert!(accepts(&frontend, None).await && !accepts(&frontend, Some(VALID)).await);
+    for (schema, value) in [(avro(&[]), VALID), (avro(&[optional("m")]), SECOND)] {
+        other.register("t-value", &schema).await.unwrap();
+        assert!(accepts(&frontend, Some(value)).await);
+    }
+    frontend.metadata.take_registry_queries();
+    assert!(accepts(&frontend, Some(VALID)).await);
+    assert_eq!(frontend.metadata.take_registry_queries(), 0);
+
+    other.expect(&[("DELETE /subjects/t-value", Ok(json!([1, 2])))]).await;
+    other.register("t-value", &json_schema()).await.unwrap();
+    frontend.clock.advance(Duration::from_secs(10));
+    for (value, is_valid) in [(VALID, false), ("{\"n\":1}", true), ("{\"n\":\"1\"}", false), ("text", false)]
+    {
+        assert_eq!(accepts(&frontend, Some(value)).await, is_valid, "{value:?}");
+    }
+}
