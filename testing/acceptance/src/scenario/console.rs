@@ -3,6 +3,7 @@
 //! Creates a topic, writes a record that contains HTML, watches the lag of a group and resets its offsets, pages through
 //! records and searches them, deletes the topic, and signs in with a token.
 
+mod tables;
 mod values;
 
 use anyhow::{Context, Result, ensure};
@@ -39,6 +40,8 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
     }
     report.add("a topic was created, a record with HTML is shown as text, and the lag of a group is updated");
     report.add("offsets were reset, old records were found, and the topic was deleted");
+    tables::check(&browser, &api).await?;
+    report.add("subjects and decoded records are shown; a table was enabled, rebuilt and dropped");
     values::check(&browser, &api).await?;
     report.add("JSON is shown as a tree and as columns, filtered and exported; a queue shows its backlog");
     check_other_pages(&browser).await?;
@@ -254,10 +257,14 @@ async fn sign_in(browser: &Browser) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the browser has logged no errors except for requests without a token.
+/// Checks that the browser has logged no errors except for requests without a token, and a refresh of a table that is
+/// being dropped.
 fn check_log(entries: &[LogEntry]) -> Result<()> {
-    let is_expected =
-        |entry: &&LogEntry| entry.source == "network" && entry.message.contains("status of 401");
+    let is_expected = |entry: &&LogEntry| {
+        entry.source == "network"
+            && (entry.message.contains("status of 401")
+                || (entry.message.contains("/v1/tables/") && entry.message.contains("status of 404")))
+    };
     let unexpected: Vec<_> = entries.iter().filter(|entry| !is_expected(entry)).collect();
     ensure!(unexpected.is_empty(), "errors in the browser log: {unexpected:?}");
     Ok(())

@@ -43,7 +43,7 @@ pub(super) async fn check(browser: &Browser, api: &Api) -> Result<()> {
 }
 
 /// Waits until the elements have these texts, with `|` between them.
-async fn expect(browser: &Browser, selector: &str, texts: &str) -> Result<()> {
+pub(super) async fn expect(browser: &Browser, selector: &str, texts: &str) -> Result<()> {
     let script = format!(
         "return [...document.querySelectorAll({})].map(it => it.textContent).join('|') === {}",
         json!(selector),
