@@ -105,7 +105,11 @@ fn an_import_keeps_ids_versions_references_and_levels_and_can_be_repeated() {
     let import = format!("schema import {}/registry", source.endpoint);
     assert_eq!(run(&destination, &import, ""), "imported 4 versions; 0 were already present\n");
     register("float");
-    assert_eq!(run(&destination, &import, ""), "imported 1 versions; 4 were already present\n");
+    // The reference makes the import add version 2 of a subject before version 1.
+    run(&source, "schema register y -", CITY);
+    run(&source, "schema register y -", CITY.replace("string", "bytes"));
+    run(&source, "schema register a - --reference City=y:2", TRIP);
+    assert_eq!(run(&destination, &import, ""), "imported 4 versions; 4 were already present\n");
     for line in ["schema list", "schema list p", "schema get --id 4", "schema get trips-value --output json"]
     {
         assert_eq!(run(&destination, line, ""), run(&source, line, ""), "{line}");

@@ -161,8 +161,8 @@ impl Contents {
         let mut order = Vec::new();
         let mut visited = BTreeSet::new();
         let mut stack: Vec<_> = self.versions.keys().rev().map(|key| (key, false)).collect();
-        while let Some((key, has_references)) = stack.pop() {
-            if has_references {
+        while let Some((key, is_ready)) = stack.pop() {
+            if is_ready {
                 order.push(key);
             } else if visited.insert(key) {
                 stack.push((key, true));
