@@ -34,6 +34,16 @@ impl Avro {
         rewrite::canonical(text)
     }
 
+    pub(crate) fn memory_bytes(&self) -> usize {
+        const ENTRY_BYTES: usize = 256;
+        let nodes = self
+            .graph
+            .nodes
+            .iter()
+            .map(|node| node.name.len() + ENTRY_BYTES * (1 + node.positions.len() + node.aliases.len()));
+        nodes.sum::<usize>() + self.kind.memory_bytes()
+    }
+
     pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Decoded, ValueError> {
         Ok(Decoded { kind: self.kind.clone(), value: decode::decode(&self.graph, bytes)? })
     }

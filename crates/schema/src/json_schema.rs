@@ -33,6 +33,18 @@ impl JsonSchema {
         Ok(Self { validator: Validator::new(&graph)?, kind: Arc::new(typed::kind(graph.root())), graph })
     }
 
+    /// The graph and the validator each hold a copy of everything.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        const NODE_BYTES: usize = 1536;
+        const PARSED_BYTES_PER_BYTE: usize = 16;
+        let nodes = self
+            .graph
+            .nodes
+            .iter()
+            .map(|node| NODE_BYTES + node.location.len() + PARSED_BYTES_PER_BYTE * node.assertion_bytes);
+        2 * (nodes.sum::<usize>() + self.graph.pattern_bytes) + self.kind.memory_bytes()
+    }
+
     pub(crate) fn decode(&self, json: &RawValue) -> Result<Decoded, ValueError> {
         Ok(Decoded { kind: self.kind.clone(), value: typed::decode(&self.kind, json)? })
     }

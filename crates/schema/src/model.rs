@@ -45,6 +45,19 @@ pub enum Type {
     Map(Box<Type>),
 }
 
+impl Type {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        size_of::<Field>()
+            + match self {
+                Self::Struct(fields) => {
+                    fields.iter().map(|field| field.name.len() + field.kind.memory_bytes()).sum()
+                }
+                Self::List(inner) | Self::Map(inner) => inner.memory_bytes(),
+                _ => 0,
+            }
+    }
+}
+
 /// A field of a [`Type::Struct`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Field {

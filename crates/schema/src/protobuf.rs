@@ -67,6 +67,17 @@ impl Protobuf {
         &self.serialized
     }
 
+    /// Without the types of messages, which are made for their first value.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        const DECLARATION_BYTES: usize = 1536;
+        let pool = self.file.parent_pool();
+        let scope = |name: &str, members: usize| (2 + members) * (DECLARATION_BYTES + 2 * name.len());
+        let messages = pool.all_messages().map(|message| scope(message.full_name(), message.fields().len()));
+        let enums = pool.all_enums().map(|values| scope(values.full_name(), values.values().len()));
+        let services = pool.services().map(|service| scope(service.full_name(), service.methods().len()));
+        messages.chain(enums).chain(services).sum::<usize>() + scope("", pool.all_extensions().len())
+    }
+
     pub(crate) fn decode(&self, frame: &Frame<'_>) -> Result<Decoded, ValueError> {
         let indexed = frame.split_indexes().and_then(|(indexes, bytes)| Ok((self.root(&indexes)?, bytes)));
         let (Root { descriptor, kind }, bytes) = match indexed {

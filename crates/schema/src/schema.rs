@@ -25,6 +25,7 @@ struct Content {
     text: String,
     /// The text without differences that have no meaning.
     canonical: String,
+    reference_bytes: usize,
 }
 
 enum Parsed {
@@ -39,7 +40,7 @@ impl Schema {
     /// `references` has each direct and indirect reference once, after those that it uses.
     pub fn parse(format: Format, text: &str, references: &[Reference<'_>]) -> Result<Self, SchemaError> {
         SchemaError::check_limit(text.len(), SCHEMA_BYTES_MAX, "bytes")?;
-        let total = text.len() + references.iter().map(|reference| reference.text.len()).sum::<usize>();
+        let total = text.len() + text_bytes(references);
         SchemaError::check_limit(total, SCHEMA_WITH_REFERENCES_BYTES_MAX, "bytes with its references")?;
         let text = without_bom(text);
         if text.trim().is_empty() {
@@ -89,6 +90,16 @@ impl Schema {
             Format::Json => "JSON\n",
         };
         Sha256::new().chain_update(format).chain_update(&self.0.canonical).finalize().into()
+    }
+
+    /// An estimate of the memory that the schema holds, with its references, built-in imports and patterns. It never changes.
+    pub fn memory_bytes(&self) -> usize {
+        let parsed = match &self.0.parsed {
+            Parsed::Avro(schema) => schema.memory_bytes(),
+            Parsed::Protobuf(schema) => schema.memory_bytes(),
+            Parsed::Json(schema) => schema.memory_bytes(),
+        };
+        parsed + 2 * (self.0.text.len() + self.0.canonical.len() + self.0.reference_bytes)
     }
 
     /// Decodes a value that was written with this schema. JSON is not validated.
@@ -160,22 +171,21 @@ impl Schema {
 
 impl Content {
     fn parse(format: Format, text: &str, references: &[Reference<'_>]) -> Result<Self, SchemaError> {
-        Ok(match format {
-            Format::Avro => Self {
-                parsed: Parsed::Avro(Avro::parse(text, references)?),
-                text: json::compact(text),
-                canonical: Avro::canonical(text)?,
-            },
+        let (canonical, text, parsed) = match format {
+            Format::Avro => {
+                let schema = Avro::parse(text, references)?;
+                (Avro::canonical(text)?, json::compact(text), Parsed::Avro(schema))
+            }
             Format::Protobuf => {
                 let (schema, text) = Protobuf::parse(text, references)?;
-                Self { canonical: schema.canonical(), text, parsed: Parsed::Protobuf(schema) }
+                (schema.canonical(), text, Parsed::Protobuf(schema))
             }
-            Format::Json => Self {
-                canonical: json::parse_schema::<serde_json::Value>(text)?.to_string(),
-                parsed: Parsed::Json(JsonSchema::parse(text, references)?),
-                text: json::compact(text),
-            },
-        })
+            Format::Json => {
+                let sorted = json::parse_schema::<serde_json::Value>(text)?.to_string();
+                (sorted, json::compact(text), Parsed::Json(JsonSchema::parse(text, references)?))
+            }
+        };
+        Ok(Self { parsed, text, canonical, reference_bytes: text_bytes(references) })
     }
 }
 
@@ -183,6 +193,10 @@ impl fmt::Debug for Schema {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_tuple("Schema").field(&self.format()).field(&self.text()).finish()
     }
+}
+
+fn text_bytes(references: &[Reference<'_>]) -> usize {
+    references.iter().map(|reference| reference.text.len()).sum()
 }
 
 /// A bug in a library refuses one value, and does not stop a table for ever. Schemas are immutable, so no state can break.

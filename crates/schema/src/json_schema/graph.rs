@@ -76,6 +76,7 @@ pub(super) struct Graph {
     pub(super) root: usize,
     /// The regular expressions that the validator supports.
     pub(super) patterns: BTreeMap<String, Regex>,
+    pub(super) pattern_bytes: usize,
 }
 
 #[derive(Default)]
@@ -96,7 +97,12 @@ pub(super) struct Node {
 
 impl Graph {
     pub(super) fn new() -> Self {
-        Self { nodes: vec![Node { types: ALL, ..Node::default() }], root: ANY, patterns: BTreeMap::new() }
+        Self {
+            nodes: vec![Node { types: ALL, ..Node::default() }],
+            root: ANY,
+            patterns: BTreeMap::new(),
+            pattern_bytes: 0,
+        }
     }
 
     pub(super) fn root(&self) -> Subschema<'_> {

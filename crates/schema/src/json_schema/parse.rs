@@ -26,7 +26,6 @@ pub(super) fn parse<'a>(text: &'a str, references: &[Reference<'a>]) -> Result<G
         resources: BTreeMap::new(),
         anchors: BTreeMap::new(),
         links: Vec::new(),
-        pattern_bytes: 0,
         searched_bytes: 0,
     };
     let base = Url::parse("schema:///").expect("a valid URL");
@@ -50,7 +49,6 @@ struct Parser<'a> {
     /// By resource and name.
     anchors: BTreeMap<(usize, String), usize>,
     links: Vec<Link>,
-    pattern_bytes: usize,
     searched_bytes: usize,
 }
 
@@ -244,12 +242,12 @@ impl<'a> Parser<'a> {
     fn patterns(&mut self, id: usize) -> Result<(), SchemaError> {
         let node = &self.graph.nodes[id];
         if let Some(text) = node.assertions.get("pattern").and_then(Value::as_str)
-            && let Some(regex) = pattern::compile(text, &mut self.pattern_bytes)?
+            && let Some(regex) = pattern::compile(text, &mut self.graph.pattern_bytes)?
         {
             self.graph.patterns.insert(text.to_owned(), regex);
         }
         for (text, _) in node.children.get("patternProperties").into_iter().flatten() {
-            let regex = pattern::compile(text, &mut self.pattern_bytes)?;
+            let regex = pattern::compile(text, &mut self.graph.pattern_bytes)?;
             let regex = regex
                 .ok_or_else(|| self.invalid(id, format_args!("invalid or unsupported pattern {text:?}")))?;
             self.graph.patterns.insert(text.clone(), regex);

@@ -132,3 +132,11 @@ fn exponential_schemas_are_not_expanded() {
     let long = chain(300, |next| json!({"anyOf": [next]}), json!(false));
     assert_eq!(broken_rule(&json_schema("{}"), &long), "TOO_COMPLEX");
 }
+
+#[test]
+fn the_memory_of_a_short_schema_includes_patterns_and_imports() {
+    let small = [avro(json!("int")), json_schema("{}"), proto3("message M {}")];
+    assert!(small.iter().all(|schema| schema.memory_bytes() < 10_000));
+    let large = [json_schema(json!({"pattern": ".{500}"})), proto3(r#"import "confluent/meta.proto";"#)];
+    assert!(large.iter().all(|schema| schema.memory_bytes() > 200_000));
+}
