@@ -8,6 +8,7 @@ use crate::run::{Contents, Run};
 
 /// The difference between two versions. Runs without rows are ignored.
 #[derive(Debug, Clone)]
+#[allow(clippy::large_enum_variant, reason = "there is one for each commit")]
 pub enum Change {
     /// Adds rows.
     Append {
