@@ -68,7 +68,7 @@ def faults(deployment: Deployment) -> str:
     assert len(log) >= writer.count - writer.batch, f"{len(log)} of {writer.count} records were restored"
     deployment.expect("faults", sorted(log, key=lambda row: row["number"]))
     deployment.carnax("cluster", "verify")
-    return f"{len(log)} records are one row each after {4 * rounds} kills ({interrupted} during queries) and a restore that lost {writer.count - len(log)}"
+    return f"{len(log)} records are one row each after {4 * rounds} kills ({interrupted} during queries); a restore lost {writer.count - len(log)}"
 
 
 def kill_exporting_worker(deployment: Deployment) -> None:
