@@ -33,8 +33,8 @@ pub(crate) use parsed::{Dependencies, Registered, Resolved, frame};
 const ID_AGE_MAX: Duration = Duration::from_secs(60);
 /// For this time, an append can be accepted by rules that have changed. It is never refused by such rules.
 const RULES_AGE_MAX: Duration = Duration::from_secs(10);
-/// The text of the schemas that one call resolves, each with its references. Further ones count as unknown.
-const RESOLVED_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The memory of the schemas that one call resolves. Further ones count as unknown.
+const RESOLVED_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// Clones share the cache.
 #[derive(Debug, Clone)]

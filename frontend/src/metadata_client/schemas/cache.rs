@@ -11,8 +11,8 @@ use carnax_schema::SchemaId as FrameId;
 use super::parsed::Registered;
 use super::rules::ValueRules;
 
-/// The cache is cleared before its entries exceed this size, which is mostly the text of their schemas.
-const BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The cache is cleared before its entries exceed this much memory.
+const BYTES_MAX: usize = 128 * 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Cache {

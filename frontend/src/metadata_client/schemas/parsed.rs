@@ -8,8 +8,8 @@ use carnax_core::metadata::{SchemaFormat, SchemaGuid, SchemaReference, SchemasFo
 use carnax_core::record::Header;
 use carnax_schema::{Format, Frame, Reference, Schema, SchemaId as FrameId, VALUE_HEADER};
 
-/// What a parsed schema counts besides its text.
-const PARSED_BYTES: usize = 1024;
+/// The memory of an entry besides its schema.
+const ENTRY_BYTES: usize = 1024;
 
 /// A parsed schema of the registry.
 #[derive(Debug, Clone)]
@@ -36,7 +36,6 @@ pub(crate) struct Dependencies<'a> {
     ordered: Vec<Reference<'a>>,
     /// The longest chain of references that starts with each name.
     heights: BTreeMap<&'a str, usize>,
-    bytes: usize,
 }
 
 /// The schema id and the payload of a value, if it has an id in its prefix or in a header.
@@ -47,9 +46,9 @@ pub(crate) fn frame<'a>(value: &'a [u8], headers: &'a [Header]) -> Option<Frame<
 
 impl Registered {
     pub(super) fn parse(id: SchemaId, stored: &StoredSchema, found: &SchemasFound) -> Result<Self, String> {
-        let dependencies = Dependencies::of(stored.format, &stored.references, found)?;
-        let bytes = PARSED_BYTES + stored.bytes() + dependencies.bytes;
-        Ok(Self { id: id.0, schema: dependencies.parse(&stored.text)?, guid: stored.guid, bytes })
+        let schema = Dependencies::of(stored.format, &stored.references, found)?.parse(&stored.text)?;
+        let bytes = ENTRY_BYTES + schema.memory_bytes();
+        Ok(Self { id: id.0, schema, guid: stored.guid, bytes })
     }
 }
 
@@ -83,8 +82,7 @@ impl<'a> Dependencies<'a> {
         references: &'a [SchemaReference],
         found: &'a SchemasFound,
     ) -> Result<Self, String> {
-        let mut dependencies =
-            Self { format, found, ordered: Vec::new(), heights: BTreeMap::new(), bytes: 0 };
+        let mut dependencies = Self { format, found, ordered: Vec::new(), heights: BTreeMap::new() };
         dependencies.add_all(references, 0)?;
         Ok(dependencies)
     }
@@ -122,7 +120,6 @@ impl<'a> Dependencies<'a> {
     ) -> Result<usize, String> {
         let stored = self.found.schemas.get(id).filter(|stored| stored.format == self.format);
         let stored = stored.ok_or_else(|| format!("reference {name:?} has another schema type"))?;
-        self.bytes += stored.bytes();
         self.heights.insert(name, 1);
         let height = 1 + self.add_all(&stored.references, depth)?;
         self.heights.insert(name, height);
