@@ -118,6 +118,31 @@ fn cluster() -> Vec<Limit> {
     ]
 }
 
+fn schemas() -> Vec<Limit> {
+    use carnax_schema::limits as schema;
+    vec![
+        ("name of a subject", size(limits::SUBJECT_NAME_BYTES_MAX)),
+        ("subjects", count(limits::SUBJECTS_MAX)),
+        ("versions of a subject, including those marked as deleted", count(limits::SUBJECT_VERSIONS_MAX)),
+        ("versions of all subjects", count(limits::SCHEMA_VERSIONS_MAX)),
+        ("all schemas", size(limits::REGISTRY_BYTES_MAX)),
+        ("one schema", size(schema::SCHEMA_BYTES_MAX)),
+        ("one schema with its references", size(schema::SCHEMA_WITH_REFERENCES_BYTES_MAX)),
+        ("references of a schema, direct or not", count(limits::SCHEMA_REFERENCES_MAX)),
+        ("chain of references", count(limits::SCHEMA_REFERENCE_DEPTH_MAX)),
+        ("nesting in the text of an Avro or JSON schema", count(schema::SCHEMA_DEPTH_MAX)),
+        ("types, subschemas or declarations in a schema", count(schema::DEFINITIONS_MAX)),
+        ("name in a schema", size(schema::NAME_BYTES_MAX)),
+        ("compiled patterns of a JSON Schema", size(schema::PATTERNS_BYTES_MAX)),
+        ("nesting of a value", count(schema::DEPTH_MAX)),
+        ("digits of a decimal number", count(schema::DECIMAL_DIGITS_MAX)),
+        ("decoded value, counting 32 bytes more for each value in it", size(schema::DECODED_BYTES_MAX)),
+        ("the same for an empty encoded value", size(schema::DECODED_BYTES_BASE)),
+        ("what each encoded byte adds to that", size(schema::DECODED_BYTES_PER_BYTE)),
+        ("values of an append after `encoding=schema`", size(limits::REQUEST_BODY_BYTES_MAX)),
+    ]
+}
+
 fn tables() -> Vec<Limit> {
     use carnax_table::limits;
     vec![
@@ -167,6 +192,7 @@ fn limits_are_current() {
         ("requests", requests()),
         ("groups", groups()),
         ("cluster", cluster()),
+        ("schemas", schemas()),
         ("tables", tables()),
     ];
     check("docs/reference/limits.md", |page| {
