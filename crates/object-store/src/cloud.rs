@@ -33,8 +33,8 @@ use crate::store::{GetRange, ListedObject, ObjectHead};
 use crate::url::Cloud;
 use crate::version::Version;
 
-pub(crate) use connect::azure_host;
 use connect::Client;
+pub(crate) use connect::azure_host;
 
 /// Opens a store with the settings and credentials in `variables`, usually those of the environment. Sends no request.
 pub(crate) fn open(

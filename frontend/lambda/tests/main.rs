@@ -12,6 +12,6 @@ mod lambda {
     mod maintenance;
     mod monitor;
     mod queues;
-    mod tables;
     mod registry;
+    mod tables;
 }
