@@ -2,6 +2,7 @@
 //! network, so that they can be delayed and lost.
 
 mod recording;
+mod table_file;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,6 +6,7 @@ mod kafka;
 mod leases;
 mod offsets;
 mod service;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -13,6 +14,7 @@ mod transactions;
 pub(crate) use cleanup::count_compacted;
 pub(crate) use leases::count_queue_events;
 pub(crate) use service::longest_waits;
+pub(crate) use tables::count_table_events;
 pub(crate) use transactions::count_open_at_restore;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +75,14 @@ pub(crate) enum Promise {
     Order,
     /// A message ends acknowledged or as one dead letter.
     Messages,
+    /// T1: each committed record is exactly one row.
+    TableRows,
+    /// T2: a current read has every record below the stable offsets at its start.
+    TableCurrent,
+    /// T3: a table has an atomic append whole or not at all.
+    TableAtomic,
+    /// T4: the files of a version exist until the grace period after it was replaced.
+    TableFiles,
 }
 
 impl fmt::Display for Breach {
@@ -99,6 +109,10 @@ impl fmt::Display for Breach {
             Promise::Leases => "leases",
             Promise::Order => "order",
             Promise::Messages => "messages",
+            Promise::TableRows => "T1",
+            Promise::TableCurrent => "T2",
+            Promise::TableAtomic => "T3",
+            Promise::TableFiles => "T4",
         };
         write!(f, "{promise}: {}", self.evidence)
     }
@@ -135,6 +149,7 @@ pub(crate) fn check(history: &History) -> Vec<Breach> {
     service::check(history, &mut breaches);
     transactions::check(history, &mut breaches);
     leases::check(history, &mut breaches);
+    tables::check(history, &mut breaches);
     breaches.sort_by_key(|breach| breach.promise);
     breaches
 }

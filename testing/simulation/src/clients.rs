@@ -1,6 +1,7 @@
 //! Writers and readers, and the setup that all clients share.
 
 pub(crate) mod keyed;
+pub(crate) mod registry;
 
 use std::io;
 use std::sync::Arc;

@@ -2,6 +2,7 @@
 
 mod kafka;
 pub(crate) mod pipeline;
+pub(crate) mod tables;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,6 +15,7 @@ pub(crate) use self::kafka::{
     BatchOutcome, ClassicCommit, ClassicRead, Generation, KafkaBatch, KafkaHistory, OffsetCommit, OffsetRead,
 };
 use self::pipeline::PipelineHistory;
+use self::tables::TableHistory;
 use crate::world::now;
 
 /// An archive object contains all entries that were applied this long before it was stored.
@@ -301,6 +303,7 @@ pub(crate) struct History {
     pub(crate) queues: QueueHistory,
     pub(crate) kafka: KafkaHistory,
     pub(crate) pipeline: PipelineHistory,
+    pub(crate) tables: TableHistory,
     /// Event streams of the input.
     pub(crate) streams: Vec<Subscription>,
     /// Whether a majority of the nodes and one frontend were healthy all the time.

@@ -116,6 +116,7 @@ pub(crate) struct FrontendHost {
     /// Whether messages of a queue become records.
     has_ingest: bool,
     has_kafka: bool,
+    has_tables: bool,
     /// Whether its workers ask for jobs every second, because the seed is short.
     is_hurried: bool,
 }
@@ -137,6 +138,7 @@ impl FrontendHost {
             merge_workers: 1 + seed % 2,
             has_ingest: scenario.operations.has_queues,
             has_kafka: scenario.has_kafka,
+            has_tables: scenario.tables.is_some(),
             is_hurried: scenario.pipeline.is_some(),
         }
     }
@@ -155,6 +157,7 @@ impl FrontendHost {
         if let Some(rate) = self.inline_bytes_per_second {
             settings.append.inline_bytes_per_second = rate;
         }
+        settings.table_worker = self.has_tables;
         settings.roles = self.roles;
         settings.merge_workers = Some(self.merge_workers);
         settings.ingest = self.has_ingest.then(|| INGEST.parse()).transpose()?;

@@ -10,7 +10,7 @@
 //!                                           └─ bucket (in memory, with faults)
 //! ```
 //!
-//! Seeds with transactions and a queue have other clients, which the module `pipeline` shows.
+//! Seeds with transactions and a queue, or with tables, have other clients, which the module `pipeline` shows.
 //!
 //! Clients record what they send and receive, and the checker uses only these records. The same seed gives the same
 //! history, byte for byte: no real clock and no real random numbers are used. `aws-sdk-s3`, disks and the kernel are

@@ -60,7 +60,7 @@ struct Arguments {
     tally: Option<PathBuf>,
 }
 
-const BUGS: [(&str, Bug); 55] = [
+const BUGS: [(&str, Bug); 60] = [
     ("acknowledge-before-commit", Bug::Frontend(FrontendBug::AcknowledgeBeforeCommit)),
     ("answer-from-old-plan", Bug::Frontend(FrontendBug::AnswerFromOldPlan)),
     ("take-unknown-for-failure", Bug::Frontend(FrontendBug::TakeUnknownForFailure)),
@@ -116,6 +116,11 @@ const BUGS: [(&str, Bug); 55] = [
     ("dead-letter-twice", Bug::State(StateBug::DeadLetterTwice)),
     ("overtake-key", Bug::State(StateBug::OvertakeKey)),
     ("snapshot-forgets-runs", Bug::State(StateBug::SnapshotForgetsRuns)),
+    ("commit-without-compare", Bug::State(StateBug::CommitWithoutCompare)),
+    ("retain-past-export", Bug::State(StateBug::RetainPastExport)),
+    ("sweep-before-archive", Bug::State(StateBug::SweepBeforeArchive)),
+    ("sweep-young-files", Bug::State(StateBug::SweepYoungFiles)),
+    ("share-older-export", Bug::Frontend(FrontendBug::ShareOlderExport)),
 ];
 
 fn main() -> anyhow::Result<ExitCode> {

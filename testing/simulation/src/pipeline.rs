@@ -6,6 +6,7 @@
 //! HTTP writer ────────┘               └─ latest, compacted ┘   └─ queue ── workers ── results, dead letters
 //! ```
 
+pub(crate) mod tables;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -34,7 +35,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 const TABLE_CONFIG: [(&str, &str); 2] =
     [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")];
 
-/// Creates the topics and the queue, and lets maintenance start after a few records.
+/// Creates the topics and the queue.
 pub(crate) async fn set_up(
     seed: u64,
     scenario: &Scenario,
@@ -46,6 +47,19 @@ pub(crate) async fn set_up(
     create_topic(&client, ENTRIES[0].topic, u32::try_from(ENTRIES.len())?, &KEEP_ALL).await;
     let others = [COUNTED, RESULTS, DEAD_LETTERS].map(|log| create_topic(&client, log.topic, 1, &KEEP_ALL));
     tokio::join!(join_all(others), create_topic(&client, TABLE.topic, 1, &TABLE_CONFIG));
+    let settings = settings(scenario, pipeline);
+    let input = keyed::encode(&[Record { key: 0, value: 0 }; INPUT_RECORDS]);
+    let (_, _, created) = tokio::join!(
+        retry(async || client.admin().alter_settings(&settings).await),
+        retry(async || client.raw().append(COUNTED.topic, PartitionIndex(0), input.clone()).await),
+        worker::create_queue(seed, pipeline.queue, recorder),
+    );
+    recorder.lock().pipeline.set_up = Some(now());
+    created
+}
+
+/// Cluster settings that let maintenance start after a few records.
+fn settings(scenario: &Scenario, pipeline: Pipeline) -> AlterSettingsRequest {
     let settings = [
         ("merge.slices", Some(pipeline.merge_slices)),
         ("merge.bytes", scenario.has_small_merges.then_some(800)),
@@ -57,15 +71,7 @@ pub(crate) async fn set_up(
     ];
     let settings =
         settings.map(|(name, value)| (name.to_owned(), value.map(|it| ConfigValue(it.to_string()))));
-    let settings = AlterSettingsRequest { settings: settings.into() };
-    let input = keyed::encode(&[Record { key: 0, value: 0 }; INPUT_RECORDS]);
-    let (_, _, created) = tokio::join!(
-        retry(async || client.admin().alter_settings(&settings).await),
-        retry(async || client.raw().append(COUNTED.topic, PartitionIndex(0), input.clone()).await),
-        worker::create_queue(seed, pipeline.queue, recorder),
-    );
-    recorder.lock().pipeline.set_up = Some(now());
-    created
+    AlterSettingsRequest { settings: settings.into() }
 }
 
 /// Appends outside of transactions until the faults end.
@@ -117,11 +123,7 @@ pub(crate) async fn finish(seed: u64, scenario: &Scenario, recorder: &Recorder) 
     };
     transaction::probe(seeds.next(), pacing, recorder, poll).await?;
     transaction::read_offsets(seeds.next(), pacing, recorder).await?;
-    let mut stored = BTreeMap::new();
-    for log in LOGS {
-        stored.insert(log, read_all(&client, log).await?.keyed().into_iter().collect());
-    }
-    recorder.lock().pipeline.stored = stored;
+    read_stored(&client, recorder).await?;
     worker::drain(seeds.next(), recorder).await?;
     let results = read_all(&client, RESULTS).await?.keyed();
     let dead_letters = read_all(&client, DEAD_LETTERS).await?.records;
@@ -131,6 +133,16 @@ pub(crate) async fn finish(seed: u64, scenario: &Scenario, recorder: &Recorder) 
         results: results.iter().map(|(_, record)| record.value).collect(),
         dead_letters: dead_letters.iter().map(parse).collect::<Result<_, _>>()?,
     });
+    Ok(())
+}
+
+/// Records the contents of all logs.
+async fn read_stored(client: &Client, recorder: &Recorder) -> HostResult {
+    let mut stored = BTreeMap::new();
+    for log in LOGS {
+        stored.insert(log, read_all(client, log).await?.keyed().into_iter().collect());
+    }
+    recorder.lock().pipeline.stored = stored;
     Ok(())
 }
 

@@ -280,7 +280,10 @@ fn summarize(history: &History) -> String {
         ("reads during transactions", history.pipeline.reads.len()),
     ];
     let mut counts = Counts::default();
-    let events = events.into_iter().chain(checker::count_queue_events(history));
+    let events = events
+        .into_iter()
+        .chain(checker::count_queue_events(history))
+        .chain(checker::count_table_events(history));
     events.for_each(|(event, count)| counts.add(event, count as u64));
     history.events.iter().for_each(|(event, count)| counts.add(event, *count));
     let digest = crc32c::crc32c(format!("{history:?}").as_bytes());

@@ -9,6 +9,7 @@ mod feature;
 mod operations;
 mod outage;
 pub(crate) mod pipeline;
+pub(crate) mod tables;
 
 use std::fmt;
 use std::time::Duration;
@@ -25,6 +26,7 @@ pub use feature::Feature;
 pub(crate) use operations::Operations;
 use outage::Outage;
 use pipeline::Pipeline;
+use tables::Tables;
 
 /// The longest duration of the faults, also used for all small seeds.
 const FAULTS_DURATION_MAX: Duration = Duration::from_secs(40);
@@ -190,6 +192,8 @@ pub(crate) struct Scenario {
     pub(crate) outage: Option<Outage>,
     /// Replaces all other clients.
     pub(crate) pipeline: Option<Pipeline>,
+    /// Replaces the counters and the queue of the pipeline.
+    pub(crate) tables: Option<Tables>,
 }
 
 /// The timing of Kafka clients and event streams.
@@ -274,12 +278,13 @@ impl Scenario {
             pacing: Pacing { timeout: Duration::from_secs(2), slowdown: 1 },
             outage: None,
             pipeline: None,
+            tables: None,
         }
     }
 
     pub(crate) fn draw(seed: u64) -> Self {
         if let Some(scenario) = Self::draw_pipeline(seed) {
-            return scenario;
+            return scenario.draw_tables();
         }
         let mut scenario = Self::draw_base(seed);
         if scenario.disks_lost_at.is_some() {

@@ -89,6 +89,22 @@ const PIPELINE_EVENTS: [&str; 18] = [
     "dead letters",
 ];
 
+/// Seeds with tables.
+const TABLES: [u64; 3] = [14_000_038, 14_000_074, 14_000_284];
+/// One that is run twice.
+const REPEATED_TABLES: u64 = 14_000_001;
+/// Events that must occur in the seeds above.
+const TABLE_EVENTS: [&str; 8] = [
+    "aborts",
+    "restores",
+    "tombstones for tables",
+    "table rows read",
+    "tables rebuilt",
+    "table files deleted",
+    "complete sweeps",
+    "schemas registered",
+];
+
 /// A deliberate bug, which the checker must find.
 struct Bug {
     name: &'static str,
@@ -115,7 +131,7 @@ const fn bug_in_pipeline(name: &'static str, expected: &'static str, first_seed:
     Bug { name, expected, first_seed, feature: Some("pipeline") }
 }
 
-const BUGS: [Bug; 54] = [
+const BUGS: [Bug; 59] = [
     // In the metadata nodes.
     bug("forget-duplicates", "the state", 10_000_005),
     bug("skip-from-check", "exactly once", 2_000_034),
@@ -184,6 +200,12 @@ const BUGS: [Bug; 54] = [
     bug_in_pipeline("dead-letter-twice", "messages", 13_000_000),
     bug_in_pipeline("overtake-key", "order", 13_000_004),
     Bug { first_seed: 13_000_011, ..bug_with("snapshot-forgets-runs", "messages", "pipeline-restore") },
+    // In tables.
+    Bug { first_seed: 14_000_065, ..bug_with("commit-without-compare", "T1", "tables") },
+    Bug { first_seed: 14_000_001, ..bug_with("retain-past-export", "T1", "tables") },
+    Bug { first_seed: 14_000_001, ..bug_with("share-older-export", "T2", "tables") },
+    Bug { first_seed: 14_000_074, ..bug_with("sweep-young-files", "T4", "tables") },
+    Bug { first_seed: 14_000_038, ..bug_with("sweep-before-archive", "T4", "tables-restore") },
 ];
 
 /// Runs `test` for every item on [`THREADS`] threads.
@@ -236,6 +258,11 @@ fn selected_seeds_keep_all_promises_contain_all_events_and_repeat_byte_for_byte(
 #[test]
 fn pipelines_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
     run_selected(&PIPELINES, &[REPEATED_PIPELINE], &PIPELINE_EVENTS);
+}
+
+#[test]
+fn tables_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
+    run_selected(&TABLES, &[REPEATED_TABLES], &TABLE_EVENTS);
 }
 
 /// Runs seeds once or twice. Each event must occur in one of them.

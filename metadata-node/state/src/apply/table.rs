@@ -42,8 +42,8 @@ impl Apply for CommitTable {
         let since = table.behind_since.max(self.complete_at).unwrap_or(at.time);
         table.behind_since = new.is_behind(topic).then_some(since.min(at.time));
         let replaced = std::mem::replace(&mut table.current, new);
-        let published = table.former.take().unwrap_or(replaced);
-        table.former = (!table.current.has_reached(&published)).then_some(published);
+        let published = table.former.take().or(self.restart.then_some(replaced));
+        table.former = published.filter(|published| !table.current.has_reached(published));
         table.schedule = self.schedule;
         table.last_active = table.last_active.map(|last| last.max(self.version.file.time()));
         table.note_activity(&state.settings.typed, at);

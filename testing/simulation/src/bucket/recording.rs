@@ -10,6 +10,7 @@ use carnax_object_store::{
 use carnax_platform::entropy::Entropy;
 use futures::future::BoxFuture;
 
+use super::table_file;
 use crate::history::Recorder;
 use crate::world::{SeededEntropy, SplitMix, now};
 
@@ -18,7 +19,7 @@ use crate::world::{SeededEntropy, SplitMix, now};
 pub(crate) struct RecordingStore {
     pub(crate) inner: MemoryStore,
     pub(crate) recorder: Recorder,
-    /// The maximum time to upload a merged object.
+    /// The maximum time to upload a merged object or the data file of a table.
     pub(crate) merge_delay_max: Duration,
     pub(crate) entropy: SeededEntropy,
 }
@@ -26,12 +27,15 @@ pub(crate) struct RecordingStore {
 impl ObjectStore for RecordingStore {
     fn put_if_absent<'a>(&'a self, key: &'a str, payload: Payload) -> StoreFuture<'a, ()> {
         Box::pin(async move {
-            if key.contains("/merged/") && !self.merge_delay_max.is_zero() {
+            if (key.contains("/merged/") || key.ends_with(".parquet")) && !self.merge_delay_max.is_zero() {
                 let mut random = SplitMix(self.entropy.next_u64());
                 tokio::time::sleep(random.between(Duration::ZERO, self.merge_delay_max)).await;
             }
+            let file = table_file::decode(key, || payload.to_bytes());
             self.inner.put_if_absent(key, payload).await?;
-            self.recorder.lock().stored.insert(key.to_owned(), now());
+            let mut history = self.recorder.lock();
+            history.stored.insert(key.to_owned(), now());
+            history.tables.files.extend(file.map(|file| (key.to_owned(), file)));
             Ok(())
         })
     }

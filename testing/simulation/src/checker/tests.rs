@@ -2,6 +2,7 @@
 
 mod kafka;
 mod leases;
+mod tables;
 mod transactions;
 
 use super::{Promise, check};

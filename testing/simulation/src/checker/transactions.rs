@@ -10,6 +10,7 @@ use crate::history::pipeline::{
 use crate::history::{History, Value};
 use crate::scenario::WAIT_MAX;
 use crate::scenario::pipeline::TABLE;
+use crate::scenario::tables::EVENTS;
 
 pub(super) fn check(history: &History, breaches: &mut Vec<Breach>) {
     let pipeline = &history.pipeline;
@@ -28,6 +29,11 @@ pub(super) fn check(history: &History, breaches: &mut Vec<Breach>) {
     }
     for lease in &pipeline.queue.leases {
         checker.check_committed(lease.message, lease.record, lease.received);
+    }
+    for load in history.tables.loads.iter().filter(|load| load.topic != EVENTS[0].topic) {
+        for (position, record) in &load.rows {
+            checker.check_committed(*position, *record, load.ended);
+        }
     }
     for (reader, waited) in pipeline.wake_ups.iter().filter(|(_, waited)| *waited > WAIT_MAX) {
         checker.report(Promise::Service, format!("a commit did not wake {reader:?} for {waited:?}"));

@@ -9,7 +9,9 @@ use turmoil::Sim;
 use crate::history::Recorder;
 use crate::hosts::{HostResult, NodeHost};
 use crate::kafka::transaction::{self, Role};
+use crate::pipeline::tables;
 use crate::scenario::pipeline::{COUNTERS, Pipeline, WORKERS};
+use crate::scenario::tables::{TABLE_READERS, Tables};
 use crate::scenario::{
     FRONTENDS, KAFKA_CONSUMERS, KAFKA_MEMBERS, KAFKA_PRODUCERS, MEMBERS, PRODUCERS, READERS, Scenario,
     WRITERS,
@@ -23,6 +25,18 @@ use crate::{
 pub(super) fn add(sim: &mut Sim<'_>, scenario: &Scenario, nodes: &[NodeHost], recorder: &Recorder) {
     let mut clients = Clients::default();
     let mut seeds = SplitMix(scenario.seed ^ 0xc11e);
+    if let Some((pipeline, rules)) = scenario.pipeline.zip(scenario.tables) {
+        let timeout = pipeline.transaction_timeout;
+        clients.add(transaction::run(Role::Sink, timeout, seeds.next(), scenario.pacing, recorder.clone()));
+        add_table_clients(&mut clients, &mut seeds, rules, recorder);
+        add_restore(&mut clients, &mut seeds, scenario, nodes, recorder);
+        let (scenario, recorder) = (scenario.clone(), recorder.clone());
+        return sim.client("clients", async move {
+            Box::pin(tables::set_up(seeds.next(), &scenario, pipeline, rules, &recorder)).await?;
+            clients.run().await?;
+            Box::pin(tables::finish(seeds.next(), &scenario, rules, &recorder)).await
+        });
+    }
     if let Some(rules) = scenario.pipeline {
         add_pipeline_clients(&mut clients, &mut seeds, scenario, rules, recorder);
         add_restore(&mut clients, &mut seeds, scenario, nodes, recorder);
@@ -125,6 +139,18 @@ fn add_pipeline_clients(
     for _ in 0..WORKERS {
         clients.add(pipeline::run_worker(seeds.next(), recorder.clone()));
     }
+}
+
+fn add_table_clients(clients: &mut Clients, seeds: &mut SplitMix, rules: Tables, recorder: &Recorder) {
+    clients.add(pipeline::write(seeds.next(), recorder.clone()));
+    clients.add(pipeline::read(seeds.next(), recorder.clone()));
+    clients.add(tables::write(seeds.next(), rules, recorder.clone()));
+    clients.add(tables::rebuild(seeds.next(), rules, recorder.clone()));
+    clients.add(tables::watch(seeds.next(), rules, recorder.clone()));
+    for _ in 0..TABLE_READERS {
+        clients.add(tables::read(seeds.next(), rules, recorder.clone()));
+    }
+    clients.add(clients::registry::run(seeds.next(), recorder.clone()));
 }
 
 fn add_restore(

@@ -38,12 +38,19 @@ pub enum Feature {
     Pipeline,
     /// The same with a restore
     PipelineRestore,
+    /// Tables of topics with transactions, retention and key compaction, instead of all other clients
+    Tables,
+    /// The same with a restore
+    TablesRestore,
 }
 
 impl Feature {
     /// Whether a seed has the feature.
     pub fn is_in(self, seed: u64) -> bool {
         let scenario = Scenario::draw(seed);
+        if scenario.tables.is_some() {
+            return self == Self::Tables || (self == Self::TablesRestore && scenario.disks_lost_at.is_some());
+        }
         if scenario.pipeline.is_some() {
             return self == Self::Pipeline
                 || (self == Self::PipelineRestore && scenario.disks_lost_at.is_some());
@@ -67,7 +74,7 @@ impl Feature {
             Self::FrontendWithoutNodes => outage(|fault| matches!(fault, Fault::CutOffFromNodes { .. })),
             Self::PausedFrontend => has_outage && scenario.pauses_any(&FRONTENDS),
             Self::Backlog => scenario.has_backlog(),
-            Self::Pipeline | Self::PipelineRestore => false,
+            Self::Pipeline | Self::PipelineRestore | Self::Tables | Self::TablesRestore => false,
         }
     }
 }

@@ -31,9 +31,9 @@ pub(crate) const EXPIRY_DELAY: Duration = Duration::from_millis(500);
 /// From this seed on, half of the seeds have a pipeline.
 const PIPELINE_SEEDS: u64 = 13_000_000;
 /// The time in which the cluster starts and the topics are created.
-const SET_UP: Duration = Duration::from_secs(3);
+pub(super) const SET_UP: Duration = Duration::from_secs(3);
 /// The time from a loss of all disks until the restored cluster has served some requests.
-const RESTORE_DURATION: Duration = Duration::from_secs(5);
+pub(super) const RESTORE_DURATION: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pipeline {
@@ -132,7 +132,7 @@ impl Scenario {
     }
 }
 
-fn draw_fault(random: &mut SplitMix) -> Fault {
+pub(super) fn draw_fault(random: &mut SplitMix) -> Fault {
     // The first node is the first leader.
     let node = if random.chance(300) { 0 } else { random.index(NODES.len()) };
     let frontend = random.index(FRONTENDS.len());
@@ -149,6 +149,6 @@ fn draw_fault(random: &mut SplitMix) -> Fault {
     }
 }
 
-fn millis(random: &mut SplitMix, from: u64, to: u64) -> Duration {
+pub(super) fn millis(random: &mut SplitMix, from: u64, to: u64) -> Duration {
     random.between(Duration::from_millis(from), Duration::from_millis(to))
 }
