@@ -177,6 +177,11 @@ DIFFERENCES: dict[str, list[list[Difference]]] = {
     ],
     "Topics have further entries: those of Carnax, and those of Kafka 3. Values of Kafka 3 and of mirrored topics are accepted.": [
         entry("append.durability", "bucket", 2),
+        entry("table.mode", "off", 2),
+        entry("table.interval.ms", "300000", 5),
+        entry("table.reads", "current", 2),
+        entry("table.retention.ms", "-1", 5),
+        entry("value.schema.validation", "off", 2),
         *[entry(f"quota.{kind}.{unit}.per.second", "-1", 5) for kind in ["produce", "fetch"] for unit in ["bytes", "requests"]],
         entry("message.format.version", "3.0-IV1", 2, "log.message.format.version"),
         entry("message.downconversion.enable", "true", 1, "log.message.downconversion.enable"),
