@@ -1,4 +1,4 @@
-# Prometheus alerts for Carnax. Add this file to `rule_files`. docs/metrics.md describes the metrics.
+# Prometheus alerts for Carnax. Add this file to `rule_files`. docs/reference/metrics.md describes the metrics.
 groups:
   - name: carnax
     rules:

@@ -1,4 +1,4 @@
-//! The metrics of a metadata node. `docs/metrics.md` describes them.
+//! The metrics of a metadata node. `docs/reference/metrics.md` describes them.
 
 pub(crate) mod group_lag;
 pub(crate) mod queues;

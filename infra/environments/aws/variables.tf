@@ -118,7 +118,7 @@ variable "queues" {
 }
 
 variable "wakeup_queues" {
-  description = "Names of queues for wake-ups. They require an interface endpoint, which has a monthly cost (docs/benchmarks.md)."
+  description = "Names of queues for wake-ups. They require an interface endpoint, which has a monthly cost (docs/reference/benchmarks.md)."
   type        = set(string)
   default     = []
 }

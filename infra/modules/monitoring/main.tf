@@ -1,4 +1,4 @@
-# Alarms, and the SNS topic for them. The metrics in the namespace `Carnax` come from the function `monitor`; all others (docs/metrics.md) are
+# Alarms, and the SNS topic for them. The metrics in the namespace `Carnax` come from the function `monitor`; all others (docs/reference/metrics.md) are
 # available at /metrics of each process.
 
 locals {

@@ -1,4 +1,4 @@
-//! `docs/metrics.md` has a row for every metric, and no others. The dashboard and the alerts in `infra/monitoring/` use only
+//! `docs/reference/metrics.md` has a row for every metric, and no others. The dashboard and the alerts in `infra/monitoring/` use only
 //! these metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,7 +88,7 @@ fn a_query_of_a_missing_series_is_found() {
 
 #[test]
 fn the_dashboard_and_the_alerts_use_existing_metrics() {
-    let document = file("docs/metrics.md");
+    let document = file("docs/reference/metrics.md");
     let is_query = |path: &&String| path.starts_with("infra/monitoring/") && !path.ends_with('/');
     let paths = all_paths();
     let violations: Vec<_> =
@@ -124,5 +124,5 @@ fn all_metrics_are_documented() {
             folders.insert(folder.to_owned());
         }
     }
-    assert_none(&check_metrics(&sources, &folders, &file("docs/metrics.md")));
+    assert_none(&check_metrics(&sources, &folders, &file("docs/reference/metrics.md")));
 }
