@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use carnax_core::limits;
+use carnax_core::time::Backoff;
 
 /// Bytes that are saved while fewer are sent, unless those of one second are more.
 const SAVED_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// The time in which an empty budget becomes full, unless that would be more than the maximum.
 const REFILL_SECONDS: u64 = 8;
-/// The time without further attempts after the metadata nodes have refused a segment. It doubles with each refusal.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(32);
+/// The time without further attempts after the metadata nodes have refused a segment.
+const PAUSES: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(32) };
 
 /// The budget. Times are those of a monotonic clock that starts at zero.
 #[derive(Debug)]
@@ -23,7 +23,8 @@ pub(crate) struct InlineBudget {
     /// Saved bytes at `updated`.
     saved: u64,
     updated: Duration,
-    pause: Duration,
+    /// Pauses since the last accepted segment.
+    pauses: u32,
     paused_until: Duration,
 }
 
@@ -40,7 +41,7 @@ impl InlineBudget {
             saved_max,
             saved: saved_max,
             updated: Duration::ZERO,
-            pause: PAUSE_MIN,
+            pauses: 0,
             paused_until: Duration::ZERO,
         }
     }
@@ -69,13 +70,13 @@ impl InlineBudget {
     /// The metadata nodes have refused a segment, and may do so for some time.
     pub(crate) fn refused(&mut self, now: Duration) {
         if self.paused_until <= now {
-            self.paused_until = now + self.pause;
-            self.pause = (self.pause * 2).min(PAUSE_MAX);
+            self.pauses = self.pauses.saturating_add(1);
+            self.paused_until = now + PAUSES.delay(self.pauses);
         }
     }
 
     pub(crate) fn accepted(&mut self) {
-        self.pause = PAUSE_MIN;
+        self.pauses = 0;
     }
 
     fn saved_at(&self, now: Duration) -> u64 {

@@ -11,7 +11,7 @@ use carnax_core::metadata::{
 };
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
+use carnax_core::time::{Backoff, Timestamp};
 use carnax_core::topic::{TABLE_MODE, TableMode};
 
 use super::commit::stale_incarnation;
@@ -23,8 +23,8 @@ use crate::maintenance::table::{Exported, Table, lease_duration};
 use crate::state::State;
 
 const CHANGED: Outcome = Ok(Reply::TableChanged(TableChanged {}));
-/// The pause after a failed job starts at one second, and doubles this many times.
-const PAUSE_DOUBLINGS_MAX: u32 = 6;
+/// The pause after a failed job.
+const PAUSES: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(64) };
 
 impl Apply for CommitTable {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
@@ -96,10 +96,9 @@ impl Apply for ReportTable {
                 table.failures = 0;
             }
             (Some(table), TableProgress::Failed) => {
-                let pause = Duration::from_secs(1 << table.failures.min(PAUSE_DOUBLINGS_MAX));
                 table.worker = None;
-                table.free_at = at.time.saturating_add(pause);
                 table.failures = table.failures.saturating_add(1);
+                table.free_at = at.time.saturating_add(PAUSES.delay(table.failures));
             }
         }
         CHANGED
