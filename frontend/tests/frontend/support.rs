@@ -95,21 +95,31 @@ pub async fn start_with_queues(
     queues: impl Queues + 'static,
     change: impl FnOnce(&mut Settings),
 ) -> Frontend {
-    let document = super::jobs::maintenance::incarnation_document(Incarnation(1)).into();
-    // Fails if the bucket has one already, from an earlier frontend.
-    let _written = store.inner().put_if_absent(object_key::INCARNATION, document).await;
     let mut settings = Settings::new(vec![metadata.address.clone()], "memory://test".parse().unwrap());
     "127.0.0.1:0".clone_into(&mut settings.listen);
     settings.roles = vec![Role::Serve];
     settings.calls.try_timeout = Duration::from_millis(200);
     change(&mut settings);
+    launch(metadata, store, Arc::new(queues), settings).await
+}
+
+/// Not generic, so that it is not compiled again for each test.
+async fn launch(
+    metadata: FakeMetadata,
+    store: Arc<FaultStore<MemoryStore>>,
+    queues: Arc<dyn Queues>,
+    settings: Settings,
+) -> Frontend {
+    let document = super::jobs::maintenance::incarnation_document(Incarnation(1)).into();
+    // Fails if the bucket has one already, from an earlier frontend.
+    let _written = store.inner().put_if_absent(object_key::INCARNATION, document).await;
     let clock = Arc::new(AdjustableClock { system: SystemClock::new(), ahead_millis: AtomicU64::new(0) });
     let components = Components {
         clock: Arc::clone(&clock) as Arc<_>,
         entropy: Arc::new(SystemEntropy),
         network: Arc::new(TcpNetwork),
         object_store: Arc::clone(&store) as Arc<_>,
-        queues: Arc::new(queues),
+        queues,
     };
     let (listening, address) = oneshot::channel();
     let (stop, stopped) = oneshot::channel::<()>();

@@ -18,6 +18,7 @@ mod woken_consumer;
 
 use anyhow::Result;
 use clap::ValueEnum;
+use futures::future::LocalBoxFuture;
 
 use crate::report::Report;
 use crate::setup::Settings;
@@ -75,27 +76,27 @@ impl Scenario {
         }
     }
 
-    /// Runs the scenario.
+    /// Runs the scenario. As an `async fn`, all scenarios would be compiled again in each program that calls it.
     ///
     /// # Errors
     /// A check has failed, or a server does not work.
-    pub async fn run(self, settings: &Settings) -> Result<Report> {
+    pub fn run(self, settings: &Settings) -> LocalBoxFuture<'_, Result<Report>> {
         match self {
-            Self::Chaos => Box::pin(chaos::run(settings)).await,
-            Self::ExactlyOnce => Box::pin(exactly_once::run(settings)).await,
-            Self::Queue => Box::pin(queue::run(settings)).await,
-            Self::Restore => Box::pin(restore::run(settings)).await,
-            Self::Upgrade => Box::pin(upgrade::run(settings)).await,
-            Self::Certificates => Box::pin(certificates::run(settings)).await,
-            Self::Idle => Box::pin(idle::run(settings)).await,
-            Self::ManyTopics => Box::pin(many_topics::run(settings)).await,
-            Self::Observability => Box::pin(observability::run(settings)).await,
-            Self::Console => Box::pin(console::run(settings)).await,
-            Self::Hostile => Box::pin(hostile::run(settings)).await,
-            Self::WokenConsumer => Box::pin(woken_consumer::run(settings)).await,
-            Self::Steady => Box::pin(steady::run(settings)).await,
-            Self::History => Box::pin(history::run(settings)).await,
-            Self::Benchmark => Box::pin(benchmark::run(settings)).await,
+            Self::Chaos => Box::pin(chaos::run(settings)),
+            Self::ExactlyOnce => Box::pin(exactly_once::run(settings)),
+            Self::Queue => Box::pin(queue::run(settings)),
+            Self::Restore => Box::pin(restore::run(settings)),
+            Self::Upgrade => Box::pin(upgrade::run(settings)),
+            Self::Certificates => Box::pin(certificates::run(settings)),
+            Self::Idle => Box::pin(idle::run(settings)),
+            Self::ManyTopics => Box::pin(many_topics::run(settings)),
+            Self::Observability => Box::pin(observability::run(settings)),
+            Self::Console => Box::pin(console::run(settings)),
+            Self::Hostile => Box::pin(hostile::run(settings)),
+            Self::WokenConsumer => Box::pin(woken_consumer::run(settings)),
+            Self::Steady => Box::pin(steady::run(settings)),
+            Self::History => Box::pin(history::run(settings)),
+            Self::Benchmark => Box::pin(benchmark::run(settings)),
         }
     }
 }
