@@ -156,8 +156,8 @@ name! {
 }
 
 name! {
-    /// A pattern for topic names: `*` matches any number of characters, `?` matches one. From feature level 12 on, those
-    /// of Kafka clients can have classes: `[a-z_]` matches one of its characters, `[a-z_]+` one or more.
+    /// A pattern for topic names: `*` matches any number of characters, `?` matches one. Those of Kafka clients can have
+    /// classes: `[a-z_]` matches one of its characters, `[a-z_]+` one or more.
     ///
     /// Regular expressions are not supported: the result must be the same in every build, at bounded cost.
     TopicPattern, "topic pattern", limits::TOPIC_NAME_BYTES_MAX, "characters of A-Z a-z 0-9 . _ - * ?",

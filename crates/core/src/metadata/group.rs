@@ -355,8 +355,8 @@ pub struct GroupSummary {
     pub members: u64,
     /// Number of committed offsets.
     pub offsets: u64,
-    /// The protocol type of a group with classic members, such as `consumer`. From feature level 12 on, a group
-    /// without members keeps that of its last ones; it is empty if the group never had any.
+    /// The protocol type of a group with classic members, such as `consumer`. A group without members keeps that of its
+    /// last ones; it is empty if the group never had any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol_type: Option<String>,
     /// Number of records after the committed offsets, in the requested topic or in all topics. `None` from versions
