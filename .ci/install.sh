@@ -6,9 +6,9 @@ set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/shared.sh"
 tools=$target/ci-tools
 
-# Most modules are never imported, and compiling them would double the time.
+# pip needs ten times the CPU time.
 pip_install() {
-  "$1/bin/pip" install --quiet --disable-pip-version-check --no-compile "${@:2}"
+  "$tools/bin/uv" pip install --quiet --python "$1/bin/python" "${@:2}"
 }
 
 install_python() {
@@ -19,7 +19,7 @@ install_python() {
 
 # Its dependencies conflict with those of the other tools.
 install_checkov() {
-  python3 -m venv "$tools/checkov"
+  python3 -m venv --without-pip "$tools/checkov"
   pip_install "$tools/checkov" checkov==3.3.30
   ln --symbolic --force "$tools/checkov/bin/checkov" "$tools/bin/"
 }
@@ -66,7 +66,8 @@ install_node() {
 }
 
 mkdir -p "$tools/bin"
-python3 -m venv "$tools" || echo "failed to create a Python environment"
+{ python3 -m venv "$tools" && "$tools/bin/pip" install --quiet --disable-pip-version-check uv==0.13.15; } ||
+  echo "failed to create a Python environment"
 declare -A jobs
 for part in python checkov conda debian node; do
   "install_$part" </dev/null >"$tools/$part.log" 2>&1 &
