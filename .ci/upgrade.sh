@@ -24,7 +24,7 @@ provide_servers() {
     done
   elif [[ ! -x $servers/carnax-frontend ]]; then
     extract "$1" "$servers/source"
-    (cd "$servers/source" && cargo build -p carnax-metadata-node -p carnax-frontend --quiet --locked --target-dir target)
+    (cd "$servers/source" && RUSTC_WORKSPACE_WRAPPER='' cargo build -p carnax-metadata-node -p carnax-frontend --quiet --locked --target-dir target)
     mv "$servers"/source/target/debug/{carnax-metadata-node,carnax-frontend} "$servers"
     rm -rf "$servers/source"
   fi

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Runs at the same time.
 const THREADS: usize = 2;
-/// Random seeds in each run of this test. `.ci/run` runs many more.
+/// Random seeds in each run of this test. `.ci/run` runs more.
 const FRESH_SEEDS: &str = "1";
 /// Seeds in which a deliberate bug may break only other promises than the expected one.
 const OTHER_ERRORS_MAX: usize = 10;
@@ -302,8 +302,24 @@ fn seeds_with_features_keep_all_promises_and_pauses_repeat_byte_for_byte() {
 }
 
 #[test]
-fn deliberate_bugs_are_found() {
-    for_each(&BUGS, |Bug { name, expected, first_seed, feature }| {
+fn each_kind_of_error_is_found_with_a_deliberate_bug() {
+    find_bugs(is_first_of_its_kind);
+}
+
+/// `.ci/run` skips this test.
+#[test]
+fn the_other_deliberate_bugs_are_found() {
+    find_bugs(|bug| !is_first_of_its_kind(bug));
+}
+
+fn is_first_of_its_kind(bug: &Bug) -> bool {
+    BUGS.iter().find(|other| other.expected == bug.expected).is_some_and(|first| first.name == bug.name)
+}
+
+#[expect(clippy::explicit_write, reason = "unlike `eprintln!`, it also prints if the test passes")]
+fn find_bugs(is_selected: impl Fn(&Bug) -> bool) {
+    let bugs: Vec<&Bug> = BUGS.iter().filter(|bug| is_selected(bug)).collect();
+    for_each(&bugs, |Bug { name, expected, first_seed, feature }| {
         let mut from = *first_seed;
         let mut runs = 0;
         for _ in 0..OTHER_ERRORS_MAX {
@@ -316,7 +332,6 @@ fn deliberate_bugs_are_found() {
             runs += output.lines().filter(|line| line.contains("; digest ")).count();
             if expected.is_empty() || output.contains(&format!("BROKEN {expected}")) {
                 if runs > 1 {
-                    // Unlike `eprintln!`, this also appears if the test passes.
                     writeln!(std::io::stderr(), "{name} took {runs} seeds: start with {seed}").unwrap();
                 }
                 return;

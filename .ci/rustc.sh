@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# Compiles a crate of the workspace, and then checks it with clippy and rustdoc. Cargo calls it with the command of the compiler
+# (RUSTC_WORKSPACE_WRAPPER). `cargo clippy` and `cargo doc` find the same, but cannot use the compiled dependencies and check them all again.
+set -euo pipefail
+# Cargo also asks for the version and the properties of the compiler.
+[[ $* == *--emit=* ]] || exec "$@"
+
+# Cargo.toml optimizes some libraries for the simulation, and cannot exempt their tests, which would take longer to optimize than to run.
+if [[ " $* " == *" --crate-type lib "* ]]; then
+  "$@"
+else
+  "$@" --codegen opt-level=0
+fi
+
+tools=$("$1" --print sysroot)/bin
+shift
+arguments=()
+while (($#)); do
+  case $1 in
+    --out-dir) shift ;;
+    --emit=*) ;;
+    # Cargo would take the files of the checks for those of the compiler.
+    --json=*) arguments+=("${1/,artifacts/}") ;;
+    *) arguments+=("$1") ;;
+  esac
+  shift
+done
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+arguments+=(--out-dir "$scratch" --deny warnings)
+
+"$tools/clippy-driver" "${arguments[@]}" --emit metadata
+case " ${arguments[*]} " in
+  *" --test "*) ;;
+  *"/src/lib.rs "*) "$tools/rustdoc" "${arguments[@]}" ;;
+  *"/src/main.rs "*) "$tools/rustdoc" "${arguments[@]}" --document-private-items --allow rustdoc::private_intra_doc_links ;;
+esac
