@@ -8,6 +8,8 @@ mod dev;
 mod doctor;
 #[path = "cli/files.rs"]
 mod files;
+#[path = "cli/follower.rs"]
+mod follower;
 #[path = "cli/mirror.rs"]
 mod mirror;
 #[path = "cli/mirror_failures.rs"]

@@ -2,20 +2,18 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use carnax::{Client, Offset, PartitionIndex};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
+use super::follower::{DEADLINE, Follower};
 use super::records::Server;
 use super::text;
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Forwards connections to a server. Of every third append, the response is lost.
 struct LossyProxy {
@@ -87,10 +85,6 @@ impl Clusters {
         Self { runtime, source: source.join().expect("server starts"), destination }
     }
 
-    fn mirror(&self, to: &str, arguments: &[&str]) -> Command {
-        self.source.command(&[&["mirror", "--to", to], arguments].concat())
-    }
-
     /// The number of copied records in a topic.
     fn copied(&self, topic: &str) -> u64 {
         let client =
@@ -112,11 +106,6 @@ impl Clusters {
 fn without_offsets(mut records: Vec<Value>) -> Vec<Value> {
     records.iter_mut().for_each(|record| drop(record.as_object_mut().expect("object").remove("offset")));
     records
-}
-
-fn kill(mut process: Child) {
-    process.kill().expect("process runs");
-    process.wait().expect("process ends");
 }
 
 /// Appends records until the flag is set.
@@ -156,29 +145,28 @@ fn every_record_is_copied_once_although_mirrors_are_killed_and_responses_lost() 
     let finished = Arc::new(AtomicBool::new(false));
     let producer = produce(source, &finished);
     let proxy = LossyProxy::start(destination);
-    let follow = |to: &str| clusters.mirror(to, &["*", "--follow"]).spawn().expect("program starts");
+    let follow = |to: &str| Follower::start(source, to, &["*"]);
     for _ in 0..3 {
         let before = clusters.copied("orders");
         let mirror = follow(&proxy.endpoint);
         clusters.wait_until_copied("orders", before + 1);
-        kill(mirror);
+        drop(mirror);
     }
     source.succeed(&["topic", "alter", "orders", "--partitions", "4"], b"");
+    // Two mirrors that start together can each keep a topic. Only a new record shows that the first one has started:
+    // appends of the killed ones may still arrive.
+    source.succeed(&["produce", "other"], b"4\n");
     let first = follow(&destination.endpoint);
-    clusters.wait_until_copied("orders", clusters.copied("orders") + 1);
+    clusters.wait_until_copied("other", 3);
     let second = follow(&destination.endpoint);
-    let stopped = first.wait_with_output().expect("program ends");
-    let error = text(&stopped.stderr);
-    assert_eq!(stopped.status.code(), Some(1), "{error}");
-    assert!(error.contains("another mirror has started to copy topic"), "{error}");
-    kill(second);
+    first.wait_for("another mirror has started to copy topic");
+    assert_eq!(first.wait_for_exit_code(), Some(1));
+    drop(second);
 
     let consumed = source.succeed(&["consume", "orders", "--group", "billing", "--max-records", "50"], b"");
     finished.store(true, Ordering::Relaxed);
     producer.join().expect("all records are stored");
-    let last = clusters.mirror(&proxy.endpoint, &["orders", "oth?r", "--groups", "bill*"]).output();
-    let last = last.expect("program starts");
-    assert!(last.status.success(), "{}", text(&last.stderr));
+    source.succeed(&["mirror", "--to", &proxy.endpoint, "orders", "oth?r", "--groups", "bill*"], b"");
     assert!(proxy.lost.load(Ordering::Relaxed) > 0);
 
     let orders = source.records("orders");

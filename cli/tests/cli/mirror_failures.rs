@@ -1,17 +1,13 @@
 //! `carnax mirror` with topics that cannot be copied as they are.
 
-use std::process::Child;
-use std::sync::mpsc::Receiver;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use carnax::{Offset, PartitionIndex};
 use serde_json::json;
 
-use super::lines;
+use super::follower::{DEADLINE, Follower};
 use super::records::Server;
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 fn servers<const N: usize>() -> [Server; N] {
     [(); N].map(|()| thread::spawn(Server::start)).map(|server| server.join().expect("server starts"))
@@ -33,33 +29,6 @@ fn produce(server: &Server, topic: &str, partition: u32, values: &str) {
 fn values(server: &Server, topic: &str) -> String {
     let records = server.records(topic);
     records.iter().filter_map(|record| record["value"].as_str()).collect::<Vec<_>>().join(" ")
-}
-
-/// A mirror with `--follow`. Ends when it is dropped.
-struct Follower {
-    process: Child,
-    messages: Receiver<String>,
-}
-
-impl Follower {
-    fn start(from: &Server, to: &Server, arguments: &[&str]) -> Self {
-        let mut process =
-            from.command(&mirror(to, arguments)).arg("--follow").spawn().expect("program starts");
-        let messages = lines(process.stderr.take().expect("piped"));
-        Self { process, messages }
-    }
-
-    fn wait_for(&self, text: &str) {
-        while !self.messages.recv_timeout(DEADLINE).expect(text).contains(text) {}
-    }
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        // Both fail only if the process has ended.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 #[test]
@@ -98,7 +67,7 @@ fn a_topic_that_is_created_again_is_suspended_while_the_others_continue() {
         create(&source, topic, 1);
         produce(&source, topic, 0, "old");
     }
-    let follower = Follower::start(&source, &destination, &["again", "deleted", "other"]);
+    let follower = Follower::start(&source, &destination.endpoint, &["again", "deleted", "other"]);
     follower.wait_for("all records are copied");
     for topic in ["again", "deleted"] {
         source.admin(async |admin| admin.delete_topic(topic).await);
@@ -174,7 +143,7 @@ fn records_are_not_copied_back_to_a_topic_that_they_came_from() {
     let [first, second, third] = servers();
     create(&first, "t", 1);
     produce(&first, "t", 0, "1 2");
-    let follower = Follower::start(&first, &second, &["t"]);
+    let follower = Follower::start(&first, &second.endpoint, &["t"]);
     follower.wait_for("all records are copied");
     second.succeed(&mirror(&third, &["t"]), b"");
     for copy in [&second, &third] {
