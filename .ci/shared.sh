@@ -3,9 +3,9 @@
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
-# The commits of versions 0.1 and 0.2.
+# The commits of versions 0.1, 0.2 and 0.3.
 # shellcheck disable=SC2034
-RELEASES=(ccc5319 0d737fb)
+RELEASES=(ccc5319 0d737fb 2b60981)
 
 has() {
   local program

@@ -27,9 +27,12 @@ impl FeatureLevel {
     /// | 10 | small appends that the metadata nodes store until they are in the object store |
     /// | 11 | Kafka clients: the first batch of a producer is stored first, also in a topic that is newer than the producer; lookups by timestamp find records in manifest pages whose timestamps are ahead of their append |
     /// | 12 | all changes of version 0.3 (`docs/upgrades.md`) |
+    /// | 13 | all changes of version 0.4 |
     ///
     /// Each release has one level. What `apply` decides at the level of a release never changes again.
-    pub const CURRENT: Self = Self(12);
+    pub const CURRENT: Self = Self(13);
+    /// Introduced all changes of version 0.4.
+    pub const V0_4: Self = Self(13);
     /// Introduced all changes of version 0.3.
     pub const V0_3: Self = Self(12);
     /// The level of a cluster whose state does not record one: the last level before it was recorded.
