@@ -39,12 +39,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::{FetchFrom, FetchPlan, PlannedSlice};
 use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{FetchFrom, FetchPlan, PlannedSlice};
 use futures::StreamExt;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -31,11 +31,11 @@ use std::time::Duration;
 
 use carnax_core::cluster_document::{self, BYTES_MAX, IncarnationDocument};
 use carnax_core::id::{ClusterId, Incarnation, TopicPartition};
-use carnax_core::metadata::{AfterReport, JobLease, JobTask, ReportJob, TakeJob};
 use carnax_core::object_key;
 use carnax_core::problem::Problem;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 use carnax_platform::entropy::Entropy;
+use carnax_rpc::{AfterReport, JobLease, JobTask, ReportJob, TakeJob};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -18,11 +18,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::metadata::{Call, DescribeCluster};
 use carnax_core::problem::Problem;
 use carnax_core::time::Backoff;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use carnax_rpc::{Call, DescribeCluster};
 use futures::stream::{FuturesUnordered, Stream};
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::{CommitOffsets, CommittedNow, FetchOffsets, OffsetCommit, OffsetsCommitted};
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
+use carnax_rpc::{CommitOffsets, CommittedNow, FetchOffsets, OffsetCommit, OffsetsCommitted};
 
 use crate::deliberate_bugs::DeliberateBug;
 use crate::metadata_client::CommandError;

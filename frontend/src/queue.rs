@@ -22,10 +22,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{MessagesSettled, SettleAction, SettleMessages, Settlement};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
 use carnax_platform::entropy::Entropy;
+use carnax_rpc::{MessagesSettled, SettleAction, SettleMessages, Settlement};
 use tokio::sync::Notify;
 use tokio_util::task::TaskTracker;
 

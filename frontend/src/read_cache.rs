@@ -22,10 +22,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax_core::metadata::PlannedSlice;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::ByteRange;
 use carnax_object_store::{ObjectStore, ObjectStoreError, Payload};
+use carnax_rpc::PlannedSlice;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use tokio::sync::Semaphore;

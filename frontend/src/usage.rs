@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use carnax_core::id::TopicId;
 use carnax_core::limits::{USAGE_REPEAT_MAX, USAGE_REPORT_ROWS_MAX};
-use carnax_core::metadata::ReportUsage;
 use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
 use carnax_core::usage::{StoreRequests, Traffic};
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
+use carnax_rpc::ReportUsage;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -26,11 +26,11 @@ use std::time::Duration;
 
 use carnax_core::id::{PageId, SegmentId, SegmentNumber, TableId, TopicId, TopicPartition};
 use carnax_core::limits::{FIND_ORPHANS_MAX, MANIFEST_ROWS_MAX};
-use carnax_core::metadata::{FindOrphans, ListDead, ListManifests, ListTopics, ManifestList};
 use carnax_core::object_key::{PageKey, SegmentKey, parse_table_file};
 use carnax_core::problem;
 use carnax_object_store::{ListedObject, ObjectStore, ObjectStoreError};
 use carnax_platform::network::Network;
+use carnax_rpc::{FindOrphans, ListDead, ListManifests, ListTopics, ManifestList};
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::Semaphore;
 

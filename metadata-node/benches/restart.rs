@@ -11,10 +11,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use carnax_core::id::{CommitNumber, PartitionIndex, SegmentId};
-use carnax_core::metadata::{
-    Call, CommitSegments, CreateTopic, DescribeTopic, OpenSession, SegmentCommit, SegmentOutcome, TopicRef,
-    UnitCommit, UnitSlice,
-};
 use carnax_core::offset::ByteRange;
 use carnax_core::time::Timestamp;
 use carnax_metadata_node::{Components, Disk, Settings, run};
@@ -24,6 +20,10 @@ use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
 use carnax_platform::rpc::{Channel, ChannelSettings};
 use carnax_queue::SqsQueues;
+use carnax_rpc::{
+    Call, CommitSegments, CreateTopic, DescribeTopic, OpenSession, SegmentCommit, SegmentOutcome, TopicRef,
+    UnitCommit, UnitSlice,
+};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

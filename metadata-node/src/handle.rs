@@ -25,7 +25,6 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation};
-use carnax_core::metadata::Call;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::{RaftNode, StateView};
@@ -34,6 +33,7 @@ use carnax_metadata_state::{
 };
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
+use carnax_rpc::Call;
 
 use crate::local::disk_space::DiskSpace;
 use crate::local::frontends::Frontends;

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::NodeId;
-use carnax_core::metadata::{AddNode, MembershipChanged};
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::Member;
 use carnax_metadata_state::{Command, FeatureLevel, Reply, answer};
+use carnax_rpc::{AddNode, MembershipChanged};
 
 use crate::handle::Handle;
 

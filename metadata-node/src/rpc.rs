@@ -1,8 +1,8 @@
 //! The RPC calls of frontends and other nodes. The [`Handle`] answers them.
 
-use carnax_core::metadata::{self, Call, DescribeCluster, WatchCommits, WatchPartitions};
 use carnax_metadata_state::{CommandRequest, RequestVisitor, answer, visit_requests};
 use carnax_platform::rpc::Router;
+use carnax_rpc::{self as rpc, Call, DescribeCluster, WatchCommits, WatchPartitions};
 use futures::stream::StreamExt;
 use tokio_util::sync::CancellationToken;
 
@@ -24,77 +24,75 @@ macro_rules! unary {
 /// All calls except those between Raft nodes. Streams end when `shutdown` is cancelled.
 pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
     let calls = visit_requests(Calls { router: Router::new(), handle })
-        .query::<metadata::DescribeTopic>(answer::describe_topic)
-        .query::<metadata::DescribeTopicEnds>(answer::describe_topic_ends)
-        .query::<metadata::ListTopics>(answer::list_topics)
-        .query::<metadata::DescribeProducer>(answer::describe_producer)
-        .query::<metadata::ListKafkaProducers>(answer::list_kafka_producers)
-        .query::<metadata::DescribeFencingToken>(answer::describe_fencing_token)
-        .query::<metadata::ListWakeups>(answer::list_wakeups)
-        .query::<metadata::ListQueueWakeups>(answer::list_queue_wakeups)
-        .query::<metadata::FetchOffsets>(answer::fetch_offsets)
-        .query::<metadata::FetchStableOffsets>(answer::fetch_stable_offsets)
-        .query::<metadata::DescribeGroup>(answer::describe_group)
-        .query::<metadata::ListGroups>(answer::list_groups)
-        .query::<metadata::ListPages>(answer::list_pages)
-        .query::<metadata::ListDead>(answer::list_dead)
-        .query::<metadata::ListTokens>(answer::list_tokens)
-        .query::<metadata::DescribeSubject>(|state, request| Ok(answer::describe_subject(state, request)))
-        .query::<metadata::FindSchemas>(|state, request| Ok(answer::find_schemas(state, request)))
-        .query::<metadata::ListSchemaVersions>(|state, request| {
-            Ok(answer::list_schema_versions(state, request))
-        })
-        .query::<metadata::FindScramKeys>(|state, request| Ok(answer::find_scram_keys(state, request)))
-        .query::<metadata::DescribeSettings>(|state, _| Ok(answer::describe_settings(state)));
+        .query::<rpc::DescribeTopic>(answer::describe_topic)
+        .query::<rpc::DescribeTopicEnds>(answer::describe_topic_ends)
+        .query::<rpc::ListTopics>(answer::list_topics)
+        .query::<rpc::DescribeProducer>(answer::describe_producer)
+        .query::<rpc::ListKafkaProducers>(answer::list_kafka_producers)
+        .query::<rpc::DescribeFencingToken>(answer::describe_fencing_token)
+        .query::<rpc::ListWakeups>(answer::list_wakeups)
+        .query::<rpc::ListQueueWakeups>(answer::list_queue_wakeups)
+        .query::<rpc::FetchOffsets>(answer::fetch_offsets)
+        .query::<rpc::FetchStableOffsets>(answer::fetch_stable_offsets)
+        .query::<rpc::DescribeGroup>(answer::describe_group)
+        .query::<rpc::ListGroups>(answer::list_groups)
+        .query::<rpc::ListPages>(answer::list_pages)
+        .query::<rpc::ListDead>(answer::list_dead)
+        .query::<rpc::ListTokens>(answer::list_tokens)
+        .query::<rpc::DescribeSubject>(|state, request| Ok(answer::describe_subject(state, request)))
+        .query::<rpc::FindSchemas>(|state, request| Ok(answer::find_schemas(state, request)))
+        .query::<rpc::ListSchemaVersions>(|state, request| Ok(answer::list_schema_versions(state, request)))
+        .query::<rpc::FindScramKeys>(|state, request| Ok(answer::find_scram_keys(state, request)))
+        .query::<rpc::DescribeSettings>(|state, _| Ok(answer::describe_settings(state)));
     let router = unary! {
         calls.router, handle;
-        metadata::CommitSegments => commit_segments,
-        metadata::CommitExtendedSegments => commit_extended_segments,
-        metadata::CreateTopic => create_topic,
-        metadata::PlanFetch => plan_fetch,
-        metadata::PlanFetches => plan_fetches,
-        metadata::PlanIsolatedFetches => plan_isolated_fetches,
-        metadata::ListTransactions => list_transactions,
-        metadata::DescribeTransaction => describe_transaction,
-        metadata::JoinGroup => join_group,
-        metadata::Heartbeat => heartbeat,
-        metadata::LeaveGroup => leave_group,
-        metadata::JoinClassicGroup => join_classic_group,
-        metadata::SyncClassicGroup => sync_classic_group,
-        metadata::HeartbeatClassicGroup => heartbeat_classic_group,
-        metadata::PutQueue => put_queue,
-        metadata::DescribeQueue => describe_queue,
-        metadata::ListQueues => list_queues,
-        metadata::ResetQueue => reset_queue,
-        metadata::DeleteQueue => delete_queue,
-        metadata::ReceiveMessages => receive_messages,
-        metadata::SettleMessages => settle_messages,
-        metadata::TakeDeadLetters => take_dead_letters,
-        metadata::JoinQueue => join_queue,
-        metadata::HeartbeatQueue => heartbeat_queue,
-        metadata::AnnounceFrontend => announce_frontend,
-        metadata::ReportLoad => report_load,
-        metadata::ListFrontends => list_frontends,
-        metadata::ReportHealth => report_health,
-        metadata::ExchangeNotices => exchange_notices,
-        metadata::TakeJob => take_job,
-        metadata::FindOrphans => find_orphans,
-        metadata::PlanMerge => plan_merge,
-        metadata::PlanCompaction => plan_compaction,
-        metadata::PlanPage => plan_page,
-        metadata::FindDead => find_dead,
-        metadata::DescribeMaintenance => describe_maintenance,
-        metadata::PlanTable => plan_table,
-        metadata::ListTables => list_tables,
-        metadata::TakeTable => take_table,
-        metadata::ListManifests => list_manifests,
-        metadata::FindToken => find_token,
-        metadata::DescribeUsage => describe_usage,
-        metadata::AddNode => add_node,
-        metadata::RemoveNode => remove_node,
-        metadata::TransferLeadership => transfer_leadership,
-        metadata::CheckpointState => checkpoint_state,
-        metadata::UpgradeCluster => upgrade_cluster,
+        rpc::CommitSegments => commit_segments,
+        rpc::CommitExtendedSegments => commit_extended_segments,
+        rpc::CreateTopic => create_topic,
+        rpc::PlanFetch => plan_fetch,
+        rpc::PlanFetches => plan_fetches,
+        rpc::PlanIsolatedFetches => plan_isolated_fetches,
+        rpc::ListTransactions => list_transactions,
+        rpc::DescribeTransaction => describe_transaction,
+        rpc::JoinGroup => join_group,
+        rpc::Heartbeat => heartbeat,
+        rpc::LeaveGroup => leave_group,
+        rpc::JoinClassicGroup => join_classic_group,
+        rpc::SyncClassicGroup => sync_classic_group,
+        rpc::HeartbeatClassicGroup => heartbeat_classic_group,
+        rpc::PutQueue => put_queue,
+        rpc::DescribeQueue => describe_queue,
+        rpc::ListQueues => list_queues,
+        rpc::ResetQueue => reset_queue,
+        rpc::DeleteQueue => delete_queue,
+        rpc::ReceiveMessages => receive_messages,
+        rpc::SettleMessages => settle_messages,
+        rpc::TakeDeadLetters => take_dead_letters,
+        rpc::JoinQueue => join_queue,
+        rpc::HeartbeatQueue => heartbeat_queue,
+        rpc::AnnounceFrontend => announce_frontend,
+        rpc::ReportLoad => report_load,
+        rpc::ListFrontends => list_frontends,
+        rpc::ReportHealth => report_health,
+        rpc::ExchangeNotices => exchange_notices,
+        rpc::TakeJob => take_job,
+        rpc::FindOrphans => find_orphans,
+        rpc::PlanMerge => plan_merge,
+        rpc::PlanCompaction => plan_compaction,
+        rpc::PlanPage => plan_page,
+        rpc::FindDead => find_dead,
+        rpc::DescribeMaintenance => describe_maintenance,
+        rpc::PlanTable => plan_table,
+        rpc::ListTables => list_tables,
+        rpc::TakeTable => take_table,
+        rpc::ListManifests => list_manifests,
+        rpc::FindToken => find_token,
+        rpc::DescribeUsage => describe_usage,
+        rpc::AddNode => add_node,
+        rpc::RemoveNode => remove_node,
+        rpc::TransferLeadership => transfer_leadership,
+        rpc::CheckpointState => checkpoint_state,
+        rpc::UpgradeCluster => upgrade_cluster,
     };
     let status_handle = handle.clone();
     let router =

@@ -8,10 +8,10 @@ use carnax_core::access::TokenId;
 use carnax_core::access::scram::ScramKeys;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{FindScramKeys, FindToken, KnownToken, TokenFound};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_platform::clock::Clock;
+use carnax_rpc::{FindScramKeys, FindToken, KnownToken, TokenFound};
 use tokio::sync::{Mutex as AsyncMutex, OnceCell, Semaphore};
 
 use crate::metadata_client::MetadataClient;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{Routing, UnitCommit, UnitExtension};
 use carnax_core::name::ProducerId;
 use carnax_core::record::BATCH_HEADER_BYTES;
 use carnax_core::segment::PartitionBatches;
+use carnax_rpc::{Routing, UnitCommit, UnitExtension};
 
 use super::acknowledge::{RecordRange, UnitAck, WaitingRequest};
 use super::subjects::Subjects;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{AppendedSlice, ProducerStamp, UnitOutcome, UnitSlice};
 use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_platform::requests::Cause;
+use carnax_rpc::{AppendedSlice, ProducerStamp, UnitOutcome, UnitSlice};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 /// The committed records of one request.

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::id::{CommitNumber, Incarnation, SessionId};
-use carnax_core::metadata::{
-    CommitExtendedSegments, CommitSegments, OpenSession, SegmentCommit, SegmentOutcome, UnitExtension,
-};
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::CallError;
+use carnax_rpc::{
+    CommitExtendedSegments, CommitSegments, OpenSession, SegmentCommit, SegmentOutcome, UnitExtension,
+};
 use tokio::time::Instant;
 
 use super::context::AppendContext;

@@ -1,6 +1,6 @@
 //! Counts the outcomes of units, for metrics and usage.
 
-use carnax_core::metadata::{UnitCommit, UnitOutcome};
+use carnax_rpc::{UnitCommit, UnitOutcome};
 
 use super::acknowledge::UnitAck;
 use crate::metrics::Metrics;

@@ -1,9 +1,9 @@
 //! Closed segments that are not committed yet.
 
 use carnax_core::id::Incarnation;
-use carnax_core::metadata::{SegmentCommit, UnitExtension};
 use carnax_core::problem::Problem;
 use carnax_platform::requests::Cause;
+use carnax_rpc::{SegmentCommit, UnitExtension};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_core::metadata::ProducerStamp;
+use carnax_rpc::ProducerStamp;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{UnitCommit, UnitExtension};
 use carnax_core::problem::Problem;
 use carnax_core::segment::SegmentWriter;
 use carnax_object_store::Payload;
+use carnax_rpc::{UnitCommit, UnitExtension};
 
 use super::accumulate::UnitContent;
 

@@ -18,9 +18,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::metadata::{ProducerStamp, SequenceMode, UnitOutcome};
 use carnax_core::name::ProducerId;
 use carnax_core::problem::Problem;
+use carnax_rpc::{ProducerStamp, SequenceMode, UnitOutcome};
 
 /// Maximum number of held requests; further ones are released at once.
 const HELD_MAX: usize = 4_096;

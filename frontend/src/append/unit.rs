@@ -1,9 +1,9 @@
 //! A unit that consists of one request and may contain many topics.
 
 use carnax_core::limits;
-use carnax_core::metadata::{ConditionKind, UnitCommit, UnitExtension};
 use carnax_core::record::Batch;
 use carnax_core::segment::PartitionBatches;
+use carnax_rpc::{ConditionKind, UnitCommit, UnitExtension};
 
 use super::acknowledge::RecordRange;
 
@@ -111,12 +111,12 @@ fn extension_bytes(extension: &UnitExtension) -> usize {
 #[cfg(test)]
 mod tests {
     use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicId, TopicPartition};
-    use carnax_core::metadata::{
+    use carnax_core::offset::{ByteRange, Offset};
+    use carnax_core::time::Timestamp;
+    use carnax_rpc::{
         BatchStamp, Condition, GroupOffset, GroupOffsets, IdempotencyStamp, LeaseId, MessageRange,
         ProducerStamp, Routing, SequenceMode, UnitSettlement, UnitSlice, UnitTransaction,
     };
-    use carnax_core::offset::{ByteRange, Offset};
-    use carnax_core::time::Timestamp;
 
     use super::*;
 

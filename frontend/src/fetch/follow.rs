@@ -19,11 +19,11 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::json_record::ExtendedEncoding;
-use carnax_core::metadata::{DescribeTopic, FetchFrom, TopicRef};
 use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, ProblemDocument};
 use carnax_core::topic::TopicName;
+use carnax_rpc::{DescribeTopic, FetchFrom, TopicRef};
 use futures::stream::{BoxStream, StreamExt};
 use tokio::time::Instant;
 

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{FetchFrom, FetchPlan};
 use carnax_core::offset::Offset;
+use carnax_rpc::{FetchFrom, FetchPlan};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 

@@ -9,10 +9,10 @@ use std::str::FromStr;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::metadata::FetchFrom;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::{Header, Record};
+use carnax_rpc::FetchFrom;
 use tokio::time::Instant;
 
 use super::{Fetch, FetchRequest, Fetched};

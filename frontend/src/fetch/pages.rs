@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{FetchFrom, FetchPlan, PlannedPage, PlannedSlice};
 use carnax_core::object_key::PageKey;
 use carnax_object_store::{GetRange, ObjectStore};
+use carnax_rpc::{FetchFrom, FetchPlan, PlannedPage, PlannedSlice};
 use tokio::sync::OnceCell;
 
 use super::failure::ReadFailure;

@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    FetchFrom, FetchPlan, FetchPlans, IsolatedPlan, PlanFetch, PlanFetches, TopicRef,
-};
 use carnax_core::problem::Problem;
+use carnax_rpc::{FetchFrom, FetchPlan, FetchPlans, IsolatedPlan, PlanFetch, PlanFetches, TopicRef};
 use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
@@ -261,10 +259,10 @@ fn has_enough<'a>(
 #[cfg(test)]
 mod tests {
     use carnax_core::id::{Incarnation, LogIndex, SegmentId, TopicId};
-    use carnax_core::metadata::PlannedSlice;
     use carnax_core::object_key::SegmentKey;
     use carnax_core::offset::{ByteRange, Offset};
     use carnax_core::time::Timestamp;
+    use carnax_rpc::PlannedSlice;
 
     use super::*;
 

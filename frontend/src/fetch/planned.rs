@@ -1,7 +1,7 @@
 //! Fetches for queues, whose leases come with their plans.
 
-use carnax_core::metadata::FetchPlan;
 use carnax_core::problem::Problem;
+use carnax_rpc::FetchPlan;
 use tokio::time::Instant;
 
 use super::{Fetch, FetchRequest, ResponseSize, Results};

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{FetchPlan, PlannedSlice};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::record::BatchError;
 use carnax_core::segment::{Footer, LocatedBatch, SegmentError};
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TimestampType;
+use carnax_rpc::{FetchPlan, PlannedSlice};
 use futures::StreamExt;
 
 use super::batch::StoredBatch;

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::PlannedSlice;
 use carnax_core::offset::{ByteRange, Offset};
+use carnax_rpc::PlannedSlice;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{FetchFrom, FetchPlan, PlannedSlice};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::BatchError;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{FetchFrom, FetchPlan, PlannedSlice};
 use futures::{StreamExt, TryStreamExt};
 
 use super::failure::ReadFailure;

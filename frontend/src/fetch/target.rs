@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::FetchPlan;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
+use carnax_rpc::FetchPlan;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

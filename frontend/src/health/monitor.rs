@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{DescribeCluster, ReportHealth};
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::CallError;
+use carnax_rpc::{DescribeCluster, ReportHealth};
 use futures::StreamExt;
 use tokio::time::{sleep, timeout};
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::json_record::ParsedRecord;
-use carnax_core::metadata::{IdempotencyStamp, ProducerStamp, SequenceMode};
 use carnax_core::problem::Problem;
 use carnax_core::record::Header;
 use carnax_core::request_hash::message_hash;
 use carnax_core::time::Timestamp;
 use carnax_queue::{BATCH_BYTES_MAX, MESSAGE_ATTRIBUTES_MAX, OutgoingMessage};
+use carnax_rpc::{IdempotencyStamp, ProducerStamp, SequenceMode};
 use serde_json::Value;
 
 use crate::append::accept::atomic::AtomicAppend;

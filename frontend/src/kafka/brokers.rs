@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits::ANNOUNCE_INTERVAL;
-use carnax_core::metadata::{AnnounceFrontend, LiveFrontend, RankedFrontends, ReportLoad};
 use carnax_core::problem::Problem;
+use carnax_rpc::{AnnounceFrontend, LiveFrontend, RankedFrontends, ReportLoad};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::DescribeCluster;
 use carnax_core::problem::Problem;
 use carnax_platform::clock::Clock;
+use carnax_rpc::DescribeCluster;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use carnax_core::id::KafkaProducerId;
-use carnax_core::metadata::{TransactionNumber, TransactionStatus};
+use carnax_rpc::{TransactionNumber, TransactionStatus};
 
 /// Producers that a connection remembers. The one whose latest transaction was learned first is forgotten first.
 const PRODUCERS_MAX: usize = 1_000;
@@ -72,7 +72,7 @@ impl TransactionNumbers {
 
 #[cfg(test)]
 mod tests {
-    use carnax_core::metadata::ProducerPair;
+    use carnax_rpc::ProducerPair;
 
     use super::*;
 

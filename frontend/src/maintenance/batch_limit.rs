@@ -4,8 +4,8 @@
 //! target size.
 
 use carnax_core::limits;
-use carnax_core::metadata::{MergePart, SourceSlice};
 use carnax_core::record::BATCH_HEADER_BYTES;
+use carnax_rpc::{MergePart, SourceSlice};
 
 /// The batches of the sources of one object. The rest is for batches without records, of which a hole between two sources
 /// needs up to two.
@@ -52,10 +52,10 @@ pub(super) fn divide(
 #[cfg(test)]
 mod tests {
     use carnax_core::id::{Incarnation, PartitionIndex, SegmentId, SegmentNumber, TopicId, TopicPartition};
-    use carnax_core::metadata::PlannedSlice;
     use carnax_core::object_key::SegmentKey;
     use carnax_core::offset::{ByteRange, Offset};
     use carnax_core::time::Timestamp;
+    use carnax_rpc::PlannedSlice;
 
     use super::*;
 

@@ -18,13 +18,13 @@ use std::ops::Range;
 
 use carnax_core::id::{Incarnation, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CompactionPlan, CompactionRound, FinishCompaction, PlanCompaction, ReplacedPart, SourceSlice,
-};
 use carnax_core::offset::Offset;
 use carnax_core::rewrite::{Keep, Part, Rewritten, for_each_record, in_slice, rewrite};
 use carnax_core::segment::{SegmentFull, SegmentWriter};
 use carnax_core::time::Timestamp;
+use carnax_rpc::{
+    CompactionPlan, CompactionRound, FinishCompaction, PlanCompaction, ReplacedPart, SourceSlice,
+};
 
 use super::batch_limit::{SOURCE_BATCHES_MAX, fitting};
 use super::sources::Sources;

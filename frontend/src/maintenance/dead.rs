@@ -3,8 +3,8 @@
 use carnax_core::id::Incarnation;
 use carnax_core::limits::FIND_DEAD_MAX;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{DeadObject, DeadPage, FindDead, ForgetDead, JobLease};
 use carnax_object_store::{GetRange, ObjectStoreError};
+use carnax_rpc::{DeadObject, DeadPage, FindDead, ForgetDead, JobLease};
 
 use super::{JobTotals, Maintenance, MaintenanceError, Outcome, TimeLimit, delete_many};
 use crate::metadata_client::CommandError;

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_core::time::jitter;
+use carnax_rpc::{
     DeadLetters, DeadLettersTaken, DeadRange, LeaseId, LeasedRange, MessageRange, SettleAction,
     TakeDeadLetters, UnitSettlement,
 };
-use carnax_core::problem::Problem;
-use carnax_core::time::jitter;
 use tokio_util::sync::CancellationToken;
 
 use crate::append::accept::atomic::AtomicAppend;

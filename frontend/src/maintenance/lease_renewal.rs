@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{AfterReport, JobLease, JobTask};
 use carnax_core::problem::Problem;
+use carnax_rpc::{AfterReport, JobLease, JobTask};
 
 use super::Maintenance;
 

@@ -12,9 +12,9 @@
 use std::collections::BTreeSet;
 
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{JobLease, MergePart, MergePlan, PlanMerge, SourceSlice};
 use carnax_core::rewrite::{Keep, Part, Rewritten, rewrite};
 use carnax_core::segment::{SegmentFull, SegmentWriter};
+use carnax_rpc::{JobLease, MergePart, MergePlan, PlanMerge, SourceSlice};
 
 use super::batch_limit::{SOURCE_BATCHES_MAX, divide};
 use super::sources::Sources;

@@ -4,12 +4,12 @@ mod covering;
 
 use carnax_core::id::{SegmentId, TopicPartition};
 use carnax_core::limits::FIND_ORPHANS_MAX;
-use carnax_core::metadata::{FindOrphans, JobLease};
 use carnax_core::object_key::{
     PageKey, SEGMENT_FOLDERS, SegmentKey, merged_folder, page_folder, segment_folder,
 };
 use carnax_core::time::Timestamp;
 use carnax_object_store::{LIST_PAGE_KEYS_MAX, ListedObject};
+use carnax_rpc::{FindOrphans, JobLease};
 
 use super::lease_renewal::LeaseRenewal;
 use super::{JobTotals, Maintenance, MaintenanceError, Outcome, StopCheck, delete_many};

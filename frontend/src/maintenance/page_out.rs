@@ -2,8 +2,8 @@
 
 use carnax_core::id::PageId;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{PagePart, PlanPage, ReplaceByPage};
 use carnax_core::object_key::PageKey;
+use carnax_rpc::{PagePart, PlanPage, ReplaceByPage};
 
 use super::{JobTotals, Maintenance, MaintenanceError, Outcome, TimeLimit};
 use crate::metadata_client::CommandError;

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::PlannedSlice;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::ByteRange;
 use carnax_core::rewrite::SliceContent;
 use carnax_core::segment::{Footer, SegmentError};
 use carnax_object_store::{GetRange, ObjectStoreError};
+use carnax_rpc::PlannedSlice;
 use futures::{StreamExt, TryStreamExt};
 
 use super::{Maintenance, MaintenanceError};

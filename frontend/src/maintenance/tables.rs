@@ -5,13 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
-    MarkTable, ReportTable, TableJob, TableProgress, TableSweep, TableTaken, TakeTable,
-};
 use carnax_core::object_key::{parse_table_file, table_folder};
 use carnax_core::problem::Problem;
 use carnax_core::time::jitter;
 use carnax_object_store::LIST_PAGE_KEYS_MAX;
+use carnax_rpc::{MarkTable, ReportTable, TableJob, TableProgress, TableSweep, TableTaken, TakeTable};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

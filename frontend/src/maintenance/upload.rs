@@ -1,11 +1,11 @@
 //! Uploads the objects of merges and key compactions, and replaces the old slices in the manifests.
 
 use carnax_core::id::{Incarnation, SegmentId, TopicPartition};
-use carnax_core::metadata::{ReplaceSlices, ReplacedPart, SlicesReplaced, UnitSlice};
 use carnax_core::object_key::SegmentKey;
 use carnax_core::segment::{SealedSegment, SegmentWriter};
 use carnax_core::time::Timestamp;
 use carnax_object_store::Payload;
+use carnax_rpc::{ReplaceSlices, ReplacedPart, SlicesReplaced, UnitSlice};
 use tokio::time::Instant;
 
 use super::{Maintenance, MaintenanceError};

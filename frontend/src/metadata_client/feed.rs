@@ -18,9 +18,9 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::metadata::{CommitNotice, WatchCommits, WatchPartitions, WatchedSubject};
 use carnax_core::time::Backoff;
 use carnax_platform::rpc::{CallError, Channel, ReplyStream};
+use carnax_rpc::{CommitNotice, WatchCommits, WatchPartitions, WatchedSubject};
 use futures::StreamExt;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;

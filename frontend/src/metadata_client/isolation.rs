@@ -1,11 +1,11 @@
 //! Queries that show open transactions. Nodes of earlier versions lack them, and their clusters have no transactions.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     DescribeTopic, DescribeTopicEnds, FetchOffsets, FetchStableOffsets, IsolatedPlan, PlanFetch,
     PlanIsolatedFetches, StableOffsetPage, TopicEnds, TopicRef,
 };
-use carnax_core::problem::Problem;
 
 use super::MetadataClient;
 

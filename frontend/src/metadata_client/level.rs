@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::DescribeCluster;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
+use carnax_rpc::DescribeCluster;
 
 use super::MetadataClient;
 

@@ -14,12 +14,10 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::SchemaId;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    DescribeSubject, FindSchemas, SchemaGuid, SchemaKey, SchemaVersion, SchemasFound,
-};
 use carnax_core::problem::Problem;
 use carnax_core::topic::{SchemaValidation, TopicName};
 use carnax_platform::clock::Clock;
+use carnax_rpc::{DescribeSubject, FindSchemas, SchemaGuid, SchemaKey, SchemaVersion, SchemasFound};
 use carnax_schema::SchemaId as FrameId;
 use futures::future::BoxFuture;
 

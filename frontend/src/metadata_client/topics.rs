@@ -10,11 +10,11 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{DescribeTopic, ListTopics, TopicDescription, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_core::topic::{AppendDurability, ExtendedTopicConfig, SchemaValidation, TimestampType, TopicName};
 use carnax_platform::clock::Clock;
+use carnax_rpc::{DescribeTopic, ListTopics, TopicDescription, TopicRef};
 
 use super::MetadataClient;
 use super::schemas::rules::ValueRules;

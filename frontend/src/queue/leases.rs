@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use carnax_core::metadata::{LeaseId, LeaseRef, MessageRange, SettleAction, SettleMessages, Settlement};
 use carnax_core::name::GroupName;
+use carnax_rpc::{LeaseId, LeaseRef, MessageRange, SettleAction, SettleMessages, Settlement};
 use tokio_util::task::TaskTracker;
 
 use crate::fetch::Fetch;

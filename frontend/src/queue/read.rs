@@ -8,12 +8,12 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::{KeyHashes, LeasedRange, MessageRange, ReadableRange};
 use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{KeyHashes, LeasedRange, MessageRange, ReadableRange};
 
 use crate::cpu_bound::{Budget, with_records};
 use crate::fetch::memory::MemoryPermit;

@@ -22,10 +22,10 @@ use carnax_core::checksum::crc32c;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{LeaseId, MessageRange, UnitSettlement};
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
+use carnax_rpc::{LeaseId, MessageRange, UnitSettlement};
 
 const VERSION: u8 = 1;
 /// The bytes before the queue name.

@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    LeaseId, MessageRange, MessagesReceived, MessagesSettled, ReceiveMessages, SettleAction,
-};
 use carnax_core::name::{GroupName, TokenId};
 use carnax_core::problem::Problem;
+use carnax_rpc::{LeaseId, MessageRange, MessagesReceived, MessagesSettled, ReceiveMessages, SettleAction};
 use tokio::time::Instant;
 
 use super::read::{LeasedRead, read_keys, read_leased};

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{TopicId, TopicPartition};
-use carnax_core::metadata::{DescribeQueue, QueueDescription, QueueTopic, ReceiveScope};
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{DescribeQueue, QueueDescription, QueueTopic, ReceiveScope};
 
 use crate::access::Caller;
 use crate::fetch::Fetch;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{CommitTable, TableSchedule, TableVersion};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{CommitTable, TableSchedule, TableVersion};
 use carnax_table::{Change, Commit, Table, Version};
 
 use super::Tables;

@@ -5,8 +5,8 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::TablePartition;
 use carnax_core::problem::Problem;
+use carnax_rpc::TablePartition;
 use carnax_table::{Change, Columns, OffsetRange, Table};
 
 use super::commit::Progress;

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{TableVersion, TopicRef, TrimPartition, TrimmedPartition};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TableReads;
+use carnax_rpc::{TableVersion, TopicRef, TrimPartition, TrimmedPartition};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Tables;

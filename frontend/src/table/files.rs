@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TableId;
-use carnax_core::metadata::TableVersion;
 use carnax_core::object_key::{table_folder, table_metadata};
 use carnax_core::problem::Problem;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
+use carnax_rpc::TableVersion;
 use carnax_table::Table;
 use futures::{StreamExt, TryStreamExt};
 

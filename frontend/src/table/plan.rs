@@ -4,13 +4,11 @@ use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
-    ListTables, PlanTable, TablePage, TablePartition, TablePlan, TableVersion, TopicRef,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{ExtendedTopicConfig, TableConfig, TableMode, TopicName};
+use carnax_rpc::{ListTables, PlanTable, TablePage, TablePartition, TablePlan, TableVersion, TopicRef};
 use carnax_table::{OffsetRange, Table};
 use tokio::time::Instant;
 

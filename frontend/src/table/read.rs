@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::metadata::FetchFrom;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::{BatchError, Record};
+use carnax_rpc::FetchFrom;
 use carnax_table::OffsetRange;
 
 use super::plan::Plan;

@@ -1,8 +1,8 @@
 //! The work on a leased table: an export, the expiry of old files, and merges of small ones.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::TopicRef;
 use carnax_core::problem::Problem;
+use carnax_rpc::TopicRef;
 use carnax_table::{Change, Merge, Table};
 
 use super::commit::{Outcome, Progress};

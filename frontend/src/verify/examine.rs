@@ -5,10 +5,10 @@
 
 use bytes::Bytes;
 use carnax_core::checksum;
-use carnax_core::metadata::{Manifest, ManifestSlice};
 use carnax_core::offset::ByteRange;
 use carnax_core::record::Batch;
 use carnax_core::segment::{Footer, HEADER_BYTES, LocatedBatch, SegmentError, SliceEntry};
+use carnax_rpc::{Manifest, ManifestSlice};
 
 use super::report::{Checked, Problem, ProblemKind, Records};
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carnax_core::id::SegmentNumber;
-use carnax_core::metadata::Manifest;
 use carnax_core::offset::ByteRange;
 use carnax_core::segment::{Footer, SegmentError};
 use carnax_core::time::Backoff;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
+use carnax_rpc::Manifest;
 use futures::StreamExt;
 use tokio::sync::Semaphore;
 

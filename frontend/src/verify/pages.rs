@@ -3,11 +3,9 @@
 use carnax_core::id::{SegmentNumber, TopicPartition};
 use carnax_core::limits::MANIFEST_ROWS_MAX;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{
-    DeadPage, ListPages, ListedPage, Manifest, ManifestSlice, PlannedPage, PlannedSlice,
-};
 use carnax_core::offset::Offset;
 use carnax_object_store::{GetRange, ObjectStoreError};
+use carnax_rpc::{DeadPage, ListPages, ListedPage, Manifest, ManifestSlice, PlannedPage, PlannedSlice};
 
 use super::objects::get;
 use super::report::{Depth, Problem, ProblemKind, Records, wrong_size};

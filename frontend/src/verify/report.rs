@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use carnax_core::id::{Incarnation, PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::Manifest;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use carnax_rpc::Manifest;
 use serde::Serialize;
 
 /// Maximum number of listed problems; further ones are only counted.

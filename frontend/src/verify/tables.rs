@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits::TABLES_PAGE_MAX;
-use carnax_core::metadata::{ListTables, TableSummary};
 use carnax_core::object_key::table_folder;
 use carnax_object_store::LIST_PAGE_KEYS_MAX;
+use carnax_rpc::{ListTables, TableSummary};
 
 use super::{Problem, ProblemKind, Verification, VerifyError};
 use crate::table::files::{TableFiles, metadata_key};

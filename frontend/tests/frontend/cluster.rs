@@ -6,12 +6,12 @@ use std::future::pending;
 use std::sync::{Arc, Mutex};
 
 use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId};
-use carnax_core::metadata::{
-    CheckpointState, ClusterStatus, DescribeCluster, NodeRole, NodeStatus, StateCheckpoint, StateChecksum,
-};
 use carnax_core::time::Timestamp;
 use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::rpc::{Router, serve};
+use carnax_rpc::{
+    CheckpointState, ClusterStatus, DescribeCluster, NodeRole, NodeStatus, StateCheckpoint, StateChecksum,
+};
 use http::StatusCode;
 
 use super::fake_metadata::FakeMetadata;

@@ -20,7 +20,13 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, CommitNumber, Incarnation, LogIndex, NodeId, SessionId, TopicId};
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_metadata_state::answer::MergePlanner;
+use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, State, answer};
+use carnax_platform::network::{Network, TcpNetwork};
+use carnax_platform::rpc::{Router, serve};
+use carnax_rpc::{
     AfterReport, AlterSettings, AlterToken, AlterTopic, CommitOffsets, CreateScramToken, CreateToken,
     CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup, DescribeSettings, DescribeUsage, FetchPlan,
     FetchPlans, FindToken, FinishCompaction, ForgetDead, Heartbeat, JoinGroup, LeaveGroup, MemberAssignment,
@@ -28,12 +34,6 @@ use carnax_core::metadata::{
     ReportJob, ReportUsage, RevokeToken, SetFencingToken, TokenFound, TopicDescription, TouchToken,
     TrimPartition, UsageMonth,
 };
-use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
-use carnax_metadata_state::answer::MergePlanner;
-use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, State, answer};
-use carnax_platform::network::{Network, TcpNetwork};
-use carnax_platform::rpc::{Router, serve};
 
 /// The log time at the start, in milliseconds.
 pub const START: i64 = 1_700_000_000_000;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carnax_core::id::NodeId;
-use carnax_core::metadata::ClusterStatus;
+use carnax_rpc::ClusterStatus;
 use tokio::time::Instant;
 
 use crate::network::Connections;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, NodeId};
-use carnax_core::metadata::DiskUsage;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::Command;
 use carnax_metadata_state::archive::ArchivedEntry;
 use carnax_platform::rpc::Router;
+use carnax_rpc::DiskUsage;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use carnax_core::id::{LogIndex, NodeId};
-use carnax_core::metadata::ClusterStatus;
+use carnax_rpc::ClusterStatus;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, RaftMetrics, ServerState};
 use tokio::sync::watch;

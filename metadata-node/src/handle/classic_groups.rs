@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_core::metadata::{
-    ClassicGeneration, ClassicHeartbeat, ClassicJoin, ClassicSync, HeartbeatClassicGroup, JoinClassicGroup,
-    LeaveGroup, LeftGroup, SyncClassicGroup,
-};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer::{self, ClassicJoinStatus};
 use carnax_metadata_state::{CLASSIC_MEMBER_EPOCH, Command};
+use carnax_rpc::{
+    ClassicGeneration, ClassicHeartbeat, ClassicJoin, ClassicSync, HeartbeatClassicGroup, JoinClassicGroup,
+    LeaveGroup, LeftGroup, SyncClassicGroup,
+};
 use tokio::time::Instant;
 
 use super::{Handle, reply};

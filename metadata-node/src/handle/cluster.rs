@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{
-    AddNode, CheckpointState, ClusterStatus, MembershipChanged, NodeRole, NodeStatus, RemoveNode,
-    StateCheckpoint, StateChecksum, TransferLeadership,
-};
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::Member;
 use carnax_metadata_state::{FeatureLevel, answer, is_time_known};
+use carnax_rpc::{
+    AddNode, CheckpointState, ClusterStatus, MembershipChanged, NodeRole, NodeStatus, RemoveNode,
+    StateCheckpoint, StateChecksum, TransferLeadership,
+};
 use prometheus::IntGauge;
 
 use super::{DEADLINE, Handle, NO_TIME};

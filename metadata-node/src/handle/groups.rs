@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{Heartbeat, JoinGroup, MemberAssignment};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, answer};
+use carnax_rpc::{Heartbeat, JoinGroup, MemberAssignment};
 use prometheus::proto::MetricFamily;
 use tokio::sync::watch;
 use tokio::time::Instant;

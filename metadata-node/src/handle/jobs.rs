@@ -5,15 +5,15 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{
-    CompactionPlan, DeadObjects, DescribeMaintenance, FindDead, FindOrphans, JobTaken,
-    MaintenanceDescription, MergePlan, Orphans, PagePlan, PlanCompaction, PlanMerge, PlanPage, TakeJob,
-};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{DueWork, MergePlanner, NextJob};
 use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_metadata_state::{State, answer};
+use carnax_rpc::{
+    CompactionPlan, DeadObjects, DescribeMaintenance, FindDead, FindOrphans, JobTaken,
+    MaintenanceDescription, MergePlan, Orphans, PagePlan, PlanCompaction, PlanMerge, PlanPage, TakeJob,
+};
 
 use super::{Handle, stale_incarnation};
 

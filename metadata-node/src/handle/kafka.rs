@@ -1,12 +1,12 @@
 //! The frontends that serve Kafka clients, and those that work.
 
-use carnax_core::metadata::{
-    AnnounceFrontend, ExchangeNotices, FrontendList, FrontendNotices, HealthReported, ListFrontends,
-    LiveFrontends, RankedFrontends, ReportHealth, ReportLoad,
-};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::FeatureLevel;
 use carnax_platform::log_repeated;
+use carnax_rpc::{
+    AnnounceFrontend, ExchangeNotices, FrontendList, FrontendNotices, HealthReported, ListFrontends,
+    LiveFrontends, RankedFrontends, ReportHealth, ReportLoad,
+};
 
 use super::Handle;
 

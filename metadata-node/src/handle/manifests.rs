@@ -1,9 +1,9 @@
 //! Lists of all objects that the state refers to, for comparison with the bucket.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{ListManifests, ManifestList};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer;
+use carnax_rpc::{ListManifests, ManifestList};
 
 use super::Handle;
 

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
-    DeadLettersTaken, DeleteQueue, DeletedQueue, DescribeQueue, HeartbeatQueue, JoinQueue, ListQueues,
-    MemberAssignment, MessagesReceived, MessagesSettled, PutQueue, QueueDescription, QueuePage,
-    ReceiveMessages, ResetQueue, SettleMessages, TakeDeadLetters,
-};
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Reply, answer};
+use carnax_rpc::{
+    DeadLettersTaken, DeleteQueue, DeletedQueue, DescribeQueue, HeartbeatQueue, JoinQueue, ListQueues,
+    MemberAssignment, MessagesReceived, MessagesSettled, PutQueue, QueueDescription, QueuePage,
+    ReceiveMessages, ResetQueue, SettleMessages, TakeDeadLetters,
+};
 use prometheus::proto::MetricFamily;
 
 use super::{Handle, unexpected_reply};

@@ -1,8 +1,8 @@
 //! Tables: plans for exports, and jobs for workers.
 
-use carnax_core::metadata::{ListTables, PlanTable, TablePage, TablePlan, TableTaken, TakeTable};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, answer};
+use carnax_rpc::{ListTables, PlanTable, TablePage, TablePlan, TableTaken, TakeTable};
 
 use super::jobs::WORKER_SCAN_AGE_MAX;
 use super::{Handle, reply};

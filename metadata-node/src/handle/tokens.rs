@@ -1,8 +1,8 @@
 //! Access tokens and their permissions.
 
-use carnax_core::metadata::{FindToken, TokenFound};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer;
+use carnax_rpc::{FindToken, TokenFound};
 
 use super::Handle;
 

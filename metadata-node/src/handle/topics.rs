@@ -5,13 +5,13 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_metadata_state::{Command, Reply, answer};
+use carnax_rpc::{
     CommitExtendedSegments, CommitSegments, CreateTopic, FetchPlan, FetchPlans, IsolatedPlan, IsolatedPlans,
     PlanFetch, PlanFetches, PlanIsolatedFetches, SegmentOutcome, SegmentsCommitted, TopicDescription,
     UnitOutcome,
 };
-use carnax_core::problem::Problem;
-use carnax_metadata_state::{Command, Reply, answer};
 
 use super::{Handle, reply, stale_incarnation, unexpected_reply};
 

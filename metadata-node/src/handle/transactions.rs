@@ -1,8 +1,8 @@
 //! Transactions for operators. Ages are counted from the clock, because log time stands still without new entries.
 
-use carnax_core::metadata::{DescribeTransaction, ListTransactions, TransactionDescription, TransactionPage};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer;
+use carnax_rpc::{DescribeTransaction, ListTransactions, TransactionDescription, TransactionPage};
 
 use super::Handle;
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{ClusterStatus, ClusterUpgraded, UpgradeCluster};
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::Member;
 use carnax_metadata_state::{Command, FeatureLevel, Reply};
+use carnax_rpc::{ClusterStatus, ClusterUpgraded, UpgradeCluster};
 
 use super::{Handle, unexpected_reply};
 

@@ -1,8 +1,8 @@
 //! The usage of the cluster: requests, records and bytes.
 
-use carnax_core::metadata::{DescribeUsage, UsageDescription, UsageMonth};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer;
+use carnax_rpc::{DescribeUsage, UsageDescription, UsageMonth};
 
 use super::Handle;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{CommitNotice, PartitionNotice, WatchPartitions, WatchedSubjects};
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::AppliedEntry;
 use carnax_metadata_state::answer;
 use carnax_platform::rpc::RequestStream;
+use carnax_rpc::{CommitNotice, PartitionNotice, WatchPartitions, WatchedSubjects};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;

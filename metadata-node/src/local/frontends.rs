@@ -8,12 +8,12 @@ mod working;
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_platform::clock::Clock;
+use carnax_rpc::{
     AnnounceFrontend, HealthReported, ListedFrontend, LiveFrontends, RankedFrontends, ReportHealth,
     ReportLoad,
 };
-use carnax_core::problem::Problem;
-use carnax_platform::clock::Clock;
 
 use self::notices::RecentNotices;
 use self::table::FrontendTable;

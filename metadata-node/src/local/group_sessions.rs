@@ -17,9 +17,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_core::metadata::Heartbeat;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_platform::clock::Clock;
+use carnax_rpc::Heartbeat;
 use tokio::sync::watch;
 
 pub(crate) use self::table::HeartbeatStatus;

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use carnax_core::metadata::JobKind;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{DueWork, MergePlanner};
+use carnax_rpc::JobKind;
 use tokio::time::Instant;
 
 /// The result of the last scan on this node.

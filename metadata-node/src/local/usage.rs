@@ -3,11 +3,11 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use carnax_core::metadata::ReportUsage;
 use carnax_core::usage::StoreRequests;
 use carnax_metadata_state::{State, answer};
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
+use carnax_rpc::ReportUsage;
 
 /// The requests that are not reported yet.
 pub(crate) struct StoreUsage {

@@ -3,9 +3,9 @@
 
 use std::cmp::Reverse;
 
-use carnax_core::metadata::QueueCounts;
 use carnax_core::name::GroupName;
 use carnax_platform::metrics::Register;
+use carnax_rpc::QueueCounts;
 use prometheus::proto::MetricFamily;
 use prometheus::{IntCounterVec, IntGauge, IntGaugeVec, Registry};
 

@@ -45,8 +45,8 @@ mod tests {
     use std::time::Duration;
 
     use carnax_core::id::TableId;
-    use carnax_core::metadata::TableSummary;
     use carnax_core::topic::TableMode;
+    use carnax_rpc::TableSummary;
 
     use super::*;
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, NodeId};
-use carnax_core::metadata::{AddNode, MembershipChanged};
 use carnax_metadata_state::FeatureLevel;
 use carnax_platform::log_repeated;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use carnax_rpc::{AddNode, MembershipChanged};
 
 use crate::startup::bootstrap::{self, BootstrapDocument, BootstrapError, Claim};
 use crate::startup::components::Components;

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::metadata::{AddNode, ClusterStatus, DescribeCluster};
 use carnax_metadata_raft::RaftStatus;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{Channel, ChannelSettings};
+use carnax_rpc::{AddNode, ClusterStatus, DescribeCluster};
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::id::TopicId;
-use carnax_core::metadata::CommitEvent;
 use carnax_core::name::WakeupName;
 use carnax_core::time::Backoff;
 use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::{self, Announcement};
 use carnax_platform::log_repeated;
 use carnax_queue::{OutgoingMessage, Queues, send_one};
+use carnax_rpc::CommitEvent;
 use futures::StreamExt;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;

@@ -11,11 +11,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::metadata::{DescribeCluster, DiskUsage};
 use carnax_metadata_raft::Member;
 use carnax_platform::log_repeated;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{Channel, ChannelSettings};
+use carnax_rpc::{DescribeCluster, DiskUsage};
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;

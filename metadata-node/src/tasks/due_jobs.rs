@@ -2,17 +2,17 @@
 //! exports the progress of the jobs as metrics, and wakes workers through a queue if one is configured.
 //!
 //! A message only says that there is work. The worker and the work are decided when a worker [takes the
-//! job](carnax_core::metadata::TakeJob), so lost, duplicated and late messages do no harm: the leader sends another one
+//! job](carnax_rpc::TakeJob), so lost, duplicated and late messages do no harm: the leader sends another one
 //! while a job is due and needs a worker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::metadata::{JobAnnouncement, JobKind};
 use carnax_metadata_state::answer::{self, DueJob, DueWork};
 use carnax_platform::log_repeated;
 use carnax_queue::{OutgoingMessage, Queues, send_one};
+use carnax_rpc::{JobAnnouncement, JobKind};
 use prometheus::IntGaugeVec;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -8,7 +8,6 @@ use std::time::Duration;
 use carnax_core::access::scram::ScramKeys;
 use carnax_core::access::{Grant, Token};
 use carnax_core::limits;
-use carnax_core::metadata::{AddNode, AlterSettings, ClusterSettings, CreateScramToken, CreateToken};
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
@@ -17,6 +16,7 @@ use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_metadata_state::{Command, FeatureLevel, answer, due, is_time_known};
 use carnax_platform::clock::Clock;
 use carnax_platform::log_repeated;
+use carnax_rpc::{AddNode, AlterSettings, ClusterSettings, CreateScramToken, CreateToken};
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::id::{SegmentId, TopicPartition};
-use carnax_core::metadata::{ReplaceSlices, SlicesReplaced};
 use carnax_core::object_key::SegmentKey;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer::FlushPlan;
@@ -24,6 +23,7 @@ use carnax_metadata_state::{State, answer};
 use carnax_object_store::{ObjectStore, ObjectStoreError, Payload};
 use carnax_platform::entropy::Entropy;
 use carnax_platform::log_repeated;
+use carnax_rpc::{ReplaceSlices, SlicesReplaced};
 use tokio_util::sync::CancellationToken;
 
 use self::object::FlushedObject;

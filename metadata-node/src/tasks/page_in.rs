@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::manifest_page::{ManifestPage, ManifestPageError};
-use carnax_core::metadata::PlannedPage;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, answer};
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
+use carnax_rpc::PlannedPage;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;

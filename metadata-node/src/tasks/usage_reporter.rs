@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::metadata::ReportUsage;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{Channel, ChannelSettings};
+use carnax_rpc::ReportUsage;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::{DEADLINE, Handle};

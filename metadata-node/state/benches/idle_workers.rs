@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use carnax_core::id::{
     ClusterId, CommitNumber, Incarnation, LogIndex, PartitionIndex, SegmentId, SessionId, TopicId,
 };
-use carnax_core::metadata::{CommitSegments, CreateTopic, OpenSession, SegmentCommit, UnitCommit, UnitSlice};
 use carnax_core::offset::ByteRange;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, State, answer};
+use carnax_rpc::{CommitSegments, CreateTopic, OpenSession, SegmentCommit, UnitCommit, UnitSlice};
 
 const PARTITIONS: u32 = 100_000;
 /// Too few for a merge.

@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 use carnax_core::id::{
     ClusterId, CommitNumber, Incarnation, LogIndex, PartitionIndex, SegmentId, SessionId, TopicId,
 };
-use carnax_core::metadata::{
-    CommitSegments, CreateTopic, DeleteTopic, FetchFrom, OpenSession, PlanFetch, SegmentCommit, TopicRef,
-    UnitCommit, UnitSlice,
-};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, State, answer, invariant, snapshot};
+use carnax_rpc::{
+    CommitSegments, CreateTopic, DeleteTopic, FetchFrom, OpenSession, PlanFetch, SegmentCommit, TopicRef,
+    UnitCommit, UnitSlice,
+};
 
 const SLICES: u32 = 1_000_000;
 const PARTITIONS_PER_TOPIC: u32 = 1_000;

@@ -6,15 +6,15 @@ use std::ops::{Bound, ControlFlow};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    DescribeTopic, DescribeTopicEnds, FetchFrom, FetchPlan, FetchPlans, InlineSlice, IsolatedPlan,
-    IsolatedPlans, ListTopics, PartitionNotice, PlanFetch, PlanFetches, PlanIsolatedFetches, PlannedSlice,
-    SegmentOutcome, TopicDescription, TopicEnds, TopicPage, UnitOutcome,
-};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{
+    DescribeTopic, DescribeTopicEnds, FetchFrom, FetchPlan, FetchPlans, InlineSlice, IsolatedPlan,
+    IsolatedPlans, ListTopics, PartitionNotice, PlanFetch, PlanFetches, PlanIsolatedFetches, PlannedSlice,
+    SegmentOutcome, TopicDescription, TopicEnds, TopicPage, UnitOutcome,
+};
 
 mod classic_group;
 mod compact;

@@ -5,7 +5,7 @@
 //!
 //! | part | meaning |
 //! |---|---|
-//! | `Name(Request { a, b })` | The command is a request of [`metadata`], which implements `Apply`. All fields are named, so that a new one does not compile until it is here and has a level |
+//! | `Name(Request { a, b })` | The command is a request of [`rpc`], which implements `Apply`. All fields are named, so that a new one does not compile until it is here and has a level |
 //! | `Name { a: A, }` | The command has fields of its own. `command::Name`, with references to them, implements `Apply` |
 //! | `[Reply]` | The reply is declared elsewhere: by another row, or by `+ Reply;` where the order of variants requires it |
 //! | `level(…)` | The command needs the highest of these feature levels, which may depend on its fields |
@@ -24,10 +24,10 @@ use bytes::Bytes;
 use carnax_core::id::{
     ClusterId, Incarnation, LogIndex, NodeId, PageId, PartitionIndex, TableId, TopicId, TopicPartition,
 };
-use carnax_core::metadata::{self, Call};
 use carnax_core::name::{GroupName, MemberId, TransactionalId, WakeupName};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
+use carnax_rpc::{self as rpc, Call};
 use serde::{Deserialize, Serialize};
 
 use self::level::when;
@@ -38,30 +38,30 @@ use crate::state::State;
 
 commands! {
     /// Opens a session.
-    OpenSession(OpenSession { frontend }) -> SessionOpened(metadata::SessionOpened), level(1), rpc;
+    OpenSession(OpenSession { frontend }) -> SessionOpened(rpc::SessionOpened), level(1), rpc;
 
     /// Adds segments to the log.
     CommitSegments(CommitSegments { incarnation, session, number, segments })
-        -> SegmentsCommitted(Arc<metadata::SegmentsCommitted>), level(level::of_segments(segments)), internal;
+        -> SegmentsCommitted(Arc<rpc::SegmentsCommitted>), level(level::of_segments(segments)), internal;
 
     /// Creates a topic.
     CreateTopic {
         /// The id of the topic if it is new; chosen by the proposer.
         id: TopicId,
         /// The request.
-        request: metadata::CreateTopic,
-    } -> TopicCreated(metadata::TopicDescription), level(level::of_config(request.config.keys())), internal;
+        request: rpc::CreateTopic,
+    } -> TopicCreated(rpc::TopicDescription), level(level::of_config(request.config.keys())), internal;
 
     /// Changes a topic.
     AlterTopic(AlterTopic { topic, partitions, config })
-        -> TopicAltered(metadata::TopicDescription), level(level::of_config(config.keys())), rpc;
+        -> TopicAltered(rpc::TopicDescription), level(level::of_config(config.keys())), rpc;
 
     /// Deletes a topic.
-    DeleteTopic(DeleteTopic { topic }) -> TopicDeleted(metadata::DeletedTopic), level(1), rpc;
+    DeleteTopic(DeleteTopic { topic }) -> TopicDeleted(rpc::DeletedTopic), level(1), rpc;
 
     /// Moves the log start of a partition forward.
     TrimPartition(TrimPartition { topic, partition, before })
-        -> PartitionTrimmed(metadata::TrimmedPartition), level(1), rpc;
+        -> PartitionTrimmed(rpc::TrimmedPartition), level(1), rpc;
 
     /// Initializes the cluster; the first command of its log. Idempotent for the same cluster and disk. The proposing
     /// node gets id 1 and votes.
@@ -122,26 +122,26 @@ commands! {
 
     /// Fences the epoch of a producer.
     RaiseProducerEpoch(RaiseProducerEpoch { producer, from })
-        -> ProducerEpochRaised(metadata::ProducerDescription), level(2), rpc;
+        -> ProducerEpochRaised(rpc::ProducerDescription), level(2), rpc;
 
     /// Sets or removes the fencing token of a partition.
     SetFencingToken(SetFencingToken { topic, partition, token, from })
-        -> FencingTokenSet(metadata::PartitionFence), level(2), rpc;
+        -> FencingTokenSet(rpc::PartitionFence), level(2), rpc;
 
     /// Joins a group.
     JoinGroup(JoinGroup { group, member, client, topics, patterns, assignor, session_timeout_millis, kafka })
-        -> GroupJoined(metadata::MemberAssignment),
+        -> GroupJoined(rpc::MemberAssignment),
         level(2, when(kafka.is_some(), 9), level::of_group(group), level::of_patterns(patterns)), handled;
 
     /// Confirms that a member has adopted its assignment, which frees the partitions that it released. Proposed by the
     /// leader from a heartbeat, only if there is something to free.
     ConfirmAssignment(Heartbeat { group, member, epoch, assignment_epoch, kafka })
-        -> AssignmentConfirmed(metadata::MemberAssignment),
+        -> AssignmentConfirmed(rpc::MemberAssignment),
         level(2, when(kafka.is_some(), 9), level::of_group(group)), internal;
 
     /// Leaves a group.
     LeaveGroup(LeaveGroup { group, member, epoch, instance, returns })
-        -> GroupLeft(metadata::LeftGroup),
+        -> GroupLeft(rpc::LeftGroup),
         level(2, when(instance.is_some(), 8), when(*returns, 9), level::of_group(group)), handled;
 
     /// Removes members whose sessions have expired at the leader. A member that has a newer epoch is kept.
@@ -165,22 +165,22 @@ commands! {
 
     /// Commits offsets.
     CommitOffsets(CommitOffsets { group, member, instance, number, only_if_empty, past_end, offsets })
-        -> OffsetsCommitted(metadata::OffsetsCommitted),
+        -> OffsetsCommitted(rpc::OffsetsCommitted),
         level(2, when(instance.is_some() || *past_end, 8), level::of_group(group)), rpc;
 
     /// Deletes a group without members.
     DeleteGroup(DeleteGroup { group })
-        -> GroupDeleted(metadata::DeletedGroup), level(2, level::of_group(group)), rpc;
+        -> GroupDeleted(rpc::DeletedGroup), level(2, level::of_group(group)), rpc;
 
     /// Joins a classic group.
     JoinClassicGroup(JoinClassicGroup {
         group, member, is_new, instance, attempt, client, host, session_timeout_millis,
         rebalance_timeout_millis, protocol_type, protocols
-    }) -> ClassicGroupJoined(metadata::ClassicJoin), level(8, level::of_group(group)), handled;
+    }) -> ClassicGroupJoined(rpc::ClassicJoin), level(8, level::of_group(group)), handled;
 
     /// Stores the assignments of a classic group. Proposed if the member leads the group and it waits for them.
     AssignClassicGroup(SyncClassicGroup { group, member, instance, generation, assignments })
-        -> ClassicGroupAssigned(metadata::ClassicSync), level(8, level::of_group(group)), internal;
+        -> ClassicGroupAssigned(rpc::ClassicSync), level(8, level::of_group(group)), internal;
 
     /// Ends a phase of a classic group. Proposed by the leader when the time of the phase is up; ignored if the group is
     /// in another phase by now.
@@ -190,7 +190,7 @@ commands! {
         /// The generation of the group.
         generation: u32,
         /// The phase that takes too long.
-        phase: metadata::ClassicPhase,
+        phase: rpc::ClassicPhase,
     } -> GroupPhaseEnded {
         /// Whether the group has left the phase.
         ended: bool,
@@ -198,18 +198,18 @@ commands! {
 
     /// Assigns an id to an idempotent Kafka producer.
     OpenKafkaProducer(OpenKafkaProducer {})
-        -> KafkaProducerOpened(metadata::KafkaProducerOpened), level(8), rpc;
+        -> KafkaProducerOpened(rpc::KafkaProducerOpened), level(8), rpc;
 
     /// Changes the settings of the cluster.
     AlterSettings(AlterSettings { entries })
-        -> SettingsAltered(metadata::SettingsDescription), level(level::of_settings(entries.keys())), rpc;
+        -> SettingsAltered(rpc::SettingsDescription), level(level::of_settings(entries.keys())), rpc;
 
     /// Adds or changes a wake-up.
     PutWakeup(PutWakeup { topic, name, queue, window_ms })
-        -> WakeupPut(metadata::WakeupDescription), level(3), rpc;
+        -> WakeupPut(rpc::WakeupDescription), level(3), rpc;
 
     /// Deletes a wake-up.
-    DeleteWakeup(DeleteWakeup { topic, name }) -> WakeupDeleted(metadata::DeletedWakeup), level(3), rpc;
+    DeleteWakeup(DeleteWakeup { topic, name }) -> WakeupDeleted(rpc::DeletedWakeup), level(3), rpc;
 
     /// Records that a queue accepted events, so that they are not sent again. Proposed by the leader that sent them.
     ConfirmAnnouncement {
@@ -225,19 +225,19 @@ commands! {
 
     /// Assigns a due job to a worker.
     TakeJob(TakeJob { worker, kind })
-        -> JobTaken(metadata::JobTaken), level(kind.map_or(4, level::of_job)), handled;
+        -> JobTaken(rpc::JobTaken), level(kind.map_or(4, level::of_job)), handled;
 
     /// Reports the progress of a worker.
     ReportJob(ReportJob { kind, lease, folders_done, next })
-        -> JobReported(metadata::JobReported), level(level::of_job(*kind)), rpc;
+        -> JobReported(rpc::JobReported), level(level::of_job(*kind)), rpc;
 
     /// Replaces slices by rewritten ones.
     ReplaceSlices(ReplaceSlices { incarnation, segment, size, parts })
-        -> SlicesReplaced(metadata::SlicesReplaced), level(5), rpc;
+        -> SlicesReplaced(rpc::SlicesReplaced), level(5), rpc;
 
     /// Replaces slices by a manifest page.
     ReplaceByPage(ReplaceByPage { incarnation, page, size, on, base_offset, end_offset, sources })
-        -> PageReplaced(metadata::PageReplaced), level(5), rpc;
+        -> PageReplaced(rpc::PageReplaced), level(5), rpc;
 
     /// Replaces the last manifest page of a partition by its slices. Proposed by the leader for topics with key compaction.
     PageIn {
@@ -258,29 +258,29 @@ commands! {
     }, level(5), internal;
 
     /// Removes dead objects that were deleted from the object store.
-    ForgetDead(ForgetDead { objects, pages }) -> DeadForgotten(metadata::DeadForgotten), level(5), rpc;
+    ForgetDead(ForgetDead { objects, pages }) -> DeadForgotten(rpc::DeadForgotten), level(5), rpc;
 
     /// Records the end of a round of key compaction.
     FinishCompaction(FinishCompaction {
         incarnation, on, follows, clean_until, tombstones_until, tombstones_left
-    }) -> CompactionFinished(metadata::CompactionFinished), level(5), rpc;
+    }) -> CompactionFinished(rpc::CompactionFinished), level(5), rpc;
 
     /// Creates an access token.
     CreateToken(CreateToken { id, hash, description, grants, expires, quotas, only_without_admin })
-        -> TokenCreated(metadata::TokenDescription), level(6, level::of_grants(grants.iter())), rpc;
+        -> TokenCreated(rpc::TokenDescription), level(6, level::of_grants(grants.iter())), rpc;
 
     /// Creates an access token that can also log in with SCRAM.
     CreateScramToken(CreateScramToken { token, keys }) -> [TokenCreated], level(12), rpc;
 
     /// Changes an access token.
     AlterToken(AlterToken { id, description, grants, valid, quotas })
-        -> TokenAltered(metadata::TokenDescription), level(6, level::of_grants(grants.iter().flatten())), rpc;
+        -> TokenAltered(rpc::TokenDescription), level(6, level::of_grants(grants.iter().flatten())), rpc;
 
     /// Revokes an access token.
-    RevokeToken(RevokeToken { id }) -> TokenRevoked(metadata::RevokedToken), level(6), rpc;
+    RevokeToken(RevokeToken { id }) -> TokenRevoked(rpc::RevokedToken), level(6), rpc;
 
     /// Records the use of an access token.
-    TouchToken(TouchToken { id }) -> TokenTouched(metadata::TokenTouched), level(6), rpc;
+    TouchToken(TouchToken { id }) -> TokenTouched(rpc::TokenTouched), level(6), rpc;
 
     /// Moves the window of inline appends after a write to the archive of the log.
     NoteArchived {
@@ -290,7 +290,7 @@ commands! {
 
     /// Adds the usage of a process.
     ReportUsage(ReportUsage { reporter, number, requests, topics, tokens })
-        -> UsageReported(metadata::UsageReported), level(6), rpc;
+        -> UsageReported(rpc::UsageReported), level(6), rpc;
     + ArchiveNoted;
 
     /// Raises the feature level of the cluster; proposed when every node supports the new one. Introduced with level 6,
@@ -309,18 +309,18 @@ commands! {
     CommitExtendedSegments(CommitExtendedSegments { commit, extensions })
         -> SegmentsSettled {
             /// If nothing is woken, the reply is that of [`Command::CommitSegments`] instead.
-            committed: Arc<metadata::SegmentsCommitted>,
+            committed: Arc<rpc::SegmentsCommitted>,
             /// The partitions in which messages of ordered queues may follow those that the units acknowledged.
-            woken: Vec<metadata::PartitionNotice>,
+            woken: Vec<rpc::PartitionNotice>,
         }, level(12), internal;
 
     /// Gives a transactional id to a producer.
     OpenTransactionalProducer(OpenTransactionalProducer { id, timeout_millis, pair, attempt })
-        -> TransactionalProducerOpened(metadata::TransactionalProducerOpened), level(12), rpc;
+        -> TransactionalProducerOpened(rpc::TransactionalProducerOpened), level(12), rpc;
 
     /// Adds partitions and a group to a transaction.
     AddToTransaction(AddToTransaction { id, pair, partitions, group })
-        -> TransactionContinued(metadata::TransactionStatus), level(12), rpc;
+        -> TransactionContinued(rpc::TransactionStatus), level(12), rpc;
 
     /// Stores group offsets until their transaction ends.
     StageOffsets(StageOffsets { id, pair, group, member, instance, adds, offsets })
@@ -328,11 +328,11 @@ commands! {
 
     /// Commits or aborts a transaction.
     EndTransaction(EndTransaction { id, pair, commit, raises_epoch, transaction })
-        -> TransactionEnded(metadata::TransactionEnded), level(12), rpc;
+        -> TransactionEnded(rpc::TransactionEnded), level(12), rpc;
 
     /// Aborts a transaction for an operator.
     AbortTransaction(AbortTransaction { id, transaction })
-        -> TransactionAborted(metadata::TransactionAborted), level(12), rpc;
+        -> TransactionAborted(rpc::TransactionAborted), level(12), rpc;
 
     /// Aborts up to [`EXPIRE_TRANSACTIONS_MAX`](carnax_core::limits::EXPIRE_TRANSACTIONS_MAX) transactions that have timed
     /// out, and raises their epochs. Proposed by the leader; nothing else aborts them for their age.
@@ -340,7 +340,7 @@ commands! {
         /// Their ids.
         ids: Vec<TransactionalId>,
         /// The partitions in which they had records.
-        released: Vec<metadata::PartitionNotice>,
+        released: Vec<rpc::PartitionNotice>,
     }, level(12), internal;
 
     /// Creates or changes a queue.
@@ -348,7 +348,7 @@ commands! {
         /// Whether the command created the queue.
         newly_created: bool,
         /// The partitions whose long polls must ask again.
-        woken: Vec<metadata::PartitionNotice>,
+        woken: Vec<rpc::PartitionNotice>,
     }, level(12), internal;
 
     /// Moves the position of a queue.
@@ -360,9 +360,9 @@ commands! {
     /// Settles messages.
     SettleMessages(SettleMessages { queue, settlements, release }) -> MessagesSettled {
         /// The outcome of the settlements.
-        settled: metadata::MessagesSettled,
+        settled: rpc::MessagesSettled,
         /// The partitions in which messages are due earlier than before.
-        woken: Vec<metadata::PartitionNotice>,
+        woken: Vec<rpc::PartitionNotice>,
     }, level(12), internal;
 
     /// Settles and leases messages; [`received`](crate::answer::received) returns them. Proposed only if it changes
@@ -382,7 +382,7 @@ commands! {
         /// The queue; chosen by the proposer.
         queue: GroupName,
         /// The request.
-        request: metadata::TakeDeadLetters,
+        request: rpc::TakeDeadLetters,
     } -> DeadLettersLeased, level(12), internal;
 
     /// Joins a queue.
@@ -397,18 +397,18 @@ commands! {
 
     /// Adds a version to a subject of the schema registry.
     RegisterSchema(RegisterSchema { subject, revision, schema, id, version })
-        -> SchemaRegistered(metadata::SchemaVersion), level(12), rpc;
+        -> SchemaRegistered(rpc::SchemaVersion), level(12), rpc;
 
     /// Deletes versions of a subject.
     DeleteSchemas(DeleteSchemas { subject, revision, versions, permanent })
-        -> SubjectChanged(metadata::SubjectChanged), level(12), rpc;
+        -> SubjectChanged(rpc::SubjectChanged), level(12), rpc;
 
     /// Replaces the configuration of a subject, or the defaults.
     ConfigureSubject(ConfigureSubject { subject, revision, config }) -> [SubjectChanged], level(12), rpc;
 
     /// Makes an uploaded version of a table the current one.
     CommitTable(CommitTable { incarnation, table, version, oldest_file, offsets, restart, complete_at, schedule })
-        -> TableChanged(metadata::TableChanged), level(12), rpc;
+        -> TableChanged(rpc::TableChanged), level(12), rpc;
 
     /// Removes the table of a topic.
     DropTable(DropTable { topic }) -> [TableChanged], level(12), rpc;

@@ -28,11 +28,11 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{Assignor, ClassicPhase, DeletedGroup, GroupPhase};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{Assignor, ClassicPhase, DeletedGroup, GroupPhase};
 use imbl::{OrdMap, OrdSet};
 
 use crate::feature_level::FeatureLevel;

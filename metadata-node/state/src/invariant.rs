@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::id::{PartitionIndex, SegmentId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::JobKind;
 use carnax_core::object_key::SEGMENT_FOLDERS;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::usage::{Month, Traffic};
+use carnax_rpc::JobKind;
 
 use crate::State;
 use crate::deliberate_bugs;

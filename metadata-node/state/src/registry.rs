@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use carnax_core::id::{Incarnation, LogIndex, SchemaId};
 use carnax_core::limits;
-use carnax_core::metadata::{SchemaGuid, SchemaVersion, StoredSchema, SubjectConfig, SubjectVersion};
 use carnax_core::name::SubjectName;
+use carnax_rpc::{SchemaGuid, SchemaVersion, StoredSchema, SubjectConfig, SubjectVersion};
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 

@@ -22,12 +22,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId, SegmentId, TopicPartition};
-use carnax_core::metadata::UnitSlice;
 use carnax_core::object_key::{PageKey, SegmentKey};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::UnitSlice;
 use imbl::OrdMap;
 
 use crate::State;

@@ -9,10 +9,10 @@ use carnax_core::access::scram::ScramKeys;
 use carnax_core::access::{Grant, TokenHash, TokenId};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{AlterToken, CreateToken, KnownToken, TokenDescription, Validity};
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{AlterToken, CreateToken, KnownToken, TokenDescription, Validity};
 use imbl::OrdMap;
 
 /// A token without its secret.

@@ -7,10 +7,10 @@ use carnax_core::access::TokenId;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
 use carnax_core::limits;
-use carnax_core::metadata::{ReportUsage, UsageMonth, UsageReported};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::usage::{Month, StoreRequests, Traffic};
+use carnax_rpc::{ReportUsage, UsageMonth, UsageReported};
 use imbl::{OrdMap, OrdSet};
 
 use crate::log::topic::Topics;

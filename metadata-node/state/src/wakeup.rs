@@ -8,11 +8,11 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PartitionIndex, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{CommittedRange, PutWakeup, WakeupDescription, check_wakeup};
 use carnax_core::name::{GroupName, WakeupName};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{CommittedRange, PutWakeup, WakeupDescription, check_wakeup};
 use imbl::OrdMap;
 
 use crate::log::segment::Moment;

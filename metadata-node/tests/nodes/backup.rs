@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, LogIndex, PartitionIndex, TopicPartition};
-use carnax_core::metadata::{AlterSettings, FetchFrom, PlanFetch, TopicRef};
 use carnax_core::object_key::{ArchiveKey, SegmentKey, SnapshotKey};
 use carnax_core::offset::Offset;
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord};
@@ -14,6 +13,7 @@ use carnax_core::time::Timestamp;
 use carnax_metadata_node::{BackupMode, BackupSettings, RestoreError, RunError};
 use carnax_object_store::{Failure, Fault, FaultRates, ObjectStore, Payload, Verb};
 use carnax_platform::rpc::CallError;
+use carnax_rpc::{AlterSettings, FetchFrom, PlanFetch, TopicRef};
 
 use crate::cluster::{TIMEOUT, TestCluster};
 use crate::writer::Writer;

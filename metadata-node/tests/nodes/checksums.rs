@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{CheckpointState, DescribeCluster, StateCheckpoint, StateChecksum};
+use carnax_rpc::{CheckpointState, DescribeCluster, StateCheckpoint, StateChecksum};
 
 use crate::cluster::{TIMEOUT, TestCluster};
 use crate::writer::Writer;

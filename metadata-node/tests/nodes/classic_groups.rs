@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_core::name::MemberId;
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     AnnounceFrontend, ClassicGeneration, ClassicProtocol, DescribeGroup, HeartbeatClassicGroup,
     JoinClassicGroup, OpenKafkaProducer, ReportLoad, SyncClassicGroup,
 };
-use carnax_core::name::MemberId;
-use carnax_core::problem::Problem;
 use futures::future::join_all;
 
 use crate::cluster::TestCluster;

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use carnax_core::access::Token;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{Call, ClusterStatus, DescribeCluster, NodeRole};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_node::{
@@ -22,6 +21,7 @@ use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use carnax_platform::tls::ClusterTlsSettings;
+use carnax_rpc::{Call, ClusterStatus, DescribeCluster, NodeRole};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;

@@ -4,9 +4,9 @@
 use std::time::{Duration, Instant};
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::metadata::{ClusterStatus, DescribeCluster, TransferLeadership};
 use carnax_core::offset::Offset;
 use carnax_platform::rpc::CallError;
+use carnax_rpc::{ClusterStatus, DescribeCluster, TransferLeadership};
 
 use crate::cluster::{TIMEOUT, TestCluster};
 use crate::writer::{Writer, base_offset};
@@ -89,7 +89,7 @@ async fn with_full_disks_reads_continue_and_a_node_with_free_space_takes_over() 
     for node in 0..3 {
         until_full(&cluster, node, true).await;
     }
-    let described = cluster.call(carnax_core::metadata::DescribeMaintenance {}).await;
+    let described = cluster.call(carnax_rpc::DescribeMaintenance {}).await;
     assert!(described.is_ok(), "reads do not need disk space: {described:?}");
     // An operator can transfer leadership. The new leader keeps it while all disks are full.
     cluster.call(TransferLeadership { to: None }).await.unwrap();

@@ -3,11 +3,11 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::metadata::{
+use carnax_core::offset::Offset;
+use carnax_rpc::{
     AlterTopic, CommitNotice, ExchangeNotices, ReportHealth, TopicRef, WatchCommits, WatchPartitions,
     WatchedSubject,
 };
-use carnax_core::offset::Offset;
 use futures::{Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

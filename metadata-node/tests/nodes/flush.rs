@@ -7,14 +7,14 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{CommitNumber, Incarnation, PartitionIndex, SegmentId, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AlterSettings, CommitSegments, CreateTopic, DescribeSettings, FetchFrom, FetchPlan, OpenSession,
-    PlanFetch, SegmentCommit, SegmentOutcome, SessionOpened, TopicRef, UnitCommit, UnitOutcome,
-};
 use carnax_core::object_key::{ArchiveKey, SegmentKey, SnapshotKey};
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord};
 use carnax_core::segment::{PartitionBatches, SegmentWriter};
 use carnax_object_store::{FaultRates, GetRange, ObjectStore, Payload};
+use carnax_rpc::{
+    AlterSettings, CommitSegments, CreateTopic, DescribeSettings, FetchFrom, FetchPlan, OpenSession,
+    PlanFetch, SegmentCommit, SegmentOutcome, SessionOpened, TopicRef, UnitCommit, UnitOutcome,
+};
 
 use crate::backup::{frequent_backup, keys, wait_archived};
 use crate::cluster::{TIMEOUT, TestCluster};

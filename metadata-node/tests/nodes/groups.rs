@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
-    CommitOffsets, CreateTopic, DescribeGroup, GroupDescription, GroupPhase, Heartbeat, JoinGroup,
-    MemberAssignment, OffsetCommit, TransferLeadership,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::CallError;
+use carnax_rpc::{
+    CommitOffsets, CreateTopic, DescribeGroup, GroupDescription, GroupPhase, Heartbeat, JoinGroup,
+    MemberAssignment, OffsetCommit, TransferLeadership,
+};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

@@ -1,7 +1,7 @@
 //! Retries are recognized after a change of leadership.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_rpc::{
     DescribeProducer, IdempotencyStamp, ProducerStamp, RaiseProducerEpoch, SequenceMode, UnitCommit,
     UnitOutcome,
 };

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, SegmentId};
-use carnax_core::metadata::{
-    AfterReport, AlterSettings, CreateTopic, DescribeMaintenance, FindOrphans, JobAnnouncement, JobKind,
-    JobLease, PlanTable, ReportJob, TakeJob, TakeTable,
-};
 use carnax_core::object_key::SEGMENT_FOLDERS;
 use carnax_core::time::Timestamp;
 use carnax_platform::rpc::CallError;
+use carnax_rpc::{
+    AfterReport, AlterSettings, CreateTopic, DescribeMaintenance, FindOrphans, JobAnnouncement, JobKind,
+    JobLease, PlanTable, ReportJob, TakeJob, TakeTable,
+};
 
 use crate::cluster::{MAINTENANCE_QUEUE, TIMEOUT, TestCluster};
 use crate::writer::Writer;

@@ -4,12 +4,12 @@
 use std::time::Instant;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_core::name::GroupName;
+use carnax_rpc::{
     AlterSettings, CreateTopic, DeadReason, DescribeQueue, HeartbeatQueue, JobAnnouncement, JobKind,
     JoinQueue, LeaseId, LeaseRef, MessageRange, PutQueue, PutQueueWakeup, PutWakeup, QueueStart,
     ReceiveMessages, ReceiveScope, SettleAction, SettleMessages, Settlement, TakeDeadLetters, TopicRef,
 };
-use carnax_core::name::GroupName;
 
 use crate::cluster::{MAINTENANCE_QUEUE, TIMEOUT, TestCluster};
 use crate::writer::Writer;

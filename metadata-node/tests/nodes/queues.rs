@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use carnax_core::metadata::CommitEvent;
 use carnax_platform::clock::SystemClock;
 use carnax_queue::{
     Call, Failure, MemoryQueue, MessageQueue, OutgoingMessage, QueueError, QueueFuture, Queues, Receipt,
     Receive, ReceivedMessage, Sent,
 };
+use carnax_rpc::CommitEvent;
 use futures::FutureExt;
 
 /// The queues of a cluster, by URL.

@@ -5,15 +5,15 @@ use carnax_core::id::{
     Incarnation, PageId, PartitionIndex, SegmentId, SegmentNumber, TopicId, TopicPartition,
 };
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{
-    AlterSettings, AlterTopic, FetchFrom, FetchPlan, FindDead, ForgetDead, PlanFetch, PlannedSlice,
-    ReplaceByPage, ReplaceSlices, ReplacedPart, TopicRef, TrimPartition,
-};
 use carnax_core::object_key::{BackupOffKey, PageKey, SegmentKey};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::time::Timestamp;
 use carnax_metadata_node::{BackupSettings, RestoreSettings, Restored, WithoutBackup};
 use carnax_object_store::{ObjectStore, Payload};
+use carnax_rpc::{
+    AlterSettings, AlterTopic, FetchFrom, FetchPlan, FindDead, ForgetDead, PlanFetch, PlannedSlice,
+    ReplaceByPage, ReplaceSlices, ReplacedPart, TopicRef, TrimPartition,
+};
 
 use crate::backup::{frequent_backup, keys, put_object, start, wait_archived};
 use crate::cluster::{TIMEOUT, TestCluster};

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::metadata::{
-    AddNode, ClusterStatus, FetchFrom, FetchPlan, PlanFetch, PlanFetches, TopicRef, TransferLeadership,
-    WatchCommits,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::CallError;
+use carnax_rpc::{
+    AddNode, ClusterStatus, FetchFrom, FetchPlan, PlanFetch, PlanFetches, TopicRef, TransferLeadership,
+    WatchCommits,
+};
 use futures::StreamExt;
 
 use crate::cluster::{TIMEOUT, TestCluster, free_address};
@@ -200,7 +200,7 @@ async fn operators_can_transfer_leadership_and_remove_nodes() {
     let leaving = after.nodes.iter().find(|node| Some(node.node) != after.leader).unwrap().clone();
     let position = cluster.nodes.iter().position(|node| node.address == leaving.address).unwrap();
     cluster.stop_node(position).await;
-    cluster.call(carnax_core::metadata::RemoveNode { node: leaving.node }).await.unwrap();
+    cluster.call(carnax_rpc::RemoveNode { node: leaving.node }).await.unwrap();
     cluster.wait_for_voters(2).await;
     assert_eq!(writer.commit(&cluster).await, Offset(10));
 }

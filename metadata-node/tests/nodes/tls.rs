@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use carnax_core::metadata::{DescribeCluster, ListTopics};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::network::{Connection, Listener, Network, TcpNetwork};
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use carnax_platform::tls::{ClusterTls, ClusterTlsSettings, Part, TlsNetwork};
+use carnax_rpc::{DescribeCluster, ListTopics};
 use carnax_test_certificates::{Authority, Files};
 use futures::future::BoxFuture;
 use tempfile::TempDir;

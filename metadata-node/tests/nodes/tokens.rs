@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use carnax_core::access::{Grant, Token};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{CreateToken, FindToken, ListTokens, RevokeToken, TokenFound, TouchToken};
 use carnax_core::quota::Quotas;
+use carnax_rpc::{CreateToken, FindToken, ListTokens, RevokeToken, TokenFound, TouchToken};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -2,13 +2,13 @@
 //! prevent the feature level that has them.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_core::name::TransactionalId;
+use carnax_core::offset::Offset;
+use carnax_rpc::{
     AnnounceFrontend, BatchStamp, CommitExtendedSegments, DescribeTopicEnds, EndTransaction,
     ListTransactions, OpenTransactionalProducer, ReportLoad, TopicRef, UnitExtension, UnitTransaction,
     UpgradeCluster, WatchCommits,
 };
-use carnax_core::name::TransactionalId;
-use carnax_core::offset::Offset;
 use futures::StreamExt;
 
 use crate::cluster::{TIMEOUT, TestCluster};

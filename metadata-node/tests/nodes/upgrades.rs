@@ -3,10 +3,10 @@
 
 use carnax_core::access::{Grant, Token};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{ClusterStatus, ClusterUpgraded, CreateToken, FindToken, UpgradeCluster};
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_metadata_state::FeatureLevel;
+use carnax_rpc::{ClusterStatus, ClusterUpgraded, CreateToken, FindToken, UpgradeCluster};
 
 use crate::cluster::TestCluster;
 use crate::writer::Writer;

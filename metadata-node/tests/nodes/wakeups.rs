@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{DeleteWakeup, ListWakeups, PutWakeup, TopicRef, WakeupDescription};
 use carnax_core::offset::Offset;
+use carnax_rpc::{DeleteWakeup, ListWakeups, PutWakeup, TopicRef, WakeupDescription};
 
 use crate::cluster::{TIMEOUT, TestCluster};
 use crate::queues::TestQueue;

@@ -2,11 +2,11 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{CommitNumber, PartitionIndex, SegmentId, TopicId};
-use carnax_core::metadata::{
+use carnax_core::offset::{ByteRange, Offset};
+use carnax_rpc::{
     CommitSegments, CreateTopic, OpenSession, SegmentCommit, SegmentOutcome, SegmentsCommitted,
     SessionOpened, UnitCommit, UnitOutcome, UnitSlice,
 };
-use carnax_core::offset::{ByteRange, Offset};
 
 use crate::cluster::TestCluster;
 

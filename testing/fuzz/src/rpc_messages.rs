@@ -2,15 +2,15 @@
 
 use std::fmt::Debug;
 
-use carnax_core::metadata;
 use carnax_core::problem::Problem;
+use carnax_rpc as rpc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 macro_rules! messages {
     ($($message:ident),+ $(,)?) => {
         pub(crate) fn fuzz(data: &[u8]) {
-            $(check::<metadata::$message>(data);)+
+            $(check::<rpc::$message>(data);)+
             check::<Problem>(data);
         }
     };

@@ -7,14 +7,14 @@ use carnax_core::id::{
     ClusterId, CommitNumber, Incarnation, LogIndex, PartitionIndex, SegmentId, SessionId, TopicId,
 };
 use carnax_core::limits;
-use carnax_core::metadata::{
-    BatchStamp, CommitSegments, CreateTopic, FetchFrom, OpenKafkaProducer, OpenSession, PlanFetch,
-    SegmentCommit, SegmentOutcome, TopicRef, UnitCommit, UnitOutcome, UnitSlice,
-};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{self, DueWork, MergePlanner};
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Outcome, Reply, State};
+use carnax_rpc::{
+    BatchStamp, CommitSegments, CreateTopic, FetchFrom, OpenKafkaProducer, OpenSession, PlanFetch,
+    SegmentCommit, SegmentOutcome, TopicRef, UnitCommit, UnitOutcome, UnitSlice,
+};
 
 use crate::workload::Workload;
 

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AfterReport, FindDead, ForgetDead, JobKind, JobLease, MergePart, MergePlan, PlanMerge, ReplaceSlices,
-    ReplacedPart, ReportJob, TakeJob,
-};
 use carnax_core::object_key::SEGMENT_FOLDERS;
 use carnax_core::offset::ByteRange;
 use carnax_metadata_state::answer::{self, NextJob};
 use carnax_metadata_state::{Command, Reply};
+use carnax_rpc::{
+    AfterReport, FindDead, ForgetDead, JobKind, JobLease, MergePart, MergePlan, PlanMerge, ReplaceSlices,
+    ReplacedPart, ReportJob, TakeJob,
+};
 
 use crate::cluster::{ARCHIVED, Cluster, INCARNATION, SMALL_OBJECT_BYTES};
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax_core::metadata::{Call, Callers};
 use carnax_core::offset::ByteRange;
 use carnax_core::usage::StoreRequests;
 use carnax_object_store::{
@@ -17,6 +16,7 @@ use carnax_object_store::{
 };
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings, Router, serve};
+use carnax_rpc::{Call, Callers};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 use carnax_core::id::{PartitionIndex, SegmentNumber};
 use carnax_core::limits;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{DescribeTopic, FetchFrom, ListManifests, ListPages, PlanFetch, TopicRef};
 use carnax_core::offset::Offset;
 use carnax_object_store::{GetRange, ObjectStore};
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use carnax_rpc::{DescribeTopic, FetchFrom, ListManifests, ListPages, PlanFetch, TopicRef};
 
 use crate::bucket::RemoteStore;
 use crate::history::{Fetch, LastReference, Recorder};

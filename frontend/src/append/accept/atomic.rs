@@ -8,9 +8,6 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{AppendCondition, AppendGroupOffsets, AppendPart};
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    Condition, ConditionKind, GroupOffset, GroupOffsets, Routing, UnitCommit, UnitExtension, UnitSettlement,
-};
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
@@ -18,6 +15,9 @@ use carnax_core::problem::Problem;
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{
+    Condition, ConditionKind, GroupOffset, GroupOffsets, Routing, UnitCommit, UnitExtension, UnitSettlement,
+};
 
 use super::batches::{SentBatches, ValidBatches, read_batches};
 use super::deduplication::Deduplication;

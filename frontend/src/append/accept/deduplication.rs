@@ -1,6 +1,6 @@
 //! Deduplication of append requests.
 
-use carnax_core::metadata::{IdempotencyStamp, ProducerStamp, UnitCommit};
+use carnax_rpc::{IdempotencyStamp, ProducerStamp, UnitCommit};
 
 /// How retries of a request are recognized.
 #[derive(Debug, Clone)]

@@ -9,13 +9,13 @@ use carnax_core::http::{PartitionFrame, read_frames};
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
-use carnax_core::metadata::{Routing, UnitCommit};
 use carnax_core::partitioner::partition_of;
 use carnax_core::problem::Problem;
 use carnax_core::record::{BatchBuilder, RecordRefused};
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{Routing, UnitCommit};
 use tokio::sync::Semaphore;
 
 use super::batches::{SentBatches, ValidBatches, no_key, read_batches, too_long};

@@ -1,6 +1,6 @@
 //! Goal: a segment is closed when it is full or has waited, and not before. Method: call the policy with plain values.
 
-use carnax_core::metadata::{ProducerStamp, SequenceMode};
+use carnax_rpc::{ProducerStamp, SequenceMode};
 
 use super::*;
 

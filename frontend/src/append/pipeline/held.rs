@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::metadata::{DescribeProducer, ProducerDescription, ProducerStamp};
+use carnax_rpc::{DescribeProducer, ProducerDescription, ProducerStamp};
 use tokio::time::{sleep, timeout};
 
 use super::AppendPipeline;

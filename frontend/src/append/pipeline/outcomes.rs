@@ -1,8 +1,8 @@
 //! Acts on the outcome of each segment of a commit: acknowledges it, uploads it again, or fails it.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{SegmentOutcome, UnitOutcome};
 use carnax_core::problem::Problem;
+use carnax_rpc::{SegmentOutcome, UnitOutcome};
 
 use super::AppendPipeline;
 use crate::append::acknowledge::{not_sent, outcome_unknown};

@@ -1,8 +1,8 @@
 //! Goal: requests of a producer are released in order of sequence, exactly once, and within the time limit.
 //! Method: scenarios with plain values, then random arrival orders and outcomes.
 
-use carnax_core::metadata::AppendedSlice;
 use carnax_core::time::Timestamp;
+use carnax_rpc::AppendedSlice;
 use proptest::prelude::*;
 
 use super::*;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, PoisonError};
 
-use carnax_core::metadata::{ClusterSettings, DescribeSettings, ExchangeNotices};
+use carnax_rpc::{ClusterSettings, DescribeSettings, ExchangeNotices};
 use tokio::time::Instant;
 
 use super::BudgetWait;

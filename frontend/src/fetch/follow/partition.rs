@@ -6,10 +6,10 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::json_record::ExtendedEncoding;
-use carnax_core::metadata::FetchFrom;
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
 use carnax_core::problem::Problem;
+use carnax_rpc::FetchFrom;
 use futures::stream::StreamExt;
 use tokio::time::Instant;
 

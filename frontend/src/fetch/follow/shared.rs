@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::metadata::FetchFrom;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
+use carnax_rpc::FetchFrom;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
 use tokio_util::task::AbortOnDropHandle;

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use carnax_core::metadata::FetchPlan;
 use carnax_core::problem::Problem;
+use carnax_rpc::FetchPlan;
 use futures::future::Shared;
 use futures::{FutureExt, StreamExt};
 

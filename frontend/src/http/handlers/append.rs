@@ -153,7 +153,7 @@ fn response(appended: Appended, topics: &TopicsByName) -> Result<AppendResponse,
     let first = slices.first().map(|slice| slice.topic);
     let topic_id =
         first.or(routed).ok_or_else(|| Problem::new(ErrorCode::Internal, "append without a topic"))?;
-    let result = |slice: carnax_core::metadata::AppendedSlice| AppendResult {
+    let result = |slice: carnax_rpc::AppendedSlice| AppendResult {
         partition: slice.partition,
         base_offset: slice.base_offset,
         count: slice.records,

@@ -136,7 +136,7 @@ fn described(problem: Problem, queue: Option<&GroupName>) -> Problem {
 fn response(appended: Appended, topics: &TopicsByName) -> AtomicAppendResponse {
     let Appended { slices, append_time, duplicate, .. } = appended;
     let names: BTreeMap<_, _> = topics.iter().map(|(name, topic)| (topic.id, name)).collect();
-    let result = |slice: carnax_core::metadata::AppendedSlice| AtomicAppendResult {
+    let result = |slice: carnax_rpc::AppendedSlice| AtomicAppendResult {
         topic: names.get(&slice.topic).map(|name| (*name).clone()),
         topic_id: slice.topic,
         partition: slice.partition,

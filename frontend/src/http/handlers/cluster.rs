@@ -15,15 +15,15 @@ use carnax_core::http::{
 };
 use carnax_core::id::NodeId;
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_core::topic::ConfigEntries;
+use carnax_platform::rpc::CallError;
+use carnax_rpc::{
     AddNode, AlterSettings, ClusterSettings, ClusterStatus, ClusterUpgraded, DescribeCluster,
     DescribeMaintenance, DescribeSettings, ExchangeNotices, FrontendList, ListFrontends,
     MaintenanceDescription, MembershipChanged, RemoveNode, SettingsDescription, StateComparison,
     TransferLeadership, UpgradeCluster,
 };
-use carnax_core::problem::Problem;
-use carnax_core::topic::ConfigEntries;
-use carnax_platform::rpc::CallError;
 use futures::stream::{FuturesUnordered, StreamExt};
 use http::{HeaderMap, Uri};
 use serde::Deserialize;

@@ -1,11 +1,11 @@
 //! The headers for deduplication: producer id and sequence, or idempotency key.
 
 use carnax_core::http::header;
-use carnax_core::metadata::{IdempotencyStamp, ProducerStamp, SequenceMode};
 use carnax_core::name::IdempotencyKey;
 use carnax_core::problem::Problem;
 use carnax_core::request_hash::RequestHasher;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{IdempotencyStamp, ProducerStamp, SequenceMode};
 use http::HeaderMap;
 
 use crate::access::Caller;

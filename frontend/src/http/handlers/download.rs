@@ -16,10 +16,10 @@ use carnax_core::http::{content_type, header};
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
-use carnax_core::metadata::{FetchFrom, TopicDescription};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{FetchFrom, TopicDescription};
 use tokio::time::Instant;
 
 use crate::access::Caller;

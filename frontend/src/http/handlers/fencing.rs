@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use carnax_core::http::{FencingTokenResponse, SetFencingTokenRequest};
-use carnax_core::metadata::{DescribeFencingToken, PartitionFence, SetFencingToken, TokenNow};
+use carnax_rpc::{DescribeFencingToken, PartitionFence, SetFencingToken, TokenNow};
 use http::HeaderMap;
 
 use super::topics;

@@ -15,10 +15,10 @@ use carnax_core::http::{
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
-use carnax_core::metadata::{DescribeTopic, FetchFrom, TopicRef};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_object_store::BufferBody;
+use carnax_rpc::{DescribeTopic, FetchFrom, TopicRef};
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use serde::Deserialize;
 use tokio::time::Instant;

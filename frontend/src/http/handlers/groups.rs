@@ -18,12 +18,12 @@ use carnax_core::http::{
     HeartbeatRequest, JoinGroupRequest, LeftGroupResponse, MemberResponse,
 };
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::name::{GroupName, MemberId};
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     Assignor, DeleteGroup, DescribeGroup, GroupDescription, GroupSummary, Heartbeat, JoinGroup, LeaveGroup,
     ListGroups, MemberAssignment, MemberDescription, TopicRef,
 };
-use carnax_core::name::{GroupName, MemberId};
-use carnax_core::problem::Problem;
 use http::{HeaderMap, Uri};
 use serde::Deserialize;
 

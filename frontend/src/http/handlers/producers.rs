@@ -8,9 +8,7 @@ use axum::extract::{Path, State};
 use carnax_core::http::{
     AtomicAppendResult, FencedEpochResponse, KeptReplyResponse, ProducerResponse, RaiseEpochRequest,
 };
-use carnax_core::metadata::{
-    DescribeProducer, FencedEpoch, KeptReply, ProducerDescription, RaiseProducerEpoch,
-};
+use carnax_rpc::{DescribeProducer, FencedEpoch, KeptReply, ProducerDescription, RaiseProducerEpoch};
 use http::HeaderMap;
 
 use crate::http::parameters;

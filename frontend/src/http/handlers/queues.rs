@@ -13,13 +13,13 @@ use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{PutQueueRequest, QueuePartitionResponse, QueueResponse, QueuesResponse};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    DeleteQueue, DescribeQueue, ListQueues, PutQueue, QueueConfig, QueueCounts, QueueDescription,
-    QueuePartition, QueueStart,
-};
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_core::topic::ConfigEntries;
+use carnax_rpc::{
+    DeleteQueue, DescribeQueue, ListQueues, PutQueue, QueueConfig, QueueCounts, QueueDescription,
+    QueuePartition, QueueStart,
+};
 use http::{HeaderMap, StatusCode, Uri};
 use serde::Deserialize;
 

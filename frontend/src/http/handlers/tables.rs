@@ -11,9 +11,9 @@ use carnax_core::http::{
     DroppedTableResponse, TableColumn, TableDetailsResponse, TableResponse, TablesResponse,
 };
 use carnax_core::limits;
-use carnax_core::metadata::{DropTable, TableSummary};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{DropTable, TableSummary};
 use http::{HeaderMap, Uri};
 use serde::Deserialize;
 

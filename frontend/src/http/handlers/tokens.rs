@@ -14,11 +14,11 @@ use carnax_core::http::{
     AlterTokenRequest, CreateTokenRequest, CreatedTokenResponse, RevokedTokenResponse, TokensResponse,
 };
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AlterToken, CreateScramToken, CreateToken, FindToken, ListTokens, RevokeToken, TokenDescription, Validity,
-};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{
+    AlterToken, CreateScramToken, CreateToken, FindToken, ListTokens, RevokeToken, TokenDescription, Validity,
+};
 use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use serde::Deserialize;

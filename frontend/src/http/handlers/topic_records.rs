@@ -10,10 +10,10 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
 use carnax_core::id::PartitionIndex;
 use carnax_core::json_record::ExtendedEncoding;
-use carnax_core::metadata::{DescribeTopic, FetchFrom, TopicRef};
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
 use carnax_core::problem::Problem;
+use carnax_rpc::{DescribeTopic, FetchFrom, TopicRef};
 use http::{HeaderMap, StatusCode, Uri};
 use serde::Deserialize;
 

@@ -12,12 +12,12 @@ use carnax_core::http::{
     TopicDetailsResponse, TopicResponse, TopicsResponse, TrimResponse,
 };
 use carnax_core::id::PartitionIndex;
-use carnax_core::metadata::{
-    AlterTopic, CreateTopic, DeleteTopic, ListTopics, TopicDescription, TopicEnds, TopicRef, TrimPartition,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::{TopicConfig, nearest_entries};
+use carnax_rpc::{
+    AlterTopic, CreateTopic, DeleteTopic, ListTopics, TopicDescription, TopicEnds, TopicRef, TrimPartition,
+};
 use http::{HeaderMap, StatusCode, Uri};
 use serde::Deserialize;
 

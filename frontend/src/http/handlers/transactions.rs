@@ -16,13 +16,13 @@ use carnax_core::http::{
     TransactionPartitionResponse, TransactionResponse, TransactionsResponse,
 };
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AbortTransaction, DescribeTransaction, ListTransactions, TopicRef, TransactionDescription,
-    TransactionNumber, TransactionPartition, TransactionState, TransactionSummary,
-};
 use carnax_core::name::TransactionalId;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{
+    AbortTransaction, DescribeTransaction, ListTransactions, TopicRef, TransactionDescription,
+    TransactionNumber, TransactionPartition, TransactionState, TransactionSummary,
+};
 use http::{HeaderMap, Uri};
 use serde::Deserialize;
 

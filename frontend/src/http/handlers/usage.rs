@@ -9,9 +9,9 @@ use carnax_core::access::TokenId;
 use carnax_core::http::{TopicUsageResponse, UsageResponse};
 use carnax_core::id::TopicId;
 use carnax_core::limits::{INLINE_SEGMENT_BYTES_MAX, USAGE_PAGE_MAX};
-use carnax_core::metadata::{DescribeUsage, ListTopics, UsageMonth};
 use carnax_core::topic::APPEND_DURABILITY;
 use carnax_core::usage::{StoreRequests, Traffic};
+use carnax_rpc::{DescribeUsage, ListTopics, UsageMonth};
 use http::Uri;
 use serde::Deserialize;
 

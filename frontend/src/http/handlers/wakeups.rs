@@ -10,12 +10,12 @@ use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{PutQueueWakeupRequest, QueueWakeupResponse, QueueWakeupsResponse};
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::name::WakeupName;
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     DeleteWakeup, ListQueueWakeups, ListWakeups, PutQueueWakeup, PutWakeup, QueueWakeupList,
     WakeupDescription, check_wakeup,
 };
-use carnax_core::name::WakeupName;
-use carnax_core::problem::Problem;
 use http::{HeaderMap, StatusCode};
 
 use super::topics;

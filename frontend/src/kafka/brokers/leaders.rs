@@ -142,7 +142,7 @@ fn is_ip_address(host: &str) -> bool {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use carnax_core::metadata::LiveFrontend;
+    use carnax_rpc::LiveFrontend;
     use proptest::prelude::*;
 
     use super::*;

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use carnax_core::hash::mix;
 use carnax_core::id::TopicId;
-use carnax_core::metadata::{LiveFrontend, LiveFrontends, RankedFrontends};
 use carnax_kafka::message::metadata::Broker;
+use carnax_rpc::{LiveFrontend, LiveFrontends, RankedFrontends};
 
 use crate::kafka::broker::AdvertisedAddress;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use carnax_core::limits::ANNOUNCE_INTERVAL;
-use carnax_core::metadata::ReportLoad;
+use carnax_rpc::ReportLoad;
 
 use crate::services::Services;
 

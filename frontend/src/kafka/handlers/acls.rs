@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use carnax_core::access::{Grant, Names, Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::ListTokens;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::acls::{
     Acl, AclOperation, DescribeAclsRequest, DescribeAclsResponse, ResourcePattern, ResourceType, WILDCARD,
 };
+use carnax_rpc::ListTokens;
 
 use super::authorized;
 use super::describe_cluster::refused;

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{DescribeTopic, TopicDescription, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::topic::{ConfigEntries, TopicName};
 use carnax_kafka::KafkaError;
@@ -16,6 +15,7 @@ use carnax_kafka::message::Response;
 use carnax_kafka::message::configs::{
     ConfigResource, ConfigResult, DescribeConfigsRequest, DescribedConfig, LazyConfigs,
 };
+use carnax_rpc::{DescribeTopic, TopicDescription, TopicRef};
 use futures::StreamExt;
 
 use super::groups::share;

@@ -2,7 +2,6 @@
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{DescribeTopic, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_kafka::message::cluster::{
@@ -10,6 +9,7 @@ use carnax_kafka::message::cluster::{
     EmptyList,
 };
 use carnax_kafka::{ApiKey, KafkaError};
+use carnax_rpc::{DescribeTopic, TopicRef};
 use futures::StreamExt;
 
 use super::topics::CONCURRENT_TOPICS;

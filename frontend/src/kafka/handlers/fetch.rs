@@ -10,7 +10,6 @@ use std::time::Duration;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::id::PartitionIndex;
 use carnax_core::limits;
-use carnax_core::metadata::FetchFrom;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
@@ -18,6 +17,7 @@ use carnax_kafka::message::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchedPartition, FetchedTopic,
 };
 use carnax_kafka::message::{IsolationLevel, Throttled};
+use carnax_rpc::FetchFrom;
 use tokio::time::Instant;
 
 use super::topic_lookup::TopicKey;

@@ -17,10 +17,10 @@ pub(super) mod topic_regex;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{DescribeGroup, GroupDescription, GroupSummary, ListGroups};
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
+use carnax_rpc::{DescribeGroup, GroupDescription, GroupSummary, ListGroups};
 
 use crate::access::Caller;
 use crate::kafka::error;

@@ -1,11 +1,11 @@
 //! OffsetForLeaderEpoch. Partitions have no leader epochs, but an application may bring one with an offset from Kafka.
 //! Records are never replaced, so every epoch ends where the partition does.
 
-use carnax_core::metadata::TopicEnds;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, PartitionEpoch,
 };
+use carnax_rpc::TopicEnds;
 use futures::StreamExt;
 
 use super::list_offsets::{CONCURRENT_LOOKUPS, describe};

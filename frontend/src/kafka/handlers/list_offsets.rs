@@ -7,7 +7,6 @@ use std::time::Duration;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::metadata::{FetchFrom, PlanFetch, TopicEnds, TopicRef};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -18,6 +17,7 @@ use carnax_kafka::message::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic, ListedOffset,
     ListedOffsetsTopic,
 };
+use carnax_rpc::{FetchFrom, PlanFetch, TopicEnds, TopicRef};
 use futures::StreamExt;
 
 use super::repeated::NamedPartitions;

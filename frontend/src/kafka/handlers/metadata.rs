@@ -8,7 +8,6 @@ use std::sync::Arc;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
-use carnax_core::metadata::{CreateTopic, DescribeTopic, ListTopics, TopicDescription, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::topic::{ConfigEntries, TopicName};
 use carnax_kafka::message::Response;
@@ -17,6 +16,7 @@ use carnax_kafka::message::metadata::{
     TopicMetadata, WithFollowers, WithOperations,
 };
 use carnax_kafka::{KafkaError, Uuid};
+use carnax_rpc::{CreateTopic, DescribeTopic, ListTopics, TopicDescription, TopicRef};
 use futures::StreamExt;
 
 use super::{authorized, repeated};

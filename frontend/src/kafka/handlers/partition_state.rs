@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{ListKafkaProducers, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_kafka::KafkaError;
@@ -12,6 +11,7 @@ use carnax_kafka::message::partition_state::{
     ActiveProducer, DescribeProducersRequest, DescribeProducersResponse, ElectLeadersRequest,
     ElectLeadersResponse, PartitionProducers,
 };
+use carnax_rpc::{ListKafkaProducers, TopicRef};
 
 use super::describe_cluster;
 use super::repeated::by_topic;

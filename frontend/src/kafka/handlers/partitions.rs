@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::metadata::{AlterTopic, DescribeTopic, TopicDescription, TopicRef, TrimPartition};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::{TopicConfig, TopicName};
@@ -15,6 +14,7 @@ use carnax_kafka::message::partitions::{
     DeletedRecords, PartitionsResult,
 };
 use carnax_kafka::message::replicas::{Replicas, WithReplicas};
+use carnax_rpc::{AlterTopic, DescribeTopic, TopicDescription, TopicRef, TrimPartition};
 
 use super::repeated::{self, NamedPartitions};
 use super::{replicas, topics};

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::OpenKafkaProducer;
 use carnax_core::name::TransactionalId;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use carnax_rpc::OpenKafkaProducer;
 
 use crate::access::Caller;
 use crate::kafka::cluster::TRANSACTIONS;

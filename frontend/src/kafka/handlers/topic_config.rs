@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{Call, TopicDescription};
 use carnax_core::problem::Problem;
 use carnax_core::topic::{
     ConfigEntries, ExtendedTopicConfig, IgnoredEntry, IgnoredValues, KafkaValue, MAX_COMPACTION_LAG,
@@ -13,6 +12,7 @@ use carnax_core::topic::{
 };
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::configs::{ConfigType, DescribedConfig};
+use carnax_rpc::{Call, TopicDescription};
 
 use crate::kafka::error::Refusal;
 use crate::kafka::server::KafkaServer;

@@ -5,7 +5,6 @@ pub(crate) mod delete;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{ClusterSettings, CreateTopic, DescribeSettings};
 use carnax_core::problem::Problem;
 use carnax_core::topic::{APPEND_DURABILITY, ConfigEntries, TIMESTAMP_AFTER_MAX, TopicName};
 use carnax_kafka::message::Response;
@@ -15,6 +14,7 @@ use carnax_kafka::message::topics::{
     self, CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, TopicConfigEntry, WithConfigs,
 };
 use carnax_kafka::{KafkaError, Uuid};
+use carnax_rpc::{ClusterSettings, CreateTopic, DescribeSettings};
 use futures::StreamExt;
 
 use super::repeated::{self, TOPIC_REPEATED};

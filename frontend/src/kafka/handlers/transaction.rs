@@ -9,9 +9,6 @@ use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AddToTransaction, Call, EndTransaction, OpenTransactionalProducer, ProducerPair,
-};
 use carnax_core::name::TransactionalId;
 use carnax_core::problem::Problem;
 use carnax_kafka::message::producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -20,6 +17,7 @@ use carnax_kafka::message::transaction::{
     TransactionalProducer,
 };
 use carnax_kafka::{ApiKey, KafkaError};
+use carnax_rpc::{AddToTransaction, Call, EndTransaction, OpenTransactionalProducer, ProducerPair};
 
 use super::topic_lookup::TopicKey;
 use super::{producer_id, repeated};

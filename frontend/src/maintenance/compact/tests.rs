@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use carnax_core::id::{PartitionIndex, SegmentId, SegmentNumber, TopicId};
-use carnax_core::metadata::PlannedSlice;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord, Record};
 use carnax_core::segment::PartitionBatches;
+use carnax_rpc::PlannedSlice;
 use proptest::prelude::*;
 
 use super::*;

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use carnax_core::http::dead_letter_header;
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{DeadLetters, DeadRange, MessageRange};
 use carnax_core::offset::Offset;
 use carnax_core::record::{BatchBuilder, Header, NewRecord, Record};
 use carnax_core::time::Timestamp;
+use carnax_rpc::{DeadLetters, DeadRange, MessageRange};
 
 use super::BYTES_MAX;
 use crate::append::json_body::atomic::AtomicRecord;

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 
 use carnax_core::id::SegmentId;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{CoveringPage, Orphans};
 use carnax_object_store::GetRange;
+use carnax_rpc::{CoveringPage, Orphans};
 
 use crate::maintenance::Maintenance;
 

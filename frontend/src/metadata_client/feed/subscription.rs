@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::limits;
-use carnax_core::metadata::{WatchPartitions, WatchedSubject};
+use carnax_rpc::{WatchPartitions, WatchedSubject};
 
 /// The subjects of one feed. Every subject with a waiter is in `new` or `sent`.
 #[derive(Debug, Default)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::metadata::SchemaVersion;
 use carnax_core::topic::TopicName;
+use carnax_rpc::SchemaVersion;
 use carnax_schema::SchemaId as FrameId;
 
 use super::parsed::Registered;
@@ -64,7 +64,7 @@ impl Cache {
 
 #[cfg(test)]
 mod tests {
-    use carnax_core::metadata::SchemaGuid;
+    use carnax_rpc::SchemaGuid;
     use carnax_schema::{Format, Schema};
 
     use super::*;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use carnax_core::id::SchemaId;
 use carnax_core::limits;
-use carnax_core::metadata::{SchemaFormat, SchemaGuid, SchemaReference, SchemasFound, StoredSchema};
 use carnax_core::record::Header;
+use carnax_rpc::{SchemaFormat, SchemaGuid, SchemaReference, SchemasFound, StoredSchema};
 use carnax_schema::{Format, Frame, Reference, Schema, SchemaId as FrameId, VALUE_HEADER};
 
 /// The memory of an entry besides its schema.

@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{FetchFrom, FetchPlan, LeasedRange, MessageRange, ReadableRange};
 use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{FetchFrom, FetchPlan, LeasedRange, MessageRange, ReadableRange};
 
 use super::DeliveredRange;
 use crate::fetch::{FetchRequest, Visibility};
@@ -112,10 +112,10 @@ impl Span {
 #[cfg(test)]
 mod tests {
     use carnax_core::id::{Incarnation, LogIndex, PartitionIndex, SegmentId, TopicId};
-    use carnax_core::metadata::PlannedSlice;
     use carnax_core::object_key::SegmentKey;
     use carnax_core::offset::ByteRange;
     use carnax_core::time::Timestamp;
+    use carnax_rpc::PlannedSlice;
 
     use super::*;
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carnax_core::checksum;
 use carnax_core::id::{CommitNumber, PartitionIndex, SegmentId, TopicId, TopicPartition};
-use carnax_core::metadata::{CommitSegments, OpenSession, SegmentCommit, UnitCommit};
 use carnax_core::object_key::SegmentKey;
 use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord};
 use carnax_core::segment::{PartitionBatches, SegmentWriter};
@@ -14,6 +13,7 @@ use carnax_core::time::Timestamp;
 use carnax_object_store::ObjectStore;
 use carnax_platform::network::TcpNetwork;
 use carnax_platform::rpc::{Channel, ChannelSettings};
+use carnax_rpc::{CommitSegments, OpenSession, SegmentCommit, UnitCommit};
 use serde_json::json;
 
 use crate::frontend::fake_metadata::START;

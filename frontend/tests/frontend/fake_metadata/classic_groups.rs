@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use carnax_core::metadata::{
-    ClassicHeartbeat, ClassicJoin, ClassicPhase, ClassicSync, HeartbeatClassicGroup, JoinClassicGroup,
-    SyncClassicGroup,
-};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::{self, ClassicJoinStatus};
 use carnax_platform::rpc::Router;
+use carnax_rpc::{
+    ClassicHeartbeat, ClassicJoin, ClassicPhase, ClassicSync, HeartbeatClassicGroup, JoinClassicGroup,
+    SyncClassicGroup,
+};
 
 use super::{Inner, handler, query};
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::id::{CommitNumber, SessionId};
-use carnax_core::metadata::{CommitExtendedSegments, CommitSegments, SegmentsCommitted};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Reply};
 use carnax_platform::rpc::Router;
+use carnax_rpc::{CommitExtendedSegments, CommitSegments, SegmentsCommitted};
 
 use super::{CommitFault, Inner};
 

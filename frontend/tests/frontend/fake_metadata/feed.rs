@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{CommitNotice, PartitionNotice, WatchCommits, WatchPartitions, WatchedSubjects};
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::{RequestStream, Router};
+use carnax_rpc::{CommitNotice, PartitionNotice, WatchCommits, WatchPartitions, WatchedSubjects};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio::sync::{broadcast, watch};

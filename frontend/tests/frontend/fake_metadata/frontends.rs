@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_platform::rpc::Router;
+use carnax_rpc::{
     AnnounceFrontend, ExchangeNotices, FrontendNotices, HealthReported, LiveFrontend, LiveFrontends,
     RankedFrontends, ReportHealth, ReportLoad,
 };
-use carnax_core::problem::Problem;
-use carnax_platform::rpc::Router;
 
 use super::{FakeMetadata, Inner};
 

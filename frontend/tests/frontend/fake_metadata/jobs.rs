@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{
-    DescribeMaintenance, FindDead, JobTaken, MaintenanceDescription, MergePlan, PlanMerge, TakeJob,
-};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer::{self, DueWork, NextJob};
 use carnax_metadata_state::{Command, Reply};
 use carnax_platform::rpc::Router;
+use carnax_rpc::{
+    DescribeMaintenance, FindDead, JobTaken, MaintenanceDescription, MergePlan, PlanMerge, TakeJob,
+};
 
 use super::{Inner, Log, handler, timed_query};
 

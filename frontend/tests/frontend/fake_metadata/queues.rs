@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use carnax_core::metadata::{
-    DeadLettersTaken, DeleteQueue, DeletedQueue, DescribeQueue, JoinQueue, LeaveQueue, MessagesReceived,
-    MessagesSettled, PutQueue, PutQueueWakeup, QueueDescription, ReceiveMessages, ResetQueue, SettleMessages,
-    TakeDeadLetters,
-};
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_platform::rpc::Router;
+use carnax_rpc::{
+    DeadLettersTaken, DeleteQueue, DeletedQueue, DescribeQueue, JoinQueue, LeaveQueue, MessagesReceived,
+    MessagesSettled, PutQueue, PutQueueWakeup, QueueDescription, ReceiveMessages, ResetQueue, SettleMessages,
+    TakeDeadLetters,
+};
 
 use super::{FakeMetadata, Inner, command, handler, query, timed_query};
 

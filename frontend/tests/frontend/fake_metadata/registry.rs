@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{ConfigureSubject, DeleteSchemas, RegisterSchema};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Reply, State, answer};
 use carnax_platform::rpc::Router;
+use carnax_rpc::{ConfigureSubject, DeleteSchemas, RegisterSchema};
 
 use super::{FakeMetadata, Inner, command, handler};
 

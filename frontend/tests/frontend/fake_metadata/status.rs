@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use carnax_core::id::NodeId;
-use carnax_core::metadata::{ClusterStatus, DescribeCluster};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{FeatureLevel, answer};
+use carnax_rpc::{ClusterStatus, DescribeCluster};
 
 use super::{FakeMetadata, Inner};
 

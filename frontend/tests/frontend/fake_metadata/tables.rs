@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{CommitTable, DropTable, MarkTable, ReportTable, TableTaken, TakeTable};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer::{self, DueTables};
 use carnax_metadata_state::{Command, Reply};
 use carnax_platform::rpc::Router;
+use carnax_rpc::{CommitTable, DropTable, MarkTable, ReportTable, TableTaken, TakeTable};
 
 use super::{Inner, Log, command, handler, timed_query};
 

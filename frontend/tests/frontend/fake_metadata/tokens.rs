@@ -1,9 +1,9 @@
 //! Tokens as earlier releases created them.
 
 use carnax_core::access::{Grant, Token};
-use carnax_core::metadata::CreateToken;
 use carnax_core::quota::Quotas;
 use carnax_metadata_state::Command;
+use carnax_rpc::CreateToken;
 
 use super::FakeMetadata;
 

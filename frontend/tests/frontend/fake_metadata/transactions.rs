@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
-    AbortTransaction, AddToTransaction, EndTransaction, IsolatedPlans, OpenTransactionalProducer,
-    PlanIsolatedFetches, StageOffsets,
-};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Reply, State, answer};
 use carnax_platform::rpc::Router;
+use carnax_rpc::{
+    AbortTransaction, AddToTransaction, EndTransaction, IsolatedPlans, OpenTransactionalProducer,
+    PlanIsolatedFetches, StageOffsets,
+};
 
 use super::{FakeMetadata, Inner, command, handler, timed_query};
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 use bytes::BytesMut;
 use carnax_core::checksum::crc32c;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{ClusterStatus, DescribeCluster};
 use carnax_core::record::Compression;
 use carnax_frontend::{AccessRule, Settings};
 use carnax_platform::network::TcpNetwork;
 use carnax_platform::rpc::{Channel, ChannelSettings, Router, serve};
+use carnax_rpc::{ClusterStatus, DescribeCluster};
 use kafka_protocol::messages::{
     ApiVersionsRequest, ListGroupsRequest, MetadataRequest, SaslAuthenticateRequest,
 };

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::access::Operation;
-use carnax_core::metadata::{ClusterStatus, DescribeCluster};
 use carnax_core::record::{Batch, Compression};
 use carnax_frontend::AccessRule;
 use carnax_platform::network::TcpNetwork;
 use carnax_platform::rpc::{Channel, ChannelSettings, Router, serve};
+use carnax_rpc::{ClusterStatus, DescribeCluster};
 use kafka_protocol::messages::{ApiVersionsRequest, share_fetch_request};
 use serde_json::json;
 use tokio::net::TcpListener;

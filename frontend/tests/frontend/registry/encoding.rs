@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use carnax_core::metadata::SchemaGuid;
+use carnax_rpc::SchemaGuid;
 use serde_json::{Value, json};
 
 use super::{TRUNCATED, VALID, avro, json_schema, optional, protobuf, raw};

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::id::{ClusterId, Incarnation, NodeId, TopicId};
-use carnax_core::metadata::CreateTopic;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::{Components, RaftNode, RaftSettings, Storage};
 use carnax_metadata_state::{Command, answer};
@@ -14,6 +13,7 @@ use carnax_platform::clock::{Clock, SystemClock};
 use carnax_platform::entropy::{Entropy, SystemEntropy};
 use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::rpc::serve;
+use carnax_rpc::CreateTopic;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;

@@ -15,14 +15,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use carnax_core::id::{CommitNumber, Incarnation, PartitionIndex, SegmentId, SessionId, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CommitSegments, OpenSession, SegmentCommit, SegmentOutcome, UnitCommit, UnitOutcome, UnitSlice,
-};
 use carnax_core::offset::ByteRange;
 use carnax_metadata_raft::RaftNode;
 use carnax_metadata_state::{Command, Reply};
 use carnax_platform::clock::{Clock, SystemClock};
 use carnax_platform::entropy::{Entropy, SystemEntropy};
+use carnax_rpc::{
+    CommitSegments, OpenSession, SegmentCommit, SegmentOutcome, UnitCommit, UnitOutcome, UnitSlice,
+};
 
 use cluster::{DEADLINE, Failure};
 

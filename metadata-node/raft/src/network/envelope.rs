@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, NodeId};
-use carnax_core::metadata::DiskUsage;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::FeatureLevel;
 use carnax_platform::clock::Clock;
+use carnax_rpc::DiskUsage;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::RaftSettings;

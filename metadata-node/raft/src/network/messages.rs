@@ -1,8 +1,8 @@
 //! The calls between nodes.
 
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{Call, Callers};
 use carnax_platform::rpc::BidirectionalCall;
+use carnax_rpc::{Call, Callers};
 use serde::{Deserialize, Serialize};
 
 use super::envelope::Envelope;

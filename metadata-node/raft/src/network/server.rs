@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use carnax_core::id::{LogIndex, NodeId};
-use carnax_core::metadata::Call;
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::{RequestStream, Router};
+use carnax_rpc::Call;
 use futures::stream::{self, BoxStream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::oneshot;

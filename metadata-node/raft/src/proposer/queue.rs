@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use bytes::Bytes;
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{CommitSegments, LeaseRef, QueueReset, ReceiveScope, ResetQueue, Settlement};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Outcome};
+use carnax_rpc::{CommitSegments, LeaseRef, QueueReset, ReceiveScope, ResetQueue, Settlement};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 const WAITING: u8 = 0;

@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use carnax_core::id::{ClusterId, NodeId};
-use carnax_core::metadata::OpenSession;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::Command;
 use carnax_platform::clock::SystemClock;
 use carnax_platform::network::{Connection, Listener, Network, TcpNetwork};
 use carnax_platform::rpc::serve;
+use carnax_rpc::OpenSession;
 use futures::future::BoxFuture;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

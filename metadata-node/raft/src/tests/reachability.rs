@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carnax_core::metadata::ClusterStatus;
+use carnax_rpc::ClusterStatus;
 
 use super::cluster::{DEADLINE, TestBed, TestNode, join, leader, propose_to_any, retry, wait_until};
 use crate::NoLeader;

@@ -6,12 +6,12 @@ use std::time::Duration;
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::id::{ClusterId, LogIndex, NodeId};
 use carnax_core::limits::COMMAND_BYTES_MAX;
-use carnax_core::metadata::OpenSession;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, State};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::network::TcpNetwork;
 use carnax_platform::rpc::CallError;
+use carnax_rpc::OpenSession;
 
 use super::cluster::{
     DEADLINE, TestBed, command, free_address, join, leader, propose_to_any, retry, wait_until,

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     AnnounceFrontend, ListedFrontend, LiveFrontend, LiveFrontends, RankedFrontends, ReportLoad,
 };
-use carnax_core::problem::Problem;
 
 use super::ranks::Ranks;
 

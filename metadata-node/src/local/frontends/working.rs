@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_core::metadata::{HealthReported, ReportHealth};
+use carnax_rpc::{HealthReported, ReportHealth};
 
 /// The working frontends of one leadership.
 #[derive(Debug, Default)]

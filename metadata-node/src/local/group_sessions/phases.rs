@@ -1,11 +1,11 @@
 //! Ends what takes too long in a group: phases of classic groups, and the release of partitions by Kafka members. The
 //! times are soft state: a new leader measures them anew.
 
-use carnax_core::metadata::ClassicPhase;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_metadata_state::answer::{GroupPhaseTimeout, PendingRelease};
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_platform::log_repeated;
+use carnax_rpc::ClassicPhase;
 use futures::future::join_all;
 
 use super::timers::Timers;

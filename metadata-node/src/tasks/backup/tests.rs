@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use carnax_core::id::{ClusterId, Incarnation, LogIndex};
-use carnax_core::metadata::OpenSession;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::archive::ArchivedEntry;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, State, snapshot};
 use carnax_object_store::{Failure, Fault, FaultStore, MemoryStore, ObjectStore, Payload, Verb};
+use carnax_rpc::OpenSession;
 
 use super::*;
 

@@ -1,10 +1,10 @@
 //! The object of a flush. Pure.
 
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{MergePart, ReplacedPart, SourceSlice};
 use carnax_core::rewrite::{Keep, Part, Rewritten, SliceContent, rewrite};
 use carnax_core::segment::{SealedSegment, SegmentFull, SegmentWriter};
 use carnax_metadata_state::answer::FlushPlan;
+use carnax_rpc::{MergePart, ReplacedPart, SourceSlice};
 
 /// An object with the records of inline slices.
 #[derive(Debug)]

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use carnax_core::metadata::{
-    ClassicGeneration, ClassicPhase, ClassicSync, HeartbeatClassicGroup, JoinClassicGroup, SyncClassicGroup,
-};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
+use carnax_rpc::{
+    ClassicGeneration, ClassicPhase, ClassicSync, HeartbeatClassicGroup, JoinClassicGroup, SyncClassicGroup,
+};
 
 use crate::State;
 use crate::group::{ClassicGroup, JoinProgress, unknown_member};

@@ -4,11 +4,11 @@ use std::ops::ControlFlow;
 
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::{CompactionPlan, CompactionRound, PlanCompaction, SourceSlice};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableMode, TopicConfig};
+use carnax_rpc::{CompactionPlan, CompactionRound, PlanCompaction, SourceSlice};
 
 use super::partitions::partitions_from;
 use super::planned;

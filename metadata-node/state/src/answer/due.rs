@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use carnax_core::id::LogIndex;
 use carnax_core::limits;
-use carnax_core::metadata::{JobDescription, JobKind, MaintenanceDescription};
 use carnax_core::time::Timestamp;
+use carnax_rpc::{JobDescription, JobKind, MaintenanceDescription};
 
 use super::compact::compaction_candidate;
 use super::job::{deletable, deletable_from, deletable_pages};

@@ -6,10 +6,10 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use carnax_core::id::{Incarnation, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{MergePart, SourceSlice};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{MergePart, SourceSlice};
 
 use super::planned;
 use super::timestamp_type::CommonTimestampType;

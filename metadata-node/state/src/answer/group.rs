@@ -4,12 +4,12 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{
+use carnax_core::name::{GroupName, MemberId};
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     DescribeGroup, GroupDescription, GroupPage, GroupSummary, Heartbeat, ListGroups, MemberAssignment,
     MemberDescription,
 };
-use carnax_core::name::{GroupName, MemberId};
-use carnax_core::problem::Problem;
 
 use super::offsets::Readers;
 use super::{lag, page_limit};

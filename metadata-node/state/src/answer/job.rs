@@ -5,12 +5,10 @@ use std::collections::BTreeSet;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PageId, SegmentId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CoveringPage, DeadObject, DeadObjects, DeadPage, FindDead, FindOrphans, Orphans,
-};
 use carnax_core::object_key::PageKey;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{CoveringPage, DeadObject, DeadObjects, DeadPage, FindDead, FindOrphans, Orphans};
 
 use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, RangeInclusive};
 
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     DeadList, DeadObject, DeadPage, ListDead, ListManifests, ListPages, ListedPage, Manifest, ManifestList,
     ManifestSlice, PageList,
 };
-use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
 
 use super::page_limit;
 use crate::State;

@@ -12,9 +12,9 @@ mod search;
 mod window;
 
 use carnax_core::id::{LogIndex, TopicPartition};
-use carnax_core::metadata::{JobKind, MergePart, MergePlan, PlanMerge, SourceSlice};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{JobKind, MergePart, MergePlan, PlanMerge, SourceSlice};
 
 use self::claims::Claims;
 use self::round::{Round, RoundSegments};

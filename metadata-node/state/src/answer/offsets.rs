@@ -5,10 +5,8 @@ mod readers;
 use std::collections::BTreeSet;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::{
-    CommittedOffset, FetchOffsets, FetchStableOffsets, OffsetPage, StableOffsetPage,
-};
 use carnax_core::problem::Problem;
+use carnax_rpc::{CommittedOffset, FetchOffsets, FetchStableOffsets, OffsetPage, StableOffsetPage};
 
 use super::page_limit;
 use crate::State;

@@ -1,10 +1,10 @@
 //! Plans of manifest pages: which slices move into one, and which pages return to the state.
 
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{PagePart, PagePlan, PlanPage, PlannedPage, SourceSlice};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{PagePart, PagePlan, PlanPage, PlannedPage, SourceSlice};
 
 use super::partitions::partitions_from;
 use super::planned;

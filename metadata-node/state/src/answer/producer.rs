@@ -1,11 +1,11 @@
 //! Producers, fencing tokens and settings.
 
 use carnax_core::id::{KafkaProducerId, TopicPartition};
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     DescribeFencingToken, DescribeProducer, KafkaProducerPage, ListKafkaProducers, PartitionFence,
     ProducerDescription, SettingsDescription,
 };
-use carnax_core::problem::Problem;
 
 use crate::State;
 use crate::producer::http::{Producer, unknown};

@@ -6,15 +6,15 @@ use std::ops::{Bound, ControlFlow};
 
 use carnax_core::id::{TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CommitEvent, CommittedRange, DescribeQueue, HeartbeatQueue, ListQueueWakeups, ListQueues, ListWakeups,
-    MemberAssignment, QueueCounts, QueueDescription, QueuePage, QueuePartition, QueueTopic, QueueWakeupList,
-};
 use carnax_core::name::{GroupName, WakeupName};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{
+    CommitEvent, CommittedRange, DescribeQueue, HeartbeatQueue, ListQueueWakeups, ListQueues, ListWakeups,
+    MemberAssignment, QueueCounts, QueueDescription, QueuePage, QueuePartition, QueueTopic, QueueWakeupList,
+};
 
 pub use self::delivery::{dead_letters, due_dead_letters, has_dead_letter_topics, must_receive, received};
 use super::page_limit;

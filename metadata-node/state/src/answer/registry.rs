@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_rpc::{
     DescribeSubject, FindSchemas, ListSchemaVersions, SchemaKey, SchemaVersionPage, SchemasFound,
     SubjectDescription, SubjectVersion, VersionFilter,
 };

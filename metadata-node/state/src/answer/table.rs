@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use carnax_core::id::{LogIndex, TableId};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    ListTables, PlanTable, TableJob, TablePage, TablePartition, TablePlan, TableSummary, TableSweep, TopicRef,
-};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableMode, TopicName};
+use carnax_rpc::{
+    ListTables, PlanTable, TableJob, TablePage, TablePartition, TablePlan, TableSummary, TableSweep, TopicRef,
+};
 
 use super::page_limit;
 use crate::State;

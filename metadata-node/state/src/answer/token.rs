@@ -1,9 +1,9 @@
 //! Access tokens.
 
 use carnax_core::limits;
-use carnax_core::metadata::{FindScramKeys, FindToken, ListTokens, ScramKeysFound, TokenFound, TokenPage};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{FindScramKeys, FindToken, ListTokens, ScramKeysFound, TokenFound, TokenPage};
 
 use super::page_limit;
 use crate::State;

@@ -7,13 +7,13 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::KafkaProducerId;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    DescribeTransaction, ListTransactions, TransactionDescription, TransactionPage, TransactionPartition,
-    TransactionState, TransactionSummary,
-};
 use carnax_core::name::TransactionalId;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{
+    DescribeTransaction, ListTransactions, TransactionDescription, TransactionPage, TransactionPartition,
+    TransactionState, TransactionSummary,
+};
 
 use super::page_limit;
 use crate::State;

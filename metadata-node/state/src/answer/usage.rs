@@ -4,10 +4,10 @@ use std::ops::Bound;
 
 use carnax_core::id::TopicId;
 use carnax_core::limits;
-use carnax_core::metadata::{DescribeUsage, TokenUsage, TopicUsage, UsageDescription};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::usage::Traffic;
+use carnax_rpc::{DescribeUsage, TokenUsage, TopicUsage, UsageDescription};
 
 use super::page_limit;
 use crate::State;

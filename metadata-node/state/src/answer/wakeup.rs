@@ -2,9 +2,9 @@
 
 use carnax_core::id::{LogIndex, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{CommitEvent, ListWakeups, WakeupList};
 use carnax_core::name::WakeupName;
 use carnax_core::problem::Problem;
+use carnax_rpc::{CommitEvent, ListWakeups, WakeupList};
 
 use crate::State;
 

@@ -1,8 +1,8 @@
 //! Changes of the cluster: its nodes, feature level and settings.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::AlterSettings;
 use carnax_core::problem::Problem;
+use carnax_rpc::AlterSettings;
 
 use crate::cluster::node::{Cluster, Node};
 use crate::command::{self, Apply, Outcome, Reply};

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{CommitNumber, Incarnation, SegmentId};
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     CommitExtendedSegments, CommitSegments, SegmentCommit, SegmentOutcome, SegmentsCommitted, UnitExtension,
 };
-use carnax_core::problem::Problem;
 
 use super::unit::{PendingSegment, at_most, invalid};
 use crate::cluster::session::CommitStatus;

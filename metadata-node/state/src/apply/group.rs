@@ -1,6 +1,6 @@
 //! Changes of consumer groups.
 
-use carnax_core::metadata::{
+use carnax_rpc::{
     CommitOffsets, DeleteGroup, Heartbeat, JoinClassicGroup, JoinGroup, LeaveGroup, SyncClassicGroup,
 };
 

@@ -16,9 +16,9 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::{AppendedSlice, SegmentCommit, UnitOutcome};
 use carnax_core::problem::Problem;
 use carnax_core::topic::AppendDurability;
+use carnax_rpc::{AppendedSlice, SegmentCommit, UnitOutcome};
 
 use super::unit::invalid;
 use crate::command::{self, Apply, Outcome, Reply};

@@ -3,9 +3,9 @@
 use carnax_core::id::SegmentId;
 use carnax_core::limits;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{PageReplaced, ReplaceByPage};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{PageReplaced, ReplaceByPage};
 
 use super::commit::stale_incarnation;
 use super::unit::{at_most, invalid};

@@ -5,8 +5,8 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::PlannedSlice;
 use carnax_core::problem::Problem;
+use carnax_rpc::PlannedSlice;
 
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::log::page::Page;

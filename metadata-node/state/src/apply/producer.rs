@@ -1,8 +1,6 @@
 //! The writers of the log: sessions of frontends, and producers.
 
-use carnax_core::metadata::{
-    KafkaProducerOpened, OpenKafkaProducer, OpenSession, RaiseProducerEpoch, SessionOpened,
-};
+use carnax_rpc::{KafkaProducerOpened, OpenKafkaProducer, OpenSession, RaiseProducerEpoch, SessionOpened};
 
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::log::segment::Moment;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_core::name::GroupName;
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     DeleteQueue, JoinQueue, LeaveQueue, LeftGroup, PartitionNotice, PutQueue, PutQueueWakeup, QueueOrder,
     ReceiveMessages, ResetQueue, SettleMessages, UnitSettlement,
 };
-use carnax_core::name::GroupName;
-use carnax_core::problem::Problem;
 
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::group::queue::{

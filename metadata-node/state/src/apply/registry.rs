@@ -3,12 +3,12 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, SchemaId};
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::name::SubjectName;
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     ConfigureSubject, DeleteSchemas, RegisterSchema, SchemaVersion, SubjectChanged, SubjectConfig,
     SubjectVersion,
 };
-use carnax_core::name::SubjectName;
-use carnax_core::problem::Problem;
 
 use crate::command::{Apply, Outcome, Reply};
 use crate::log::segment::Moment;

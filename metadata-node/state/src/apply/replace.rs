@@ -5,12 +5,12 @@
 
 use carnax_core::id::{LogIndex, PageId, SegmentNumber};
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_rpc::{
     CompactionFinished, DeadForgotten, FinishCompaction, ForgetDead, ReplaceSlices, ReplacedPart, ReportJob,
     SlicesReplaced, TakeJob,
 };
-use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
 
 use super::commit::{check_size, stale_incarnation};
 use super::unit::{at_most, invalid};

@@ -6,13 +6,11 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AlterTopic, CommitTable, DropTable, MarkTable, ReportTable, TableChanged, TableProgress,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::{Backoff, Timestamp};
 use carnax_core::topic::{TABLE_MODE, TableMode};
+use carnax_rpc::{AlterTopic, CommitTable, DropTable, MarkTable, ReportTable, TableChanged, TableProgress};
 
 use super::commit::stale_incarnation;
 use crate::command::{self, Apply, Outcome, Reply};

@@ -1,6 +1,6 @@
 //! Changes of access tokens, and reports of usage.
 
-use carnax_core::metadata::{
+use carnax_rpc::{
     AlterToken, CreateScramToken, CreateToken, ReportUsage, RevokeToken, RevokedToken, TokenTouched,
     TouchToken,
 };

@@ -2,14 +2,14 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicPartition};
-use carnax_core::metadata::{
-    AlterTopic, DeleteTopic, DeletedTopic, PartitionFence, SetFencingToken, TokenNow, TrimPartition,
-    TrimmedPartition,
-};
 use carnax_core::name::FencingToken;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::{TABLE_MODE, TopicName};
+use carnax_rpc::{
+    AlterTopic, DeleteTopic, DeletedTopic, PartitionFence, SetFencingToken, TokenNow, TrimPartition,
+    TrimmedPartition,
+};
 
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::feature_level::FeatureLevel;

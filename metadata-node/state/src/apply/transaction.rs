@@ -1,4 +1,4 @@
-//! The commands of transactions. [`carnax_core::metadata::EndTransaction`] has the rules for epochs.
+//! The commands of transactions. [`carnax_rpc::EndTransaction`] has the rules for epochs.
 //!
 //! The *previous pair* lets a producer continue after its epoch was raised without its knowledge: by a request whose
 //! reply was lost, or by a timeout. It is removed when a transaction begins with the current pair, so the recorded
@@ -13,12 +13,12 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::KafkaProducerId;
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::name::TransactionalId;
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     AddToTransaction, OpenTransactionalProducer, ProducerPair, StageOffsets, TransactionNumber,
     TransactionState, TransactionStatus, TransactionalProducerOpened,
 };
-use carnax_core::name::TransactionalId;
-use carnax_core::problem::Problem;
 
 pub(super) use unit::TransactionalBatch;
 

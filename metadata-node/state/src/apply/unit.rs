@@ -21,11 +21,11 @@ use std::collections::BTreeMap;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AppendedSlice, BatchStamp, Condition, ConditionKind, UnitCommit, UnitExtension, UnitOutcome, UnitSlice,
-};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::Problem;
+use carnax_rpc::{
+    AppendedSlice, BatchStamp, Condition, ConditionKind, UnitCommit, UnitExtension, UnitOutcome, UnitSlice,
+};
 
 use super::State;
 use super::topic::{as_text, condition_failed};

@@ -1,6 +1,6 @@
 //! Changes of wake-ups.
 
-use carnax_core::metadata::{DeleteWakeup, DeletedWakeup, PutWakeup};
+use carnax_rpc::{DeleteWakeup, DeletedWakeup, PutWakeup};
 
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::log::segment::Moment;

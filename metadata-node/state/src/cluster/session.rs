@@ -6,9 +6,9 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{CommitNumber, SessionId};
 use carnax_core::limits;
-use carnax_core::metadata::SegmentsCommitted;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::SegmentsCommitted;
 use imbl::{OrdMap, OrdSet};
 
 use crate::log::segment::Moment;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{AlterSettings, ClusterSettings, ExtendedSettings, SettingsDescription};
 use carnax_core::problem::Problem;
 use carnax_core::topic::ConfigEntries;
+use carnax_rpc::{AlterSettings, ClusterSettings, ExtendedSettings, SettingsDescription};
 
 use crate::feature_level::FeatureLevel;
 

@@ -1,11 +1,11 @@
 //! The fields of messages that are nested in commands. The table of commands names all other fields of the log.
 
-use carnax_core::metadata;
+use carnax_rpc as rpc;
 
 /// A new field does not compile until it is added here: give it a feature level at the same time.
 macro_rules! fields {
     ($($name:ident { $($field:ident),* })*) => {
-        $(const _: fn(&metadata::$name) = |metadata::$name { $($field: _),* }| ();)*
+        $(const _: fn(&rpc::$name) = |rpc::$name { $($field: _),* }| ();)*
     };
 }
 

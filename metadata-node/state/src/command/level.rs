@@ -1,9 +1,9 @@
 //! The feature levels that the values in a command need.
 
 use carnax_core::access::Grant;
-use carnax_core::metadata::{ClusterSettings, JobKind, SegmentCommit, UnitCommit};
 use carnax_core::name::{GroupName, TopicPattern};
 use carnax_core::topic::TopicConfig;
+use carnax_rpc::{ClusterSettings, JobKind, SegmentCommit, UnitCommit};
 
 use crate::feature_level::FeatureLevel;
 

@@ -26,7 +26,7 @@ macro_rules! commands {
         pub enum Command {
             $(
                 $(#[$doc])*
-                $name $((metadata::$request))? $({ $($(#[$field_doc])* $field: $field_type,)* })?,
+                $name $((rpc::$request))? $({ $($(#[$field_doc])* $field: $field_type,)* })?,
             )*
         }
 
@@ -54,7 +54,7 @@ macro_rules! commands {
             #[allow(unused_variables, reason = "rows name all fields, so that a new one does not compile")]
             pub fn level(&self) -> FeatureLevel {
                 match self {
-                    $(Self::$name $((metadata::$request { $($named),* }))? $({ $($field),* })? => {
+                    $(Self::$name $((rpc::$request { $($named),* }))? $({ $($field),* })? => {
                         level::highest(&[$($level),+])
                     })*
                 }
@@ -63,7 +63,7 @@ macro_rules! commands {
             /// Calls the [`Apply`] of the command.
             pub(crate) fn dispatch(&self, state: &mut State, at: Moment) -> Outcome {
                 match self {
-                    $(Self::$name $((request @ metadata::$request { .. }))? $({ $($field),* })? => {
+                    $(Self::$name $((request @ rpc::$request { .. }))? $({ $($field),* })? => {
                         Apply::apply(borrow_fields!(request, $name $(($request))? $({ $($field),* })?), state, at)
                     })*
                 }
@@ -107,7 +107,7 @@ macro_rules! impl_request {
         impl_request!(handled $name $reply);
     };
     (handled $name:ident $reply:ident) => {
-        impl CommandRequest for metadata::$name {
+        impl CommandRequest for rpc::$name {
             fn into_command(self) -> Command {
                 Command::$name(self)
             }
@@ -121,7 +121,7 @@ macro_rules! impl_request {
 
 macro_rules! visit_request {
     (rpc $name:ident $visitor:ident) => {
-        $visitor = $visitor.visit::<metadata::$name>()
+        $visitor = $visitor.visit::<rpc::$name>()
     };
     ($kind:ident $name:ident $visitor:ident) => {};
 }

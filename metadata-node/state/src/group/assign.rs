@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::Assignor;
+use carnax_rpc::Assignor;
 
 mod range;
 mod sticky;

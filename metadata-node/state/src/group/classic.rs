@@ -18,12 +18,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_core::name::{InstanceId, MemberId};
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     ClassicAssignment, ClassicDescription, ClassicGeneration, ClassicMemberDescription, ClassicMetadata,
     ClassicPhase, ClassicProtocol, JoinClassicGroup, SyncClassicGroup,
 };
-use carnax_core::name::{InstanceId, MemberId};
-use carnax_core::problem::Problem;
 use imbl::OrdMap;
 
 use super::check::unknown_member;

@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{Heartbeat, JoinGroup, KafkaJoin};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
+use carnax_rpc::{Heartbeat, JoinGroup, KafkaJoin};
 
 use super::check::unknown_member;
 use super::member::{KafkaMember, Member};

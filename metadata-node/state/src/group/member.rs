@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::{AssignedTopic, JoinGroup, KafkaJoin, KafkaMemberDescription, MemberAssignment};
 use carnax_core::name::{InstanceId, TopicPattern};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{AssignedTopic, JoinGroup, KafkaJoin, KafkaMemberDescription, MemberAssignment};
 
 use super::check::invalid;
 use crate::feature_level::FeatureLevel;

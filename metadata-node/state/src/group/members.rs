@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{Assignor, Heartbeat, JoinGroup, LeaveGroup, LeftGroup, MemberAssignment};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
+use carnax_rpc::{Assignor, Heartbeat, JoinGroup, LeaveGroup, LeftGroup, MemberAssignment};
 
 use super::check::{at_most, check_client, check_session_timeout, unknown_member};
 use super::kafka_member::is_released;

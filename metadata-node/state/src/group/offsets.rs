@@ -11,11 +11,11 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{CommitOffsets, CommittedNow, GroupOffsets, OffsetCommit, OffsetsCommitted};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{CommitOffsets, CommittedNow, GroupOffsets, OffsetCommit, OffsetsCommitted};
 use imbl::OrdMap;
 
 use super::check::{at_most, unknown_member};
@@ -286,7 +286,7 @@ fn check_owner(
 
 fn moves_of(offsets: &GroupOffsets) -> Vec<OffsetCommit> {
     let checked = !deliberate_bugs::makes(DeliberateBug::SkipFromCheck);
-    let plain = |offset: &carnax_core::metadata::GroupOffset| OffsetCommit {
+    let plain = |offset: &carnax_rpc::GroupOffset| OffsetCommit {
         on: offset.on,
         offset: Some(offset.to),
         from: if checked { offset.must_be() } else { CommittedNow::Any },

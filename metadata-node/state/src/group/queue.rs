@@ -26,11 +26,11 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{QueueConfig, QueueMemberDescription, QueueStart, QueueTotals};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{ConfigEntries, TopicName};
+use carnax_rpc::{QueueConfig, QueueMemberDescription, QueueStart, QueueTotals};
 use imbl::{OrdMap, OrdSet};
 
 pub(crate) use self::admin::QueueChange;

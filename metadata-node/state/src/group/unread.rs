@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use carnax_core::id::TopicId;
-use carnax_core::metadata::{CommittedNow, OffsetCommit};
 use carnax_core::name::{GroupName, MemberId};
+use carnax_rpc::{CommittedNow, OffsetCommit};
 
 use super::{Group, Groups};
 use crate::feature_level::FeatureLevel;

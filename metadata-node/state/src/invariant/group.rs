@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::ClassicPhase;
 use carnax_core::name::MemberId;
 use carnax_core::offset::Offset;
+use carnax_rpc::ClassicPhase;
 
 use super::violated;
 use crate::State;

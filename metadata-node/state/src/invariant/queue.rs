@@ -2,8 +2,8 @@
 
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::QueueOrder;
 use carnax_core::offset::Offset;
+use carnax_rpc::QueueOrder;
 
 use super::violated;
 use crate::State;

@@ -9,10 +9,10 @@
 use std::sync::Arc;
 
 use carnax_core::id::{Incarnation, LogIndex, PageId, SegmentId, TopicPartition};
-use carnax_core::metadata::PlannedPage;
 use carnax_core::object_key::PageKey;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use carnax_rpc::PlannedPage;
 use imbl::OrdMap;
 
 use crate::feature_level::FeatureLevel;

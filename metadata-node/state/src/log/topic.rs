@@ -5,13 +5,13 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{AlterTopic, CreateTopic, PartitionOffsets, TopicDescription, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{
     APPEND_DURABILITY, AppendDurability, ConfigEntries, ExtendedTopicConfig, KafkaValue, TIMESTAMP_AFTER_MAX,
     TimestampType, TopicConfig, TopicName, nearest_entries,
 };
+use carnax_rpc::{AlterTopic, CreateTopic, PartitionOffsets, TopicDescription, TopicRef};
 use imbl::{OrdMap, Vector};
 
 use crate::deliberate_bugs::{self, DeliberateBug};

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::FinishCompaction;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::FinishCompaction;
 use imbl::OrdMap;
 
 use crate::deliberate_bugs::{self, DeliberateBug};

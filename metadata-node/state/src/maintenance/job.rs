@@ -10,13 +10,13 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, LogIndex};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AfterReport, ClusterSettings, JobDescription, JobKind, JobLease, JobReported, JobTaken, JobTask,
-    ReportJob, TakeJob,
-};
 use carnax_core::object_key::SEGMENT_FOLDERS;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{
+    AfterReport, ClusterSettings, JobDescription, JobKind, JobLease, JobReported, JobTaken, JobTask,
+    ReportJob, TakeJob,
+};
 use imbl::OrdMap;
 
 use crate::feature_level::FeatureLevel;

@@ -13,8 +13,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_core::metadata::ClusterSettings;
 use carnax_core::topic::TopicConfig;
+use carnax_rpc::ClusterSettings;
 
 use crate::log::partition::{Slice, Summary};
 

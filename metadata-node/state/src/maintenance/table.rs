@@ -10,11 +10,11 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PartitionIndex, TableId, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{ExtendedSettings, TableSchedule, TableVersion};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableMode, TopicName};
+use carnax_rpc::{ExtendedSettings, TableSchedule, TableVersion};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 

@@ -18,13 +18,13 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    ClusterSettings, FencedEpoch, KeptReply, ProducerDescription, ProducerStamp, RaiseProducerEpoch,
-    SequenceMode, UnitOutcome,
-};
 use carnax_core::name::ProducerId;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{
+    ClusterSettings, FencedEpoch, KeptReply, ProducerDescription, ProducerStamp, RaiseProducerEpoch,
+    SequenceMode, UnitOutcome,
+};
 use imbl::{OrdMap, OrdSet};
 
 use crate::deliberate_bugs::{self, DeliberateBug};

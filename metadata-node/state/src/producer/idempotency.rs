@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::metadata::{ClusterSettings, IdempotencyStamp, UnitOutcome};
 use carnax_core::name::IdempotencyKey;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{ClusterSettings, IdempotencyStamp, UnitOutcome};
 use imbl::{OrdMap, Vector};
 
 use crate::producer::remembered::{Remembered, full};

@@ -28,12 +28,12 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AppendedSlice, BatchStamp, ClusterSettings, KafkaProducerPartition, UnitOutcome, UnitSlice,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{
+    AppendedSlice, BatchStamp, ClusterSettings, KafkaProducerPartition, UnitOutcome, UnitSlice,
+};
 use imbl::{OrdMap, OrdSet};
 
 pub(crate) use ids::is_from_earlier_incarnation;

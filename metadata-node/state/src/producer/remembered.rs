@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{AppendedSlice, UnitOutcome};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{AppendedSlice, UnitOutcome};
 
 /// The stored reply to an accepted unit.
 ///

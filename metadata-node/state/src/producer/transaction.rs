@@ -18,9 +18,9 @@ use std::time::Duration;
 
 use carnax_core::id::KafkaProducerId;
 use carnax_core::limits;
-use carnax_core::metadata::{ProducerPair, TransactionNumber, TransactionState, TransactionStatus};
 use carnax_core::name::TransactionalId;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{ProducerPair, TransactionNumber, TransactionState, TransactionStatus};
 use imbl::{OrdMap, OrdSet};
 
 pub(crate) use parts::{Part, Parts};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use carnax_core::metadata::{ClassicPhase, ClassicProtocol};
 use carnax_core::name::{InstanceId, MemberId};
+use carnax_rpc::{ClassicPhase, ClassicProtocol};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 

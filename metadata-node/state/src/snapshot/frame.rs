@@ -6,11 +6,11 @@ use carnax_core::id::{
     ClusterId, CommitNumber, Incarnation, KafkaProducerId, LogIndex, NodeId, SegmentId, SessionId, TopicId,
     TopicPartition,
 };
-use carnax_core::metadata::{JobKind, QueueMemberDescription, SegmentsCommitted};
 use carnax_core::name::FencingToken;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{ConfigEntries, TimestampType, TopicName};
+use carnax_rpc::{JobKind, QueueMemberDescription, SegmentsCommitted};
 use serde::{Deserialize, Serialize};
 
 use super::classic_group::{ClassicGroupRow, ClassicMemberRow};

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::Assignor;
 use carnax_core::name::{GroupName, InstanceId, MemberId, TopicPattern};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::Assignor;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 

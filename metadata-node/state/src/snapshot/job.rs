@@ -2,9 +2,9 @@
 
 use carnax_core::id::LogIndex;
 use carnax_core::limits;
-use carnax_core::metadata::JobKind;
 use carnax_core::object_key::SEGMENT_FOLDERS;
 use carnax_core::time::Timestamp;
+use carnax_rpc::JobKind;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 

@@ -4,13 +4,11 @@ use std::sync::Arc;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    DeadReason, LeaseId, QueueConfig, QueueMemberDescription, QueueStart, QueueTotals,
-};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{ConfigEntries, TopicName};
+use carnax_rpc::{DeadReason, LeaseId, QueueConfig, QueueMemberDescription, QueueStart, QueueTotals};
 use serde::{Deserialize, Serialize};
 
 use super::check::{Checked, require};

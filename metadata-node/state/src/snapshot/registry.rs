@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use carnax_core::id::SchemaId;
-use carnax_core::metadata::{SchemaVersion, StoredSchema, SubjectVersion};
 use carnax_core::name::SubjectName;
+use carnax_rpc::{SchemaVersion, StoredSchema, SubjectVersion};
 
 use super::check::{Checked, require};
 use crate::State;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{AppendedSlice, IdempotencyStamp};
 use carnax_core::name::{IdempotencyKey, ProducerId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{AppendedSlice, IdempotencyStamp};
 
 use super::check::{Checked, require};
 use crate::State;

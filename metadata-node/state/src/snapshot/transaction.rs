@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{ProducerPair, TransactionNumber, TransactionState};
 use carnax_core::name::{GroupName, TransactionalId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{ProducerPair, TransactionNumber, TransactionState};
 
 use super::check::{Checked, require};
 use crate::State;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use carnax_core::id::{SegmentId, TopicPartition};
-use carnax_core::metadata::{PlannedSlice, ReplaceSlices, ReplacedPart, SourceSlice};
 use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::ByteRange;
 use carnax_core::topic::TimestampType;
 use carnax_metadata_state::{Command, Reply};
+use carnax_rpc::{PlannedSlice, ReplaceSlices, ReplacedPart, SourceSlice};
 
 use crate::support::Cluster;
 

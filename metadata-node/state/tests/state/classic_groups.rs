@@ -4,15 +4,15 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    ClassicGeneration, ClassicJoin, ClassicPhase, ClassicProtocol, CommitOffsets, CommittedNow, DeleteGroup,
-    DescribeGroup, FetchOffsets, GroupDescription, GroupPhase, HeartbeatClassicGroup, JoinClassicGroup,
-    JoinGroup, LeaveGroup, LeftGroup, OffsetCommit, SyncClassicGroup,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer::{self, ClassicJoinStatus};
 use carnax_metadata_state::{Command, Reply};
+use carnax_rpc::{
+    ClassicGeneration, ClassicJoin, ClassicPhase, ClassicProtocol, CommitOffsets, CommittedNow, DeleteGroup,
+    DescribeGroup, FetchOffsets, GroupDescription, GroupPhase, HeartbeatClassicGroup, JoinClassicGroup,
+    JoinGroup, LeaveGroup, LeftGroup, OffsetCommit, SyncClassicGroup,
+};
 
 use crate::support::{Cluster, code, read_snapshot, snapshot_bytes, topic_id};
 

@@ -2,14 +2,14 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::{
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_metadata_state::{Command, Outcome, Reply, answer};
+use carnax_rpc::{
     AlterTopic, AssignedTopic, Assignor, CommitOffsets, CommittedNow, DeleteGroup, DescribeGroup,
     FetchOffsets, GroupDescription, GroupPhase, Heartbeat, JoinGroup, KafkaHeartbeat, KafkaJoin, LeaveGroup,
     LeftGroup, MemberAssignment, MemberDescription, OffsetCommit, OffsetsCommitted,
 };
-use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
-use carnax_metadata_state::{Command, Outcome, Reply, answer};
 
 use crate::support::{
     Cluster, code, delete, read_snapshot, segment, slice, snapshot_bytes, topic_id, topic_ref,

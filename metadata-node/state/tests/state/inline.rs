@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{NodeId, SegmentNumber, SessionId, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AlterTopic, FetchFrom, ListManifests, PlanFetch, PlanFetches, ReplaceSlices, SegmentCommit,
-    SegmentOutcome, UnitSlice,
-};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::FlushPlan;
 use carnax_metadata_state::{Command, FeatureLevel, InlineMark, answer, restore};
+use carnax_rpc::{
+    AlterTopic, FetchFrom, ListManifests, PlanFetch, PlanFetches, ReplaceSlices, SegmentCommit,
+    SegmentOutcome, UnitSlice,
+};
 
 use crate::log::segment_commits::{base_offset, units};
 use crate::support::{

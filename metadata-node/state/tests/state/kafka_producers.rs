@@ -2,10 +2,10 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, KafkaProducerId, TopicId};
-use carnax_core::metadata::{BatchStamp, ListKafkaProducers, OpenKafkaProducer, UnitCommit, UnitOutcome};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::restore::{NewCluster, begin};
 use carnax_metadata_state::{Command, FeatureLevel, Reply, answer};
+use carnax_rpc::{BatchStamp, ListKafkaProducers, OpenKafkaProducer, UnitCommit, UnitOutcome};
 
 use crate::support::{
     Cluster, code, delete, read_snapshot, slice, snapshot_bytes, topic_id, topic_ref, unit,

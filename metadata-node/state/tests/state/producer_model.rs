@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
-use carnax_core::metadata::{SequenceMode, UnitCommit};
+use carnax_rpc::{SequenceMode, UnitCommit};
 
 use crate::support::topic_id;
 use crate::writer::{expecting, holding, increasing, keyed, records, stamped};
@@ -254,7 +254,7 @@ impl Model {
             return result;
         }
         for condition in &unit.conditions {
-            use carnax_core::metadata::ConditionKind::{ExpectedNextOffset, FencingToken};
+            use carnax_rpc::ConditionKind::{ExpectedNextOffset, FencingToken};
             let partition = condition.on.partition.0 as usize;
             let token = self.tokens[partition].map_or("none", |token| TOKENS[token]);
             let next = self.high_watermarks[partition];

@@ -1,9 +1,9 @@
 //! Producers, idempotency keys, and the settings that limit them.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{DescribeProducer, ProducerDescription, UnitOutcome};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Reply, answer, due};
+use carnax_rpc::{DescribeProducer, ProducerDescription, UnitOutcome};
 
 use crate::support::{Cluster, START, code, read_snapshot, snapshot_bytes};
 use crate::writer::{

@@ -11,18 +11,18 @@ mod order;
 use std::ops::Range;
 
 use carnax_core::id::{CommitNumber, LogIndex, PartitionIndex, TopicPartition};
-use carnax_core::metadata::{
+use carnax_core::name::GroupName;
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_metadata_state::{Command, Entry, Outcome, Reply, answer};
+use carnax_rpc::{
     BatchStamp, CommitExtendedSegments, CommitSegments, DeadLetters, DescribeQueue, EndTransaction, LeaseId,
     LeaseRef, MessageRange, MessagesReceived, MessagesSettled, OpenTransactionalProducer, ProducerPair,
     PutQueue, QueueCounts, QueueDescription, QueueStart, ReceiveMessages, ReceiveScope, SegmentCommit,
     SegmentOutcome, SettleAction, SettleMessages, Settlement, TakeDeadLetters, UnitCommit, UnitExtension,
     UnitOutcome, UnitSettlement, UnitTransaction, UnsettledReason,
 };
-use carnax_core::name::GroupName;
-use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
-use carnax_metadata_state::{Command, Entry, Outcome, Reply, answer};
 
 use crate::support::{INCARNATION, read_snapshot, slice, snapshot_bytes, topic_id, unit};
 use crate::writer::{Writer, at};

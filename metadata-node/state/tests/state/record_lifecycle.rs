@@ -12,10 +12,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{AlterTopic, FetchFrom, FindDead, PlannedSlice};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, FeatureLevel, answer};
+use carnax_rpc::{AlterTopic, FetchFrom, FindDead, PlannedSlice};
 use proptest::prelude::ProptestConfig;
 use proptest::test_runner::TestRunner;
 

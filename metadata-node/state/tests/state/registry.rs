@@ -7,15 +7,15 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation, SchemaId};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CompatibilityLevel, ConfigureSubject, DeleteSchemas, DescribeSubject, FindSchemas, ListSchemaVersions,
-    RegisterSchema, SchemaFormat, SchemaGuid, SchemaKey, SchemaReference, SchemaVersion, StoredSchema,
-    SubjectConfig, SubjectDescription, SubjectMode, SubjectVersion, VersionFilter,
-};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::restore::{self, NewCluster};
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
+use carnax_rpc::{
+    CompatibilityLevel, ConfigureSubject, DeleteSchemas, DescribeSubject, FindSchemas, ListSchemaVersions,
+    RegisterSchema, SchemaFormat, SchemaGuid, SchemaKey, SchemaReference, SchemaVersion, StoredSchema,
+    SubjectConfig, SubjectDescription, SubjectMode, SubjectVersion, VersionFilter,
+};
 
 use crate::support::{Cluster, START, code};
 

@@ -3,11 +3,11 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId, PartitionIndex, TopicPartition};
-use carnax_core::metadata::FetchFrom;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::restore::{self, GapSegment, NewCluster};
 use carnax_metadata_state::{Command, Reply, answer, invariant};
+use carnax_rpc::FetchFrom;
 
 use crate::formats::golden_files::cluster_with_jobs;
 use crate::support::{

@@ -6,15 +6,15 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{
     ClusterId, CommitNumber, Incarnation, LogIndex, NodeId, PartitionIndex, SegmentId, SessionId, TopicId,
 };
-use carnax_core::metadata::{
-    CommitSegments, CreateTopic, DeleteTopic, FetchFrom, FetchPlan, OpenSession, PlanFetch, SegmentCommit,
-    SegmentsCommitted, TopicRef, TrimPartition, UnitCommit, UnitOutcome, UnitSlice,
-};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{
     Command, Entry, FeatureLevel, Outcome, Reply, State, answer, invariant, snapshot,
+};
+use carnax_rpc::{
+    CommitSegments, CreateTopic, DeleteTopic, FetchFrom, FetchPlan, OpenSession, PlanFetch, SegmentCommit,
+    SegmentsCommitted, TopicRef, TrimPartition, UnitCommit, UnitOutcome, UnitSlice,
 };
 
 pub(crate) const INCARNATION: Incarnation = Incarnation(1);

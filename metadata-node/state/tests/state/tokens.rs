@@ -6,14 +6,14 @@ use carnax_core::access::scram::ScramKeys;
 use carnax_core::access::{Grant, Names, Operation, Token, TokenId};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AlterToken, CreateScramToken, CreateToken, FindScramKeys, FindToken, ListTokens, RevokeToken,
-    TokenDescription, TouchToken, Validity,
-};
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
+use carnax_rpc::{
+    AlterToken, CreateScramToken, CreateToken, FindScramKeys, FindToken, ListTokens, RevokeToken,
+    TokenDescription, TouchToken, Validity,
+};
 
 use crate::formats::golden_files::cluster_with_maintenance;
 use crate::support::{Cluster, START, code, read_snapshot, snapshot_bytes};

@@ -2,13 +2,11 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::metadata::{
-    AlterTopic, DescribeTopic, FetchFrom, ListTopics, TopicDescription, TopicRef, UnitOutcome,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, FeatureLevel, Reply, answer};
+use carnax_rpc::{AlterTopic, DescribeTopic, FetchFrom, ListTopics, TopicDescription, TopicRef, UnitOutcome};
 
 use crate::log::segment_commits::{base_offset, units};
 use crate::support::{

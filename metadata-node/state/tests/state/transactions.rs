@@ -13,18 +13,18 @@ use std::collections::BTreeMap;
 use carnax_core::id::{
     ClusterId, CommitNumber, Incarnation, NodeId, PartitionIndex, SessionId, TopicPartition,
 };
-use carnax_core::metadata::{
-    AddToTransaction, BatchStamp, CommitExtendedSegments, CommitSegments, DescribeTransaction,
-    EndTransaction, FetchFrom, IsolatedPlan, OpenTransactionalProducer, PlanIsolatedFetches, ProducerPair,
-    SegmentCommit, SegmentOutcome, StageOffsets, StagedOffset, TransactionDescription, TransactionEnded,
-    TransactionNumber, TransactionStatus, UnitCommit, UnitExtension, UnitOutcome, UnitSlice, UnitTransaction,
-};
 use carnax_core::name::TransactionalId;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::restore::{self, NewCluster};
 use carnax_metadata_state::{Command, FeatureLevel, Reply, answer, invariant};
+use carnax_rpc::{
+    AddToTransaction, BatchStamp, CommitExtendedSegments, CommitSegments, DescribeTransaction,
+    EndTransaction, FetchFrom, IsolatedPlan, OpenTransactionalProducer, PlanIsolatedFetches, ProducerPair,
+    SegmentCommit, SegmentOutcome, StageOffsets, StagedOffset, TransactionDescription, TransactionEnded,
+    TransactionNumber, TransactionStatus, UnitCommit, UnitExtension, UnitOutcome, UnitSlice, UnitTransaction,
+};
 
 use crate::bucket::{HEADER_BYTES, RECORD_BYTES};
 use crate::support::{Cluster, create, plan, read_snapshot, slice, snapshot_bytes, topic_id, unit};

@@ -4,12 +4,10 @@ use carnax_core::access::{Grant, TokenId};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    DescribeUsage, ReportUsage, RevokeToken, UsageDescription, UsageMonth, UsageReported,
-};
 use carnax_core::time::Timestamp;
 use carnax_core::usage::{Prices, StoreRequests, Traffic};
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer, invariant};
+use carnax_rpc::{DescribeUsage, ReportUsage, RevokeToken, UsageDescription, UsageMonth, UsageReported};
 
 use crate::support::{Cluster, START, code, delete, read_snapshot, snapshot_bytes};
 use crate::tokens::{request, token};

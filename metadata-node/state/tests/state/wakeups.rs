@@ -3,13 +3,11 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PartitionIndex, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AlterTopic, CommittedRange, DeleteWakeup, ListWakeups, PutWakeup, WakeupDescription,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer::{self, Announcement};
 use carnax_metadata_state::{Command, Outcome, Reply, State};
+use carnax_rpc::{AlterTopic, CommittedRange, DeleteWakeup, ListWakeups, PutWakeup, WakeupDescription};
 
 use crate::support::{code, delete, read_snapshot, snapshot_bytes, topic_id, topic_ref};
 use crate::writer::{Writer, records};

@@ -1,15 +1,15 @@
 //! A frontend with one session, and short forms of units with producers, keys and conditions.
 
 use carnax_core::id::{PartitionIndex, SessionId, TopicId, TopicPartition};
-use carnax_core::metadata::{
-    AlterSettings, AppendedSlice, Condition, ConditionKind, IdempotencyStamp, ProducerDescription,
-    ProducerStamp, RaiseProducerEpoch, SegmentCommit, SegmentOutcome, SequenceMode, SetFencingToken,
-    TokenNow, UnitCommit, UnitOutcome,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Outcome, Reply};
+use carnax_rpc::{
+    AlterSettings, AppendedSlice, Condition, ConditionKind, IdempotencyStamp, ProducerDescription,
+    ProducerStamp, RaiseProducerEpoch, SegmentCommit, SegmentOutcome, SequenceMode, SetFencingToken,
+    TokenNow, UnitCommit, UnitOutcome,
+};
 
 use crate::support::{Cluster, slice, topic_ref, unit};
 

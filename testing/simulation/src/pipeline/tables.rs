@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax::ConfigValue;
-use carnax_core::metadata::{ListTables, TableSummary};
 use carnax_core::object_key::{TABLES, table_metadata};
 use carnax_platform::rpc::{Channel, ChannelSettings};
+use carnax_rpc::{ListTables, TableSummary};
 use futures::future::join_all;
 use serde_json::{Value as Json, json};
 use tokio::time::sleep;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use carnax::{Client, FetchRequest, Offset, PartitionIndex, RequestError};
-use carnax_core::metadata::CommitEvent;
 use carnax_core::record::Batch;
 use carnax_queue::{BATCH_ENTRIES_MAX, MessageQueue, OutgoingMessage, Receipt, Receive, send_one};
+use carnax_rpc::CommitEvent;
 
 use crate::clients::{KEEP_ALL, client, create_topic, retry};
 use crate::history::{QueueHistory, Recorder};

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{self, Callers};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_platform::entropy::Entropy;
@@ -15,6 +14,7 @@ use carnax_queue::{
     Call, Failure, MemoryQueue, MessageQueue, OutgoingMessage, QueueError, QueueFuture, Queues, Receipt,
     Receive, ReceivedMessage, Sent,
 };
+use carnax_rpc::{self as rpc, Callers};
 use serde::{Deserialize, Serialize};
 
 use crate::world::{SeededEntropy, SimulatedClock, SimulatedNetwork, SplitMix, faults_end, now};
@@ -71,7 +71,7 @@ enum Response {
     Done(Vec<bool>),
 }
 
-impl metadata::Call for Request {
+impl rpc::Call for Request {
     const NAME: &'static str = "SimulatedQueue";
     const CALLERS: Callers = Callers::All;
     type Reply = Response;

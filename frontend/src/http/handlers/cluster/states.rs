@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     CheckpointState, DescribeCluster, NodeChecksum, NodeStatus, StateCheckpoint, StateChecksum,
     StateComparison,
 };
-use carnax_core::problem::Problem;
 use futures::future::join_all;
 use tokio::time::Instant;
 

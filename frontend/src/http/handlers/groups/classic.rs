@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use carnax_core::http::MemberResponse;
 use carnax_core::id::PartitionIndex;
-use carnax_core::metadata::{AssignedTopic, ClassicDescription, ClassicMemberDescription};
 use carnax_core::topic::TopicName;
 use carnax_kafka::consumer_protocol::{self, AssignedPartitions, CONSUMER};
+use carnax_rpc::{AssignedTopic, ClassicDescription, ClassicMemberDescription};
 
 use crate::metadata_client::topics::TopicsByName;
 use crate::services::Services;

@@ -14,13 +14,13 @@ use carnax_core::http::{
 };
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CommitOffsets, CommittedNow, CommittedOffset, FetchOffsets, OffsetCommit, OffsetsCommitted, TopicRef,
-};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{
+    CommitOffsets, CommittedNow, CommittedOffset, FetchOffsets, OffsetCommit, OffsetsCommitted, TopicRef,
+};
 use http::{HeaderMap, Uri};
 
 use super::group_name;

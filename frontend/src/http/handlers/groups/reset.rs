@@ -12,15 +12,15 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, ResetTo};
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CommitOffsets, CommittedNow, CommittedOffset, DescribeGroup, FetchFrom, FetchOffsets, GroupPhase,
-    OffsetCommit, TopicRef,
-};
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{
+    CommitOffsets, CommittedNow, CommittedOffset, DescribeGroup, FetchFrom, FetchOffsets, GroupPhase,
+    OffsetCommit, TopicRef,
+};
 use http::HeaderMap;
 
 use super::group_name;

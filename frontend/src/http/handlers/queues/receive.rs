@@ -11,9 +11,9 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{ReceiveRequest, content_type};
 use carnax_core::json_record::{ExtendedEncoding, StoredRecord};
 use carnax_core::limits;
-use carnax_core::metadata::{MessageRange, SettleAction};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
+use carnax_rpc::{MessageRange, SettleAction};
 use http::{HeaderMap, Uri};
 
 use super::queue_name;

@@ -7,12 +7,10 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use carnax_core::http::{ReceiptResult, ReleasedReceipt, SettleRequest, SettleResponse, SettleResult};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    LeaseRef, MessagesSettled, SettleAction, SettleMessages, Settlement, UnsettledReason,
-};
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
+use carnax_rpc::{LeaseRef, MessagesSettled, SettleAction, SettleMessages, Settlement, UnsettledReason};
 use http::HeaderMap;
 
 use super::queue_name;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use carnax_core::access::Operation;
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_rpc::{
     CompatibilityLevel, SchemaFormat, SchemaGuid, SchemaKey, SchemaReference, SchemaVersion, SchemasFound,
     StoredSchema, SubjectVersion,
 };

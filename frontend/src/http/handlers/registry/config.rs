@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-use carnax_core::metadata::{
+use carnax_rpc::{
     CompatibilityLevel, ConfigureSubject, SubjectConfig, SubjectDescription, SubjectMode, VersionFilter,
 };
 use serde::Deserialize;

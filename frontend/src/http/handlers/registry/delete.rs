@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use carnax_core::metadata::{DeleteSchemas, SchemaVersion};
 use carnax_core::problem::Problem;
+use carnax_rpc::{DeleteSchemas, SchemaVersion};
 
 use super::reply::{Error, Reply, refused, reply};
 use super::request::Request;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::SchemaId;
-use carnax_core::metadata::{
+use carnax_core::name::SubjectName;
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     SchemaFormat, SchemaGuid, SchemaKey, SchemaReference, SchemaVersion, SchemasFound, SubjectVersion,
     VersionFilter,
 };
-use carnax_core::name::SubjectName;
-use carnax_core::problem::Problem;
 use serde_json::{Value, json};
 
 use super::reply::{Error, Reply, refused, reply, reply_text};

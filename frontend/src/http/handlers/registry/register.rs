@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::id::SchemaId;
-use carnax_core::metadata::{RegisterSchema, SchemaVersion, SubjectMode};
+use carnax_rpc::{RegisterSchema, SchemaVersion, SubjectMode};
 use serde_json::json;
 
 use super::candidate::{Candidate, SchemaBody};

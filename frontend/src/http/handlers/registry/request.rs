@@ -7,11 +7,11 @@ use axum::extract::{FromRequestParts, Path};
 use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::SchemaId;
-use carnax_core::metadata::{
-    DescribeSubject, ListSchemaVersions, SchemaVersion, SubjectDescription, SubjectVersion, VersionFilter,
-};
 use carnax_core::name::SubjectName;
 use carnax_core::problem::Problem;
+use carnax_rpc::{
+    DescribeSubject, ListSchemaVersions, SchemaVersion, SubjectDescription, SubjectVersion, VersionFilter,
+};
 use carnax_schema::limits::SCHEMA_BYTES_MAX;
 use http::HeaderMap;
 use http::request::Parts;

@@ -2,9 +2,9 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{CompatibilityLevel, SchemaVersion, SubjectDescription, SubjectMode};
 use carnax_core::name::SubjectName;
 use carnax_core::problem::Problem;
+use carnax_rpc::{CompatibilityLevel, SchemaVersion, SubjectDescription, SubjectMode};
 
 use super::reply::{Error, refused};
 use crate::http::confluent::Code;

@@ -2,9 +2,9 @@
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::limits;
-use carnax_core::metadata::{ListTables, TableSummary};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{ListTables, TableSummary};
 
 use crate::access::Caller;
 use crate::metadata_client::MetadataClient;

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use carnax_core::access::Operation;
-use carnax_core::metadata::{AlterTopic, TopicRef};
 use carnax_core::topic::ConfigEntries;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::configs::{
     AlterConfigsRequest, AlterConfigsResponse, ConfigChange, ConfigResource, ConfigType,
     IncrementalAlterConfigsRequest,
 };
+use carnax_rpc::{AlterTopic, TopicRef};
 
 use super::{authorize, config_result, find, key, refused, server_config};
 use crate::access::Caller;

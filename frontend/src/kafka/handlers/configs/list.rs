@@ -1,11 +1,11 @@
 //! ListConfigResources: the topics, the brokers and the configured share groups. No other resource has a configuration of its own.
 
 use carnax_core::access::{Operation, Resource};
-use carnax_core::metadata::QueueDescription;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use carnax_kafka::message::configs::ConfigResource;
+use carnax_rpc::QueueDescription;
 
 use crate::access::Caller;
 use crate::kafka::handlers::describe_cluster::refused;

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_core::metadata::{ClusterSettings, DescribeSettings};
 use carnax_core::problem::Problem;
 use carnax_kafka::message::configs::{ConfigType, DescribedConfig};
+use carnax_rpc::{ClusterSettings, DescribeSettings};
 
 use crate::kafka::handlers::describe_cluster::LOG_DIR;
 use crate::kafka::handlers::topic_config::{self, DEFAULTS};

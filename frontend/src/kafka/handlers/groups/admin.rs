@@ -6,10 +6,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
-    ClassicMemberDescription, ClassicPhase, DeleteGroup, GroupPhase, GroupSummary, ListGroups,
-    MemberDescription, QueueDescription,
-};
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
@@ -17,6 +13,10 @@ use carnax_kafka::consumer_protocol::{AssignedPartitions, CONSUMER, encode_assig
 use carnax_kafka::message::group_admin::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup,
     DescribedMember, ListGroupsRequest, ListGroupsResponse, ListedGroup,
+};
+use carnax_rpc::{
+    ClassicMemberDescription, ClassicPhase, DeleteGroup, GroupPhase, GroupSummary, ListGroups,
+    MemberDescription, QueueDescription,
 };
 
 use super::super::repeated;

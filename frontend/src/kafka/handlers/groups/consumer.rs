@@ -7,10 +7,6 @@ use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AssignedTopic, Assignor, GroupSummary, Heartbeat, JoinGroup, KafkaHeartbeat, KafkaJoin, LeaveGroup,
-    MemberAssignment,
-};
 use carnax_core::name::{GroupName, MemberId, TopicPattern};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
@@ -18,6 +14,10 @@ use carnax_kafka::KafkaError;
 use carnax_kafka::consumer_protocol::CONSUMER;
 use carnax_kafka::message::consumer_group::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicIdPartitions,
+};
+use carnax_rpc::{
+    AssignedTopic, Assignor, GroupSummary, Heartbeat, JoinGroup, KafkaHeartbeat, KafkaJoin, LeaveGroup,
+    MemberAssignment,
 };
 
 use super::member_id::{instance, new_member, possible_members};

@@ -1,12 +1,12 @@
 //! ConsumerGroupDescribe: groups whose assignments the metadata nodes compute.
 
 use carnax_core::access::{Operation, Resource};
-use carnax_core::metadata::{AssignedTopic, GroupDescription, GroupPhase, MemberDescription};
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::consumer_group::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
     ConsumerGroupMember, DescribedConsumerGroup, NamedTopicPartitions,
 };
+use carnax_rpc::{AssignedTopic, GroupDescription, GroupPhase, MemberDescription};
 
 use super::super::repeated;
 use super::consumer::{assignor_name, indexes};

@@ -1,8 +1,8 @@
 //! What DescribeGroups and ConsumerGroupDescribe have in common.
 
 use carnax_core::access::{Operation, Resource};
-use carnax_core::metadata::{GroupDescription, GroupPhase};
 use carnax_kafka::KafkaError;
+use carnax_rpc::{GroupDescription, GroupPhase};
 
 use super::super::authorized;
 use super::response_size::{NO_ROOM, ResponseSize};

@@ -9,15 +9,15 @@ use std::time::Duration;
 use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    ClassicGeneration, ClassicProtocol, HeartbeatClassicGroup, JoinClassicGroup, LeaveGroup, SyncClassicGroup,
-};
 use carnax_core::name::{GroupName, InstanceId, MemberId};
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::membership::{
     GroupMember, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, JoinedMember,
     LeaveGroupRequest, LeaveGroupResponse, LeavingMember, SyncGroupRequest, SyncGroupResponse,
+};
+use carnax_rpc::{
+    ClassicGeneration, ClassicProtocol, HeartbeatClassicGroup, JoinClassicGroup, LeaveGroup, SyncClassicGroup,
 };
 use tokio_util::sync::CancellationToken;
 

@@ -10,7 +10,6 @@ use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{CommitOffsets, CommittedNow, OffsetCommit};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::offset::Offset;
 use carnax_core::topic::TopicName;
@@ -19,6 +18,7 @@ use carnax_kafka::message::group_offsets::{
     CommitPartition, CommitTopic, OffsetCommitRequest, OffsetCommitResponse, OffsetTopic,
 };
 use carnax_kafka::message::membership::GroupMember;
+use carnax_rpc::{CommitOffsets, CommittedNow, OffsetCommit};
 
 use super::super::topic_lookup::TopicKey;
 use super::member_id::{instance, possible_members};

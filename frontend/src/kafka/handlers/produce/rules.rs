@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::UnitTransaction;
 use carnax_core::name::TransactionalId;
 use carnax_core::problem::Problem;
 use carnax_core::record::{BatchError, BatchHeader, Compression, MessageFormat, message_set_to_batch};
 use carnax_kafka::{ApiKey, KafkaError};
+use carnax_rpc::UnitTransaction;
 
 use super::Failure;
 use crate::cpu_bound::run_blocking;

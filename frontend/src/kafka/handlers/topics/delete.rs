@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
-use carnax_core::metadata::{self, TopicRef};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_kafka::message::topics::{DeleteTopic, DeleteTopicsRequest, DeleteTopicsResponse, DeletedTopic};
 use carnax_kafka::{KafkaError, Uuid};
+use carnax_rpc::{self as rpc, TopicRef};
 use futures::StreamExt;
 
 use super::{CONCURRENT_TOPICS, refused};
@@ -93,7 +93,7 @@ async fn delete_one(server: &KafkaServer, topic: &DeleteTopic) -> Result<Uuid, R
     let name = topic.name.as_deref().unwrap_or_default().parse::<TopicName>();
     let name = name.map_err(|error| Refusal::new(KafkaError::UnknownTopicOrPartition, &error))?;
     let id = (topic.topic_id != Uuid::default()).then(|| TopicId::from_bytes(topic.topic_id));
-    let command = metadata::DeleteTopic { topic: TopicRef { name: name.clone(), id } };
+    let command = rpc::DeleteTopic { topic: TopicRef { name: name.clone(), id } };
     match server.services.client.command(command).await.map_err(CommandError::into_problem) {
         Ok(deleted) => {
             server.services.topics.remove(&name);

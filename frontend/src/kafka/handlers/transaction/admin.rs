@@ -4,9 +4,6 @@ use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::KafkaProducerId;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    DescribeTransaction, ListTransactions, TransactionDescription, TransactionState,
-};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_kafka::message::transaction::{
@@ -14,6 +11,7 @@ use carnax_kafka::message::transaction::{
     ListTransactionsResponse, ListedTransaction,
 };
 use carnax_kafka::{ApiKey, KafkaError};
+use carnax_rpc::{DescribeTransaction, ListTransactions, TransactionDescription, TransactionState};
 
 use crate::access::Caller;
 use crate::kafka::error;

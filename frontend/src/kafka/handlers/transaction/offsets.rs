@@ -2,7 +2,6 @@
 
 use carnax_core::access::Operation;
 use carnax_core::limits;
-use carnax_core::metadata::{AddToTransaction, CommitOffsets, StageOffsets, StagedOffset};
 use carnax_core::name::MemberId;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::group_offsets::CommitTopic;
@@ -11,6 +10,7 @@ use carnax_kafka::message::transaction::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, TransactionalProducer, TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 };
+use carnax_rpc::{AddToTransaction, CommitOffsets, StageOffsets, StagedOffset};
 
 use super::ProducerRequest;
 use crate::kafka::handlers::groups::check_group;

@@ -3,8 +3,8 @@
 
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::JobKind;
 use carnax_core::time::Timestamp;
+use carnax_rpc::JobKind;
 
 use crate::State;
 use crate::answer::compact::compaction_candidate;

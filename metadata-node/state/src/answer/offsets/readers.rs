@@ -5,9 +5,9 @@ use std::ops::Bound;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::ClassicPhase;
 use carnax_core::name::MemberId;
 use carnax_core::topic::TopicName;
+use carnax_rpc::ClassicPhase;
 
 use crate::State;
 use crate::group::{ClassicGroup, Committed, Group};

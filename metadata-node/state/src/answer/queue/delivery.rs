@@ -4,14 +4,14 @@ use std::ops::ControlFlow;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    DeadLetters, DeadRange, DeadReason, FetchFrom, LeaseId, LeasedRange, MessageRange, MessagesReceived,
-    MessagesSettled, PlanFetch, QueueOrder, ReadableRange, ReceiveMessages, TopicRef,
-};
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{
+    DeadLetters, DeadRange, DeadReason, FetchFrom, LeaseId, LeasedRange, MessageRange, MessagesReceived,
+    MessagesSettled, PlanFetch, QueueOrder, ReadableRange, ReceiveMessages, TopicRef,
+};
 
 use crate::State;
 use crate::answer::plan_fetch;

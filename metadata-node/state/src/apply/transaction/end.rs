@@ -5,11 +5,11 @@ use std::ops::Bound;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AbortTransaction, EndTransaction, PartitionNotice, TransactionAborted, TransactionEnded, TransactionState,
-};
 use carnax_core::name::TransactionalId;
 use carnax_core::problem::Problem;
+use carnax_rpc::{
+    AbortTransaction, EndTransaction, PartitionNotice, TransactionAborted, TransactionEnded, TransactionState,
+};
 
 use super::invalid_state;
 use crate::command::{self, Apply, Outcome, Reply};

@@ -2,9 +2,9 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{ProducerPair, UnitCommit, UnitTransaction};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
+use carnax_rpc::{ProducerPair, UnitCommit, UnitTransaction};
 
 use super::invalid_state;
 use crate::log::segment::Moment;

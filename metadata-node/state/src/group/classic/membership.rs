@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    ClassicJoin, ClassicPhase, ClassicSync, JoinClassicGroup, LeaveGroup, LeftGroup, SyncClassicGroup,
-};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
+use carnax_rpc::{
+    ClassicJoin, ClassicPhase, ClassicSync, JoinClassicGroup, LeaveGroup, LeftGroup, SyncClassicGroup,
+};
 
 use super::super::check::{at_most, check_client, check_session_timeout, unknown_member};
 use super::super::{Group, Groups};

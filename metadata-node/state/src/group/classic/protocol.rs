@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{ClassicProtocol, JoinClassicGroup};
 use carnax_core::name::MemberId;
 use carnax_core::problem::Problem;
+use carnax_rpc::{ClassicProtocol, JoinClassicGroup};
 
 use super::{ClassicGroup, ClassicMember};
 use crate::feature_level::FeatureLevel;

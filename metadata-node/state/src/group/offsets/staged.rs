@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::KafkaProducerId;
 use carnax_core::limits;
-use carnax_core::metadata::{CommittedNow, OffsetCommit, StageOffsets, StagedOffset};
 use carnax_core::problem::Problem;
+use carnax_rpc::{CommittedNow, OffsetCommit, StageOffsets, StagedOffset};
 
 use super::{check_owner, check_plain_offset};
 use crate::group::check::unknown_member;

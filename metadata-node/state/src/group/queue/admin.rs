@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    InvalidQueueConfig, PartitionNotice, PutQueue, QueueConfig, QueueReset, ResetQueue, TopicRef,
-};
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{ConfigEntries, TopicName};
+use carnax_rpc::{
+    InvalidQueueConfig, PartitionNotice, PutQueue, QueueConfig, QueueReset, ResetQueue, TopicRef,
+};
 
 use super::check::{at_most, check_partitions, invalid};
 use super::position::notice;

@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::problem::Problem;
+use carnax_rpc::{
     KeyHashes, MessageRange, ReceiveMessages, ReceiveScope, SettleAction, SettleMessages, Settlement,
 };
-use carnax_core::problem::Problem;
 
 pub(crate) fn check_receive(request: &ReceiveMessages) -> Result<(), Problem> {
     check_budget(request.max_messages)?;

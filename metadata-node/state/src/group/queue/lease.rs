@@ -6,10 +6,10 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::{KeyHashes, LeaseId, MessageRange, QueueOrder, ReceiveMessages, ReceiveScope};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{KeyHashes, LeaseId, MessageRange, QueueOrder, ReceiveMessages, ReceiveScope};
 
 use super::Queue;
 use super::extent::Extent;

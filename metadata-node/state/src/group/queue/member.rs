@@ -5,11 +5,11 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::limits;
-use carnax_core::metadata::{AssignedTopic, JoinQueue, MemberAssignment, QueueMemberDescription};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{AssignedTopic, JoinQueue, MemberAssignment, QueueMemberDescription};
 
 use super::Queues;
 use super::admin::check_topic_count;

@@ -1,10 +1,10 @@
 //! The positions of a queue in its partitions.
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::{MessageRange, PartitionNotice, QueueOrder, QueueStart};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_rpc::{MessageRange, PartitionNotice, QueueOrder, QueueStart};
 
 use super::Queue;
 use crate::log::partition::Partition;

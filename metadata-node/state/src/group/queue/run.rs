@@ -1,10 +1,10 @@
 //! Runs: adjacent unfinished messages with the same state, and their indexes.
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::metadata::{DeadReason, LeaseId, LeaseRef, MessageRange};
 use carnax_core::name::MemberId;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{DeadReason, LeaseId, LeaseRef, MessageRange};
 use imbl::{OrdMap, OrdSet};
 
 /// The messages from the offset under which the run is stored up to `to`.

@@ -6,13 +6,13 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    DeadReason, HeldLeases, LeaseRef, MessageRange, MessagesSettled, PartitionNotice, SettleAction,
-    Settlement, UnitSettlement, Unsettled, UnsettledReason,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_rpc::{
+    DeadReason, HeldLeases, LeaseRef, MessageRange, MessagesSettled, PartitionNotice, SettleAction,
+    Settlement, UnitSettlement, Unsettled, UnsettledReason,
+};
 
 use super::check::{at_most, check_range};
 use super::position::{notice, partition_of};

@@ -2,8 +2,8 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, KafkaProducerId};
-use carnax_core::metadata::ClusterSettings;
 use carnax_core::problem::Problem;
+use carnax_rpc::ClusterSettings;
 
 use super::{KafkaProducer, KafkaProducers};
 use crate::log::segment::Moment;

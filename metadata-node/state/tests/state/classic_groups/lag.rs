@@ -1,6 +1,6 @@
 //! Lag and owners of classic groups, from the subscriptions and assignments of their members.
 
-use carnax_core::metadata::{ListGroups, TopicRef};
+use carnax_rpc::{ListGroups, TopicRef};
 
 use super::*;
 

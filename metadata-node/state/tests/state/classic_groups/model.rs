@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use carnax_core::id::{PartitionIndex, TopicPartition};
-use carnax_core::metadata::{CommitOffsets, OffsetCommit};
 use carnax_core::offset::Offset;
+use carnax_rpc::{CommitOffsets, OffsetCommit};
 use proptest::prelude::*;
 
 use super::*;

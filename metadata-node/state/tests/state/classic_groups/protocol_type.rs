@@ -1,7 +1,7 @@
 //! The protocol type of a group without members.
 
-use carnax_core::metadata::ListGroups;
 use carnax_metadata_state::FeatureLevel;
+use carnax_rpc::ListGroups;
 
 use super::*;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use carnax_core::id::TopicId;
-use carnax_core::metadata::FetchFrom;
 use carnax_core::name::{IdempotencyKey, ProducerId};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::snapshot::{self, ReadError};
 use carnax_metadata_state::{State, invariant};
+use carnax_rpc::FetchFrom;
 use proptest::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,7 +1,7 @@
 //! Consumer lag in the list of groups and in the metrics.
 
-use carnax_core::metadata::ListGroups;
 use carnax_metadata_state::answer::PartitionLag;
+use carnax_rpc::ListGroups;
 
 use super::*;
 

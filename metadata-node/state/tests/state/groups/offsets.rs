@@ -2,11 +2,11 @@
 
 use carnax_core::id::LogIndex;
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CommittedOffset, GroupOffset, GroupOffsets, ListGroups, SegmentOutcome, UnitCommit, UnitOutcome,
-};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Entry, FeatureLevel, due};
+use carnax_rpc::{
+    CommittedOffset, GroupOffset, GroupOffsets, ListGroups, SegmentOutcome, UnitCommit, UnitOutcome,
+};
 
 use super::*;
 use crate::support::{commit, refusal, unit};

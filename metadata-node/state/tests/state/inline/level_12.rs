@@ -2,8 +2,8 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{AlterTopic, FetchFrom, TopicDescription};
 use carnax_metadata_state::{Command, FeatureLevel, Reply};
+use carnax_rpc::{AlterTopic, FetchFrom, TopicDescription};
 
 use super::Fixture;
 use crate::support::{code, create, read_snapshot, slice, snapshot_bytes, topic_id, topic_ref};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use carnax_core::id::KafkaProducerId;
 use carnax_core::limits;
-use carnax_core::metadata::UnitOutcome;
+use carnax_rpc::UnitOutcome;
 use proptest::prelude::*;
 
 use super::{HOUR, batch};

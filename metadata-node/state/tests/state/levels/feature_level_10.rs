@@ -1,8 +1,8 @@
 //! Golden files of feature level 10: segments that the metadata nodes store themselves.
 
-use carnax_core::metadata::SegmentCommit;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, InlineMark};
+use carnax_rpc::SegmentCommit;
 
 use crate::support::{Cluster, START, commit, create, segment, slice, topic_id};
 use crate::writer::alter_settings;

@@ -3,10 +3,10 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PageId, PartitionIndex, SegmentNumber, TopicPartition};
-use carnax_core::metadata::{FetchFrom, PageReplaced, ReplaceByPage, ReplaceSlices, ReplacedPart};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
+use carnax_rpc::{FetchFrom, PageReplaced, ReplaceByPage, ReplaceSlices, ReplacedPart};
 
 use crate::kafka_producers::batch;
 use crate::support::{

@@ -3,13 +3,13 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, SegmentId, SessionId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AfterReport, AlterTopic, FetchFrom, JobKind, JobLease, PlanMerge, ReportJob, SegmentCommit, TakeJob,
-    UnitCommit,
-};
 use carnax_core::topic::TimestampType::{self, CreateTime, LogAppendTime};
 use carnax_metadata_state::answer::MergePlanner;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
+use carnax_rpc::{
+    AfterReport, AlterTopic, FetchFrom, JobKind, JobLease, PlanMerge, ReportJob, SegmentCommit, TakeJob,
+    UnitCommit,
+};
 
 use crate::support::{
     Cluster, START, code, commit, create, read_snapshot, slice, snapshot_bytes, topic_id, topic_ref, trim,

@@ -2,9 +2,9 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::KafkaProducerId;
-use carnax_core::metadata::OpenKafkaProducer;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel};
+use carnax_rpc::OpenKafkaProducer;
 
 use crate::classic_groups::commands_of_classic_groups;
 use crate::kafka_producers::batch;
@@ -20,8 +20,7 @@ pub(crate) fn commands() -> Vec<Command> {
         unit
     });
     let segment = carnax_core::id::SegmentId::from_parts(Timestamp::from_millis(START), 8);
-    let segment =
-        carnax_core::metadata::SegmentCommit { segment, size: 1_000, units: units.to_vec(), content: None };
+    let segment = carnax_rpc::SegmentCommit { segment, size: 1_000, units: units.to_vec(), content: None };
     commands.extend([
         alter_settings(&[("kafka.producer.window.ms", Some("3600000"))]),
         Command::OpenKafkaProducer(OpenKafkaProducer {}),

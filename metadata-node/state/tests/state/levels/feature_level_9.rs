@@ -2,9 +2,9 @@
 //! and decides about others as before.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::JoinGroup;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply};
+use carnax_rpc::JoinGroup;
 
 use crate::groups::commands_of_kafka_members;
 use crate::support::{Cluster, START, code};

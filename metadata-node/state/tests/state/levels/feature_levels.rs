@@ -2,10 +2,10 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::ClusterSettings;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicConfig;
 use carnax_metadata_state::{Command, Entry, EntryError, FeatureLevel, Reply};
+use carnax_rpc::ClusterSettings;
 use proptest::prelude::*;
 
 use crate::groups::commands_of_groups;

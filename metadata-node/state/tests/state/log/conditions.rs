@@ -2,11 +2,11 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PartitionIndex};
-use carnax_core::metadata::{
-    DescribeFencingToken, GroupOffsets, PartitionFence, SegmentCommit, SegmentOutcome, TokenNow, UnitOutcome,
-};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Entry, FeatureLevel, Outcome, Reply, answer};
+use carnax_rpc::{
+    DescribeFencingToken, GroupOffsets, PartitionFence, SegmentCommit, SegmentOutcome, TokenNow, UnitOutcome,
+};
 
 use crate::producers::values;
 use crate::support::{

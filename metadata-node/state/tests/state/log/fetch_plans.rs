@@ -1,10 +1,10 @@
 //! Fetch plans: where they start, their limits, and trimmed partitions.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::FetchFrom;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Outcome, Reply, answer};
+use carnax_rpc::FetchFrom;
 
 use crate::support::{Cluster, code, plan, segment, slice, trim};
 

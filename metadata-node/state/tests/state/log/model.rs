@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{SegmentId, SessionId, TopicId};
-use carnax_core::metadata::{AlterTopic, FetchFrom, PlannedSlice, SegmentOutcome, UnitOutcome, UnitSlice};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Outcome, Reply, State};
+use carnax_rpc::{AlterTopic, FetchFrom, PlannedSlice, SegmentOutcome, UnitOutcome, UnitSlice};
 use proptest::prelude::*;
 
 use crate::support::{

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{CommitNumber, Incarnation, SegmentId, SessionId};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    CommitSegments, FetchFrom, Routing, SegmentCommit, SegmentOutcome, UnitCommit, UnitOutcome,
-};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Reply, due};
+use carnax_rpc::{
+    CommitSegments, FetchFrom, Routing, SegmentCommit, SegmentOutcome, UnitCommit, UnitOutcome,
+};
 
 use crate::support::{
     Cluster, INCARNATION, START, code, commit, open_session, refusal, segment, slice, unit,

@@ -1,10 +1,10 @@
 //! `max.compaction.lag.ms` starts a round that the share of new records and `compact.interval.ms` would not start.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{CompactionRound, FinishCompaction, PlanCompaction};
 use carnax_core::offset::Offset;
 use carnax_core::topic::MAX_COMPACTION_LAG;
 use carnax_metadata_state::{Command, answer};
+use carnax_rpc::{CompactionRound, FinishCompaction, PlanCompaction};
 
 use crate::maintenance::retention::{DAY, Log, MINUTE, alter};
 use crate::support::{INCARNATION, START, code};

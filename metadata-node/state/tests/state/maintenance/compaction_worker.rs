@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use carnax_core::metadata::{CompactionPlan, CompactionRound, FinishCompaction, PlanCompaction, SourceSlice};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Reply, answer};
+use carnax_rpc::{CompactionPlan, CompactionRound, FinishCompaction, PlanCompaction, SourceSlice};
 
 use crate::bucket::{Bucket, GRACE, Record, Replacement};
 use crate::support::Cluster;

@@ -12,13 +12,11 @@ use std::collections::BTreeMap;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PartitionIndex, SessionId, TopicPartition};
-use carnax_core::metadata::{
-    FetchFrom, FindDead, FinishCompaction, ForgetDead, JobKind, MergePlan, PlanMerge,
-};
 use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Reply, answer};
+use carnax_rpc::{FetchFrom, FindDead, FinishCompaction, ForgetDead, JobKind, MergePlan, PlanMerge};
 use proptest::prelude::*;
 
 use crate::bucket::{Bucket, GRACE, HEADER_BYTES, RECORD_BYTES, Record, Replacement};

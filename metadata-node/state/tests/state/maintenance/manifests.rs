@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PartitionIndex, SegmentNumber, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{FetchFrom, ListDead, ListManifests, Manifest};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::answer;
+use carnax_rpc::{FetchFrom, ListDead, ListManifests, Manifest};
 
 use crate::support::{Cluster, INCARNATION, code, segment, slice, trim};
 

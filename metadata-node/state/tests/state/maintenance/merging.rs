@@ -2,10 +2,10 @@
 
 use carnax_core::id::{LogIndex, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{FinishCompaction, JobKind, MergePlan, PlanMerge, TakeJob};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::{self, DueWork};
+use carnax_rpc::{FinishCompaction, JobKind, MergePlan, PlanMerge, TakeJob};
 
 use crate::support::{INCARNATION, create, slice, topic_id, unit};
 use crate::writer::{Writer, at, records};

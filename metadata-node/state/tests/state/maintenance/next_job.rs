@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use carnax_core::id::LogIndex;
 use carnax_core::limits;
-use carnax_core::metadata::{AfterReport, JobKind, JobLease, PlanMerge, ReportJob, TakeJob};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{self, DueWork, NextJob};
 use carnax_metadata_state::{Command, Reply};
+use carnax_rpc::{AfterReport, JobKind, JobLease, PlanMerge, ReportJob, TakeJob};
 
 use crate::support::{Cluster, create, topic_id, trim};
 use crate::writer::{Writer, records};

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, SegmentId};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AfterReport, FetchFrom, FindOrphans, JobDescription, JobKind, JobLease, JobReported, JobTask, ReportJob,
-    SegmentOutcome, TakeJob,
-};
 use carnax_core::object_key::SEGMENT_FOLDERS;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{self, DueJob, DueWork};
 use carnax_metadata_state::{Command, FeatureLevel, Reply, State, due};
+use carnax_rpc::{
+    AfterReport, FetchFrom, FindOrphans, JobDescription, JobKind, JobLease, JobReported, JobTask, ReportJob,
+    SegmentOutcome, TakeJob,
+};
 use proptest::prelude::*;
 
 use crate::support::{

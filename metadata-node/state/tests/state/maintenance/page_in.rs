@@ -3,9 +3,9 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PageId;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{FinishCompaction, PlanCompaction};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, Reply, answer};
+use carnax_rpc::{FinishCompaction, PlanCompaction};
 
 use crate::maintenance::retention::{DAY, Log, UNSET, alter};
 use crate::support::{INCARNATION, START, code, snapshot_bytes};

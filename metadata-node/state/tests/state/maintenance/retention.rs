@@ -2,12 +2,12 @@
 
 use carnax_core::id::{PageId, PartitionIndex, SegmentNumber, TopicPartition};
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{
-    AlterTopic, FetchFrom, ListManifests, PlannedSlice, ReplaceByPage, ReplaceSlices, ReplacedPart,
-};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::topic::TIMESTAMP_AFTER_MAX;
 use carnax_metadata_state::{Command, FeatureLevel, Reply, answer};
+use carnax_rpc::{
+    AlterTopic, FetchFrom, ListManifests, PlannedSlice, ReplaceByPage, ReplaceSlices, ReplacedPart,
+};
 
 use crate::support::{Cluster, INCARNATION, START, create, slice, topic_id, topic_ref, unit};
 use crate::writer::{Writer, at};

@@ -7,13 +7,13 @@ use std::ops::Range;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, SegmentNumber};
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AfterReport, JobKind, MergePart, PlanMerge, ReplaceSlices, ReplacedPart, ReportJob, SegmentCommit,
-    TakeJob,
-};
 use carnax_core::offset::ByteRange;
 use carnax_metadata_state::answer::{self, DueWork, MergePlanner};
 use carnax_metadata_state::{Command, FeatureLevel, Outcome, Reply};
+use carnax_rpc::{
+    AfterReport, JobKind, MergePart, PlanMerge, ReplaceSlices, ReplacedPart, ReportJob, SegmentCommit,
+    TakeJob,
+};
 
 use crate::support::{Cluster, INCARNATION, code, create, slice, topic_id, unit};
 use crate::writer::{Writer, at};

@@ -9,16 +9,16 @@ use carnax_core::id::{
     ClusterId, CommitNumber, Incarnation, LogIndex, PartitionIndex, TableFileId, TopicPartition,
 };
 use carnax_core::limits;
-use carnax_core::metadata::{
-    AlterTopic, CommitSegments, CommitTable, DropTable, FinishCompaction, ListTables, MarkTable,
-    PlanCompaction, PlanTable, SegmentCommit, TableJob, TablePage, TablePlan, TableSchedule, TableVersion,
-};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{self, DueTables};
 use carnax_metadata_state::restore::{self, NewCluster};
 use carnax_metadata_state::{Command, Outcome};
+use carnax_rpc::{
+    AlterTopic, CommitSegments, CommitTable, DropTable, FinishCompaction, ListTables, MarkTable,
+    PlanCompaction, PlanTable, SegmentCommit, TableJob, TablePage, TablePlan, TableSchedule, TableVersion,
+};
 
 use crate::support::{Cluster, code, create, delete, segment, slice, topic_id, topic_ref, trim};
 use crate::writer::at;

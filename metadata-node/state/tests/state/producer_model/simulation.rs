@@ -1,11 +1,11 @@
 //! Runs random steps against the state and the model.
 
 use carnax_core::id::SessionId;
-use carnax_core::metadata::{
-    DescribeProducer, KeptReply, ProducerDescription, SegmentCommit, SegmentOutcome, TokenNow, UnitOutcome,
-};
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Outcome, Reply, State, answer};
+use carnax_rpc::{
+    DescribeProducer, KeptReply, ProducerDescription, SegmentCommit, SegmentOutcome, TokenNow, UnitOutcome,
+};
 use proptest::prelude::*;
 
 use super::*;

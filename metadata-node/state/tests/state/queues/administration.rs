@@ -3,14 +3,14 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_core::offset::Offset;
+use carnax_metadata_state::restore::{self, NewCluster};
+use carnax_metadata_state::{Command, Reply, answer, invariant};
+use carnax_rpc::{
     AlterTopic, CommitOffsets, CommittedNow, DeleteQueue, HeartbeatQueue, JoinQueue, LeaveQueue,
     ListQueueWakeups, ListQueues, OffsetCommit, PutQueue, PutQueueWakeup, PutWakeup, QueueReset, QueueStart,
     ResetQueue,
 };
-use carnax_core::offset::Offset;
-use carnax_metadata_state::restore::{self, NewCluster};
-use carnax_metadata_state::{Command, Reply, answer, invariant};
 
 use super::{LEASE, Workers, name, on, put};
 use crate::support::{code, delete, slice, topic_ref, unit};

@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::SettleAction::{Acknowledge, Reject};
-use carnax_core::metadata::UnsettledReason::{Finished, LeaseLost};
-use carnax_core::metadata::{DeadLetters, DeadReason, JobKind};
 use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::{self, DueWork};
+use carnax_rpc::SettleAction::{Acknowledge, Reject};
+use carnax_rpc::UnsettledReason::{Finished, LeaseLost};
+use carnax_rpc::{DeadLetters, DeadReason, JobKind};
 
 use super::{LEASE, RELEASE, WITH_DEAD_LETTERS, Workers, put, range};
 use crate::support::{code, delete};

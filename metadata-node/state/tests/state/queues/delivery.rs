@@ -1,13 +1,13 @@
 //! Receives and settlements of a queue without order.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::SettleAction::{Acknowledge, Reject, Renew, Return};
-use carnax_core::metadata::UnsettledReason::{Finished, LeaseLost};
-use carnax_core::metadata::{
+use carnax_metadata_state::Command;
+use carnax_rpc::SettleAction::{Acknowledge, Reject, Renew, Return};
+use carnax_rpc::UnsettledReason::{Finished, LeaseLost};
+use carnax_rpc::{
     DeleteQueue, FetchFrom, HeldLeases, LeaseRef, ReceiveMessages, ReceiveScope, SettleAction,
     SettleMessages, Settlement,
 };
-use carnax_metadata_state::Command;
 
 use super::{LEASE, RELEASE, Workers, acknowledging, leased, name, on, range, settlement};
 use crate::support::{code, snapshot_bytes, topic_id};

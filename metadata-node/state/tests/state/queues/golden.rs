@@ -2,13 +2,13 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{CommitNumber, SegmentId, SessionId};
-use carnax_core::metadata::{
+use carnax_core::offset::Offset;
+use carnax_metadata_state::{Command, Entry, FeatureLevel};
+use carnax_rpc::{
     CommitExtendedSegments, CommitSegments, DeleteQueue, HeldLeases, KeyHashes, LeaseId, LeaseRef,
     LeaveQueue, QueueReset, QueueStart, ReceiveMessages, ReceiveScope, SettleAction, SettleMessages,
     Settlement, TakeDeadLetters,
 };
-use carnax_core::offset::Offset;
-use carnax_metadata_state::{Command, Entry, FeatureLevel};
 
 use super::administration::{join, reset, wakeup};
 use super::{WITH_DEAD_LETTERS, Workers, acknowledging, name, on, put, range, settlement};

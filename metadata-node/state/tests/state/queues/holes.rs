@@ -1,10 +1,10 @@
 //! Transactions, key compaction, manifest pages and retention below a queue.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::SettleAction::{Acknowledge, Reject, Skip};
-use carnax_core::metadata::UnsettledReason::Finished;
-use carnax_core::metadata::{BatchStamp, UnitCommit, UnitExtension, UnitTransaction};
 use carnax_metadata_state::Command;
+use carnax_rpc::SettleAction::{Acknowledge, Reject, Skip};
+use carnax_rpc::UnsettledReason::Finished;
+use carnax_rpc::{BatchStamp, UnitCommit, UnitExtension, UnitTransaction};
 
 use super::{WITH_DEAD_LETTERS, Workers, acknowledging, leased, put, range};
 use crate::maintenance::retention::{DAY, Log};

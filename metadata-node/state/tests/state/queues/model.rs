@@ -5,11 +5,9 @@
 
 mod naive;
 
-use carnax_core::metadata::{
-    KeyHashes, MessageRange, QueueOrder, ReceiveMessages, ReceiveScope, SettleAction,
-};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, invariant};
+use carnax_rpc::{KeyHashes, MessageRange, QueueOrder, ReceiveMessages, ReceiveScope, SettleAction};
 
 use self::naive::{Model, Stage};
 use super::{RELEASE, WITH_DEAD_LETTERS, Workers, leased, on, put, range, settlement};

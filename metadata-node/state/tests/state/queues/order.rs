@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::SettleAction::{self, Acknowledge, Reject};
-use carnax_core::metadata::UnsettledReason::LeaseLost;
-use carnax_core::metadata::{KeyHashes, ReceiveMessages};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::Command;
+use carnax_rpc::SettleAction::{self, Acknowledge, Reject};
+use carnax_rpc::UnsettledReason::LeaseLost;
+use carnax_rpc::{KeyHashes, ReceiveMessages};
 
 use super::{LEASE, WITH_DEAD_LETTERS, Workers, leased, put, range};
 use crate::support::code;

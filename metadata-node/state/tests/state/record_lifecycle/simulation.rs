@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 
 use carnax_core::id::{PartitionIndex, SegmentId, SessionId, TopicPartition};
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{
-    AlterTopic, FetchFrom, FetchPlan, JobKind, MergePlan, PagePlan, PlanMerge, PlannedSlice, SegmentCommit,
-    SegmentOutcome, TakeJob, UnitOutcome, UnitSlice,
-};
 use carnax_core::object_key::{PageKey, SegmentKey};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{FlushPlan, MergePlanner};
 use carnax_metadata_state::{Command, FeatureLevel, InlineMark, Reply, answer};
+use carnax_rpc::{
+    AlterTopic, FetchFrom, FetchPlan, JobKind, MergePlan, PagePlan, PlanMerge, PlannedSlice, SegmentCommit,
+    SegmentOutcome, TakeJob, UnitOutcome, UnitSlice,
+};
 
 use super::coverage::{Coverage, Event};
 use super::steps::{Append, Step};

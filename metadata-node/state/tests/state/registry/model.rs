@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use carnax_core::hash::mix;
 use carnax_core::id::Incarnation;
-use carnax_core::metadata::{
+use carnax_metadata_state::{Command, Reply, answer};
+use carnax_rpc::{
     FindSchemas, ListSchemaVersions, RegisterSchema, SchemaKey, SchemaReference, SchemaVersion, StoredSchema,
     SubjectVersion, VersionFilter,
 };
-use carnax_metadata_state::{Command, Reply, answer};
 
 use super::{begin_incarnation, deletion, key, registration, schema};
 use crate::support::{Cluster, read_snapshot, snapshot_bytes};

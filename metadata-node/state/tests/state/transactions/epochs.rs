@@ -3,11 +3,11 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, LogIndex};
 use carnax_core::limits;
-use carnax_core::metadata::{
+use carnax_metadata_state::{Command, Entry, Reply, answer, restore};
+use carnax_rpc::{
     AbortTransaction, EndTransaction, OpenTransactionalProducer, ProducerPair, TransactionNumber,
     TransactionState, UnitExtension,
 };
-use carnax_metadata_state::{Command, Entry, Reply, answer, restore};
 
 use super::{Batch, Fixture, Producer, TIMEOUT, on, records};
 use crate::support::{code, refusal};

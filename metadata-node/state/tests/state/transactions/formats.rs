@@ -1,8 +1,8 @@
 //! Transactions in the log and in snapshots.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{AbortTransaction, StageOffsets, TransactionNumber};
 use carnax_metadata_state::{Command, Entry, FeatureLevel};
+use carnax_rpc::{AbortTransaction, StageOffsets, TransactionNumber};
 
 use super::{Fixture, GROUP, on, records};
 use crate::support::{Cluster, code};

@@ -3,8 +3,8 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, TopicPartition};
 use carnax_core::limits;
-use carnax_core::metadata::{ForgetDead, ListDead, OpenTransactionalProducer};
 use carnax_metadata_state::{Command, Entry, Reply, answer, due};
+use carnax_rpc::{ForgetDead, ListDead, OpenTransactionalProducer};
 
 use super::{Fixture, GROUP, Producer, on, records};
 use crate::support::{code, create, snapshot_bytes, topic_id, trim};

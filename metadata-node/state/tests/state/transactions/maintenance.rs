@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PageId, SegmentNumber};
-use carnax_core::metadata::{
-    CompactionRound, FetchFrom, FinishCompaction, JobKind, ListManifests, MergePart, PlanCompaction,
-    PlanMerge, PlanPage, PlannedSlice, ReplaceByPage, ReplaceSlices, SegmentCommit, SourceSlice, TakeJob,
-};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::answer::DueWork;
 use carnax_metadata_state::{Command, Outcome, Reply, answer};
+use carnax_rpc::{
+    CompactionRound, FetchFrom, FinishCompaction, JobKind, ListManifests, MergePart, PlanCompaction,
+    PlanMerge, PlanPage, PlannedSlice, ReplaceByPage, ReplaceSlices, SegmentCommit, SourceSlice, TakeJob,
+};
 
 use super::{Batch, Fixture, Producer, on, plain, records};
 use crate::support::{INCARNATION, code, slice, topic_id, trim};

@@ -12,9 +12,9 @@ use std::ops::Range;
 
 use carnax_core::id::TopicPartition;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{EndTransaction, MergePart, PagePart};
 use carnax_core::object_key::PageKey;
 use carnax_metadata_state::answer::{self, MergePlanner};
+use carnax_rpc::{EndTransaction, MergePart, PagePart};
 
 use super::{Fixture, Producer, TIMEOUT, on};
 use crate::bucket::{Bucket, Record};

@@ -1,13 +1,13 @@
 //! Group offsets in transactions.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{
+use carnax_core::offset::Offset;
+use carnax_metadata_state::{Command, Outcome, Reply, answer};
+use carnax_rpc::{
     ClassicPhase, CommitOffsets, CommittedNow, DeleteGroup, DescribeGroup, FetchOffsets, FetchStableOffsets,
     GroupDescription, GroupOffset, GroupOffsets, JoinGroup, KafkaJoin, OffsetCommit, StableOffsetPage,
     StageOffsets,
 };
-use carnax_core::offset::Offset;
-use carnax_metadata_state::{Command, Outcome, Reply, answer};
 
 use super::{Fixture, GROUP, on, plain, records};
 use crate::classic_groups::join;

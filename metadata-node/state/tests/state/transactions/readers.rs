@@ -2,13 +2,13 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
-use carnax_core::metadata::{
-    AbortTransaction, DescribeFencingToken, DescribeTopicEnds, FetchFrom, ListKafkaProducers,
-    ListTransactions, PutWakeup, TransactionPage, TransactionState,
-};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, answer};
+use carnax_rpc::{
+    AbortTransaction, DescribeFencingToken, DescribeTopicEnds, FetchFrom, ListKafkaProducers,
+    ListTransactions, PutWakeup, TransactionPage, TransactionState,
+};
 
 use super::{Batch, Fixture, GROUP, Producer, TIMEOUT, on, plain, records};
 use crate::support::{START, code, create, delete, topic_id, topic_ref};

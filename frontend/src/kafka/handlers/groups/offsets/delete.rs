@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use carnax_core::access::Operation;
-use carnax_core::metadata::GroupDescription;
 use carnax_core::name::TopicPattern;
 use carnax_kafka::KafkaError;
 use carnax_kafka::consumer_protocol::{CONSUMER, decode_subscription};
 use carnax_kafka::message::group_offsets::{
     CommitPartition, CommitTopic, OffsetDeleteRequest, OffsetDeleteResponse,
 };
+use carnax_rpc::GroupDescription;
 
 use super::super::membership::Client;
 use super::super::{check_group, description};

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{FetchOffsets, StableOffsetPage};
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::group_offsets::{
     CommittedOffset, FetchedGroupOffsets, OFFSET_TOPIC_IDS_VERSION, OffsetFetchGroup, OffsetFetchRequest,
     OffsetFetchResponse, OffsetTopic,
 };
+use carnax_rpc::{FetchOffsets, StableOffsetPage};
 
 use super::super::response_size::{NO_ROOM, RESPONSE_BYTES_MAX, ResponseSize};
 use super::super::{failure, possible_group};

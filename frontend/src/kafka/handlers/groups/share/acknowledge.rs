@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use carnax_core::id::TopicPartition;
 use carnax_core::limits::{SETTLED_MESSAGES_MAX, SETTLEMENTS_MAX};
-use carnax_core::metadata::{
-    LeaseRef, MessageRange, QueueConfig, SettleAction, SettleMessages, Settlement, UnsettledReason,
-};
 use carnax_core::offset::Offset;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::share::records::{
     AcknowledgementBatch, CLOSE_SESSION, OPEN_SESSION, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
     ShareAcknowledgedPartition, ShareTopic,
+};
+use carnax_rpc::{
+    LeaseRef, MessageRange, QueueConfig, SettleAction, SettleMessages, Settlement, UnsettledReason,
 };
 
 use super::super::consumer::invalid;

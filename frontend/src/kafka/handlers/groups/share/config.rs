@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use carnax_core::metadata::{PutQueue, QueueConfig, QueueDescription, QueueStart};
 use carnax_core::name::GroupName;
 use carnax_core::topic::ConfigEntries;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::configs::{ConfigChange, ConfigType, DescribedConfig};
+use carnax_rpc::{PutQueue, QueueConfig, QueueDescription, QueueStart};
 
 use super::queues;
 use crate::kafka::error::Refusal;

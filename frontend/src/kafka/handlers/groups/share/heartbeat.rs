@@ -5,11 +5,11 @@
 use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::metadata::{HeartbeatQueue, JoinQueue, LeaveQueue, MemberAssignment};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::topic::TopicName;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::share::group::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use carnax_rpc::{HeartbeatQueue, JoinQueue, LeaveQueue, MemberAssignment};
 
 use super::super::check_group;
 use super::super::consumer::{self, check_readable, invalid};

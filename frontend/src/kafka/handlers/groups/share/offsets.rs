@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use carnax_core::access::{Operation, Resource};
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
-use carnax_core::metadata::{PutQueue, QueueDescription, QueuePartition, QueueReset, QueueTopic, ResetQueue};
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_kafka::KafkaError;
@@ -15,6 +14,7 @@ use carnax_kafka::message::share::offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ShareGroupOffsets,
     SharePartitionOffset, ShareTopicOffsets, WantedShareOffsets,
 };
+use carnax_rpc::{PutQueue, QueueDescription, QueuePartition, QueueReset, QueueTopic, ResetQueue};
 
 use super::super::consumer::invalid;
 use super::super::response_size::{NO_ROOM, ResponseSize};

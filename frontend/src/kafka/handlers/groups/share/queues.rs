@@ -1,10 +1,10 @@
 //! Finds, lists and deletes the queues of share groups. A cluster below feature level 12 has none.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{DeleteQueue, DescribeQueue, ListQueues, QueueDescription};
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_kafka::KafkaError;
+use carnax_rpc::{DeleteQueue, DescribeQueue, ListQueues, QueueDescription};
 
 use super::super::failure;
 use crate::kafka::cluster::QUEUES;

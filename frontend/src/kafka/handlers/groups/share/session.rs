@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use carnax_core::access::Operation;
 use carnax_core::limits::QUEUE_REQUEST_PARTITIONS_MAX;
-use carnax_core::metadata::{HeldLeases, SettleMessages};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::share::records::{CLOSE_SESSION, OPEN_SESSION, ShareFetchRequest};
+use carnax_rpc::{HeldLeases, SettleMessages};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::super::check_group;

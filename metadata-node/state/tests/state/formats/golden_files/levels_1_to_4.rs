@@ -1,10 +1,10 @@
 //! Examples of feature levels 1 to 4. Each cluster extends the previous one.
 
 use carnax_core::id::{NodeId, SessionId};
-use carnax_core::metadata::{DeleteGroup, Heartbeat, LeaveGroup, Routing, TokenNow, UnitCommit};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel};
+use carnax_rpc::{DeleteGroup, Heartbeat, LeaveGroup, Routing, TokenNow, UnitCommit};
 
 use crate::groups::commands_of_groups;
 use crate::maintenance::orphans::commands_of_jobs;

@@ -3,13 +3,13 @@
 use std::ops::Range;
 
 use carnax_core::id::{LogIndex, PartitionIndex, SegmentId, SegmentNumber, TopicPartition};
-use carnax_core::metadata::{
-    AfterReport, CompactionRound, FinishCompaction, ForgetDead, JobKind, PlanCompaction, ReplaceSlices,
-    ReplacedPart, ReportJob, TakeJob,
-};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, answer};
+use carnax_rpc::{
+    AfterReport, CompactionRound, FinishCompaction, ForgetDead, JobKind, PlanCompaction, ReplaceSlices,
+    ReplacedPart, ReportJob, TakeJob,
+};
 
 use super::cluster_with_jobs;
 use crate::support::{Cluster, INCARNATION, START, create, segment, slice, topic_id, trim};

@@ -2,8 +2,8 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{CommitTable, DropTable, MarkTable, ReportTable, TableProgress, TableSchedule};
 use carnax_metadata_state::{Command, Entry, FeatureLevel};
+use carnax_rpc::{CommitTable, DropTable, MarkTable, ReportTable, TableProgress, TableSchedule};
 
 use super::{Fixture, ON};
 use crate::support::{Cluster, INCARNATION, START, code, create, delete, topic_id, topic_ref};

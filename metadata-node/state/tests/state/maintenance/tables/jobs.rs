@@ -2,9 +2,9 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, TableId};
-use carnax_core::metadata::{CommitTable, JobKind, ReportTable, TableProgress, TableSchedule};
 use carnax_metadata_state::answer::{self, DueWork};
 use carnax_metadata_state::{Command, Outcome, Reply};
+use carnax_rpc::{CommitTable, JobKind, ReportTable, TableProgress, TableSchedule};
 
 use super::{Fixture, MINUTE, ON};
 use crate::support::{START, code, create, topic_id};

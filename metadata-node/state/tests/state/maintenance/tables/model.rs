@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use carnax_core::id::{LogIndex, TableFileId, TableId};
-use carnax_core::metadata::{CommitTable, TableJob, TableVersion};
 use carnax_metadata_state::State;
+use carnax_rpc::{CommitTable, TableJob, TableVersion};
 
 use super::{Fixture, ON};
 use crate::support::{read_snapshot, snapshot_bytes};

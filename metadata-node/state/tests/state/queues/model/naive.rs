@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use carnax_core::metadata::{
-    MessageRange, QueueCounts, QueueOrder, QueueTotals, SettleAction, UnsettledReason,
-};
+use carnax_rpc::{MessageRange, QueueCounts, QueueOrder, QueueTotals, SettleAction, UnsettledReason};
 
 /// A partition and an offset.
 type Place = (u32, u64);

@@ -1,9 +1,9 @@
 //! Deletion of dead objects.
 
 use carnax_core::id::LogIndex;
-use carnax_core::metadata::{FindDead, ForgetDead};
 use carnax_core::object_key::SegmentKey;
 use carnax_metadata_state::{Command, answer};
+use carnax_rpc::{FindDead, ForgetDead};
 
 use super::super::coverage::Event;
 use super::{LogSimulation, PARTITIONS};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{SegmentCommit, SegmentOutcome};
 use carnax_core::object_key::SegmentKey;
 use carnax_metadata_state::{Command, answer};
+use carnax_rpc::{SegmentCommit, SegmentOutcome};
 
 use super::super::coverage::Event;
 use super::super::steps::Append;

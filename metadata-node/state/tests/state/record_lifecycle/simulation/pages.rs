@@ -2,9 +2,9 @@
 
 use carnax_core::id::PageId;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{FindOrphans, PageReplaced, PlanPage, ReplaceByPage};
 use carnax_core::object_key::PageKey;
 use carnax_metadata_state::{Command, Reply, answer};
+use carnax_rpc::{FindOrphans, PageReplaced, PlanPage, ReplaceByPage};
 
 use super::super::coverage::Event;
 use super::{COMPACTED, LogSimulation, TOMBSTONE_RETENTION, topic_partition};

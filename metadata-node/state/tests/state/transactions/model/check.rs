@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carnax_core::metadata::{FetchFrom, IsolatedPlan, PlanIsolatedFetches};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::answer;
+use carnax_rpc::{FetchFrom, IsolatedPlan, PlanIsolatedFetches};
 
 use super::{COMPACTED, Fate, Model, place};
 use crate::bucket::Record;

@@ -1,10 +1,10 @@
 //! The steps of producers, and everything else that ends their transactions.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::metadata::{SegmentCommit, SegmentOutcome, UnitOutcome};
 use carnax_core::object_key::SegmentKey;
 use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::MergePlanner;
+use carnax_rpc::{SegmentCommit, SegmentOutcome, UnitOutcome};
 
 use super::{CLIENTS, COMPACTED, Fate, Model, place};
 use crate::bucket::{Record, encode};

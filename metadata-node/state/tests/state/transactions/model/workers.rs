@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use carnax_core::id::PageId;
 use carnax_core::manifest_page::ManifestPage;
-use carnax_core::metadata::{JobKind, MergePart, PlanMerge, PlanPage, ReplaceByPage, SourceSlice, TakeJob};
 use carnax_core::object_key::PageKey;
 use carnax_metadata_state::{Command, Reply, answer};
+use carnax_rpc::{JobKind, MergePart, PlanMerge, PlanPage, ReplaceByPage, SourceSlice, TakeJob};
 
 use super::{COMPACTED, Fate, Model, RETENTION, place};
 use crate::bucket::Replacement;
