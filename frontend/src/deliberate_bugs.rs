@@ -13,16 +13,8 @@ pub struct DeliberateBugs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeliberateBug {
-    /// Appends are acknowledged before their segment is committed, with made-up offsets.
-    AcknowledgeBeforeCommit,
-    /// Fetches without new records are answered from the last plan of the partition.
-    AnswerFromOldPlan,
     /// A segment commit with an unknown outcome is reported as failed.
     TakeUnknownForFailure,
-    /// Small segments that need no upload are committed before earlier ones.
-    OvertakeUploads,
-    /// A merge omits its second slice but replaces all of them.
-    MergeLosesSlice,
     /// Key compaction removes some records that are the newest of their keys.
     CompactionLosesNewest,
     /// An offset commit is applied after its Kafka client has closed the connection, over a newer one.

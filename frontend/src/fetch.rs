@@ -32,13 +32,12 @@ pub(crate) mod respond;
 mod shares;
 mod target;
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
+use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -96,9 +95,6 @@ pub(crate) struct Fetch {
     pub(crate) shared: SharedFetches,
     /// The partition with which the next fetch from several partitions starts.
     pub(crate) next_first: AtomicUsize,
-    /// The last plan of each partition, for [`DeliberateBug::AnswerFromOldPlan`](crate::deliberate_bugs::DeliberateBug)
-    /// only.
-    pub(crate) old_plans: Mutex<BTreeMap<TopicPartition, FetchPlan>>,
 }
 
 #[derive(Debug, Clone)]

@@ -482,7 +482,6 @@ fn fetch(
         draining: context.draining.clone(),
         next_first: Default::default(),
         shared: Default::default(),
-        old_plans: Default::default(),
     }
 }
 

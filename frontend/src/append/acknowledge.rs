@@ -6,7 +6,6 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::name::TokenId;
-use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_platform::requests::Cause;
@@ -149,20 +148,4 @@ pub(crate) fn outcome_unknown() -> Problem {
 /// The error of appends that are not committed because an earlier one failed; otherwise they could be reordered.
 pub(super) fn not_sent(reason: &str) -> Problem {
     Problem::new(ErrorCode::Unavailable, format!("append not attempted: an earlier append {reason}"))
-}
-
-/// A deliberate bug for the simulation: acknowledges a unit that is not committed, at offset 0.
-pub(crate) fn pretend_accepted(ack: UnitAck, append_time: Timestamp) {
-    let slices: Vec<AppendedSlice> = ack
-        .requests
-        .iter()
-        .flat_map(|request| &request.ranges)
-        .map(|range| AppendedSlice {
-            topic: range.on.topic,
-            partition: range.on.partition,
-            base_offset: Offset::ZERO,
-            records: range.start + range.count,
-        })
-        .collect();
-    ack.accepted(slices, append_time, false);
 }

@@ -108,6 +108,6 @@ pub(super) fn take_due(target: &Target, now: Instant) -> bool {
 }
 
 /// The plan that the same state has for a fetch from the high watermark.
-pub(super) fn at_end(plan: &FetchPlan) -> FetchPlan {
+fn at_end(plan: &FetchPlan) -> FetchPlan {
     FetchPlan { start: plan.high_watermark, slices: Vec::new(), page: None, inline: Vec::new(), ..*plan }
 }

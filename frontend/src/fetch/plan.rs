@@ -1,7 +1,7 @@
 //! The second step of a fetch: queries which bytes to read, and waits for new records.
 
 use std::pin::pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
@@ -15,7 +15,6 @@ use super::failure::is_not_found;
 use super::idle::{self, IdlePartitions};
 use super::target::Target;
 use super::{CONCURRENT_PARTITIONS, Fetch, FetchRequest, Visibility, planned_bytes};
-use crate::deliberate_bugs::DeliberateBug;
 use crate::metadata_client::is_node_error;
 use crate::metadata_client::topics::Topic;
 
@@ -217,22 +216,9 @@ impl Fetch {
                 Err(problem) => return Some(Err(problem)),
             }
         }
-        if self.bugs.makes(DeliberateBug::AnswerFromOldPlan) {
-            plan = self.old_plan(target, plan);
-        }
         target.request.topic_id = Some(plan.topic_id);
         target.request.from = FetchFrom::Offset(plan.start);
         Some(Ok(plan))
-    }
-
-    /// A deliberate bug for the simulation: reuses an old plan without new records.
-    fn old_plan(&self, target: &Target, new: FetchPlan) -> FetchPlan {
-        let mut plans = self.old_plans.lock().unwrap_or_else(PoisonError::into_inner);
-        let old = plans.get(&target.on()).map(idle::at_end);
-        old.filter(|old| target.request.from == FetchFrom::Offset(old.start)).unwrap_or_else(|| {
-            plans.insert(target.on(), new.clone());
-            new
-        })
     }
 }
 

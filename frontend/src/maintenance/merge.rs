@@ -21,7 +21,6 @@ use super::sources::Sources;
 use super::upload::{PlanTime, replace, upload};
 use super::{JobTotals, Maintenance, MaintenanceError, Outcome, TimeLimit};
 use crate::cpu_bound::compute;
-use crate::deliberate_bugs::DeliberateBug;
 
 /// A part that was not merged because one of its slices is damaged or missing.
 struct DamagedPart {
@@ -116,12 +115,8 @@ impl MergedObject {
         let mut object = Self::default();
         for part in parts {
             let MergePart { on, stamp, slices } = &part;
-            let loses_slice = maintenance.bugs.makes(DeliberateBug::MergeLosesSlice);
-            let lost = slices.get(1).map(|source| source.slice.base_offset..source.slice.end_offset);
-            let mut keeps = |offset, _: &_| lost.as_ref().is_none_or(|lost| !lost.contains(&offset));
-            let keep = if loses_slice { Keep::Where(&mut keeps) } else { Keep::All };
             let read = |source: &SourceSlice| sources.slice(&source.slice);
-            let rewritten = rewrite(Part { on: *on, stamp: *stamp, slices }, read, keep);
+            let rewritten = rewrite(Part { on: *on, stamp: *stamp, slices }, read, Keep::All);
             let added = rewritten.and_then(|Rewritten { unit, .. }| {
                 object.writer.push_unit(unit).map_err(|full: SegmentFull| full.to_string())
             });

@@ -11,7 +11,6 @@
 //! streaming, so the [`PurgeFloor`] closes the streams of followers that need such entries. They receive the snapshot
 //! instead.
 
-use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use tokio::sync::watch;
 
 use crate::log_store::{LogPart, LogSize};
@@ -48,8 +47,7 @@ impl LogLimit {
             if upto == 0 {
                 continue;
             }
-            let purges = !deliberate_bugs::makes(DeliberateBug::LeavePurgeUndone);
-            if purges && raft.trigger().purge_log(upto).await.is_err() {
+            if raft.trigger().purge_log(upto).await.is_err() {
                 return;
             }
             // After the request: openraft only sends a snapshot instead of entries that it must purge.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use carnax_core::id::{ClusterId, NodeId};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::FeatureLevel;
-use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_platform::clock::Clock;
 use carnax_platform::network::Network;
 use openraft::{Config, SnapshotPolicy};
@@ -96,7 +95,7 @@ impl RaftSettings {
             allow_log_reversion: None,
             // After a restart, a leader does not know the logs of its followers or what it has committed, so it needs
             // an election.
-            enable_leader_restore: Some(deliberate_bugs::makes(DeliberateBug::LeadAgainAtOnce)),
+            enable_leader_restore: Some(false),
             ..Config::default()
         }
         .validate()

@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{DueWork, MergePlanner, NextJob};
-use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_metadata_state::{State, answer};
 use carnax_rpc::{
     CompactionPlan, DeadObjects, DescribeMaintenance, FindDead, FindOrphans, JobTaken,
@@ -90,18 +88,10 @@ impl Handle {
         self.counted(answer::plan_page(&view.state, &request, self.log_time()))
     }
 
-    /// The time by which the collector judges dead objects: log time, unless a test injects a bug.
-    fn collecting_time(&self) -> Timestamp {
-        if deliberate_bugs::makes(DeliberateBug::CollectorJudgesByAnotherClock) {
-            return deliberate_bugs::latest(self.log_time());
-        }
-        self.log_time()
-    }
-
     /// Only the leader answers, because only it knows how far the log is archived.
     pub(crate) async fn find_dead(&self, request: FindDead) -> Result<DeadObjects, Problem> {
         let view = self.linearizable_at_leader().await?;
-        self.counted(answer::find_dead(&view.state, &request, self.collecting_time(), self.archived()))
+        self.counted(answer::find_dead(&view.state, &request, self.log_time(), self.archived()))
     }
 
     /// The last archived log entry. Without an archive: the end of the log as soon as the bucket records that there is

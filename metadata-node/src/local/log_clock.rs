@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_metadata_state::is_time_known;
 
 /// How far log time may be ahead of the leader's monotonic clock without a majority.
@@ -57,7 +56,7 @@ impl LogClock {
         let counted = self.anchor.saturating_add(reading.monotonic.saturating_sub(self.anchored_at));
         let mut time = reading.wall;
         if time > counted.saturating_add(AHEAD_MAX) {
-            if !self.majority_agrees(reading) && !deliberate_bugs::makes(DeliberateBug::FollowAnyClock) {
+            if !self.majority_agrees(reading) {
                 time = self.reached_by_majority(reading).map_or(counted, |reached| reached.max(counted));
             }
             self.anchor = time;
@@ -89,7 +88,7 @@ impl LogClock {
 /// The number of voters of which a majority must agree before log time jumps, for a cluster with `voters` of `wanted`
 /// voters. Once the cluster was complete, only the current voters count, because it may have been made smaller.
 pub(crate) fn voters_for_time(was_complete: bool, wanted: u32, voters: usize) -> usize {
-    if was_complete || deliberate_bugs::makes(DeliberateBug::BelieveLoneClock) {
+    if was_complete {
         return voters;
     }
     voters.max(usize::try_from(wanted).unwrap_or(usize::MAX))

@@ -27,7 +27,6 @@ use std::sync::Arc;
 use carnax_core::id::LogIndex;
 use carnax_core::object_key::BackupOffKey;
 use carnax_core::problem::Problem;
-use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_metadata_state::{Command, InlineMark, answer};
 use carnax_platform::entropy::Entropy;
 use carnax_platform::log_repeated;
@@ -130,9 +129,6 @@ impl Backup {
 
     async fn write_periodically(&mut self) -> BootstrapError {
         loop {
-            if deliberate_bugs::makes(DeliberateBug::NoteBeforeArchive) && self.progress.is_some() {
-                self.note_archived(answer::new_inline_mark(&self.handle.raft().state().state)).await;
-            }
             if let Some(progress) = self.due() {
                 match self.write(progress).await {
                     Ok(()) => {

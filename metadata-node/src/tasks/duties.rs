@@ -12,7 +12,6 @@ use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::RaftStatus;
-use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_metadata_state::{Command, FeatureLevel, answer, due, is_time_known};
 use carnax_platform::clock::Clock;
 use carnax_platform::log_repeated;
@@ -59,9 +58,6 @@ impl Duties {
                 }
             } else {
                 self.stamper.follow();
-            }
-            if deliberate_bugs::makes(DeliberateBug::CollectorJudgesByAnotherClock) {
-                deliberate_bugs::latest(self.clock.wall());
             }
             tokio::select! {
                 () = shutdown.cancelled() => return,

@@ -5,21 +5,14 @@
 
 #[cfg(feature = "deliberate-bugs")]
 use std::sync::OnceLock;
-#[cfg(feature = "deliberate-bugs")]
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_core::time::Timestamp;
 
 #[cfg(feature = "deliberate-bugs")]
 static MADE: OnceLock<DeliberateBug> = OnceLock::new();
 
-/// The latest reading of any wall clock, for [`DeliberateBug::CollectorJudgesByAnotherClock`].
-#[cfg(feature = "deliberate-bugs")]
-static LATEST: AtomicI64 = AtomicI64::new(i64::MIN);
-
-/// A bug that can be enabled.
+/// A bug that can be enabled. Each proves a different check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeliberateBug {
     /// States that are restored from a snapshot have no producers and idempotency keys.
@@ -28,17 +21,8 @@ pub enum DeliberateBug {
     SkipFromCheck,
     /// A partition is assigned to its next member before the previous one has released it.
     GiveBeforeRelease,
-    /// Log time follows the leader's clock regardless of the other clocks.
-    FollowAnyClock,
-    /// The search for orphans ignores manifest pages that may refer to the candidates.
-    CollectorForgetsPages,
     /// Objects can be deleted as soon as nothing refers to them.
     DeletesOneGraceEarly,
-    /// A replacement replaces the slices at its offset even if they are not its sources. Workers also get the same slices,
-    /// which otherwise happens only after a change of the leader or the end of a lease.
-    MergeLosesSliceOnLostRace,
-    /// The grace period of an object is measured by the latest reading of any wall clock.
-    CollectorJudgesByAnotherClock,
     /// The Raft log reports entries as durable before they are.
     SkipFsync,
     /// A node that believes to be the leader answers reads without a quorum.
@@ -51,50 +35,20 @@ pub enum DeliberateBug {
     SkipConditions,
     /// Producers may skip sequences.
     AcceptGaps,
-    /// A leader that restarts within its term leads again, though it may have lost committed entries.
-    LeadAgainAtOnce,
-    /// The only node after a restore trusts its clock.
-    BelieveLoneClock,
-    /// A node does not purge entries that it no longer sends to followers.
-    LeavePurgeUndone,
-    /// Requests with an idempotency key are accepted regardless of their delay.
-    AcceptLateKeys,
     /// Workers that merge in parallel get the same plans.
     MergeTwice,
     /// Records get the current timestamp type of their topic instead of the one at their append.
     RewriteTimestamps,
-    /// Topics that are restored from a snapshot have no creation time.
-    SnapshotForgetsCreation,
     /// Kafka producers may skip sequence numbers.
     AcceptBatchGaps,
-    /// States that are restored from a snapshot have no Kafka producers.
-    ForgetBatches,
     /// A rebalance of a classic group does not change its generation.
     KeepGeneration,
-    /// States that are restored from a snapshot lack the objects of inline segments.
-    ForgetInline,
-    /// A flush also removes the inline segments that were committed since its plan.
-    FlushDropsNewer,
     /// A flush takes one run of adjacent slices per partition, and the next one waits although further runs are due.
     FlushFallsBehind,
-    /// The leader notes entries as archived before it writes them to the archive.
-    NoteBeforeArchive,
-    /// Merge plans contain inline slices.
-    MergeInline,
     /// Fetch plans for committed records end at the end of the partition.
     ReadPastStable,
-    /// Merges and flushes combine slices inside and outside of an open range.
-    MergeAcrossRange,
-    /// An append extends the last slice, although only one of them is part of the transaction.
-    JoinAcrossRange,
     /// `EndTransaction` ends the open transaction regardless of its number.
     IgnoreTransactionNumber,
-    /// A restored cluster keeps its transactional ids with their open transactions.
-    KeepOpenAfterRestore,
-    /// States that are restored from a snapshot have no open ranges.
-    SnapshotForgetsRanges,
-    /// Batches and other requests of an earlier epoch act on the open transaction.
-    AcceptFencedBatch,
     /// Pending offsets are not reported.
     IgnorePendingOffsets,
     /// Readers of open records get the stable offset as the end of the partition.
@@ -107,20 +61,12 @@ pub enum DeliberateBug {
     NoNoticeAtCommit,
     /// A message is due again half-way through its lease.
     LeaseTwice,
-    /// Settlements and append units succeed regardless of who has the messages, and also for finished ones.
-    SettleLostLease,
-    /// Dead messages remain after their first copy to the dead-letter topic.
-    DeadLetterTwice,
     /// A message is delivered while an earlier one with its key is unfinished.
     OvertakeKey,
     /// Queues that are restored from a snapshot treat all delivered messages as finished.
     SnapshotForgetsRuns,
-    /// A table commit succeeds regardless of the current version and offsets.
-    CommitWithoutCompare,
     /// The log does not wait for the export to a table.
     RetainPastExport,
-    /// A table is swept although its mark is not archived.
-    SweepBeforeArchive,
     /// A sweep also deletes files that could still be committed when its mark was set.
     SweepYoungFiles,
 }
@@ -183,17 +129,4 @@ pub fn expiry_delay() -> Duration {
 #[cfg(not(feature = "deliberate-bugs"))]
 pub const fn expiry_delay() -> Duration {
     limits::TRANSACTION_EXPIRY_DELAY
-}
-
-/// Records the reading of a wall clock and returns the latest reading of any.
-#[cfg(feature = "deliberate-bugs")]
-pub fn latest(reading: Timestamp) -> Timestamp {
-    let before = LATEST.fetch_max(reading.millis(), Ordering::Relaxed);
-    Timestamp::from_millis(before.max(reading.millis()))
-}
-
-/// Returns `reading` without the feature.
-#[cfg(not(feature = "deliberate-bugs"))]
-pub const fn latest(reading: Timestamp) -> Timestamp {
-    reading
 }

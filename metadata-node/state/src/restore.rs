@@ -186,9 +186,7 @@ pub fn begin(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
     let at = Moment { index: applied, time: state.log_time, level: cluster.level };
     state.cluster = Some(cluster);
     state.applied = applied;
-    if !deliberate_bugs::makes(DeliberateBug::KeepOpenAfterRestore) {
-        state.forget_transactions(at);
-    }
+    state.forget_transactions(at);
     let last_session = state.sessions.last_id();
     state.sessions = Sessions::default();
     state.sessions.restore_last_id(last_session);

@@ -131,12 +131,11 @@ const fn bug_in_pipeline(name: &'static str, expected: &'static str, first_seed:
     Bug { name, expected, first_seed, feature: Some("pipeline") }
 }
 
-const BUGS: [Bug; 59] = [
+const BUGS: [Bug; 33] = [
     // In the metadata nodes.
     bug("forget-duplicates", "the state", 10_000_005),
     bug("skip-from-check", "exactly once", 2_000_034),
     bug("give-before-release", "groups", 2_000_006),
-    bug("follow-any-clock", "P5", 2_000_006),
     // With debug assertions, openraft finds this bug itself.
     bug("skip-fsync", "", 2_000_001),
     Bug { first_seed: 12_000_110, ..bug_with("answer-without-quorum", "P3", "isolated-node") },
@@ -144,18 +143,9 @@ const BUGS: [Bug; 59] = [
     bug("reuse-offsets", "P", 2_000_056),
     bug("skip-conditions", "P4", 2_000_011),
     bug("accept-gaps", "P", 2_000_010),
-    bug("believe-lone-clock", "P1", 2_000_087),
-    bug("snapshot-forgets-creation", "the state", 10_000_006),
-    bug("leave-purge-undone", "the simulation did not end: healed cluster does not serve", 6_000_007),
-    Bug { first_seed: 12_000_117, ..bug_with("accept-late-keys", "P5", "late-requests") },
     bug("rewrite-timestamps", "timestamps", 10_000_041),
     Bug { first_seed: 12_000_002, ..bug_with("accept-batch-gaps", "P5", "kafka") },
-    Bug { first_seed: 12_000_026, ..bug_with("forget-batches", "P5", "kafka") },
     Bug { first_seed: 12_000_001, ..bug_with("keep-generation", "groups", "kafka") },
-    bug("forget-inline", "the state", 10_000_005),
-    bug("flush-drops-newer", "P1", 10_000_003),
-    bug("merge-inline", "the state", 10_000_005),
-    Bug { first_seed: 10_000_220, ..bug_with("note-before-archive", "P1", "late-archive") },
     bug_with("flush-falls-behind", "backlog", "backlog"),
     // In the frontends and in maintenance.
     Bug {
@@ -170,25 +160,13 @@ const BUGS: [Bug; 59] = [
         first_seed: 12_000_070,
         ..bug_with("stay-broker-when-cut-off", "service: Kafka", "frontend-without-store")
     },
-    bug("acknowledge-before-commit", "P1", 2_000_031),
-    bug("answer-from-old-plan", "P3", 10_000_026),
     bug("take-unknown-for-failure", "P", 2_000_054),
-    Bug { first_seed: 12_000_159, ..bug_with("overtake-uploads", "P5", "kafka-small-appends") },
-    bug("merge-loses-slice", "P", 2_000_001),
     bug("merge-twice", "the state", 7_000_007),
-    bug("collector-forgets-pages", "P", 10_000_023),
     bug("deletes-one-grace-early", "P8", 2_000_046),
-    bug("merge-loses-slice-on-lost-race", "the state", 10_000_023),
-    bug("collector-judges-by-another-clock", "P8", 2_000_006),
     bug("compaction-loses-newest", "P", 2_000_001),
     // In transactions.
     bug_in_pipeline("read-past-stable", "isolation", 13_000_000),
-    bug_in_pipeline("merge-across-range", "transactions", 13_000_004),
-    bug_in_pipeline("join-across-range", "transactions", 13_000_013),
     bug_in_pipeline("ignore-transaction-number", "transactions", 13_000_002),
-    Bug { first_seed: 13_000_186, ..bug_with("keep-open-after-restore", "transactions", "pipeline-restore") },
-    bug_in_pipeline("snapshot-forgets-ranges", "transactions", 13_000_007),
-    bug_in_pipeline("accept-fenced-batch", "transactions", 13_000_000),
     bug_in_pipeline("ignore-pending-offsets", "exactly once", 13_000_006),
     bug_in_pipeline("stable-as-end", "P3", 13_000_045),
     bug_in_pipeline("compact-past-stable", "compaction", 13_000_004),
@@ -196,16 +174,12 @@ const BUGS: [Bug; 59] = [
     bug_in_pipeline("no-notice-at-commit", "service: a commit did not wake", 13_000_000),
     // In queues.
     bug_in_pipeline("lease-twice", "leases", 13_000_000),
-    bug_in_pipeline("settle-lost-lease", "leases", 13_000_000),
-    bug_in_pipeline("dead-letter-twice", "messages", 13_000_000),
     bug_in_pipeline("overtake-key", "order", 13_000_004),
     Bug { first_seed: 13_000_011, ..bug_with("snapshot-forgets-runs", "messages", "pipeline-restore") },
     // In tables.
-    Bug { first_seed: 14_000_065, ..bug_with("commit-without-compare", "T1", "tables") },
     Bug { first_seed: 14_000_001, ..bug_with("retain-past-export", "T1", "tables") },
     Bug { first_seed: 14_000_001, ..bug_with("share-older-export", "T2", "tables") },
     Bug { first_seed: 14_000_074, ..bug_with("sweep-young-files", "T4", "tables") },
-    Bug { first_seed: 14_000_038, ..bug_with("sweep-before-archive", "T4", "tables-restore") },
 ];
 
 /// Runs `test` for every item on [`THREADS`] threads.

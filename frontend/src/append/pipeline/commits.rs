@@ -6,10 +6,9 @@ use carnax_platform::requests::Causes;
 use tokio::time::Instant;
 
 use super::AppendPipeline;
-use crate::append::acknowledge::{not_sent, outcome_unknown, pretend_accepted};
+use crate::append::acknowledge::{not_sent, outcome_unknown};
 use crate::append::commit::{Commit, CommitResult};
 use crate::append::in_flight::InFlightSegment;
-use crate::deliberate_bugs::DeliberateBug;
 
 /// The result of a call in the session.
 pub(super) enum SessionResult {
@@ -51,14 +50,12 @@ impl AppendPipeline {
     /// share no subject with those that they pass, as far as they fit into one command.
     fn take_ready(&mut self) -> Vec<InFlightSegment> {
         let context = &self.context;
-        let overtakes = context.bugs.makes(DeliberateBug::OvertakeUploads);
         let mut segments = Vec::new();
         let mut passed = 0;
         let mut room = limits::COMMIT_BYTES_MAX;
         while passed < self.in_flight.len() && segments.len() < limits::COMMIT_SEGMENTS_MAX {
             let segment = &self.in_flight[passed];
-            let follows =
-                |earlier: &InFlightSegment| !overtakes && segment.subjects.overlaps(&earlier.subjects);
+            let follows = |earlier: &InFlightSegment| segment.subjects.overlaps(&earlier.subjects);
             let is_next = passed == 0 || segment.is_inline() && !self.in_flight.range(..passed).any(follows);
             let bytes = segment.commit_bytes;
             if is_next && bytes > room {
@@ -72,11 +69,6 @@ impl AppendPipeline {
             }
         }
         segments.iter_mut().for_each(|segment| segment.add_arrivals(context));
-        if self.context.bugs.makes(DeliberateBug::AcknowledgeBeforeCommit) {
-            for ack in segments.iter_mut().flat_map(|segment| std::mem::take(&mut segment.acks)) {
-                pretend_accepted(ack, self.context.clock.wall());
-            }
-        }
         segments
     }
 

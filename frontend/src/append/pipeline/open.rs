@@ -21,7 +21,6 @@ use crate::append::schedule::close::EarlierSegments;
 use crate::append::schedule::put_budget::FREE_BYTES;
 use crate::append::subjects::Subjects;
 use crate::append::submission::{Submission, SubmissionGroup};
-use crate::deliberate_bugs::DeliberateBug;
 
 /// Above this size, an upload costs less than the traffic that the inline budget allows for the same bytes.
 const LARGE_BYTES: u64 = limits::INLINE_SEGMENT_BYTES_MAX as u64;
@@ -97,8 +96,7 @@ impl AppendPipeline {
         let subjects = Subjects::of(submissions);
         let uploads = self.in_flight.iter().filter(|segment| !segment.is_inline());
         let mut earlier = uploads.map(|segment| &segment.subjects).chain([self.open.subjects()]);
-        self.context.bugs.makes(DeliberateBug::OvertakeUploads)
-            || !earlier.any(|earlier| subjects.overlaps(earlier))
+        !earlier.any(|earlier| subjects.overlaps(earlier))
     }
 
     /// Whether the open segment can be committed without an upload.

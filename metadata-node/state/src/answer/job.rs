@@ -62,7 +62,6 @@ pub fn find_orphans(state: &State, request: &FindOrphans) -> Result<Orphans, Pro
     for dead in state.segments.dead().values().filter(|dead| ids.contains(&dead.id)) {
         orphans.remove(&dead.id);
     }
-    let on = on.filter(|_| !deliberate_bugs::makes(DeliberateBug::CollectorForgetsPages));
     let covering = on.map_or_else(Vec::new, |on| covering(state, on, first, last));
     Ok(Orphans { orphans: orphans.into_iter().collect(), orphan_pages, covering })
 }

@@ -168,7 +168,7 @@ fn due_sweep(
 ) -> Option<(Timestamp, TableSweep)> {
     let mark = table.mark.as_ref()?;
     let since = mark.time.saturating_add(state.settings.typed.table_grace);
-    let is_archived = mark.index <= archived || deliberate_bugs::makes(DeliberateBug::SweepBeforeArchive);
+    let is_archived = mark.index <= archived;
     let before =
         if deliberate_bugs::makes(DeliberateBug::SweepYoungFiles) { mark.time } else { table.closed_before };
     (since <= now && is_archived)

@@ -15,7 +15,6 @@ use carnax_rpc::{
 use super::commit::{check_size, stale_incarnation};
 use super::unit::{at_most, invalid};
 use crate::command::{self, Apply, Outcome, Reply};
-use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::{Partition, Slice};
 use crate::log::segment::{Moment, Segment, Segments};
@@ -46,9 +45,6 @@ impl Apply for ReplaceSlices {
         let new = Segment { id: *segment, incarnation: *incarnation, append_time: at.time, size, live };
         state.segments.insert(new, at);
         state.topics.slice_count = state.topics.slice_count.saturating_add(u64::from(live));
-        if deliberate_bugs::makes(DeliberateBug::FlushDropsNewer) {
-            state.segments.forget_inline();
-        }
         state.drop_slices(at, &sources);
         state.jobs.note_write(at);
         Ok(Reply::SlicesReplaced(SlicesReplaced { replaced }))
@@ -152,9 +148,7 @@ fn new_slice(
     let first = found.first()?;
     let last = found.last()?;
     let same_segments = found.iter().map(|slice| slice.segment).eq(sources.iter().copied());
-    // The deliberate bug replaces any slices at this offset.
-    let careless = deliberate_bugs::makes(DeliberateBug::MergeLosesSliceOnLostRace);
-    if !careless && (!same_segments || first.base != *base_offset || last.end() != *end_offset) {
+    if !same_segments || first.base != *base_offset || last.end() != *end_offset {
         return None;
     }
     if !found.is_sorted_by(|first, second| partition.can_join(first, second)) {

@@ -14,7 +14,6 @@ use carnax_rpc::{AlterTopic, CommitTable, DropTable, MarkTable, ReportTable, Tab
 
 use super::commit::stale_incarnation;
 use crate::command::{self, Apply, Outcome, Reply};
-use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::segment::Moment;
 use crate::log::topic::{PartitionRef, Topic};
 use crate::maintenance::table::{Exported, Table, lease_duration};
@@ -184,7 +183,7 @@ fn check_incarnation(state: &State, believed: Incarnation) -> Result<(), Problem
 
 fn check_version(table: &Table, request: &CommitTable) -> Result<(), Problem> {
     let next = table.current.version.map_or(1, |version| version.number.saturating_add(1));
-    if request.version.number == next || deliberate_bugs::makes(DeliberateBug::CommitWithoutCompare) {
+    if request.version.number == next {
         return Ok(());
     }
     Err(mismatch(ErrorCode::Conflict, format!("table version {next}"), request.version.number.to_string()))
@@ -209,7 +208,7 @@ fn check_offsets(topic: &Topic, known: &Exported, new: &Exported, restart: bool)
         // A rebuild would silently lack the records that retention has removed since its plan.
         let first = if restart { partition.log_start } else { known };
         let last = partition.stable_offset();
-        if new > last || (new < first && !deliberate_bugs::makes(DeliberateBug::CommitWithoutCompare)) {
+        if new > last || new < first {
             let code = if restart && new < first { ErrorCode::Conflict } else { ErrorCode::InvalidValue };
             return Err(mismatch(code, format!("an offset from {first} to {last}"), new.to_string()));
         }

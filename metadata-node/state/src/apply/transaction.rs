@@ -23,7 +23,6 @@ use carnax_rpc::{
 pub(super) use unit::TransactionalBatch;
 
 use crate::command::{Apply, Outcome, Reply};
-use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::segment::Moment;
 use crate::producer::kafka::is_from_earlier_incarnation;
 use crate::producer::transaction::{Part, Registration};
@@ -110,8 +109,7 @@ impl State {
             self.check_incarnation_of(pair)?;
             return Err(Problem::of(ErrorCode::TransactionNotFound));
         };
-        let ignores_epoch = deliberate_bugs::makes(DeliberateBug::AcceptFencedBatch);
-        if known.pair == pair || (ignores_epoch && known.pair.producer == pair.producer) {
+        if known.pair == pair {
             return Ok(*known);
         }
         Err(Problem::of(ErrorCode::Fenced).with(|facts| {
@@ -185,10 +183,8 @@ impl State {
             Some(producer) => ProducerPair { producer, epoch: 0 },
             None => ProducerPair { epoch: pair.epoch.saturating_add(1), ..pair },
         };
-        if !deliberate_bugs::makes(DeliberateBug::AcceptFencedBatch) {
-            self.kafka_producers.remove(pair.producer);
-            self.kafka_producers.start(next.producer, &self.settings.typed, at);
-        }
+        self.kafka_producers.remove(pair.producer);
+        self.kafka_producers.start(next.producer, &self.settings.typed, at);
         next
     }
 }

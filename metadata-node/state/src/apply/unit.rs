@@ -141,9 +141,7 @@ impl State {
     fn check_arrival(&self, at: Moment, unit: &UnitCommit) -> Result<(), Problem> {
         let window = self.settings.typed.idempotency_window;
         let arrived = unit.idempotency.as_ref().and_then(|stamp| stamp.arrived);
-        if deliberate_bugs::makes(DeliberateBug::AcceptLateKeys)
-            || arrived.is_none_or(|arrived| at.time.since(arrived) < window / 2)
-        {
+        if arrived.is_none_or(|arrived| at.time.since(arrived) < window / 2) {
             return Ok(());
         }
         let detail = "the request was delayed for half the time for which idempotency keys are remembered (idempotency.window.ms): a \

@@ -71,8 +71,7 @@ impl Partition {
     pub(crate) fn append(&mut self, new: NewSlice) -> bool {
         let base = self.end;
         self.end = Offset(base.0.saturating_add(u64::from(new.records)));
-        let may_join = self.open.last_ending_at(base) == new.range
-            || deliberate_bugs::makes(DeliberateBug::JoinAcrossRange);
+        let may_join = self.open.last_ending_at(base) == new.range;
         if let Some(start) = new.range {
             self.open.set(start..self.end);
         }
@@ -90,7 +89,6 @@ impl Partition {
         let follows = first.end() == second.base || self.slices.some_from(first.end(), 1) == [*second];
         follows
             && (self.open.at(first.base) == self.open.at(second.base)
-                || deliberate_bugs::makes(DeliberateBug::MergeAcrossRange)
                 || deliberate_bugs::makes(DeliberateBug::CompactPastStable))
     }
 

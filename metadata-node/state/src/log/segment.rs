@@ -329,11 +329,6 @@ impl Segments {
         number < self.next_number() && self.rewritten.insert(number, only).is_none()
     }
 
-    /// For a deliberate bug.
-    pub(crate) fn forget_inline(&mut self) {
-        self.inline = InlineSegments::default();
-    }
-
     /// Returns whether the segment did not have an object yet.
     pub(crate) fn restore_inline(&mut self, number: SegmentNumber, segment: InlineSegment) -> bool {
         self.inline.insert(number, segment)

@@ -128,9 +128,6 @@ fn read_frames(from: &mut dyn Read, limits: Limits) -> Result<State, ReadError> 
                     reader.state.producers = Producers::default();
                     reader.state.keys = IdempotencyKeys::default();
                 }
-                if deliberate_bugs::makes(DeliberateBug::ForgetBatches) {
-                    reader.state.kafka_producers.cluster_restored();
-                }
                 return Ok(reader.state);
             }
             frame => reader.add(frame).map_err(|what| frames.contradiction(what))?,
@@ -269,12 +266,10 @@ impl StateReader {
             Frame::LastKafkaProducerAtDeletion(id) => kafka::add_last_id_at_deletion(&mut self.state, id),
             Frame::KafkaProducers(rows) => self.add_rows(rows, kafka::add_producer),
             Frame::KafkaBatches(rows) => self.add_rows_after_topics(rows, kafka::add_batches),
-            Frame::Inline(_) if deliberate_bugs::makes(DeliberateBug::ForgetInline) => Ok(()),
             Frame::Inline(rows) => self.add_rows(rows, inline::add),
             Frame::InlineWindow(row) => inline::add_window(&mut self.state, &row),
             Frame::Transactions(rows) => self.add_rows_after_topics(rows, transaction::add),
             Frame::TransactionParts(rows) => self.add_rows(rows, transaction::add_part),
-            Frame::OpenRanges(_) if deliberate_bugs::makes(DeliberateBug::SnapshotForgetsRanges) => Ok(()),
             Frame::OpenRanges(rows) => self.add_rows(rows, transaction::add_range),
             Frame::PendingOffsets(rows) => {
                 self.groups.end(&mut self.state)?;
@@ -377,8 +372,6 @@ impl StateReader {
         require(!self.groups.begun(), "a topic after groups")?;
         self.end_topic()?;
         let TopicHead { id, name, created, config, partitions, former_types } = head;
-        let forgets = deliberate_bugs::makes(DeliberateBug::SnapshotForgetsCreation);
-        let created = if forgets { Timestamp::EPOCH } else { created };
         let config =
             Config::read(&config, FeatureLevel::CURRENT).map_err(|_| "an invalid topic configuration")?;
         let topics = &self.state.topics;

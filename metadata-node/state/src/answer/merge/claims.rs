@@ -26,8 +26,7 @@ impl Claims {
 
     /// Returns a test for whether a slice of a partition is in a plan.
     pub(super) fn of(&self, on: TopicPartition) -> impl Fn(&Slice) -> bool {
-        let bugs = [DeliberateBug::MergeTwice, DeliberateBug::MergeLosesSliceOnLostRace];
-        let claimed = self.offsets.get(&on).filter(|_| !bugs.into_iter().any(deliberate_bugs::makes));
+        let claimed = self.offsets.get(&on).filter(|_| !deliberate_bugs::makes(DeliberateBug::MergeTwice));
         move |slice: &Slice| {
             claimed.is_some_and(|claimed| claimed.iter().any(|(_, offsets)| offsets.contains(&slice.base)))
         }
@@ -39,9 +38,7 @@ impl Claims {
             let (Some(first), Some(last)) = (run.slices.first(), run.slices.last()) else { continue };
             let claimed = self.offsets.entry(run.on).or_default();
             #[cfg(feature = "deliberate-bugs")]
-            if !deliberate_bugs::makes(DeliberateBug::MergeLosesSliceOnLostRace)
-                && claimed.iter().any(|(_, other)| run.slices.iter().any(|slice| other.contains(&slice.base)))
-            {
+            if claimed.iter().any(|(_, other)| run.slices.iter().any(|slice| other.contains(&slice.base))) {
                 crate::invariant::merged_twice(run.on);
             }
             claimed.push((lease, first.base..last.end()));

@@ -12,7 +12,6 @@ use crate::State;
 use crate::answer::page;
 use crate::answer::partitions::partitions_from;
 use crate::answer::timestamp_type::CommonTimestampType;
-use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
 use crate::log::topic::PartitionRef;
@@ -154,7 +153,7 @@ impl<'a> RunSearch<'a, '_> {
         let segments = &self.state.segments;
         let number = slice.segment;
         if segments.inline().contains(number) {
-            return !deliberate_bugs::makes(DeliberateBug::MergeInline);
+            return true;
         }
         self.rounds_from.is_some_and(|from| number >= from)
             && segments.get(number).is_some_and(|segment| round::takes(self.state, number, segment))

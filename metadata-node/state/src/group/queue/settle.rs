@@ -18,7 +18,6 @@ use super::check::{at_most, check_range};
 use super::position::{notice, partition_of};
 use super::run::Run;
 use super::{Queue, Queues};
-use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::topic::Topics;
 
 /// Runs of a queue whose last leases one command ends.
@@ -113,11 +112,8 @@ impl Queue {
         Settlement { range, lease, action }: &Settlement,
         unsettled: &mut dyn FnMut(Offset, Offset, UnsettledReason),
     ) {
-        let ignores_leases = deliberate_bugs::makes(DeliberateBug::SettleLostLease);
-        let parts = self.runs.parts(*range).map(|(part, run)| {
-            let is_dead = run.dead.is_some();
-            (part, run.is_held_by(lease) || (ignores_leases && !is_dead), is_dead)
-        });
+        let parts =
+            self.runs.parts(*range).map(|(part, run)| (part, run.is_held_by(lease), run.dead.is_some()));
         let mut done = range.from;
         for (part, is_held, is_dead) in parts.collect::<Vec<_>>() {
             unsettled(done, part.from, UnsettledReason::Finished);
@@ -144,12 +140,7 @@ impl Queue {
             None
         };
         let is_dead = run.dead.is_some();
-        let copies_twice = deliberate_bugs::makes(DeliberateBug::DeadLetterTwice);
         let changed = match action {
-            // Dead runs have no key, so it can mark those that were copied once.
-            SettleAction::Acknowledge if is_dead && copies_twice && run.key.is_none() => {
-                Some(Run { key: Some(0), lease: None, due: now, ..run })
-            }
             SettleAction::Acknowledge if is_dead => count(&mut self.totals.dead_lettered),
             SettleAction::Acknowledge => count(&mut self.totals.acknowledged),
             SettleAction::Reject if is_dead => count(&mut self.totals.dropped),
@@ -216,7 +207,7 @@ impl Queues {
                     held = part.to;
                 }
             }
-            if held < range.to && !deliberate_bugs::makes(DeliberateBug::SettleLostLease) {
+            if held < range.to {
                 return Err(Problem::of(ErrorCode::LeaseLost).with(|facts| {
                     facts.topic_id = Some(range.on.topic);
                     facts.partition = Some(range.on.partition);
