@@ -9,7 +9,7 @@ files() {
   git ls-files --cached --others --exclude-standard "$@" | { grep --invert-match --line-regexp --fixed-strings --file .ci/unlinted.txt || true; }
 }
 
-# The scripts of a folder import each other, and those of .ci/faults.
+# The scripts of a folder import each other, and testing/harness.
 lint_python() {
   has ruff mypy || { left_out "the linters of Python (there is no ruff or mypy)"; return; }
   local -A programs=()
@@ -22,7 +22,7 @@ lint_python() {
   for folder in "${!programs[@]}"; do
     read -ra sources <<<"${programs[$folder]}"
     echo "ruff and mypy: $folder"
-    ruff check --quiet --no-cache --config .ci/ruff.toml --config "src = ['$folder', '.ci/faults']" "${sources[@]}"
+    ruff check --quiet --no-cache --config .ci/ruff.toml --config "src = ['$folder']" "${sources[@]}"
     mypy --config-file .ci/mypy.ini --cache-dir "$target/mypy" "${sources[@]}"
   done
 }

@@ -3,6 +3,8 @@
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
+# For the package testing/harness.
+export PYTHONPATH=$PWD/testing PYTHONDONTWRITEBYTECODE=1
 # The commits of versions 0.1, 0.2 and 0.3.
 # shellcheck disable=SC2034
 RELEASES=(ccc5319 0d737fb 2b60981)

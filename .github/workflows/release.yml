@@ -35,7 +35,7 @@ jobs:
           PROGRAMS: target/production
           CLIENTS: ${{ matrix.clients }}
           TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
-      - run: .ci/package.sh target/dist
+      - run: testing/packages/run.sh target/dist
       - name: Install the Debian package, and use its servers
         run: |
           sudo apt-get install --yes ./target/dist/carnax_*.deb

@@ -8,19 +8,19 @@ from collections.abc import Iterator
 
 
 @contextlib.contextmanager
-def balancing(port: int, server_ports: list[int]) -> Iterator[None]:
-    with socket.create_server(("127.0.0.1", port)) as listener:
-        threading.Thread(target=accept, args=[listener, server_ports], daemon=True).start()
+def balancing(address: str, servers: list[str], port: int) -> Iterator[None]:
+    with socket.create_server((address, port)) as listener:
+        threading.Thread(target=accept, args=[listener, servers, port], daemon=True).start()
         try:
             yield
         finally:
             listener.shutdown(socket.SHUT_RDWR)
 
 
-def accept(listener: socket.socket, server_ports: list[int]) -> None:
+def accept(listener: socket.socket, servers: list[str], port: int) -> None:
     with contextlib.suppress(OSError):
-        for port in itertools.cycle(server_ports):
-            client, server = listener.accept()[0], socket.create_connection(("127.0.0.1", port))
+        for address in itertools.cycle(servers):
+            client, server = listener.accept()[0], socket.create_connection((address, port))
             for source, target in [(client, server), (server, client)]:
                 target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 threading.Thread(target=forward, args=[source, target], daemon=True).start()

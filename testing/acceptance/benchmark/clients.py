@@ -16,7 +16,8 @@ import tempfile
 from collections.abc import Iterator
 
 from cluster import ZONES, Cluster
-from processes import DEADLINE_SECONDS, Process
+from harness.process import Process
+from harness.waiting import DEADLINE_SECONDS
 from records import ACKNOWLEDGED, RECEIVED, Entry
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -43,13 +44,13 @@ class Load:
 
 @dataclasses.dataclass(frozen=True)
 class Program:
-    # The part of .ci/interop/install.sh with its library.
+    # The part of testing/kafka/interop/install.sh with its library.
     part: str
     mode: str
 
     def command(self) -> list[str]:
         if not (INSTALLED / self.part / "installed").exists():
-            raise FileNotFoundError(f"missing Kafka clients in {INSTALLED}: run .ci/interop/install.sh python python_old java")
+            raise FileNotFoundError(f"missing Kafka clients in {INSTALLED}: run testing/kafka/interop/install.sh python python_old java")
         if self.part != "java":
             return [sys.executable, "-B", str(HERE / "load.py"), self.mode]
         # These options save CPU time, which the clients share with the servers.
@@ -88,16 +89,17 @@ class Client(Process):
     """A running program. Its number selects its zone."""
 
     def __init__(self, cluster: Cluster, program: Program, load: Load, number: int) -> None:
-        log = cluster.folder / f"{load.topic}-{program.mode}-{number}.log"
-        self.entries_file = log.with_suffix(".entries")
+        executable, *arguments = program.command()
+        super().__init__(f"{load.topic}-{program.mode}-{number}", pathlib.Path(executable), cluster.folder)
+        self.entries_file = self.log.with_suffix(".entries")
         self.format = RECEIVED if program.mode in ("consumer", "replay") else ACKNOWLEDGED
         values = dataclasses.asdict(load) | {"number": number, "zone": ZONES[number], "log": self.entries_file}
         values |= {"servers": cluster.bootstrap_servers(), "ca": cluster.authority or ""}
         variables = {f"LOAD_{name.upper()}": str(value) for name, value in values.items()}
         # While an idempotent librdkafka producer has five records of a partition in flight and more are queued, the thread of its
         # broker spins. On shared cores that slows the servers down, which puts more records in flight.
-        priority = ["nice", "-n", "15"] if program.mode == "librdkafka" and load.durability == "bucket" else []
-        super().__init__(log, priority + program.command(), variables | {"PYTHONPATH": str(INSTALLED / program.part)})
+        self.prefix = ["nice", "-n", "15"] if program.mode == "librdkafka" and load.durability == "bucket" else []
+        self.arguments, self.settings = arguments, variables | {"PYTHONPATH": str(INSTALLED / program.part)}
         cluster.clients.append(self)
         self.start(with_pipes=True)
 
@@ -105,9 +107,9 @@ class Client(Process):
         print(line, file=self.running().stdin)
 
     def read_line(self) -> str:
-        assert self.child is not None and self.child.stdout is not None
-        assert select.select([self.child.stdout], [], [], DEADLINE_SECONDS)[0], self.failure()
-        line: str = self.child.stdout.readline()
+        assert self.process is not None and self.process.stdout is not None
+        assert select.select([self.process.stdout], [], [], DEADLINE_SECONDS)[0], self.failure()
+        line: str = self.process.stdout.readline()
         assert line, self.failure()
         return line
 

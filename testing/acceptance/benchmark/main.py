@@ -1,7 +1,7 @@
 """Measures Kafka clients with their default settings on a store with the latency of Amazon S3: `carnax-acceptance benchmark --parts kafka`.
 
 A lost, duplicated or reordered record and a failed call fail the run; a missed target is only marked.
-The clients come from `.ci/interop/install.sh python python_old java`.
+The clients come from `testing/kafka/interop/install.sh python python_old java`.
 """
 
 import argparse

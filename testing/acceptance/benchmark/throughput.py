@@ -52,7 +52,7 @@ def measure_http(programs: pathlib.Path, tools: pathlib.Path) -> dict[str, float
     """Appends through one frontend and reads through another one, whose cache is empty."""
     figures: dict[str, float] = {}
     with running(programs, tools / "carnax-s3-test-server", PLAN) as cluster:
-        first, second = (f"http://127.0.0.1:{frontend.port}" for frontend in cluster.frontends)
+        first, second = (f"http://{frontend.http_address}" for frontend in cluster.frontends)
         command = [str(tools / "carnax"), "--output", "json", "--endpoint", first, "bench", "--fetch-endpoint", second]
         for arguments, wanted in MEASUREMENTS:
             done = subprocess.run([*command, "--duration", "2", "--rounds", "1", *arguments.split()], env={}, capture_output=True, text=True)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from clients import REPLAY, Client, Library, Load
 from cluster import Cluster
-from processes import Process
+from harness.process import Process
 from records import Entry, check
 
 # Connections are opened and code is compiled during this time.

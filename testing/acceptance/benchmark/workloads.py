@@ -6,7 +6,7 @@ import time
 import report
 from clients import JAVA, KAFKA_PYTHON, LIBRDKAFKA, Library, Load
 from cluster import SEGMENTS, ZONES, Plan
-from processes import wait_for
+from harness.waiting import wait_for
 from run import Run
 from traffic import Traffic
 
@@ -149,7 +149,8 @@ def merge_rate(run: Run) -> None:
         backlog = run.seconds * 8e6
         traffic.during(lambda: wait_for("backlog", lambda: cluster.metric("carnax_frontend_appended_bytes_total") >= backlog))
         cluster.take_store_requests()
-        worker = cluster.add_frontend("--roles", "maintain", "--merge-workers", "1")
+        worker = cluster.add_frontend("worker", "--roles", "maintain", "--merge-workers", "1")
+        worker.start()
         worker.wait_until_ready()
         # The last records may be too few for a merge.
         started = time.monotonic()

@@ -1,5 +1,5 @@
 //! Goal: scripts can start the program and find it. Method: start it on a free port, and connect to the address that it
-//! prints. Because of this test, `cargo test` also builds the program, which the tests in `.ci/faults/` use.
+//! prints. Because of this test, `cargo test` also builds the program, which the tests in `testing/faults/` use.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;

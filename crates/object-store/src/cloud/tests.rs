@@ -109,10 +109,11 @@ mod external {
     #[tokio::test]
     #[ignore = "needs Azurite and Python"]
     async fn an_azure_store_fulfills_the_contract_on_azurite() {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/faults/azurite.py");
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/faults/azurite.py");
         // It ends when its input is closed.
         let mut azurite = Command::new("python3");
         let azurite = azurite
+            .env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing"))
             .args(["-B", script, &free_port().to_string()])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());

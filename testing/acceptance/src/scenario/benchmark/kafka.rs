@@ -15,6 +15,7 @@ const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benchmark/main.py");
 /// Returns the table of results. If the future is dropped, the program is killed, and its servers and clients with it.
 pub(super) async fn measure(settings: &Settings, duration: Duration) -> Result<String> {
     let mut command = Command::new("python3");
+    command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     command.args(["-B", PROGRAM]).arg("--seconds").arg(duration.as_secs_f64().to_string());
     command.arg("--bin-dir").arg(folder_of(&settings.binaries)?);
     if let Some(old) = &settings.old_binaries {

@@ -1,0 +1,71 @@
+"""Upgrades a cluster as docs/upgrades.md describes, under Kafka groups, idempotent Kafka producers and small appends.
+
+Each metadata node stops while it has small appends that are not in the object store yet. The old version must be 0.2 or later.
+"""
+
+import argparse
+import pathlib
+import subprocess
+
+import load
+from harness import servers
+from harness.network import Loopback
+from harness.servers import Cluster, Server
+from harness.waiting import wait_for
+
+
+def replace(server: Server, programs: pathlib.Path, cluster: Cluster, clients: load.Load) -> None:
+    if server in cluster.nodes:
+        wait_for("small appends that are not flushed", lambda: cluster.leader().metric("carnax_metadata_inline_bytes") > 0)
+    server.stop()
+    server.program = programs / server.program.name
+    server.start()
+    cluster.wait_until_healthy()
+    clients.return_home()
+    clients.settle()
+
+
+def lead(node: Server, programs: pathlib.Path, cluster: Cluster, clients: load.Load) -> None:
+    """Makes a node the leader."""
+    if cluster.leader() is not node:
+        carnax(programs, cluster, "cluster", "transfer-leader", "--to", str(node.call("GET", "/v1/cluster")["answered_by"]))
+    wait_for(f"leadership of {node.name}", lambda: cluster.leader() is node)
+    clients.settle()
+
+
+def carnax(programs: pathlib.Path, cluster: Cluster, *arguments: str) -> None:
+    endpoint = f"http://{cluster.frontends[0].address}:{servers.HTTP_PORT}"
+    subprocess.run([programs / "carnax", *arguments], env={"CARNAX_ENDPOINT": endpoint, "CARNAX_TOKEN": servers.TOKEN}, check=True)
+
+
+def feature_level(cluster: Cluster) -> int:
+    return int(cluster.frontends[0].call("GET", "/v1/cluster")["metadata"]["feature_level"])
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("old", type=pathlib.Path, help="folder with the servers of a release")
+    parser.add_argument("new", type=pathlib.Path, help="folder with the programs of this build, such as target/debug")
+    arguments = parser.parse_args()
+    new = arguments.new
+    with servers.running(arguments.old, new / "carnax-s3-test-server", Loopback()) as cluster, load.running(cluster) as clients:
+        old_level = feature_level(cluster)
+        first, second, third = cluster.nodes
+        replace(first, new, cluster, clients)
+        # Each version leads the other one.
+        lead(first, new, cluster, clients)
+        lead(second, new, cluster, clients)
+        for server in [third, second, *cluster.frontends]:
+            replace(server, new, cluster, clients)
+        carnax(new, cluster, "cluster", "upgrade")
+        wait_for("higher feature level", lambda: feature_level(cluster) > old_level)
+        clients.settle()
+        # The leader reads a log that has entries of both levels.
+        replace(cluster.leader(), new, cluster, clients)
+        count = clients.finish()
+        cluster.wait_until_flushed()
+        print(f"Upgraded from feature level {old_level}: {count} records were stored once and in order, and no committed offset went back.")
+
+
+if __name__ == "__main__":
+    main()

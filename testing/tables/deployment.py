@@ -1,0 +1,143 @@
+"""A cluster with a separate maintenance worker, and the clients of its tables."""
+
+import contextlib
+import json
+import pathlib
+import secrets
+import subprocess
+import threading
+import urllib.error
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pyarrow.fs
+
+import engines
+from engines import Access, Engine, Row
+from harness import servers
+from harness.network import Loopback
+from harness.servers import Cluster, Server
+from harness.waiting import wait_for
+
+PARTITIONS = 4
+
+
+def url(frontend: Server) -> str:
+    return f"http://{frontend.address}:{servers.HTTP_PORT}"
+
+
+class Deployment:
+    def __init__(self, programs: pathlib.Path, cluster: Cluster, flights: pathlib.Path, is_short: bool) -> None:
+        self.programs, self.cluster, self.flights, self.is_short = programs, cluster, flights, is_short
+        self.frontends, self.worker = cluster.frontends, cluster.servers[-1]
+        token = self.carnax("token", "create", "--grant", "read:topic/*")["token"]
+        store = self.worker.settings
+        bucket = store["AWS_ENDPOINT_URL_S3"], store["CARNAX_OBJECT_STORE"].removeprefix("s3://")
+        keys = store["AWS_ACCESS_KEY_ID"], store["AWS_SECRET_ACCESS_KEY"]
+        first, second = (Access(f"{url(frontend)}/iceberg", token, *bucket, *keys) for frontend in self.frontends)
+        engines.use_only_test_store(first)
+        self.store = pyarrow.fs.S3FileSystem(endpoint_override=first.store, access_key=first.key, secret_key=first.secret, region=engines.REGION)
+        self.duckdb, self.pyiceberg = engines.DuckDB(first), engines.PyIceberg(second)
+        self.engines: list[Engine] = [self.duckdb, self.pyiceberg]
+        if not is_short:
+            self.engines += [engines.Polars(first), engines.ClickHouse(second)]
+
+    def carnax(self, *arguments: str) -> Any:
+        client = {"CARNAX_ENDPOINT": ",".join(map(url, self.frontends)), "CARNAX_TOKEN": servers.TOKEN}
+        command = [str(self.programs / "carnax"), "--output", "json", *arguments]
+        result = subprocess.run(command, env={**self.worker.settings, **client}, capture_output=True, text=True)
+        assert result.returncode == 0, f"carnax {' '.join(arguments)}: {result.stdout}{result.stderr}"
+        return json.loads(result.stdout)
+
+    def create(self, topic: str, *config: str) -> None:
+        entries = [f"--config={entry}" for entry in ["table.mode=columns", *config]]
+        self.carnax("topic", "create", topic, f"--partitions={PARTITIONS}", *entries)
+
+    def append(self, topic: str, records: Sequence[Row]) -> None:
+        """Stores records once, through any frontend that works."""
+        headers = {"idempotency-key": secrets.token_hex(16)}
+
+        def attempt() -> Any:
+            try:
+                return secrets.choice(self.frontends).call("POST", f"/v1/topics/{topic}/records?encoding=json", {"records": records}, headers)
+            except urllib.error.HTTPError as error:
+                problem = json.load(error)
+                assert problem["retryable"], problem
+                raise
+
+        wait_for(f"append to {topic}", attempt)
+
+    def load(self, topic: str, frontend: int = 0) -> Any:
+        """The request with which an engine begins a query."""
+        return self.frontends[frontend % len(self.frontends)].call("GET", f"/iceberg/v1/namespaces/topics/tables/{topic}")
+
+    def describe(self, topic: str) -> Any:
+        return self.frontends[0].call("GET", f"/v1/tables/{topic}")
+
+    def wait_for_export(self, topic: str) -> None:
+        wait_for(f"export of {topic}", lambda: self.describe(topic)["backlog"] == 0, seconds=1800)
+
+    def files(self, location: str) -> list[str]:
+        found = self.store.get_file_info(pyarrow.fs.FileSelector(location.removeprefix("s3://"), recursive=True, allow_not_found=True))
+        return [entry.path for entry in found if entry.is_file]
+
+    def expect(self, topic: str, expected: Sequence[Row], readers: Sequence[Engine] = ()) -> None:
+        """Each engine returns these rows, which are in the order of their first column."""
+        columns = list(expected[0])
+        for engine in readers or self.engines:
+            actual = sorted(engine.rows(topic, columns), key=lambda row: row[columns[0]])
+            assert len(actual) == len(expected), f"{type(engine).__name__}: expected {len(expected)} rows of {topic}, actual {len(actual)}"
+            for row, wanted in zip(actual, expected, strict=True):
+                assert row == wanted, f"{type(engine).__name__}: expected {wanted}, actual {row}"
+
+    @contextlib.contextmanager
+    def short_grace(self) -> Iterator[None]:
+        """Replaced files are deleted within seconds."""
+        self.carnax("cluster", "settings", "table.grace.ms=5000", "commit.deadline.ms=10000")
+        yield
+        self.carnax("cluster", "settings", "table.grace.ms=3600000", "commit.deadline.ms=900000")
+
+
+@contextlib.contextmanager
+def running(programs: pathlib.Path, flights: pathlib.Path, is_short: bool) -> Iterator[Deployment]:
+    def add_worker(cluster: Cluster) -> None:
+        cluster.add_frontend("worker", "--roles", "maintain").settings["MALLOC_MMAP_THRESHOLD_"] = "1048576"
+        for frontend in cluster.frontends:
+            frontend.arguments += ["--roles", "serve"]
+
+    with servers.running(programs, programs / "carnax-s3-test-server", Loopback(), add_worker) as cluster:
+        yield Deployment(programs, cluster, flights, is_short)
+
+
+@contextlib.contextmanager
+def repeating(action: Callable[[], None]) -> Iterator[None]:
+    """Repeats an action in another thread. Its failure is raised at the end."""
+    ended = threading.Event()
+
+    def repeat() -> None:
+        while not ended.wait(0.05):
+            action()
+
+    with ThreadPoolExecutor() as threads:
+        result = threads.submit(repeat)
+        try:
+            yield
+        finally:
+            ended.set()
+        result.result()
+
+
+class Writer:
+    """Appends consecutive numbers. All below `count` are acknowledged."""
+
+    def __init__(self, deployment: Deployment, topic: str, name: str, batch: int) -> None:
+        self.deployment, self.topic, self.name, self.batch, self.count = deployment, topic, name, batch, 0
+
+    def append(self) -> None:
+        numbers = range(self.count, self.count + self.batch)
+        self.deployment.append(self.topic, [{"key": str(number), "value": {"number": number, "writer": self.name}} for number in numbers])
+        self.count = numbers.stop
+
+    def rows(self) -> list[Row]:
+        return [{"number": number, "writer": self.name} for number in range(self.count)]
