@@ -5,7 +5,6 @@ Each metadata node stops while it has small appends that are not in the object s
 
 import argparse
 import pathlib
-import subprocess
 
 import load
 from harness import servers
@@ -25,17 +24,12 @@ def replace(server: Server, programs: pathlib.Path, cluster: Cluster, clients: l
     clients.settle()
 
 
-def lead(node: Server, programs: pathlib.Path, cluster: Cluster, clients: load.Load) -> None:
+def lead(node: Server, cluster: Cluster, clients: load.Load) -> None:
     """Makes a node the leader."""
     if cluster.leader() is not node:
-        carnax(programs, cluster, "cluster", "transfer-leader", "--to", str(node.call("GET", "/v1/cluster")["answered_by"]))
+        cluster.carnax("cluster", "transfer-leader", "--to", str(node.call("GET", "/v1/cluster")["answered_by"]))
     wait_for(f"leadership of {node.name}", lambda: cluster.leader() is node)
     clients.settle()
-
-
-def carnax(programs: pathlib.Path, cluster: Cluster, *arguments: str) -> None:
-    endpoint = f"http://{cluster.frontends[0].address}:{servers.HTTP_PORT}"
-    subprocess.run([programs / "carnax", *arguments], env={"CARNAX_ENDPOINT": endpoint, "CARNAX_TOKEN": servers.TOKEN}, check=True)
 
 
 def feature_level(cluster: Cluster) -> int:
@@ -49,15 +43,16 @@ def main() -> None:
     arguments = parser.parse_args()
     new = arguments.new
     with servers.running(arguments.old, new / "carnax-s3-test-server", Loopback()) as cluster, load.running(cluster) as clients:
+        cluster.programs = new
         old_level = feature_level(cluster)
         first, second, third = cluster.nodes
         replace(first, new, cluster, clients)
         # Each version leads the other one.
-        lead(first, new, cluster, clients)
-        lead(second, new, cluster, clients)
+        lead(first, cluster, clients)
+        lead(second, cluster, clients)
         for server in [third, second, *cluster.frontends]:
             replace(server, new, cluster, clients)
-        carnax(new, cluster, "cluster", "upgrade")
+        cluster.carnax("cluster", "upgrade")
         wait_for("higher feature level", lambda: feature_level(cluster) > old_level)
         clients.settle()
         # The leader reads a log that has entries of both levels.

@@ -172,6 +172,27 @@ class Cluster:
     def wait_until_flushed(self) -> None:
         wait_for("flush of small appends", lambda: self.leader().metric("carnax_metadata_inline_bytes") == 0)
 
+    def restore(self) -> None:
+        """Destroys all metadata nodes, and restores them from a complete backup."""
+        self.wait_until_flushed()
+        wait_for("backup", lambda: self.leader().metric("carnax_metadata_backup_waiting_seconds") == 0)
+        for node in self.nodes:
+            node.kill()
+            shutil.rmtree(self.folder / node.name)
+        first = self.nodes[0]
+        place = ["--dir", str(self.folder / first.name), "--node-listen", f"{first.address}:{NODE_PORT}"]
+        subprocess.run([first.program, "restore", *place], env=first.settings, check=True, stdout=subprocess.DEVNULL)
+        for node in self.nodes:
+            node.start()
+        self.wait_until_healthy()
+
+    def carnax(self, *arguments: str) -> str:
+        """Runs the command line as the administrator, and returns its output."""
+        client = {"CARNAX_ENDPOINT": ",".join(f"http://{frontend.http_address}" for frontend in self.frontends), "CARNAX_TOKEN": TOKEN}
+        result = subprocess.run([self.programs / "carnax", *arguments], env=self.settings | client, capture_output=True, text=True)
+        assert result.returncode == 0, f"carnax {' '.join(arguments)}: {result.stdout}{result.stderr}"
+        return result.stdout
+
     def bootstrap_servers(self) -> str:
         return ",".join(frontend.kafka_address for frontend in self.frontends)
 

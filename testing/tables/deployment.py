@@ -4,7 +4,6 @@ import contextlib
 import json
 import pathlib
 import secrets
-import subprocess
 import threading
 import urllib.error
 from collections.abc import Callable, Iterator, Sequence
@@ -44,11 +43,7 @@ class Deployment:
             self.engines += [engines.Polars(first), engines.ClickHouse(second)]
 
     def carnax(self, *arguments: str) -> Any:
-        client = {"CARNAX_ENDPOINT": ",".join(map(url, self.frontends)), "CARNAX_TOKEN": servers.TOKEN}
-        command = [str(self.programs / "carnax"), "--output", "json", *arguments]
-        result = subprocess.run(command, env={**self.worker.settings, **client}, capture_output=True, text=True)
-        assert result.returncode == 0, f"carnax {' '.join(arguments)}: {result.stdout}{result.stderr}"
-        return json.loads(result.stdout)
+        return json.loads(self.cluster.carnax("--output", "json", *arguments))
 
     def create(self, topic: str, *config: str) -> None:
         entries = [f"--config={entry}" for entry in ["table.mode=columns", *config]]

@@ -9,7 +9,6 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pyarrow.parquet
-import stores
 
 from deployment import Deployment, Writer, repeating
 from harness.waiting import wait_for
@@ -60,7 +59,7 @@ def faults(deployment: Deployment) -> str:
     # The restore can lose the last moments of the log, and then must lose their export too.
     writer.append()
     deployment.load("faults")
-    stores.restore(cluster)
+    cluster.restore()
     writer.append()
     deployment.wait_for_export("faults")
     with cluster.frontends[0].open("GET", "/v1/topics/faults/records?encoding=json") as lines:
