@@ -43,7 +43,8 @@ mod stamp;
 mod stream;
 #[cfg(test)]
 mod tests;
-mod varint;
+#[doc(hidden)]
+pub mod varint;
 
 pub use batch::Batch;
 pub use builder::{BatchBuilder, NewRecord, RecordRefused, gap_batch};

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use time::{Date, OffsetDateTime};
 
 pub use self::backoff::{Backoff, jitter};
+#[doc(hidden)]
+pub use self::iso_8601::Syntax;
 pub use self::iso_8601::iso_8601;
 
 /// The calendar repeats after 400 years.

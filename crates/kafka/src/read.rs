@@ -1,6 +1,7 @@
 //! Reads the fields of a request.
 
 use bytes::{Buf, Bytes};
+use carnax_core::record::varint;
 
 use crate::Uuid;
 
@@ -269,15 +270,16 @@ impl Reader {
     }
 
     fn varint(&mut self) -> Result<u32> {
-        let mut value = 0u64;
-        for shift in (0..35).step_by(7) {
-            let byte = self.bytes.try_get_u8().map_err(|_| DecodeError::Truncated)?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return u32::try_from(value).map_err(|_| DecodeError::Length);
-            }
-        }
-        Err(DecodeError::Length)
+        const BYTES_MAX: usize = 5;
+        let Some((value, length)) = varint::read_unsigned(self.bytes.iter().copied().take(BYTES_MAX)) else {
+            return Err(if self.bytes.len() < BYTES_MAX {
+                DecodeError::Truncated
+            } else {
+                DecodeError::Length
+            });
+        };
+        self.bytes.advance(length);
+        u32::try_from(value).map_err(|_| DecodeError::Length)
     }
 }
 

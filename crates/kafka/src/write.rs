@@ -1,6 +1,7 @@
 //! Writes the fields of a response.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use carnax_core::record::varint;
 
 use crate::Uuid;
 
@@ -179,11 +180,7 @@ impl Writer {
         self.varint(length.map_or(0, |length| length + 1));
     }
 
-    fn varint(&mut self, mut value: usize) {
-        while value > 0x7f {
-            self.last.put_u8(value.to_le_bytes()[0] | 0x80);
-            value >>= 7;
-        }
-        self.last.put_u8(value.to_le_bytes()[0]);
+    fn varint(&mut self, value: usize) {
+        varint::write_unsigned(value as u64, |byte| self.last.put_u8(byte));
     }
 }

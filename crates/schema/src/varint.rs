@@ -1,12 +1,11 @@
 //! The zigzag integers of Avro and of Protobuf's message indexes.
 
-use prost_reflect::prost::encoding::{decode_varint, encode_varint};
+use carnax_core::record::varint;
 
 use crate::error::ValueError;
 
 pub(crate) fn read(input: &mut &[u8]) -> Result<i64, ValueError> {
-    let bits = decode_varint(input).map_err(|_| ValueError::invalid("truncated or overlong integer"))?;
-    Ok((bits >> 1).cast_signed() ^ -(bits & 1).cast_signed())
+    varint::read(input).ok_or_else(|| ValueError::invalid("truncated or overlong integer"))
 }
 
 pub(crate) fn read_size(input: &mut &[u8]) -> Result<usize, ValueError> {
@@ -14,9 +13,9 @@ pub(crate) fn read_size(input: &mut &[u8]) -> Result<usize, ValueError> {
 }
 
 pub(crate) fn write(number: i64, output: &mut Vec<u8>) {
-    encode_varint(((number << 1) ^ (number >> 63)).cast_unsigned(), output);
+    varint::write(output, number);
 }
 
 pub(crate) fn write_size(size: usize, output: &mut Vec<u8>) {
-    encode_varint((size as u64) << 1, output);
+    varint::write(output, (size as u64).cast_signed());
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use carnax_core::record::{BATCH_HEADER_BYTES, Batch, BatchError, BatchHeader, Compression};
+use carnax_core::record::{BATCH_HEADER_BYTES, Batch, BatchError, BatchHeader, Compression, varint};
 use carnax_core::time::Timestamp;
 
 use crate::read_cache::Buffers;
@@ -105,27 +105,21 @@ impl StoredBatch {
         let mut part: &[u8] = &[];
         let mut part_start = 0;
         for _ in 0..count {
-            // The length is a zigzag varint, whose lowest bit is the sign.
-            let mut zigzag = 0;
-            for index in 0.. {
+            let bytes = std::iter::from_fn(|| {
                 while position >= part_start + part.len() {
                     part_start += part.len();
                     part = parts.next()?.as_ref();
                 }
                 let byte = part[position - part_start];
                 position += 1;
-                zigzag |= usize::from(byte & 0x7f) << (7 * index);
-                if byte < 0x80 {
-                    break;
-                }
-                if index + 1 == RECORD_LENGTH_BYTES_MAX {
-                    return None;
-                }
-            }
+                Some(byte)
+            });
+            let (zigzag, _) = varint::read_unsigned(bytes.take(RECORD_LENGTH_BYTES_MAX))?;
+            // The lowest bit of the length is its sign.
             if zigzag & 1 == 1 {
                 return None;
             }
-            position += zigzag >> 1;
+            position += usize::try_from(zigzag >> 1).ok()?;
         }
         (position <= self.bytes.len()).then_some(position)
     }

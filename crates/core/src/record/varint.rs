@@ -1,16 +1,22 @@
-//! Zigzag varints, as used for all numbers in Kafka's records.
+//! The variable-length integers of Kafka, Avro and Protobuf: seven bits per byte, lowest first. Signed numbers use the
+//! zigzag encoding. Only for the crates of Carnax.
 
 /// Maximum length of a 64-bit number.
 pub(super) const BYTES_MAX: usize = 10;
 
 /// Appends a number in 1 to 10 bytes.
-pub(super) fn write(out: &mut Vec<u8>, value: i64) {
-    let mut rest = zigzag(value);
-    while rest >= 0x80 {
-        out.push(low_bits(rest) | 0x80);
-        rest >>= 7;
+#[inline]
+pub fn write(out: &mut Vec<u8>, value: i64) {
+    write_unsigned(zigzag(value), |byte| out.push(byte));
+}
+
+#[inline]
+pub fn write_unsigned(mut value: u64, mut push: impl FnMut(u8)) {
+    while value >= 0x80 {
+        push(low_bits(value) | 0x80);
+        value >>= 7;
     }
-    out.push(low_bits(rest));
+    push(low_bits(value));
 }
 
 /// Number of bytes that [`write`] appends.
@@ -20,19 +26,26 @@ pub(super) fn length(value: i64) -> usize {
 }
 
 /// Reads a 64-bit number from the front; `None` if it is truncated or out of range.
-pub(super) fn read(input: &mut &[u8]) -> Option<i64> {
+#[inline]
+pub fn read(input: &mut &[u8]) -> Option<i64> {
+    let (raw, length) = read_unsigned(input.iter().copied())?;
+    *input = &input[length..];
+    Some(unzigzag(raw))
+}
+
+/// Returns a number and its length, and takes no further bytes; `None` if it is truncated or out of range.
+#[inline]
+pub fn read_unsigned(mut bytes: impl Iterator<Item = u8>) -> Option<(u64, usize)> {
     let mut raw = 0u64;
-    for at in 0..BYTES_MAX {
-        let byte = *input.get(at)?;
+    for index in 0..BYTES_MAX {
+        let byte = bytes.next()?;
         let bits = u64::from(byte & 0x7f);
-        let shift = 7 * at;
-        if at == BYTES_MAX - 1 && bits > 1 {
+        if index == BYTES_MAX - 1 && bits > 1 {
             return None;
         }
-        raw |= bits << shift;
+        raw |= bits << (7 * index);
         if byte & 0x80 == 0 {
-            *input = &input[at + 1..];
-            return Some(unzigzag(raw));
+            return Some((raw, index + 1));
         }
     }
     None

@@ -1,60 +1,82 @@
-//! Times in ISO 8601.
+//! Parses times in ISO 8601.
 
-use std::str::FromStr;
+use super::{CYCLE_MILLIS, Timestamp};
 
-use super::Timestamp;
+const MILLI_NANOS: i128 = 1_000_000;
+const SECOND_NANOS: i128 = 1_000 * MILLI_NANOS;
 
 /// A date with an optional time, such as `2026-12-23`, `2026-12-23 10:00` or `2026-12-23T10:00:00.5+01:00`. Without an
 /// offset, it is in UTC.
 pub fn iso_8601(text: &str) -> Option<Timestamp> {
-    let (date, time) = match text.find(['T', 't', ' ']) {
-        Some(position) => (&text[..position], Some(&text[position + 1..])),
-        None => (text, None),
-    };
-    let (year, rest) = date.split_once('-')?;
-    let (month, day) = rest.split_once('-')?;
-    let start = Timestamp::from_date(digits(year, 4)?, digits(month, 2)?, digits(day, 2)?)?;
-    Some(Timestamp::from_millis(start.millis() + time.map_or(Some(0), time_millis)?))
+    Syntax::Typed.timestamp(text)?.div_euclid(MILLI_NANOS).try_into().ok().map(Timestamp::from_millis)
 }
 
-/// The milliseconds from the start of the day in UTC.
-fn time_millis(text: &str) -> Option<i64> {
-    let below = |text: &str, limit: i64| digits::<i64>(text, 2).filter(|number| *number < limit);
-    let zone_start = text.find(['Z', 'z', '+', '-']).unwrap_or(text.len());
-    let (time, zone) = text.split_at(zone_start);
-    let offset_minutes = match zone.split_at_checked(1) {
-        None => 0,
-        Some(("Z" | "z", "")) => 0,
-        Some((sign @ ("+" | "-"), offset)) => {
-            let (hours, minutes) = offset.split_at_checked(2)?;
-            let minutes = match minutes.strip_prefix(':').unwrap_or(minutes) {
-                "" if minutes.is_empty() => 0,
-                minutes => below(minutes, 60)?,
-            };
-            let offset = below(hours, 24)? * 60 + minutes;
-            if sign == "-" { -offset } else { offset }
-        }
-        Some(_) => return None,
-    };
-    let mut parts = time.split(':');
-    let hours = below(parts.next()?, 24)?;
-    let minutes = below(parts.next()?, 60)?;
-    let (seconds, fraction) = match parts.next() {
-        Some(seconds) => seconds.split_once(['.', ',']).unwrap_or((seconds, "0")),
-        None => ("00", "0"),
-    };
-    let seconds = below(seconds, 60).filter(|_| parts.next().is_none())?;
-    if fraction.is_empty() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
+/// The forms that are accepted. Only for the crates of Carnax.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Syntax {
+    /// As people type times: the time of day, its seconds and the minutes of an offset are optional.
+    Typed,
+    /// As programs write them: with all parts. A year can have a sign and more than four digits.
+    Complete,
+}
+
+impl Syntax {
+    /// Returns nanoseconds since 1970. A time without an offset is in UTC.
+    pub fn timestamp(self, text: &str) -> Option<i128> {
+        let Some((date, rest)) = text.split_once(['T', 't', ' ']) else {
+            return self.date(text).filter(|_| self == Self::Typed);
+        };
+        let (time, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-']).unwrap_or(rest.len()));
+        let offset = match zone.split_at_checked(1) {
+            None | Some(("Z" | "z", "")) => 0,
+            Some(("+", offset)) => self.offset(offset)?,
+            Some(("-", offset)) => -self.offset(offset)?,
+            Some(_) => return None,
+        };
+        Some(self.date(date)? + self.time(time)? - offset)
     }
-    let millis: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
-    Some((((hours * 60 + minutes - offset_minutes) * 60) + seconds) * 1_000 + millis)
+
+    /// Returns the start of a day in nanoseconds since 1970.
+    pub fn date(self, text: &str) -> Option<i128> {
+        let mut parts = text.rsplitn(3, '-');
+        let (day, month) = (two_digits(parts.next()?, 31)?, two_digits(parts.next()?, 12)?);
+        let year = parts.next().filter(|year| match self {
+            Self::Typed => year.len() == 4 && is_number(year),
+            Self::Complete => year.len() >= 4,
+        });
+        let year = i128::from(year?.parse::<i64>().ok()?);
+        let in_cycle = Timestamp::from_date(year.rem_euclid(400).try_into().ok()?, month, day)?;
+        Some((i128::from(in_cycle.millis()) + year.div_euclid(400) * i128::from(CYCLE_MILLIS)) * MILLI_NANOS)
+    }
+
+    /// Returns nanoseconds since midnight.
+    pub fn time(self, text: &str) -> Option<i128> {
+        let is_typed = self == Self::Typed;
+        let (hours, rest) = text.split_once(':')?;
+        let (minutes, seconds) = rest.split_once(':').or(is_typed.then_some((rest, "00")))?;
+        let is_point = |mark: char| mark == '.' || (is_typed && mark == ',');
+        let (seconds, fraction) = seconds.split_once(is_point).unwrap_or((seconds, "0"));
+        let nanos: i128 = format!("{fraction:0<9.9}").parse().ok().filter(|_| is_number(fraction))?;
+        Some(hours_and_minutes(hours, minutes)? + i128::from(two_digits(seconds, 59)?) * SECOND_NANOS + nanos)
+    }
+
+    fn offset(self, text: &str) -> Option<i128> {
+        let (hours, rest) = text.split_at_checked(2)?;
+        let short = (self == Self::Typed).then_some(if rest.is_empty() { "00" } else { rest });
+        hours_and_minutes(hours, rest.strip_prefix(':').or(short)?)
+    }
 }
 
-/// A number with exactly this many digits.
-fn digits<T: FromStr>(text: &str, count: usize) -> Option<T> {
-    let is_valid = text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|_| is_valid)
+fn hours_and_minutes(hours: &str, minutes: &str) -> Option<i128> {
+    Some((i128::from(two_digits(hours, 23)?) * 60 + i128::from(two_digits(minutes, 59)?)) * 60 * SECOND_NANOS)
+}
+
+fn two_digits(text: &str, max: u8) -> Option<u8> {
+    text.parse().ok().filter(|number| text.len() == 2 && is_number(text) && *number <= max)
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! From JSON to Avro's binary encoding.
 
 use apache_avro::Uuid;
+use carnax_core::time::Syntax;
 use serde_json::value::RawValue;
 
 use super::graph::{Graph, Logical, Node, RecordField, Shape};
@@ -190,9 +191,9 @@ impl Encoder<'_> {
 fn integer<T: TryFrom<i128>>(node: &Node, json: &Json<'_>) -> Option<T> {
     let number = match (node.logical, json) {
         (Some(Logical::Date), Json::String(text)) => calendar::parse_date(text)?,
-        (Some(Logical::Time(unit)), Json::String(text)) => calendar::parse_time(text)? / unit.nanos(),
+        (Some(Logical::Time(unit)), Json::String(text)) => Syntax::Complete.time(text)? / unit.nanos(),
         (Some(Logical::Timestamp { unit, .. }), Json::String(text)) => {
-            calendar::parse_timestamp(text)?.div_euclid(unit.nanos())
+            Syntax::Complete.timestamp(text)?.div_euclid(unit.nanos())
         }
         _ => json.integer()?,
     };

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use carnax_core::time::Syntax;
 use serde_json::value::RawValue;
 
 use super::graph::{ALL, ARRAY, BOOLEAN, FRACTION, INTEGER, NULL, NUMBER, OBJECT, STRING, Subschema};
@@ -94,7 +95,7 @@ fn value(kind: &Type, raw: &RawValue, budget: &mut Budget) -> Result<Value, Valu
             calendar::parse_date(text).and_then(|days| days.try_into().ok()).map(Value::Date)
         }
         (&Type::Timestamp { utc }, Json::String(text)) => {
-            calendar::parse_timestamp(text).map(|nanos| Value::Timestamp { nanos, utc })
+            Syntax::Complete.timestamp(text).map(|nanos| Value::Timestamp { nanos, utc })
         }
         (Type::Struct(fields), Json::Object(members)) => Some(object(fields, members, budget)?),
         (Type::List(kind), Json::Array(items)) => {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use carnax_core::time::Syntax;
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage, Value,
 };
@@ -10,7 +11,7 @@ use serde_json::value::RawValue;
 use super::builtin::WellKnown;
 use super::decode::MESSAGE_BYTES;
 use crate::budget::{Budget, VALUE_BYTES};
-use crate::calendar::{self, SECOND_NANOS};
+use crate::calendar::SECOND_NANOS;
 use crate::decimal;
 use crate::error::ValueError;
 use crate::json::{Json, Members};
@@ -152,6 +153,6 @@ fn integer<T: TryFrom<i128>>(json: &Json<'_>) -> Option<T> {
 }
 
 fn timestamp(json: &Json<'_>) -> Option<(i64, i32)> {
-    let nanos = calendar::parse_timestamp(json.string()?)?;
+    let nanos = Syntax::Complete.timestamp(json.string()?)?;
     Some((nanos.div_euclid(SECOND_NANOS).try_into().ok()?, nanos.rem_euclid(SECOND_NANOS).try_into().ok()?))
 }

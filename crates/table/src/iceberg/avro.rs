@@ -3,6 +3,7 @@
 //! The schemas are constant text, so that their field ids reach readers unchanged, and equal input gives equal bytes.
 
 use bytes::Bytes;
+use carnax_core::record::varint;
 
 use crate::error::Error;
 
@@ -30,12 +31,7 @@ impl Encoder {
     }
 
     pub(super) fn long(&mut self, value: i64) -> &mut Self {
-        let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
-        while rest >= 0x80 {
-            self.0.push(rest.to_le_bytes()[0] | 0x80);
-            rest >>= 7;
-        }
-        self.0.push(rest.to_le_bytes()[0]);
+        varint::write(&mut self.0, value);
         self
     }
 
@@ -94,15 +90,7 @@ impl<'a> Decoder<'a> {
     }
 
     pub(super) fn long(&mut self) -> Result<i64, Error> {
-        let mut value = 0;
-        for (index, byte) in self.0.iter().take(10).enumerate() {
-            value |= u64::from(byte & 0x7f) << (7 * index);
-            if byte & 0x80 == 0 {
-                self.0 = &self.0[index + 1..];
-                return Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed());
-            }
-        }
-        Err(Error::invalid("unterminated Avro number"))
+        varint::read(&mut self.0).ok_or_else(|| Error::invalid("unterminated Avro number"))
     }
 
     pub(super) fn number<T: TryFrom<i64>>(&mut self) -> Result<T, Error> {
