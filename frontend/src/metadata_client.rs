@@ -7,8 +7,8 @@
 //! This module never decides what an error means for an append; `append::commit` does.
 
 pub(crate) mod feed;
-mod isolation;
 mod level;
+mod released;
 pub(crate) mod schemas;
 pub(crate) mod topics;
 

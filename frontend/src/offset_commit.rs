@@ -94,7 +94,13 @@ async fn read(
     let limit = if partitions.len() == 1 { 1 } else { PAGE_OFFSETS };
     let mut next = partitions.first();
     while let Some(first) = next {
-        let query = FetchOffsets { group: group.clone(), topics: Vec::new(), after: before(*first), limit };
+        let query = FetchOffsets {
+            group: group.clone(),
+            topics: Vec::new(),
+            after: before(*first),
+            limit,
+            require_stable: false,
+        };
         let page = services.client.query(query).await?;
         for row in page.offsets.iter().filter(|row| partitions.contains(&row.on)) {
             current.insert(row.on, row.offset);

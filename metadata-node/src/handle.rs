@@ -178,11 +178,19 @@ impl Handle {
     /// Dropping the future does not withdraw the command.
     pub(crate) async fn propose(&self, mut command: Command) -> Result<Reply, Problem> {
         self.counted(self.disk_space().check())?;
-        // A follower may not know the latest state. It only has to return the leader's address.
-        if self.raft().leadership().leads {
+        let (level, log_time) = {
             let view = self.raft().state();
-            command.drop_newer_hints(view.state.feature_level().unwrap_or(FeatureLevel::CURRENT));
-            self.counted(may_be_proposed(&command, &view.state))?;
+            (view.state.feature_level(), view.state.log_time())
+        };
+        // A follower may not know the latest state. It only has to return the leader's address.
+        let leads = self.raft().leadership().leads;
+        if leads {
+            command.drop_newer_hints(level.unwrap_or(FeatureLevel::CURRENT));
+            self.counted(check_time(&command, log_time))?;
+        }
+        let command = command.stored_at(level.unwrap_or(FeatureLevel::V0_3));
+        if let Some(level) = level.filter(|_| leads) {
+            self.counted(check_level(&command, level))?;
         }
         let timer = self.metrics().commit.start_timer();
         let proposed = self.raft().propose(command, DEADLINE).await;
@@ -248,23 +256,21 @@ impl Handle {
     }
 }
 
-fn may_be_proposed(command: &Command, state: &State) -> Result<(), Problem> {
+fn check_time(command: &Command, log_time: Timestamp) -> Result<(), Problem> {
     // These commands store their time.
     let needs_time = matches!(
         command,
         Command::OpenSession(_)
             | Command::CommitSegments(_)
-            | Command::CommitExtendedSegments(_)
             | Command::OpenTransactionalProducer(_)
             | Command::CreateTopic { .. }
             | Command::CreateToken(_)
-            | Command::CreateScramToken(_)
             | Command::OpenKafkaProducer(_)
     );
-    if needs_time && !is_time_known(state.log_time()) {
+    if needs_time && !is_time_known(log_time) {
         return Err(Problem::new(ErrorCode::Unavailable, NO_TIME));
     }
-    state.feature_level().map_or(Ok(()), |level| check_level(command, level))
+    Ok(())
 }
 
 fn stale_incarnation(own: Incarnation) -> Problem {

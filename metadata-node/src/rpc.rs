@@ -1,5 +1,7 @@
 //! The RPC calls of frontends and other nodes. The [`Handle`] answers them.
 
+mod released;
+
 use carnax_metadata_state::{CommandRequest, RequestVisitor, answer, visit_requests};
 use carnax_platform::rpc::Router;
 use carnax_rpc::{self as rpc, Call, DescribeCluster, WatchCommits, WatchPartitions};
@@ -25,15 +27,12 @@ macro_rules! unary {
 pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
     let calls = visit_requests(Calls { router: Router::new(), handle })
         .query::<rpc::DescribeTopic>(answer::describe_topic)
-        .query::<rpc::DescribeTopicEnds>(answer::describe_topic_ends)
         .query::<rpc::ListTopics>(answer::list_topics)
         .query::<rpc::DescribeProducer>(answer::describe_producer)
         .query::<rpc::ListKafkaProducers>(answer::list_kafka_producers)
         .query::<rpc::DescribeFencingToken>(answer::describe_fencing_token)
         .query::<rpc::ListWakeups>(answer::list_wakeups)
-        .query::<rpc::ListQueueWakeups>(answer::list_queue_wakeups)
         .query::<rpc::FetchOffsets>(answer::fetch_offsets)
-        .query::<rpc::FetchStableOffsets>(answer::fetch_stable_offsets)
         .query::<rpc::DescribeGroup>(answer::describe_group)
         .query::<rpc::ListGroups>(answer::list_groups)
         .query::<rpc::ListPages>(answer::list_pages)
@@ -47,11 +46,9 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
     let router = unary! {
         calls.router, handle;
         rpc::CommitSegments => commit_segments,
-        rpc::CommitExtendedSegments => commit_extended_segments,
         rpc::CreateTopic => create_topic,
         rpc::PlanFetch => plan_fetch,
         rpc::PlanFetches => plan_fetches,
-        rpc::PlanIsolatedFetches => plan_isolated_fetches,
         rpc::ListTransactions => list_transactions,
         rpc::DescribeTransaction => describe_transaction,
         rpc::JoinGroup => join_group,
@@ -70,10 +67,8 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::TakeDeadLetters => take_dead_letters,
         rpc::JoinQueue => join_queue,
         rpc::HeartbeatQueue => heartbeat_queue,
-        rpc::AnnounceFrontend => announce_frontend,
-        rpc::ReportLoad => report_load,
+        rpc::ReportFrontend => report_frontend,
         rpc::ListFrontends => list_frontends,
-        rpc::ReportHealth => report_health,
         rpc::ExchangeNotices => exchange_notices,
         rpc::TakeJob => take_job,
         rpc::FindOrphans => find_orphans,
@@ -97,7 +92,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
     let status_handle = handle.clone();
     let router =
         router.unary(move |_: DescribeCluster| std::future::ready(Ok(status_handle.cluster_status())));
-    feeds(router, handle, shutdown)
+    feeds(router.merge(released::router(handle)), handle, shutdown)
 }
 
 /// Adds the calls that need no handler of their own: plain commands and queries.

@@ -47,6 +47,7 @@ impl Encoding {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Encoding))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
+#[deprecated(note = "only frontends convert values by their schemas; use `Encoding`")]
 pub enum ExtendedEncoding {
     #[default]
     Text,

@@ -6,6 +6,8 @@
 //!
 //! It is pure: no I/O, clock, randomness, threads or hash-ordered iteration. Time and ids are passed as arguments.
 
+#![allow(deprecated, reason = "released items keep their implementations")]
+
 pub mod access;
 pub mod checksum;
 pub mod cluster_document;

@@ -23,7 +23,7 @@ pub struct Problem {
     pub facts: Box<Facts>,
 }
 
-/// Structured details of a problem. All fields are optional; fields are only ever added.
+/// Structured details of a problem. All fields are optional.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(default)]

@@ -111,8 +111,7 @@ pub enum AppendDurability {
     Quorum,
 }
 
-/// A typed topic configuration with Kafka's names and defaults. Programs may list its fields, so further entries belong in
-/// [`ExtendedTopicConfig`].
+/// A typed topic configuration with Kafka's names and defaults. It has the entries of version 0.2.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicConfig {
     /// `append.durability`.

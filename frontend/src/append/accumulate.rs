@@ -8,7 +8,7 @@ use carnax_core::limits;
 use carnax_core::name::ProducerId;
 use carnax_core::record::BATCH_HEADER_BYTES;
 use carnax_core::segment::PartitionBatches;
-use carnax_rpc::{Routing, UnitCommit, UnitExtension};
+use carnax_rpc::{Routing, UnitCommit};
 
 use super::acknowledge::{RecordRange, UnitAck, WaitingRequest};
 use super::subjects::Subjects;
@@ -93,7 +93,6 @@ pub(crate) struct ClosedSegment {
 pub(crate) struct UnitContent {
     /// The commit of the unit, without slices.
     pub(crate) commit: UnitCommit,
-    pub(crate) extension: Option<UnitExtension>,
     batches: UnitBatches,
 }
 
@@ -198,9 +197,9 @@ impl OpenSegment {
         self.bytes += unit.bytes();
         self.batches += unit.batches();
         self.commit_bytes += unit.commit_bytes();
-        let Unit { parts, commit, extension, quorum: _ } = unit;
+        let Unit { parts, commit, quorum: _ } = unit;
         let ack = UnitAck { is_one_request: true, producer: commit.producer.clone(), requests: Vec::new() };
-        let content = UnitContent { commit, extension, batches: UnitBatches::Complete(parts) };
+        let content = UnitContent { commit, batches: UnitBatches::Complete(parts) };
         self.units.push(OpenUnit { content, ack });
         (self.units.len() - 1, ranges)
     }
@@ -252,7 +251,7 @@ impl OpenUnit {
     fn shared(topic: TopicId) -> Self {
         let batches = UnitBatches::Shared(topic, TopicBatchBuilder::default());
         Self {
-            content: UnitContent { commit: UnitCommit::default(), extension: None, batches },
+            content: UnitContent { commit: UnitCommit::default(), batches },
             ack: UnitAck { is_one_request: false, producer: None, requests: Vec::new() },
         }
     }

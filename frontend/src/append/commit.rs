@@ -16,9 +16,7 @@ use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::id::{CommitNumber, Incarnation, SessionId};
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::CallError;
-use carnax_rpc::{
-    CommitExtendedSegments, CommitSegments, OpenSession, SegmentCommit, SegmentOutcome, UnitExtension,
-};
+use carnax_rpc::{CommitSegments, OpenSession, SegmentCommit, SegmentOutcome};
 use tokio::time::Instant;
 
 use super::context::AppendContext;
@@ -39,13 +37,6 @@ struct Session {
     next: CommitNumber,
 }
 
-/// The contents of a segment commit.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Commit {
-    segments: Vec<SegmentCommit>,
-    extensions: Vec<UnitExtension>,
-}
-
 /// The result of a segment commit.
 #[derive(Debug)]
 pub(crate) enum CommitResult {
@@ -63,19 +54,6 @@ enum Attempt {
     Retry(CallError),
     /// The session has expired, and no earlier attempt can have taken effect.
     OpenSession(CallError),
-}
-
-impl Commit {
-    /// Segments in order, each with the extensions of its units.
-    pub(crate) fn of<'a>(segments: impl Iterator<Item = (SegmentCommit, &'a [UnitExtension])>) -> Self {
-        let mut commit = Self::default();
-        for (position, (segment, extensions)) in (0..).zip(segments) {
-            let placed = |extension: &UnitExtension| UnitExtension { segment: position, ..extension.clone() };
-            commit.extensions.extend(extensions.iter().map(placed));
-            commit.segments.push(segment);
-        }
-        commit
-    }
 }
 
 impl Committer {
@@ -110,7 +88,7 @@ impl Committer {
     pub(crate) async fn commit(
         &mut self,
         incarnations: &BTreeSet<Incarnation>,
-        commit: Commit,
+        segments: Vec<SegmentCommit>,
     ) -> CommitResult {
         let started = Instant::now();
         let end = started + self.context.settings.commit_deadline;
@@ -127,7 +105,7 @@ impl Committer {
                     "cluster restored after the records were uploaded",
                 )));
             }
-            let attempt = self.try_commit(session, commit.clone(), end, &mut may_be_done).await;
+            let attempt = self.try_commit(session, segments.clone(), end, &mut may_be_done).await;
             let error = match attempt {
                 Attempt::Finished(result) => {
                     self.context.metrics.commit_seconds.observe(started.elapsed().as_secs_f64());
@@ -154,7 +132,7 @@ impl Committer {
     async fn try_commit(
         &mut self,
         session: Session,
-        Commit { segments, extensions }: Commit,
+        segments: Vec<SegmentCommit>,
         end: Instant,
         may_be_done: &mut bool,
     ) -> Attempt {
@@ -162,12 +140,7 @@ impl Committer {
         let commit = CommitSegments { incarnation, session: id, number: next, segments };
         let timeout = end.duration_since(Instant::now()).min(self.context.try_timeout);
         let timeout = timeout.max(Duration::from_millis(1));
-        let client = &self.context.client;
-        let result = match extensions.is_empty() {
-            true => client.try_command(commit, timeout).await,
-            false => client.try_command(CommitExtendedSegments { commit, extensions }, timeout).await,
-        };
-        let error = match result {
+        let error = match self.context.client.try_commit(commit, timeout).await {
             Ok(reply) => {
                 self.context.log_clock.update(incarnation, reply.log_time, self.context.clock.as_ref());
                 self.session = Some(Session { next: next.next(), ..session });

@@ -3,7 +3,7 @@
 use carnax_core::id::Incarnation;
 use carnax_core::problem::Problem;
 use carnax_platform::requests::Cause;
-use carnax_rpc::{SegmentCommit, UnitExtension};
+use carnax_rpc::SegmentCommit;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -81,16 +81,15 @@ impl InFlightSegment {
         }
     }
 
-    /// Its part of the commit command, with the extensions of its units.
-    pub(super) fn commit(&self) -> Option<(SegmentCommit, &[UnitExtension])> {
+    /// Its part of the commit command.
+    pub(super) fn commit(&self) -> Option<SegmentCommit> {
         let Stage::Ready(ReadySegment { key, object, inline }) = &self.stage else { return None };
-        let commit = SegmentCommit {
+        Some(SegmentCommit {
             segment: key.segment,
             size: object.payload.length(),
             units: object.units.clone(),
             content: inline.then(|| object.payload.to_bytes()),
-        };
-        Some((commit, object.extensions.as_slice()))
+        })
     }
 
     pub(super) fn incarnation(&self) -> Option<Incarnation> {

@@ -6,12 +6,13 @@ mod envelope;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::{ExtendedEncoding, JsonRecord, ParsedRecord};
+use carnax_core::json_record::{JsonRecord, ParsedRecord};
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 
 use crate::append::packed_headers::PackedHeaders;
+use crate::metadata_client::schemas::RecordEncoding;
 
 /// A record of a request, as a [`ParsedRecord`] in less memory.
 #[derive(Debug)]
@@ -60,7 +61,7 @@ impl RequestRecord {
 ///
 /// # Errors
 /// `malformed` with the position, `too_large` above the limits of records and headers, `invalid_value` without records.
-pub(crate) fn parse_json(body: &[u8], encoding: ExtendedEncoding) -> Result<Vec<RequestRecord>, Problem> {
+pub(crate) fn parse_json(body: &[u8], encoding: RecordEncoding) -> Result<Vec<RequestRecord>, Problem> {
     not_empty(envelope::parse(body, &["records"], |record| decode_plain(record, encoding))?.records)
 }
 
@@ -68,7 +69,7 @@ pub(crate) fn parse_json(body: &[u8], encoding: ExtendedEncoding) -> Result<Vec<
 ///
 /// # Errors
 /// As [`parse_json`].
-pub(crate) fn parse_ndjson(body: &[u8], encoding: ExtendedEncoding) -> Result<Vec<RequestRecord>, Problem> {
+pub(crate) fn parse_ndjson(body: &[u8], encoding: RecordEncoding) -> Result<Vec<RequestRecord>, Problem> {
     let mut records = Vec::new();
     for (index, line) in body.split(|byte| *byte == b'\n').enumerate() {
         if line.iter().all(u8::is_ascii_whitespace) {
@@ -107,7 +108,7 @@ fn located(unit: &str, number: usize, problem: Problem) -> Problem {
 }
 
 /// Decodes a record of a request whose path contains the topic.
-fn decode_plain(record: JsonRecord<'_>, encoding: ExtendedEncoding) -> Result<RequestRecord, Problem> {
+fn decode_plain(record: JsonRecord<'_>, encoding: RecordEncoding) -> Result<RequestRecord, Problem> {
     if record.topic.is_some() || record.topic_id.is_some() {
         return Err(malformed(
             "topic and topic_id are only allowed in POST /v1/append; here, the topic is in the path",
@@ -116,13 +117,13 @@ fn decode_plain(record: JsonRecord<'_>, encoding: ExtendedEncoding) -> Result<Re
     decode(record, encoding)
 }
 
-fn decode(record: JsonRecord<'_>, encoding: ExtendedEncoding) -> Result<RequestRecord, Problem> {
+fn decode(record: JsonRecord<'_>, encoding: RecordEncoding) -> Result<RequestRecord, Problem> {
     if record.has_too_many_headers() {
         let limit = limits::RECORD_HEADERS_MAX as u64;
         let problem = Problem::new(ErrorCode::TooLarge, format!("too many record headers: limit {limit}"));
         return Err(problem.with(|facts| facts.limit = Some(limit)));
     }
-    let is_encoded = encoding == ExtendedEncoding::Schema && !record.has_raw_value();
+    let is_encoded = encoding == RecordEncoding::Schema && !record.has_raw_value();
     let kind = if is_encoded { ValueKind::ToEncode } else { ValueKind::Bytes };
     Ok(RequestRecord { kind, ..record.decode(encoding.base()).map_err(malformed)?.into() })
 }

@@ -5,7 +5,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::segment::SegmentWriter;
 use carnax_object_store::Payload;
-use carnax_rpc::{UnitCommit, UnitExtension};
+use carnax_rpc::UnitCommit;
 
 use super::accumulate::UnitContent;
 
@@ -15,8 +15,6 @@ pub(crate) struct SealedObject {
     pub(crate) payload: Payload,
     /// In the order in which the state machine decides them.
     pub(crate) units: Vec<UnitCommit>,
-    /// With the positions of their units, in order. That of the segment is set when it is committed.
-    pub(crate) extensions: Vec<UnitExtension>,
 }
 
 /// Writes units into one object, in order.
@@ -26,10 +24,7 @@ pub(crate) struct SealedObject {
 pub(crate) fn seal(units: Vec<UnitContent>) -> Result<SealedObject, Problem> {
     let mut writer = SegmentWriter::new();
     let mut commits = Vec::with_capacity(units.len());
-    let mut extensions = Vec::new();
-    for (position, mut unit) in (0..).zip(units) {
-        extensions
-            .extend(unit.extension.take().map(|extension| UnitExtension { unit: position, ..extension }));
+    for unit in units {
         let (commit, parts) = unit.finish();
         writer.push_unit(parts).map_err(|full| {
             // An internal error, not an error of the client: each request was checked, and so was the open segment.
@@ -42,5 +37,5 @@ pub(crate) fn seal(units: Vec<UnitContent>) -> Result<SealedObject, Problem> {
     let chunks: Vec<Bytes> = sealed.chunks;
     let units = sealed.units.into_iter().zip(commits);
     let units = units.map(|(slices, commit)| UnitCommit { slices, ..commit }).collect();
-    Ok(SealedObject { payload: Payload::with_checksum(chunks, sealed.crc32c), units, extensions })
+    Ok(SealedObject { payload: Payload::with_checksum(chunks, sealed.crc32c), units })
 }

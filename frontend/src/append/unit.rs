@@ -3,7 +3,7 @@
 use carnax_core::limits;
 use carnax_core::record::Batch;
 use carnax_core::segment::PartitionBatches;
-use carnax_rpc::{ConditionKind, UnitCommit, UnitExtension};
+use carnax_rpc::{ConditionKind, UnitCommit};
 
 use super::acknowledge::RecordRange;
 
@@ -19,9 +19,8 @@ const BATCH_COMMIT_BYTES: usize = 64;
 const CONDITION_COMMIT_BYTES: usize = 96;
 const GROUP_COMMIT_BYTES: usize = 80;
 const GROUP_OFFSET_COMMIT_BYTES: usize = 88;
-const EXTENSION_COMMIT_BYTES: usize = 32;
-const TRANSACTION_COMMIT_BYTES: usize = 32;
-const SETTLEMENT_COMMIT_BYTES: usize = 48;
+const TRANSACTION_COMMIT_BYTES: usize = 64;
+const SETTLEMENT_COMMIT_BYTES: usize = 80;
 const ACKNOWLEDGED_COMMIT_BYTES: usize = 88;
 
 #[derive(Debug)]
@@ -30,8 +29,6 @@ pub(crate) struct Unit {
     pub(crate) parts: Vec<PartitionBatches>,
     /// The commit of the unit, without slices.
     pub(crate) commit: UnitCommit,
-    /// Without its position, which is set when the segment is sealed and committed. It needs feature level 12.
-    pub(crate) extension: Option<UnitExtension>,
     /// Whether all topics with records have `append.durability=quorum`.
     pub(crate) quorum: bool,
 }
@@ -49,8 +46,7 @@ impl Unit {
 
     /// Upper bound of the size in the commit command.
     pub(crate) fn commit_bytes(&self) -> usize {
-        let extension = self.extension.as_ref().map_or(0, extension_bytes);
-        SLICE_COMMIT_BYTES * self.parts.len() + commit_bytes_without_slices(&self.commit) + extension
+        SLICE_COMMIT_BYTES * self.parts.len() + commit_bytes_without_slices(&self.commit)
     }
 
     /// Whether its part of the commit command is within the limit.
@@ -92,20 +88,18 @@ fn commit_bytes_without_slices(commit: &UnitCommit) -> usize {
         GROUP_COMMIT_BYTES + names + GROUP_OFFSET_COMMIT_BYTES * group.offsets.len()
     });
     let routing = ROUTING_COMMIT_BYTES * commit.routing.len().saturating_sub(1);
-    UNIT_COMMIT_BYTES + routing + producer + idempotency + batch + conditions + group
+    UNIT_COMMIT_BYTES + routing + producer + idempotency + batch + conditions + group + effect_bytes(commit)
 }
 
-/// Upper bound of the size of an extension in the commit command.
-fn extension_bytes(extension: &UnitExtension) -> usize {
-    let transaction = extension.transaction.as_ref();
-    let settlement = extension.settlement.as_ref().map_or(0, |settlement| {
+/// Upper bound of the size of the transaction and the settlement, also in the form of feature level 12.
+fn effect_bytes(commit: &UnitCommit) -> usize {
+    let settlement = commit.settlement.as_ref().map_or(0, |settlement| {
         SETTLEMENT_COMMIT_BYTES
             + settlement.queue.as_str().len()
             + ACKNOWLEDGED_COMMIT_BYTES * settlement.acknowledged.len()
     });
-    EXTENSION_COMMIT_BYTES
-        + settlement
-        + transaction.map_or(0, |transaction| TRANSACTION_COMMIT_BYTES + transaction.id.as_str().len())
+    let transaction = commit.transaction.as_ref();
+    settlement + transaction.map_or(0, |transaction| TRANSACTION_COMMIT_BYTES + transaction.id.as_str().len())
 }
 
 #[cfg(test)]
@@ -115,10 +109,15 @@ mod tests {
     use carnax_core::time::Timestamp;
     use carnax_rpc::{
         BatchStamp, Condition, GroupOffset, GroupOffsets, IdempotencyStamp, LeaseId, MessageRange,
-        ProducerStamp, Routing, SequenceMode, UnitSettlement, UnitSlice, UnitTransaction,
+        ProducerStamp, Routing, SequenceMode, UnitExtension, UnitSettlement, UnitSlice, UnitTransaction,
     };
 
     use super::*;
+
+    fn extension_bytes(extension: &UnitExtension) -> usize {
+        let UnitExtension { transaction, settlement, .. } = extension.clone();
+        effect_bytes(&UnitCommit { transaction, settlement, ..UnitCommit::default() })
+    }
 
     /// A unit with `count` elements in each list, in which every number and string has its maximum size.
     fn largest(count: usize) -> UnitCommit {
@@ -164,6 +163,7 @@ mod tests {
                 member: Some(("m".repeat(limits::MEMBER_ID_BYTES_MAX).parse().unwrap(), u32::MAX)),
                 offsets: vec![offset; count],
             }),
+            ..UnitCommit::default()
         }
     }
 

@@ -18,7 +18,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, ProblemDocument};
@@ -29,6 +28,7 @@ use tokio::time::Instant;
 
 use super::{Fetch, FetchRequest, Visibility};
 use crate::metadata_client::feed::{Changed, Registration};
+use crate::metadata_client::schemas::RecordEncoding;
 
 pub(crate) use partition::{PartitionFollower, check_routing};
 pub(crate) use shared::SharedFetches;
@@ -86,7 +86,7 @@ pub(crate) struct TopicFollower {
     pub(crate) fetch: Arc<Fetch>,
     pub(crate) topic: TopicName,
     pub(crate) cursor: Cursor,
-    pub(crate) encoding: ExtendedEncoding,
+    pub(crate) encoding: RecordEncoding,
     pub(crate) token: Option<TokenId>,
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::problem::{Problem, ProblemDocument};
 use carnax_core::topic::TopicName;
 
@@ -16,7 +15,7 @@ use super::record_writer::RecordWriter;
 use super::respond::JsonSpace;
 use super::{Fetch, FetchRequest, Fetched, ResponseSize};
 use crate::cpu_bound::Budget;
-use crate::metadata_client::schemas::Schemas;
+use crate::metadata_client::schemas::{RecordEncoding, Schemas};
 
 /// Partitions with less text share a buffer of the response.
 const JOINED_BYTES: usize = 64 * 1024;
@@ -90,7 +89,7 @@ impl FetchedPartitions {
     /// As [`RecordWriter::new`].
     pub(crate) async fn writer(
         &self,
-        encoding: ExtendedEncoding,
+        encoding: RecordEncoding,
         schemas: &Schemas,
         max_records: u32,
     ) -> Result<RecordWriter, Problem> {

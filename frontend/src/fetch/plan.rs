@@ -4,10 +4,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
-use carnax_rpc::{FetchFrom, FetchPlan, FetchPlans, IsolatedPlan, PlanFetch, PlanFetches, TopicRef};
+use carnax_rpc::{FetchFrom, FetchPlan, IsolatedPlan, PlanFetch, TopicRef};
 use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
@@ -15,13 +14,10 @@ use super::failure::is_not_found;
 use super::idle::{self, IdlePartitions};
 use super::target::Target;
 use super::{CONCURRENT_PARTITIONS, Fetch, FetchRequest, Visibility, planned_bytes};
-use crate::metadata_client::is_node_error;
 use crate::metadata_client::topics::Topic;
 
 /// Slices in all plans of one query, which bounds the size of the answer.
 const QUERY_SLICES_MAX: usize = 16_000;
-
-type Answers = Vec<Result<FetchPlan, Problem>>;
 
 impl Fetch {
     /// Plans all targets, repeatedly until they have `min_bytes` or an error, or until the wait ends.
@@ -152,42 +148,7 @@ impl Fetch {
         visibility: Visibility,
     ) -> Result<Vec<Result<IsolatedPlan, Problem>>, Problem> {
         self.metrics.planned_partitions.inc_by(fetches.len() as u64);
-        let uncommitted = visibility == Visibility::Uncommitted;
-        if visibility != Visibility::Committed
-            && let Some(plans) = self.client.isolated_plans(fetches, uncommitted).await?
-        {
-            return Ok(plans);
-        }
-        let with_bounds = |plan: FetchPlan| IsolatedPlan {
-            stable_offset: plan.high_watermark,
-            end_offset: plan.high_watermark,
-            plan,
-        };
-        let answers = self.query_committed_plans(fetches).await?;
-        Ok(answers.into_iter().map(|answer| answer.map(with_bounds)).collect())
-    }
-
-    /// The answers are from one state if the node can plan several fetches.
-    async fn query_committed_plans(&self, fetches: &[PlanFetch]) -> Result<Answers, Problem> {
-        if fetches.len() > 1 {
-            match self.client.query(PlanFetches { fetches: fetches.to_vec() }).await {
-                Ok(FetchPlans { plans }) if plans.len() == fetches.len() => return Ok(plans),
-                Ok(_) => return Err(Problem::new(ErrorCode::Internal, "wrong number of fetch plans")),
-                // A metadata node of an earlier version.
-                Err(problem) if problem.code == ErrorCode::RouteNotFound => {}
-                Err(problem) => return Err(problem),
-            }
-        }
-        let queries: Vec<_> = fetches.iter().map(|fetch| self.client.query(fetch.clone())).collect();
-        let mut queries = futures::stream::iter(queries).buffered(CONCURRENT_PARTITIONS).boxed();
-        let mut answers = Vec::with_capacity(fetches.len());
-        while let Some(answer) = queries.next().await {
-            match answer {
-                Err(problem) if is_node_error(problem.code) => return Err(problem),
-                answer => answers.push(answer),
-            }
-        }
-        Ok(answers)
+        self.client.plan_fetches(fetches, visibility == Visibility::Uncommitted).await
     }
 
     /// Adds the slices of a manifest page to a plan, and lets further queries refer to the same topic and offset.

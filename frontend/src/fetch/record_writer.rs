@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use carnax_core::json_record::{Encoding, ExtendedEncoding, StoredRecord};
+use carnax_core::json_record::{Encoding, StoredRecord};
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
 use carnax_schema::SchemaId;
 
 use crate::cpu_bound::{Budget, with_all_records, with_records};
-use crate::metadata_client::schemas::{Resolved, Schemas, frame};
+use crate::metadata_client::schemas::{RecordEncoding, Resolved, Schemas, frame};
 
 /// The bytes of records that are searched for schema ids: several times what the largest response contains.
 const SEARCHED_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -33,12 +33,12 @@ impl RecordWriter {
     /// # Errors
     /// `no_quorum` if the schemas are unavailable.
     pub(crate) async fn new(
-        encoding: ExtendedEncoding,
+        encoding: RecordEncoding,
         schemas: &Schemas,
         search: impl Fn(&mut Budget, &mut UsedSchemas),
     ) -> Result<Self, Problem> {
         let mut writer = Self { encoding: encoding.base(), schemas: Resolved::default() };
-        if encoding == ExtendedEncoding::Schema {
+        if encoding == RecordEncoding::Schema {
             let ids = with_records(|budget| {
                 let mut used = UsedSchemas::default();
                 search(budget, &mut used);

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::{ExtendedEncoding, StoredRecord};
+use carnax_core::json_record::StoredRecord;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -15,7 +15,7 @@ use super::memory::FetchMemory;
 use super::record_writer::RecordWriter;
 use super::{Fetched, FetchedBatch};
 use crate::cpu_bound::Budget;
-use crate::metadata_client::schemas::Schemas;
+use crate::metadata_client::schemas::{RecordEncoding, Schemas};
 use crate::read_cache::SHARED_BYTES_MIN;
 
 /// A JSON response has at most this size or one record, even if it ends within a batch: records can be many times larger
@@ -94,7 +94,7 @@ impl Fetched {
     /// As [`RecordWriter::new`].
     pub(crate) async fn writer(
         &self,
-        encoding: ExtendedEncoding,
+        encoding: RecordEncoding,
         schemas: &Schemas,
     ) -> Result<RecordWriter, Problem> {
         RecordWriter::new(encoding, schemas, |budget, used| {

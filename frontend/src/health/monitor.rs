@@ -7,14 +7,14 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::CallError;
-use carnax_rpc::{DescribeCluster, ReportHealth};
+use carnax_rpc::{DescribeCluster, FrontendHealth, ReportFrontend};
 use futures::StreamExt;
 use tokio::time::{sleep, timeout};
 
 use super::{NodesOutage, ObservedStore, Status};
 use crate::config::{CallSettings, Role};
 use crate::deliberate_bugs::DeliberateBug;
-use crate::metadata_client::{CommandError, is_node_error};
+use crate::metadata_client::is_node_error;
 use crate::services::Services;
 
 /// Time between two reports to the metadata leader.
@@ -58,7 +58,8 @@ impl Monitor {
             let works = settings.roles.contains(&Role::Serve)
                 && !self.services.draining.is_cancelled()
                 && health.get(Status::store_lost).is_none();
-            let report = ReportHealth { process, works, serves_kafka: self.serves_kafka };
+            let own = FrontendHealth { works, serves_kafka: self.serves_kafka };
+            let report = ReportFrontend { process, health: Some(own), broker: None };
             let (others_work, outage) = tokio::select! {
                 biased;
                 others_work = self.report(report) => (others_work, None),
@@ -86,18 +87,12 @@ impl Monitor {
     }
 
     /// Sends a report until it is answered. Returns whether another frontend works, if that is known.
-    async fn report(&self, report: ReportHealth) -> Option<bool> {
+    async fn report(&self, report: ReportFrontend) -> Option<bool> {
         loop {
-            match self
-                .services
-                .client
-                .idempotent_command(report.clone())
-                .await
-                .map_err(CommandError::into_problem)
-            {
+            match self.services.client.report_frontend(report.clone()).await {
                 Ok(reported) => return reported.others_work,
                 Err(problem) if is_node_error(problem.code) => sleep(RETRY_DELAY).await,
-                // The node has an earlier version, and cannot say that this frontend is the last one.
+                // A refusal does not say that this frontend is the last one.
                 Err(_) => return Some(true),
             }
         }

@@ -7,7 +7,6 @@ use std::sync::LazyLock;
 
 use axum::response::{IntoResponse, Response};
 use carnax_core::http::content_type;
-use carnax_core::json_record::ExtendedEncoding;
 use http::header::CONTENT_TYPE;
 use utoipa::OpenApi;
 
@@ -16,6 +15,8 @@ use super::handlers::{
     tokens, topic_records, topics, transactions, usage, wakeups,
 };
 use modifiers::{AccessToken, OptionalFields, Parameters, Problems, RequiredBodies};
+
+use crate::metadata_client::schemas::RecordEncoding;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -82,7 +83,7 @@ use modifiers::{AccessToken, OptionalFields, Parameters, Problems, RequiredBodie
         operations::readiness,
         operations::metrics,
     ),
-    components(schemas(carnax_core::problem::ProblemDocument, ExtendedEncoding)),
+    components(schemas(carnax_core::problem::ProblemDocument, RecordEncoding)),
     security((), ("token" = [])),
     modifiers(&Problems, &AccessToken, &RequiredBodies, &Parameters, &OptionalFields)
 )]

@@ -7,10 +7,9 @@ mod load;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::limits::ANNOUNCE_INTERVAL;
-use carnax_core::problem::Problem;
-use carnax_rpc::{AnnounceFrontend, LiveFrontend, RankedFrontends, ReportLoad};
+use carnax_rpc::{BrokerState, LiveFrontend, ReportFrontend};
+use futures::TryFutureExt;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -19,7 +18,7 @@ use self::list::{BrokerList, KnownFrontends};
 use self::load::LoadMeter;
 use super::broker::AdvertisedAddress;
 use crate::health::{Health, Status};
-use crate::metadata_client::{CommandError, MetadataClient};
+use crate::metadata_client::MetadataClient;
 use crate::services::Services;
 
 /// Timeout of an announcement.
@@ -133,17 +132,18 @@ impl Brokers {
 
     async fn announce(&self, client: &MetadataClient, is_leaving: bool, load: u64) {
         let LiveFrontend { address, zone } = self.own.clone();
-        let frontend = AnnounceFrontend { process: self.process, address, zone, leaving: is_leaving };
         let ranks = self.current().and_then(|list| list.ranks());
-        let reply = timeout(ANNOUNCE_TIMEOUT, report(client, ReportLoad { frontend, load, ranks })).await;
+        let broker = Some(BrokerState { address, zone, leaving: is_leaving, load: Some(load), ranks });
+        let report = client.report_frontend(ReportFrontend { process: self.process, health: None, broker });
+        let reply = timeout(ANNOUNCE_TIMEOUT, report.map_ok(|reported| reported.brokers)).await;
         // Behind a load balancer, the address stays with the other processes.
         let is_own = |other: &LiveFrontend| other.address == self.own.address;
         let is_leaving =
-            is_leaving && !matches!(&reply, Ok(Ok(report)) if report.live.frontends.iter().any(is_own));
+            is_leaving && !matches!(&reply, Ok(Ok(Some(report))) if report.live.frontends.iter().any(is_own));
         let (frontends, ranks) = match reply {
-            Ok(Ok(report)) => self.known.lock().unwrap_or_else(PoisonError::into_inner).update(report),
+            Ok(Ok(Some(report))) => self.known.lock().unwrap_or_else(PoisonError::into_inner).update(report),
             // The metadata nodes have an earlier version.
-            Ok(Err(problem)) if problem.code == ErrorCode::RouteNotFound => (Vec::new(), None),
+            Ok(Ok(None)) => (Vec::new(), None),
             failed => {
                 tracing::debug!(?failed, "failed to announce frontend to the metadata leader");
                 if self.list.borrow().is_none() {
@@ -153,18 +153,6 @@ impl Brokers {
             }
         };
         self.list.send_replace(Some(Arc::new(BrokerList::new(&self.own, is_leaving, frontends, ranks))));
-    }
-}
-
-/// Metadata nodes that know no ranks get only the announcement.
-async fn report(client: &MetadataClient, report: ReportLoad) -> Result<RankedFrontends, Problem> {
-    let announcement = report.frontend.clone();
-    match client.idempotent_command(report).await.map_err(CommandError::into_problem) {
-        Err(problem) if problem.code == ErrorCode::RouteNotFound => {
-            let live = client.idempotent_command(announcement).await.map_err(CommandError::into_problem)?;
-            Ok(RankedFrontends { live, ranks: None })
-        }
-        reply => reply,
     }
 }
 

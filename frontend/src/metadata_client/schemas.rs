@@ -4,6 +4,7 @@
 //! cached, because another frontend may register them at any time; all those of one call share their queries.
 
 mod cache;
+mod encoding;
 mod parsed;
 pub(crate) mod rules;
 
@@ -26,6 +27,7 @@ use crate::cpu_bound::run_blocking;
 use cache::Cache;
 use rules::{ValueRules, value_subject};
 
+pub(crate) use encoding::RecordEncoding;
 pub(crate) use parsed::{Dependencies, Registered, Resolved, frame};
 
 const ID_AGE_MAX: Duration = Duration::from_secs(60);

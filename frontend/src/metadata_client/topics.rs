@@ -12,9 +12,9 @@ use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
-use carnax_core::topic::{AppendDurability, ExtendedTopicConfig, SchemaValidation, TimestampType, TopicName};
+use carnax_core::topic::{AppendDurability, SchemaValidation, TimestampType, TopicName};
 use carnax_platform::clock::Clock;
-use carnax_rpc::{DescribeTopic, ListTopics, TopicDescription, TopicRef};
+use carnax_rpc::{DescribeTopic, ListTopics, TopicConfig, TopicDescription, TopicRef};
 
 use super::MetadataClient;
 use super::schemas::rules::ValueRules;
@@ -204,7 +204,7 @@ impl Topic {
     }
 
     fn from_description(description: &TopicDescription) -> Self {
-        let config = ExtendedTopicConfig::from_known_entries(&description.config);
+        let config = TopicConfig::from_known_entries(&description.config);
         let log_append_time = config.timestamp_type == TimestampType::LogAppendTime;
         Self {
             id: description.topic_id,

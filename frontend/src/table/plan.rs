@@ -7,8 +7,10 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::{ExtendedTopicConfig, TableConfig, TableMode, TopicName};
-use carnax_rpc::{ListTables, PlanTable, TablePage, TablePartition, TablePlan, TableVersion, TopicRef};
+use carnax_core::topic::{TableConfig, TableMode, TopicName};
+use carnax_rpc::{
+    ListTables, PlanTable, TablePage, TablePartition, TablePlan, TableVersion, TopicConfig, TopicRef,
+};
 use carnax_table::{OffsetRange, Table};
 use tokio::time::Instant;
 
@@ -35,7 +37,7 @@ impl Tables {
             }
             answer => answer.map_err(|error| explain(error.into_problem(), &topic.name))?,
         };
-        let config = ExtendedTopicConfig::from_known_entries(&answer.topic.config);
+        let config = TopicConfig::from_known_entries(&answer.topic.config);
         Ok(Plan { answer, answered: Instant::now(), config: config.table, compacted: config.cleanup_compact })
     }
 

@@ -313,7 +313,7 @@ impl Inner {
     }
 
     fn plan_fetches(&self, request: &PlanFetches) -> Result<FetchPlans, Problem> {
-        if self.lacks_plans_of_several.load(Ordering::SeqCst) {
+        if self.lacks_plans_of_several.load(Ordering::SeqCst) || self.lacks_isolation.load(Ordering::SeqCst) {
             return Err(Problem::new(ErrorCode::RouteNotFound, "unknown call"));
         }
         self.plan_count.fetch_add(1, Ordering::SeqCst);
@@ -415,7 +415,6 @@ fn topic_routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(handler(inner, Inner::create_topic))
         .unary(command!(inner, AlterTopic => TopicAltered))
         .unary(command!(inner, DeleteTopic => TopicDeleted))
-        .unary(query(inner, answer::describe_topic))
         .unary(query(inner, answer::list_topics))
         .unary(command!(inner, TrimPartition => PartitionTrimmed))
         .unary(command!(inner, SetFencingToken => FencingTokenSet))
@@ -432,7 +431,6 @@ fn group_routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(command!(inner, LeaveGroup => GroupLeft))
         .unary(command!(inner, CommitOffsets => OffsetsCommitted))
         .unary(command!(inner, DeleteGroup => GroupDeleted))
-        .unary(query(inner, answer::fetch_offsets))
         .unary(query(inner, answer::describe_group))
         .unary(query(inner, answer::list_groups))
         .unary(move |heartbeat: Heartbeat| {

@@ -4,49 +4,40 @@ use carnax_core::problem::Problem;
 use carnax_metadata_state::FeatureLevel;
 use carnax_platform::log_repeated;
 use carnax_rpc::{
-    AnnounceFrontend, ExchangeNotices, FrontendList, FrontendNotices, HealthReported, ListFrontends,
-    LiveFrontends, RankedFrontends, ReportHealth, ReportLoad,
+    ExchangeNotices, FrontendList, FrontendNotices, FrontendReported, ListFrontends, ReportFrontend,
 };
 
 use super::Handle;
 
 impl Handle {
-    /// Records a frontend and returns all of them. Only the leader knows them.
+    /// Records a frontend and describes the others. Only the leader knows them.
     ///
     /// Only frontends before version 0.3 report no load. They would show Kafka clients offsets that transactions can still
     /// change, so they are not listed in a cluster with transactions.
-    pub(crate) async fn announce_frontend(
+    pub(crate) async fn report_frontend(
         &self,
-        mut request: AnnounceFrontend,
-    ) -> Result<LiveFrontends, Problem> {
+        mut report: ReportFrontend,
+    ) -> Result<FrontendReported, Problem> {
         let term = self.counted(self.live_term())?;
-        if !request.leaving && self.raft().state().state.feature_level() >= Some(FeatureLevel::V0_3) {
-            let address = &request.address;
+        if let Some(broker) = &mut report.broker
+            && broker.load.is_none()
+            && !broker.leaving
+            && self.raft().state().state.feature_level() >= Some(FeatureLevel::V0_3)
+        {
+            let address = &broker.address;
             log_repeated!(
                 warn,
                 ?address,
                 "frontend is too old for the feature level, not listing it: upgrade it"
             );
-            request.leaving = true;
+            broker.leaving = true;
         }
-        self.counted(self.0.parts.frontends.announce(term, request))
-    }
-
-    /// Records a frontend with its load.
-    pub(crate) async fn report_load(&self, request: ReportLoad) -> Result<RankedFrontends, Problem> {
-        let term = self.counted(self.live_term())?;
-        self.counted(self.0.parts.frontends.report_load(term, request))
+        self.counted(self.0.parts.frontends.report(term, report))
     }
 
     pub(crate) async fn list_frontends(&self, _: ListFrontends) -> Result<FrontendList, Problem> {
         self.counted(self.live_term())?;
         Ok(FrontendList { frontends: self.0.parts.frontends.list() })
-    }
-
-    /// Records whether a frontend works, and returns whether another one does.
-    pub(crate) async fn report_health(&self, request: ReportHealth) -> Result<HealthReported, Problem> {
-        let term = self.counted(self.live_term())?;
-        Ok(self.0.parts.frontends.report(term, &request))
     }
 
     /// Records notices for the operator, and returns those of all frontends.

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{Incarnation, TopicId};
+use carnax_core::id::TopicId;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_rpc::{
-    CommitExtendedSegments, CommitSegments, CreateTopic, FetchPlan, FetchPlans, IsolatedPlan, IsolatedPlans,
-    PlanFetch, PlanFetches, PlanIsolatedFetches, SegmentOutcome, SegmentsCommitted, TopicDescription,
-    UnitOutcome,
+    CommitSegments, CreateTopic, FetchPlan, FetchPlans, IsolatedPlan, PlanFetch, PlanFetches, SegmentOutcome,
+    SegmentsCommitted, TopicDescription, UnitOutcome,
 };
 
 use super::{Handle, reply, stale_incarnation, unexpected_reply};
@@ -20,25 +19,10 @@ impl Handle {
         &self,
         request: CommitSegments,
     ) -> Result<SegmentsCommitted, Problem> {
-        self.propose_commit(request.incarnation, Command::CommitSegments(request)).await
-    }
-
-    pub(crate) async fn commit_extended_segments(
-        &self,
-        request: CommitExtendedSegments,
-    ) -> Result<SegmentsCommitted, Problem> {
-        self.propose_commit(request.commit.incarnation, Command::CommitExtendedSegments(request)).await
-    }
-
-    async fn propose_commit(
-        &self,
-        incarnation: Incarnation,
-        command: Command,
-    ) -> Result<SegmentsCommitted, Problem> {
-        if incarnation != self.incarnation() {
+        if request.incarnation != self.incarnation() {
             return Err(stale_incarnation(self.incarnation()));
         }
-        let committed = match self.propose(command).await? {
+        let committed = match self.propose(Command::CommitSegments(request)).await? {
             Reply::SegmentsCommitted(committed) | Reply::SegmentsSettled { committed, .. } => committed,
             other => return Err(unexpected_reply(&other)),
         };
@@ -65,30 +49,16 @@ impl Handle {
 
     pub(crate) async fn plan_fetch(&self, request: PlanFetch) -> Result<FetchPlan, Problem> {
         let view = self.linearizable().await?;
-        self.recorded(answer::plan_fetch(&view.state, &request))
+        self.counted(answer::plan_fetch(&view.state, &request)).inspect(|plan| self.record(plan))
     }
 
     pub(crate) async fn plan_fetches(&self, request: PlanFetches) -> Result<FetchPlans, Problem> {
         check_count(&request.fetches)?;
         let view = self.linearizable().await?;
         let FetchPlans { plans } = answer::plan_fetches(&view.state, &request);
-        Ok(FetchPlans { plans: plans.into_iter().map(|plan| self.recorded(plan)).collect() })
-    }
-
-    pub(crate) async fn plan_isolated_fetches(
-        &self,
-        request: PlanIsolatedFetches,
-    ) -> Result<IsolatedPlans, Problem> {
-        check_count(&request.fetches)?;
-        let view = self.linearizable().await?;
-        let IsolatedPlans { plans } = answer::plan_isolated_fetches(&view.state, &request);
         let recorded =
             |plan| self.counted(plan).inspect(|isolated: &IsolatedPlan| self.record(&isolated.plan));
-        Ok(IsolatedPlans { plans: plans.into_iter().map(recorded).collect() })
-    }
-
-    fn recorded(&self, plan: Result<FetchPlan, Problem>) -> Result<FetchPlan, Problem> {
-        self.counted(plan).inspect(|plan| self.record(plan))
+        Ok(FetchPlans { plans: plans.into_iter().map(recorded).collect() })
     }
 
     fn record(&self, plan: &FetchPlan) {

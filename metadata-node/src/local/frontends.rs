@@ -10,10 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use carnax_core::problem::Problem;
 use carnax_platform::clock::Clock;
-use carnax_rpc::{
-    AnnounceFrontend, HealthReported, ListedFrontend, LiveFrontends, RankedFrontends, ReportHealth,
-    ReportLoad,
-};
+use carnax_rpc::{FrontendReported, ListedFrontend, ReportFrontend};
 
 use self::notices::RecentNotices;
 use self::table::FrontendTable;
@@ -33,16 +30,20 @@ impl Frontends {
         Self { table: Arc::default(), working: Arc::default(), notices: Arc::default(), clock }
     }
 
-    /// Records an announcement in a term of this leader; returns all frontends.
-    pub(crate) fn announce(&self, term: u64, request: AnnounceFrontend) -> Result<LiveFrontends, Problem> {
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
-        table.announce(term, request, None, self.clock.monotonic())
-    }
-
-    /// The same with a load; also returns how many frontends of each zone clients should use.
-    pub(crate) fn report_load(&self, term: u64, report: ReportLoad) -> Result<RankedFrontends, Problem> {
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
-        table.report_load(term, report, self.clock.monotonic())
+    /// Records a report in a term of this leader.
+    pub(crate) fn report(&self, term: u64, report: ReportFrontend) -> Result<FrontendReported, Problem> {
+        let ReportFrontend { process, health, broker } = report;
+        let now = self.clock.monotonic();
+        let mut reported = FrontendReported::default();
+        if let Some(broker) = broker {
+            let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+            reported.brokers = Some(table.announce(term, process, broker, now)?);
+        }
+        if let Some(health) = health {
+            let mut working = self.working.lock().unwrap_or_else(PoisonError::into_inner);
+            reported.others_work = working.report(term, process, &health, now);
+        }
+        Ok(reported)
     }
 
     pub(crate) fn list(&self) -> Vec<ListedFrontend> {
@@ -52,12 +53,6 @@ impl Frontends {
     /// The addresses of live frontends from before version 0.3.
     pub(crate) fn outdated(&self) -> Vec<String> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner).outdated(self.clock.monotonic())
-    }
-
-    /// Records a report in a term of this leader; returns whether another frontend works.
-    pub(crate) fn report(&self, term: u64, report: &ReportHealth) -> HealthReported {
-        let mut working = self.working.lock().unwrap_or_else(PoisonError::into_inner);
-        working.report(term, report, self.clock.monotonic())
     }
 
     /// Records notices for the operator; returns those of all frontends.

@@ -15,7 +15,7 @@ use carnax_metadata_raft::RaftStatus;
 use carnax_metadata_state::{Command, FeatureLevel, answer, due, is_time_known};
 use carnax_platform::clock::Clock;
 use carnax_platform::log_repeated;
-use carnax_rpc::{AddNode, AlterSettings, ClusterSettings, CreateScramToken, CreateToken};
+use carnax_rpc::{AddNode, AlterSettings, ClusterSettings, CreateToken};
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
@@ -169,9 +169,9 @@ impl Duties {
             expires: None,
             quotas: Quotas::default(),
             only_without_admin: true,
+            keys: Some(ScramKeys::of(token)),
         };
-        let request = CreateScramToken { token: request, keys: ScramKeys::of(token) };
-        self.handle.propose(Command::CreateScramToken(request)).await?;
+        self.handle.propose(Command::CreateToken(request)).await?;
         self.handle.finish_admin_token();
         tracing::info!(token = %token.id(), "configured administrator token created");
         Ok(())

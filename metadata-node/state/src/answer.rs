@@ -11,9 +11,8 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_rpc::{
-    DescribeTopic, DescribeTopicEnds, FetchFrom, FetchPlan, FetchPlans, InlineSlice, IsolatedPlan,
-    IsolatedPlans, ListTopics, PartitionNotice, PlanFetch, PlanFetches, PlanIsolatedFetches, PlannedSlice,
-    SegmentOutcome, TopicDescription, TopicEnds, TopicPage, UnitOutcome,
+    DescribeTopic, FetchFrom, FetchPlan, FetchPlans, InlineSlice, IsolatedPlan, ListTopics, PartitionNotice,
+    PlanFetch, PlanFetches, PlannedSlice, SegmentOutcome, TopicDescription, TopicPage, UnitOutcome,
 };
 
 mod classic_group;
@@ -57,13 +56,13 @@ pub use job::{find_dead, find_orphans};
 pub use lag::{LargestLags, PartitionLag, largest_lags};
 pub use manifest::{list_dead, list_manifests, list_pages};
 pub use merge::{MergePlanner, due_retention, plan_merge};
-pub use offsets::{fetch_offsets, fetch_stable_offsets};
+pub use offsets::fetch_offsets;
 pub use page::{pages_to_page_in, plan_page};
 pub use producer::{describe_fencing_token, describe_producer, describe_settings, list_kafka_producers};
 pub use queue::{
-    QueueAnnouncement, dead_letters, describe_queue, due_dead_letters, has_dead_letter_topics,
-    list_queue_wakeups, list_queues, must_receive, queue_announcements, queue_assignment,
-    queue_commands_per_second, queue_counts, queues_with_expired_leases, received,
+    QueueAnnouncement, dead_letters, describe_queue, due_dead_letters, has_dead_letter_topics, list_queues,
+    must_receive, queue_announcements, queue_assignment, queue_commands_per_second, queue_counts,
+    queues_with_expired_leases, received,
 };
 pub use registry::{describe_subject, find_schemas, list_schema_versions};
 pub use table::{DueTables, TableHealth, has_tables, list_tables, plan_table, table_health};
@@ -97,28 +96,15 @@ pub fn plan_fetch(state: &State, request: &PlanFetch) -> Result<FetchPlan, Probl
 /// A plan that would start with it has an empty slice instead: without any slice, frontends would skip to the high
 /// watermark.
 pub fn plan_fetches(state: &State, request: &PlanFetches) -> FetchPlans {
-    let plans = plan_each(state, &request.fetches, false);
-    FetchPlans { plans: plans.map(|plan| plan.map(|isolated| isolated.plan)).collect() }
-}
-
-/// [`plan_fetches`] with an isolation level.
-pub fn plan_isolated_fetches(state: &State, request: &PlanIsolatedFetches) -> IsolatedPlans {
-    IsolatedPlans { plans: plan_each(state, &request.fetches, request.uncommitted).collect() }
-}
-
-fn plan_each(
-    state: &State,
-    fetches: &[PlanFetch],
-    uncommitted: bool,
-) -> impl Iterator<Item = Result<IsolatedPlan, Problem>> {
     let mut inline_left = usize::try_from(limits::FETCH_BYTES_MAX).unwrap_or(usize::MAX);
-    fetches.iter().map(move |fetch| {
+    let plans = request.fetches.iter().map(|fetch| {
         let isolated =
-            plan_within(state, fetch, inline_left.min(limits::PLAN_INLINE_BYTES_MAX), uncommitted)?;
+            plan_within(state, fetch, inline_left.min(limits::PLAN_INLINE_BYTES_MAX), request.uncommitted)?;
         inline_left =
             inline_left.saturating_sub(isolated.plan.inline.iter().map(|slice| slice.bytes.len()).sum());
         Ok(isolated)
-    })
+    });
+    FetchPlans { plans: plans.collect() }
 }
 
 /// A plan that ends with the slice that reaches `inline_max` inline bytes. It has no slices only if there are no records
@@ -203,17 +189,8 @@ pub fn describe_topic(state: &State, request: &DescribeTopic) -> Result<TopicDes
     for (offsets, partition) in offsets.iter_mut().zip(&topic.partitions) {
         offsets.archived_until = inline::archived_until(state, partition);
     }
-    Ok(TopicDescription { offsets, ..topic.describe(id) })
-}
-
-/// Describes one topic with the offsets and the ends of its partitions.
-///
-/// # Errors
-/// `topic_not_found`, `topic_recreated`.
-pub fn describe_topic_ends(state: &State, request: &DescribeTopicEnds) -> Result<TopicEnds, Problem> {
-    let (_, found) = state.topics.resolve(&request.topic)?;
-    let topic = describe_topic(state, &DescribeTopic { topic: request.topic.clone(), with_offsets: true })?;
-    Ok(TopicEnds { topic, ends: found.partitions.iter().map(|partition| reported_end(partition)).collect() })
+    let ends = topic.partitions.iter().take(offsets.len()).map(|partition| reported_end(partition)).collect();
+    Ok(TopicDescription { offsets, ends, ..topic.describe(id) })
 }
 
 /// Lists topics in order of names. The time depends on the page only.

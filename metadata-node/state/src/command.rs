@@ -17,6 +17,7 @@
 mod table;
 mod fields;
 mod level;
+mod released;
 
 use std::sync::Arc;
 
@@ -205,8 +206,8 @@ commands! {
         -> SettingsAltered(rpc::SettingsDescription), level(level::of_settings(entries.keys())), rpc;
 
     /// Adds or changes a wake-up.
-    PutWakeup(PutWakeup { topic, name, queue, window_ms })
-        -> WakeupPut(rpc::WakeupDescription), level(3), rpc;
+    PutWakeup(PutWakeup { topic, name, queue, window_ms, for_queue })
+        -> WakeupPut(rpc::WakeupDescription), level(3, when(for_queue.is_some(), 13)), rpc;
 
     /// Deletes a wake-up.
     DeleteWakeup(DeleteWakeup { topic, name }) -> WakeupDeleted(rpc::DeletedWakeup), level(3), rpc;
@@ -266,11 +267,12 @@ commands! {
     }) -> CompactionFinished(rpc::CompactionFinished), level(5), rpc;
 
     /// Creates an access token.
-    CreateToken(CreateToken { id, hash, description, grants, expires, quotas, only_without_admin })
-        -> TokenCreated(rpc::TokenDescription), level(6, level::of_grants(grants.iter())), rpc;
+    CreateToken(CreateToken { id, hash, description, grants, expires, quotas, only_without_admin, keys })
+        -> TokenCreated(rpc::TokenDescription), level(6, level::of_grants(grants.iter()), when(keys.is_some(), 13)), rpc;
 
-    /// Creates an access token that can also log in with SCRAM.
-    CreateScramToken(CreateScramToken { token, keys }) -> [TokenCreated], level(12), rpc;
+    /// [`Command::CreateToken`] with keys, as level 12 stores it.
+    CreateScramToken(CreateScramToken { token, keys })
+        -> [TokenCreated], level(12, Command::CreateToken(token.clone()).level().0), internal;
 
     /// Changes an access token.
     AlterToken(AlterToken { id, description, grants, valid, quotas })
@@ -305,14 +307,14 @@ commands! {
         to: FeatureLevel,
     }, level(5), internal;
 
-    /// Adds segments to the log, with extensions of some of their units.
+    /// [`Command::CommitSegments`] with transactions or settlements, as level 12 stores it.
     CommitExtendedSegments(CommitExtendedSegments { commit, extensions })
         -> SegmentsSettled {
-            /// If nothing is woken, the reply is that of [`Command::CommitSegments`] instead.
+            /// Either command has this reply if something is woken, and [`Reply::SegmentsCommitted`] otherwise.
             committed: Arc<rpc::SegmentsCommitted>,
             /// The partitions in which messages of ordered queues may follow those that the units acknowledged.
             woken: Vec<rpc::PartitionNotice>,
-        }, level(12), internal;
+        }, level(12, level::of_segments(&commit.segments)), internal;
 
     /// Gives a transactional id to a producer.
     OpenTransactionalProducer(OpenTransactionalProducer { id, timeout_millis, pair, attempt })
@@ -392,8 +394,9 @@ commands! {
     /// Leaves a queue.
     LeaveQueue(LeaveQueue { queue, member }) -> [GroupLeft], level(12), rpc;
 
-    /// Adds or changes a wake-up that starts the workers of a queue.
-    PutQueueWakeup(PutQueueWakeup { wakeup, queue }) -> [WakeupPut], level(12), rpc;
+    /// [`Command::PutWakeup`] for a queue, as level 12 stores it.
+    PutQueueWakeup(PutQueueWakeup { wakeup, queue })
+        -> [WakeupPut], level(12, Command::PutWakeup(wakeup.clone()).level().0), internal;
 
     /// Adds a version to a subject of the schema registry.
     RegisterSchema(RegisterSchema { subject, revision, schema, id, version })
@@ -460,10 +463,10 @@ impl Command {
     /// Removes optional fields that an entry of this level may not contain. Frontends always send them, since they do
     /// not know the level of the cluster.
     pub fn drop_newer_hints(&mut self, level: FeatureLevel) {
-        if let Self::CreateScramToken(request) = self
+        if let Self::CreateToken(request) = self
             && level < FeatureLevel::V0_3
         {
-            *self = Self::CreateToken(request.token.clone());
+            request.keys = None;
         }
         let Self::CommitSegments(request) = self else { return };
         if level >= FeatureLevel::ARRIVALS {

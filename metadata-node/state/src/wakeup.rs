@@ -90,7 +90,6 @@ impl Wakeups {
         topics: &Topics,
         at: Moment,
         request: &PutWakeup,
-        workers_of: Option<&GroupName>,
     ) -> Result<WakeupDescription, Problem> {
         let (id, topic) = topics.resolve(&request.topic)?;
         check_wakeup(request).map_err(|detail| Problem::new(ErrorCode::InvalidValue, detail))?;
@@ -98,7 +97,7 @@ impl Wakeups {
             Some(known)
                 if *known.queue == *request.queue
                     && known.window_ms == request.window_ms
-                    && known.workers_of.as_ref() == workers_of =>
+                    && known.workers_of == request.for_queue =>
             {
                 return Ok(known.describe(&request.name, topic));
             }
@@ -115,7 +114,7 @@ impl Wakeups {
             created,
             version: at.index,
             announced,
-            workers_of: workers_of.cloned(),
+            workers_of: request.for_queue.clone(),
         };
         let description = wakeup.describe(&request.name, topic);
         self.by_topic.entry(id).or_default().insert(request.name.clone(), wakeup);

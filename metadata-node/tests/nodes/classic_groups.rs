@@ -6,9 +6,10 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::name::MemberId;
 use carnax_core::problem::Problem;
+use carnax_rpc::released::ReportLoad;
 use carnax_rpc::{
-    AnnounceFrontend, ClassicGeneration, ClassicProtocol, DescribeGroup, HeartbeatClassicGroup,
-    JoinClassicGroup, OpenKafkaProducer, ReportLoad, SyncClassicGroup,
+    AnnounceFrontend, BrokerState, ClassicGeneration, ClassicProtocol, DescribeGroup, HeartbeatClassicGroup,
+    JoinClassicGroup, OpenKafkaProducer, ReportFrontend, SyncClassicGroup,
 };
 use futures::future::join_all;
 
@@ -130,7 +131,10 @@ async fn frontends_of_kafka_clients_know_each_other_and_get_producer_ids() {
         ReportLoad { frontend, load: 0, ranks: None }
     };
     cluster.call(announce(1, "a:9092")).await.unwrap();
-    let live = cluster.call(announce(2, "b:9092")).await.unwrap().live;
+    let broker =
+        BrokerState { address: "b:9092".to_owned(), zone: None, leaving: false, load: Some(0), ranks: None };
+    let report = ReportFrontend { process: 2, health: None, broker: Some(broker) };
+    let live = cluster.call(report).await.unwrap().brokers.unwrap().live;
     let addresses: Vec<&str> = live.frontends.iter().map(|frontend| frontend.address.as_str()).collect();
     assert_eq!(addresses, ["a:9092", "b:9092"]);
     let first = cluster.call(OpenKafkaProducer {}).await.unwrap().producer;

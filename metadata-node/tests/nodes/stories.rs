@@ -155,7 +155,7 @@ async fn a_node_with_a_wiped_disk_gets_a_new_id_and_nothing_is_lost() {
     cluster.stop_node(wiped).await;
     cluster.wipe_disk(wiped);
     cluster.start_node(wiped);
-    let several = PlanFetches { fetches: vec![plan("t")] };
+    let several = PlanFetches { fetches: vec![plan("t")], uncommitted: false };
     let channel = cluster.channel(leader);
     let timeout = Duration::from_secs(9);
     let (one, several) = tokio::join!(channel.call(plan("t"), timeout), channel.call(several, timeout));
@@ -171,9 +171,9 @@ async fn a_node_with_a_wiped_disk_gets_a_new_id_and_nothing_is_lost() {
     cluster.wait_for_voters(3).await;
     assert_eq!(writer.commit(&cluster).await, Offset(20));
     assert_eq!(plan_at(&cluster, wiped).await.high_watermark, Offset(30));
-    let several = PlanFetches { fetches: vec![plan("t"), plan("missing")] };
+    let several = PlanFetches { fetches: vec![plan("t"), plan("missing")], uncommitted: false };
     let plans = cluster.channel(wiped).call(several, TIMEOUT).await.unwrap().plans;
-    assert_eq!(plans[0].as_ref().unwrap().high_watermark, Offset(30));
+    assert_eq!(plans[0].as_ref().unwrap().plan.high_watermark, Offset(30));
     assert_eq!(plans[1].as_ref().unwrap_err().code, ErrorCode::TopicNotFound);
 }
 

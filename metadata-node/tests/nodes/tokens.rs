@@ -28,6 +28,7 @@ fn create(token: &Token) -> CreateToken {
         expires: None,
         quotas: Quotas::default(),
         only_without_admin: false,
+        keys: None,
     }
 }
 

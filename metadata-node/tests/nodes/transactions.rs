@@ -4,10 +4,10 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::name::TransactionalId;
 use carnax_core::offset::Offset;
+use carnax_rpc::released::{DescribeTopicEnds, ReportLoad};
 use carnax_rpc::{
-    AnnounceFrontend, BatchStamp, CommitExtendedSegments, DescribeTopicEnds, EndTransaction,
-    ListTransactions, OpenTransactionalProducer, ReportLoad, TopicRef, UnitExtension, UnitTransaction,
-    UpgradeCluster, WatchCommits,
+    AnnounceFrontend, BatchStamp, CommitExtendedSegments, EndTransaction, ListTransactions,
+    OpenTransactionalProducer, TopicRef, UnitExtension, UnitTransaction, UpgradeCluster, WatchCommits,
 };
 use futures::StreamExt;
 

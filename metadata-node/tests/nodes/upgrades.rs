@@ -24,6 +24,7 @@ fn token() -> CreateToken {
         expires: None,
         quotas: Quotas::default(),
         only_without_admin: false,
+        keys: None,
     }
 }
 

@@ -18,8 +18,13 @@ fn topic() -> TopicRef {
 }
 
 async fn put(cluster: &TestCluster, queue: &str) -> WakeupDescription {
-    let request =
-        PutWakeup { topic: topic(), name: "w".parse().unwrap(), queue: queue.to_owned(), window_ms: 0 };
+    let request = PutWakeup {
+        topic: topic(),
+        name: "w".parse().unwrap(),
+        queue: queue.to_owned(),
+        window_ms: 0,
+        for_queue: None,
+    };
     cluster.call(request).await.unwrap()
 }
 

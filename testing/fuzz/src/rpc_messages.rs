@@ -8,9 +8,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 macro_rules! messages {
-    ($($message:ident),+ $(,)?) => {
+    ($($($message:ident)::+),+ $(,)?) => {
         pub(crate) fn fuzz(data: &[u8]) {
-            $(check::<rpc::$message>(data);)+
+            $(check::<rpc$(::$message)+>(data);)+
             check::<Problem>(data);
         }
     };
@@ -33,14 +33,16 @@ messages! {
     DeletedWakeup, ListWakeups, WakeupList, WakeupDescription, JoinClassicGroup, ClassicJoin,
     SyncClassicGroup, ClassicSync, HeartbeatClassicGroup, ClassicHeartbeat, OpenKafkaProducer,
     KafkaProducerOpened, AnnounceFrontend, LiveFrontends, ReportHealth, HealthReported,
-    ListKafkaProducers, KafkaProducerPage, ExchangeNotices, FrontendNotices, ListFrontends, FrontendList, ReportLoad, RankedFrontends,
+    ListKafkaProducers, KafkaProducerPage, ExchangeNotices, FrontendNotices, ListFrontends, FrontendList,
+    released::ReportLoad, RankedFrontends, ReportFrontend, FrontendReported,
     CommitExtendedSegments, OpenTransactionalProducer, TransactionalProducerOpened, AddToTransaction, StageOffsets,
     EndTransaction, TransactionEnded, AbortTransaction, TransactionAborted, ListTransactions, TransactionPage,
-    DescribeTransaction, TransactionDescription, PlanIsolatedFetches, IsolatedPlans, DescribeTopicEnds, TopicEnds,
-    FetchStableOffsets, StableOffsetPage,
+    DescribeTransaction, TransactionDescription, released::PlanFetches, released::FetchPlans,
+    released::DescribeTopicEnds, released::TopicEnds,
+    released::FetchStableOffsets, released::StableOffsetPage,
     PutQueue, DescribeQueue, QueueDescription, ListQueues, QueuePage, ResetQueue, DeleteQueue, ReceiveMessages,
     MessagesReceived, SettleMessages, MessagesSettled, TakeDeadLetters, DeadLettersTaken, JoinQueue, HeartbeatQueue,
-    LeaveQueue, PutQueueWakeup, ListQueueWakeups, QueueWakeupList,
+    LeaveQueue, PutQueueWakeup, released::ListQueueWakeups, released::QueueWakeupList,
     PlanTable, TablePlan, ListTables, TablePage, CommitTable, DropTable, TakeTable, TableTaken, ReportTable, MarkTable,
     RegisterSchema, DeleteSchemas, ConfigureSubject, DescribeSubject, SubjectDescription, FindSchemas, SchemasFound,
     ListSchemaVersions, SchemaVersionPage,

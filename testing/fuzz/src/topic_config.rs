@@ -1,6 +1,7 @@
 //! Topic names and configurations in JSON.
 
-use carnax_core::topic::{ConfigEntries, ExtendedTopicConfig, KafkaValue, TopicConfig, TopicName};
+use carnax_core::topic::{ConfigEntries, KafkaValue, TopicName};
+use carnax_rpc::TopicConfig;
 
 pub(crate) fn fuzz(data: &[u8]) {
     if let Ok(name) = serde_json::from_slice::<TopicName>(data) {
@@ -22,10 +23,10 @@ pub(crate) fn fuzz(data: &[u8]) {
 }
 
 fn check(entries: &ConfigEntries) {
-    if let Ok(config) = ExtendedTopicConfig::from_entries(entries) {
+    if let Ok(config) = TopicConfig::from_entries(entries) {
         assert!(entries.keys().all(|name| TopicConfig::level_of(name).is_some()));
         assert_eq!(
-            ExtendedTopicConfig::from_entries(&config.to_entries()),
+            TopicConfig::from_entries(&config.to_entries()),
             Ok(config),
             "an encoded configuration can be decoded"
         );

@@ -6,8 +6,8 @@
 //! The tests fail if a page is not current. `just fix` updates the pages.
 
 use carnax_core::limits;
-use carnax_core::metadata::{ClusterSettings, InvalidSetting};
-use carnax_core::topic::{ExtendedTopicConfig, InvalidConfig, TIMESTAMP_AFTER_MAX, TopicConfig};
+use carnax_core::topic::{InvalidConfig, TIMESTAMP_AFTER_MAX};
+use carnax_rpc::{ClusterSettings, InvalidSetting, TopicConfig};
 
 use crate::page;
 use crate::quantity::{in_larger_unit, with_commas};
@@ -102,7 +102,7 @@ fn parse_error_code(line: &str) -> Option<GeneratedRow> {
 
 /// The topic configuration, with its defaults for new topics and the allowed values.
 fn topic_configuration() -> Vec<GeneratedRow> {
-    let mut defaults = ExtendedTopicConfig::default().to_entries();
+    let mut defaults = TopicConfig::default().to_entries();
     // The cluster sets this entry when it creates a topic.
     defaults.insert(TIMESTAMP_AFTER_MAX.to_owned(), limits::TIMESTAMP_AFTER_MAX.as_millis().to_string());
     let row = |(name, default): (&String, &String)| {

@@ -51,6 +51,7 @@ pub struct CommitSegments {
 /// A [`CommitSegments`] in which some units have extensions. Both count in the same session. Feature level 12; nodes of
 /// earlier versions answer `route_not_found`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct CommitExtendedSegments {
     pub commit: CommitSegments,
     /// In order of segments and units, at most one per unit. Otherwise, or if a unit does not exist, the command is
@@ -60,6 +61,7 @@ pub struct CommitExtendedSegments {
 
 /// Further parts of one append unit, which are accepted or rejected with it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct UnitExtension {
     /// The position of the segment in [`CommitSegments::segments`].
     pub segment: u32,

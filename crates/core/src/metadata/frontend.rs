@@ -34,6 +34,7 @@ pub struct LiveFrontends {
 ///
 /// Nodes of earlier versions answer `route_not_found`. Needs no feature level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct ReportLoad {
     /// The announcement.
     pub frontend: AnnounceFrontend,

@@ -115,6 +115,7 @@ impl Default for ClusterSettings {
 /// [`ClusterSettings`] with the settings of feature level 12.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
+#[deprecated(note = "lacks the settings after version 0.3; use the entries as text")]
 pub struct ExtendedSettings {
     /// The settings of earlier levels.
     pub base: ClusterSettings,

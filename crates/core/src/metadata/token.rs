@@ -35,6 +35,7 @@ pub struct CreateToken {
 
 /// Creates a token as [`CreateToken`] does, with the keys for SCRAM logins. Below feature level 12, the keys are dropped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct CreateScramToken {
     /// The token.
     pub token: CreateToken,

@@ -27,6 +27,7 @@ pub(super) const NAMES: [&str; 7] = [
 /// A [`TopicConfig`] with all further entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[deprecated(note = "lacks the entries after version 0.3; use the entries as text")]
 pub struct ExtendedTopicConfig {
     /// The entries of version 0.2.
     pub base: TopicConfig,

@@ -2,6 +2,7 @@
 //!
 //! Golden files never change. A test writes a missing golden file and then fails, so that the file is reviewed and
 //! committed.
+#![expect(deprecated, reason = "released messages keep their bytes")]
 #![expect(clippy::disallowed_methods, reason = "golden files are read and written")]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 

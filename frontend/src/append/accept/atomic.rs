@@ -15,9 +15,7 @@ use carnax_core::problem::Problem;
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
-use carnax_rpc::{
-    Condition, ConditionKind, GroupOffset, GroupOffsets, Routing, UnitCommit, UnitExtension, UnitSettlement,
-};
+use carnax_rpc::{Condition, ConditionKind, GroupOffset, GroupOffsets, Routing, UnitCommit, UnitSettlement};
 
 use super::batches::{SentBatches, ValidBatches, read_batches};
 use super::deduplication::Deduplication;
@@ -247,15 +245,13 @@ impl AtomicAppend {
             routing: routing.collect(),
             conditions: self.route_conditions(topics)?,
             group: self.route_group(topics)?,
+            settlement: self.settlement.clone(),
             ..deduplication.commit()
         };
         let with_quorum: BTreeSet<TopicId> =
             topics.values().filter(|topic| topic.quorum).map(|topic| topic.id).collect();
         let quorum = parts.iter().all(|part| with_quorum.contains(&part.on.topic));
-        let settlement = self.settlement.clone();
-        let extension =
-            settlement.is_some().then(|| UnitExtension { settlement, ..UnitExtension::default() });
-        let unit = Unit { parts, commit, extension, quorum };
+        let unit = Unit { parts, commit, quorum };
         if !unit.fits_a_segment() {
             let limit = limits::UNIT_COMMIT_BYTES_MAX as u64;
             let bytes = unit.commit_bytes();

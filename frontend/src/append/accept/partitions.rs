@@ -18,7 +18,7 @@ use carnax_core::segment::PartitionBatches;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::SchemaValidation;
 use carnax_platform::requests::Cause;
-use carnax_rpc::{BatchStamp, UnitCommit, UnitExtension, UnitTransaction};
+use carnax_rpc::{BatchStamp, UnitCommit, UnitTransaction};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -219,10 +219,8 @@ impl Accept {
         }
         let on = TopicPartition { topic: topic.id, partition };
         let parts = vec![PartitionBatches { on, batches, encoded_by_frontend: false }];
-        let commit = UnitCommit { batch: stamp, ..UnitCommit::default() };
-        let extension =
-            transaction.is_some().then(|| UnitExtension { transaction, ..UnitExtension::default() });
-        Ok(Some(Content::Unit(Box::new(Unit { parts, commit, extension, quorum: topic.quorum }))))
+        let commit = UnitCommit { batch: stamp, transaction, ..UnitCommit::default() };
+        Ok(Some(Content::Unit(Box::new(Unit { parts, commit, quorum: topic.quorum }))))
     }
 }
 

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{PartitionFrame, read_frames};
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
 use carnax_core::partitioner::partition_of;
 use carnax_core::problem::Problem;
@@ -28,6 +27,7 @@ use crate::append::submission::{Content, SharedRecords};
 use crate::append::topic_batch_builder::{RoutedRecord, TopicBatchBuilder};
 use crate::append::unit::Unit;
 use crate::cpu_bound::INLINE_BYTES_MAX;
+use crate::metadata_client::schemas::RecordEncoding;
 use crate::metadata_client::topics::Topic;
 
 /// A partition count that no topic has. The state machine returns the stored response if the unit is a retry, and
@@ -53,8 +53,8 @@ pub(crate) struct TopicAppend {
 /// The request body.
 #[derive(Debug)]
 pub(crate) enum AppendBody {
-    Json(Bytes, ExtendedEncoding),
-    Ndjson(Bytes, ExtendedEncoding),
+    Json(Bytes, RecordEncoding),
+    Ndjson(Bytes, RecordEncoding),
     /// The batches of each partition, and the size of the body.
     Batches(Vec<ValidBatches>, usize),
 }
@@ -84,7 +84,7 @@ impl AppendBody {
 
     /// Whether a schema encodes its values.
     pub(super) fn needs_encoding(&self) -> bool {
-        matches!(self, Self::Json(_, ExtendedEncoding::Schema) | Self::Ndjson(_, ExtendedEncoding::Schema))
+        matches!(self, Self::Json(_, RecordEncoding::Schema) | Self::Ndjson(_, RecordEncoding::Schema))
     }
 
     pub(super) fn length(&self) -> usize {
@@ -229,7 +229,7 @@ fn unit(
 ) -> Content {
     let routing = partition_count.map(|partition_count| Routing { topic, partition_count });
     let commit = UnitCommit { routing: routing.into_iter().collect(), ..deduplication.commit() };
-    Content::Unit(Box::new(Unit { parts, commit, extension: None, quorum }))
+    Content::Unit(Box::new(Unit { parts, commit, quorum }))
 }
 
 /// Checks the partition count with which the client routed the records.

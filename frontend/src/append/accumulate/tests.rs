@@ -39,7 +39,7 @@ fn sorted(units: &[Option<(&str, u32, u128)>]) -> Vec<usize> {
             partition_count: u32::try_from(position).unwrap(),
         }];
         let commit = UnitCommit { producer, routing, ..UnitCommit::default() };
-        let content = UnitContent { commit, extension: None, batches: UnitBatches::Complete(Vec::new()) };
+        let content = UnitContent { commit, batches: UnitBatches::Complete(Vec::new()) };
         OpenUnit { content, ack: UnitAck { is_one_request: true, producer: None, requests: Vec::new() } }
     };
     let units = units.iter().enumerate().map(unit).collect();

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::AppendPipeline;
 use crate::append::acknowledge::{not_sent, outcome_unknown};
-use crate::append::commit::{Commit, CommitResult};
+use crate::append::commit::CommitResult;
 use crate::append::in_flight::InFlightSegment;
 
 /// The result of a call in the session.
@@ -37,7 +37,7 @@ impl AppendPipeline {
         }
         self.commit_started = Instant::now();
         self.session_call = Some(Box::pin(async move {
-            let commit = Commit::of(segments.iter().filter_map(InFlightSegment::commit));
+            let commit = segments.iter().filter_map(InFlightSegment::commit).collect();
             let incarnations = segments.iter().filter_map(InFlightSegment::incarnation).collect();
             let causes = Causes::of(segments.iter().flat_map(InFlightSegment::causes));
             let span = tracing::info_span!(parent: causes.parent(), "commit", requests = causes.requests().map(display));

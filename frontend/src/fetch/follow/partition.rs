@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
 use carnax_core::problem::Problem;
@@ -17,6 +16,7 @@ use super::{EventStream, heartbeat, is_retryable, problem_event, retry_delay, st
 use crate::fetch::keyed::KeyPosition;
 use crate::fetch::respond::Written;
 use crate::fetch::{Fetch, FetchRequest, Fetched};
+use crate::metadata_client::schemas::RecordEncoding;
 
 /// Bytes of other keys after which a stream sends its position, so that a client that resumes does not read them again.
 const UNSENT_BYTES_MAX: u64 = 1024 * 1024;
@@ -26,7 +26,7 @@ const UNSENT_BYTES_MAX: u64 = 1024 * 1024;
 pub(crate) struct PartitionFollower {
     pub(crate) fetch: Arc<Fetch>,
     pub(crate) request: FetchRequest,
-    pub(crate) encoding: ExtendedEncoding,
+    pub(crate) encoding: RecordEncoding,
     /// Whether the partition was chosen by the key. The stream then ends when added partitions move the key.
     pub(crate) is_routed_by_key: bool,
 }

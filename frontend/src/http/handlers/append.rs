@@ -7,7 +7,6 @@ use axum::{Extension, Json};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{AppendResponse, AppendResult, content_type};
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::problem::Problem;
 use carnax_core::request_hash::{RequestHasher, RequestTarget};
 use carnax_core::topic::TopicName;
@@ -24,6 +23,7 @@ use crate::http::append_timing::{AppendTiming, TimingHeader};
 use crate::http::openapi::schemas;
 use crate::http::problem::Failure;
 use crate::http::{body, parameters};
+use crate::metadata_client::schemas::RecordEncoding;
 use crate::metadata_client::topics::TopicsByName;
 use crate::services::Services;
 
@@ -34,7 +34,7 @@ pub(crate) const COPIES_OF_JSON: u32 = 2;
 #[serde(deny_unknown_fields)]
 pub(crate) struct AppendQuery {
     #[serde(default)]
-    pub(crate) encoding: ExtendedEncoding,
+    pub(crate) encoding: RecordEncoding,
 }
 
 /// Appends records to a topic.
@@ -43,7 +43,7 @@ pub(crate) struct AppendQuery {
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/records", operation_id = "append_to_topic", tag = "records",
     params(("topic" = String, Path),
-        ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON"),
+        ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON"),
         ("carnax-producer-id" = Option<String>, Header), ("carnax-producer-epoch" = Option<u32>, Header),
         ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
         ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),
@@ -69,7 +69,7 @@ pub(crate) async fn to_topic(
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "append_to_partition", tag = "records",
     params(("topic" = String, Path), ("partition" = u32, Path),
-        ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON"),
+        ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON"),
         ("carnax-producer-id" = Option<String>, Header), ("carnax-producer-epoch" = Option<u32>, Header),
         ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
         ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),

@@ -11,7 +11,6 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{
     AppendHead, AtomicAppendResponse, AtomicAppendResult, content_type, read_envelope_with_ack,
 };
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_core::request_hash::{RequestHasher, RequestTarget};
@@ -31,6 +30,7 @@ use crate::http::append_timing::{AppendTiming, TimingHeader};
 use crate::http::openapi::schemas;
 use crate::http::problem::Failure;
 use crate::http::{body, parameters};
+use crate::metadata_client::schemas::RecordEncoding;
 use crate::metadata_client::topics::TopicsByName;
 use crate::queue::named;
 use crate::queue::receipt::unit_settlement;
@@ -42,7 +42,7 @@ use crate::services::Services;
 #[utoipa::path(
     post, path = "/v1/append", operation_id = "append_atomically", tag = "records",
     params(
-        ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON"),
+        ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON"),
         ("carnax-producer-id" = Option<String>, Header), ("carnax-producer-epoch" = Option<u32>, Header),
         ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
         ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),

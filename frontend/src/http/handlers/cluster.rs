@@ -298,8 +298,7 @@ fn check_settings(entries: &BTreeMap<String, Option<String>>) -> Result<(), Prob
         (name.clone(), value.cloned().unwrap_or_default())
     };
     let entries: ConfigEntries = entries.iter().map(with_default).collect();
-    ClusterSettings::topic_durability(&entries).map_err(|error| parameters::invalid(&error.to_string()))?;
-    ClusterSettings::check_each(&entries).map_err(|error| parameters::invalid(&error.to_string()))
+    ClusterSettings::check_each(&entries).map_err(|error| parameters::invalid(&error))
 }
 
 async fn response(services: &Services, described: SettingsDescription) -> SettingsResponse {

@@ -14,7 +14,6 @@ use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{content_type, header};
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -25,6 +24,7 @@ use tokio::time::Instant;
 use crate::access::Caller;
 use crate::fetch::respond::Written;
 use crate::fetch::{FetchRequest, Visibility};
+use crate::metadata_client::schemas::RecordEncoding;
 use crate::services::Services;
 
 /// The batches that are read for one chunk.
@@ -38,7 +38,7 @@ pub(super) struct Download {
     caller: Caller,
     topic: TopicName,
     topic_id: TopicId,
-    encoding: ExtendedEncoding,
+    encoding: RecordEncoding,
     /// The offsets that remain to be read, from the last partition to the first.
     ranges: Vec<(PartitionIndex, Range<Offset>)>,
 }
@@ -50,7 +50,7 @@ impl Download {
         caller: Caller,
         topic: TopicDescription,
         (at, until): (FetchFrom, FetchFrom),
-        encoding: ExtendedEncoding,
+        encoding: RecordEncoding,
     ) -> Result<Self, Problem> {
         let starts = offsets(&services, &topic, at).await?;
         let ends = offsets(&services, &topic, until).await?;

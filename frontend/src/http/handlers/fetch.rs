@@ -13,7 +13,6 @@ use carnax_core::http::{
     OffsetResponse, PartitionOffsetResponse, TopicOffsetsResponse, content_type, header,
 };
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -34,6 +33,7 @@ use crate::http::openapi::schemas;
 use crate::http::parameters;
 use crate::http::problem::Failure;
 use crate::http::request_memory::Reserved;
+use crate::metadata_client::schemas::RecordEncoding;
 use crate::services::{Deadline, Services};
 
 /// The header with which a reconnecting client resumes an event stream.
@@ -50,7 +50,7 @@ struct FetchQuery {
     wait_ms: Option<u64>,
     follow: Option<String>,
     #[serde(default)]
-    encoding: ExtendedEncoding,
+    encoding: RecordEncoding,
 }
 
 #[derive(Debug, Deserialize)]
@@ -70,7 +70,7 @@ struct OffsetsQuery {
         ("max_bytes" = Option<u64>, Query), ("max_records" = Option<u32>, Query),
         ("wait_ms" = Option<u64>, Query, description = "Maximum time to wait for the first record"),
         ("follow" = Option<bool>, Query, description = "Return server-sent events, as with Accept: text/event-stream"),
-        ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON")),
+        ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON")),
     responses(
         (status = 200, body = schemas::FetchResponse,
             description = "Records as JSON. With Accept: application/x-ndjson, application/vnd.carnax.batches or text/event-stream, they are returned in that format"),
@@ -252,7 +252,7 @@ pub(crate) fn wait(wait_ms: Option<u64>, deadline: Option<Deadline>) -> Result<D
 pub(crate) async fn json_response(
     Fetch { memory, schemas, .. }: &Fetch,
     accept: &str,
-    encoding: ExtendedEncoding,
+    encoding: RecordEncoding,
     max_records: u32,
     fetched: Fetched,
     limit: Option<ResponseLimit>,

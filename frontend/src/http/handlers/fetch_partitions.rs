@@ -11,7 +11,6 @@ use axum::response::{IntoResponse, Response};
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{FetchPartition, FetchPartitionsRequest, content_type};
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_object_store::BufferBody;
@@ -26,13 +25,14 @@ use crate::fetch::{FetchRequest, ResponseSize, Visibility};
 use crate::http::openapi::schemas::FetchPartitionsResponse;
 use crate::http::parameters;
 use crate::http::problem::Failure;
+use crate::metadata_client::schemas::RecordEncoding;
 use crate::services::{Deadline, Services};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct EncodingQuery {
     #[serde(default)]
-    encoding: ExtendedEncoding,
+    encoding: RecordEncoding,
 }
 
 /// Fetches records from several partitions.
@@ -41,7 +41,7 @@ struct EncodingQuery {
 /// partitions take turns.
 #[utoipa::path(
     post, path = "/v1/fetch", operation_id = "fetch_partitions", tag = "records",
-    params(("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON")),
+    params(("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON")),
     request_body = FetchPartitionsRequest,
     responses(
         (status = 200, body = FetchPartitionsResponse, description = "Records, or an error, for each partition"),

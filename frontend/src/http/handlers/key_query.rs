@@ -6,7 +6,6 @@ use bytes::Bytes;
 use carnax_core::access::{ReadSignature, ReadUrl};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -16,6 +15,7 @@ use serde::Deserialize;
 
 use crate::access::SignedRead;
 use crate::http::parameters;
+use crate::metadata_client::schemas::RecordEncoding;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -31,7 +31,7 @@ pub(crate) struct KeyQuery {
     pub(crate) wait_ms: Option<u64>,
     pub(crate) follow: Option<String>,
     #[serde(default)]
-    pub(crate) encoding: ExtendedEncoding,
+    pub(crate) encoding: RecordEncoding,
     expires: Option<i64>,
     signature: Option<String>,
 }

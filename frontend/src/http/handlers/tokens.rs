@@ -9,23 +9,19 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use carnax_core::access::scram::ScramKeys;
 use carnax_core::access::{Token, TokenId};
-use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{
     AlterTokenRequest, CreateTokenRequest, CreatedTokenResponse, RevokedTokenResponse, TokensResponse,
 };
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_rpc::{
-    AlterToken, CreateScramToken, CreateToken, FindToken, ListTokens, RevokeToken, TokenDescription, Validity,
-};
+use carnax_rpc::{AlterToken, CreateToken, FindToken, ListTokens, RevokeToken, TokenDescription, Validity};
 use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use serde::Deserialize;
 
 use crate::http::parameters;
 use crate::http::problem::Failure;
-use crate::metadata_client::CommandError;
 use crate::services::Services;
 
 #[derive(Debug, Deserialize)]
@@ -81,16 +77,9 @@ pub(crate) async fn create(
         expires,
         quotas: request.quotas,
         only_without_admin: false,
+        keys: Some(ScramKeys::of(&token)),
     };
-    let with_keys = CreateScramToken { token: command.clone(), keys: ScramKeys::of(&token) };
-    let description =
-        match services.client.idempotent_command(with_keys).await.map_err(CommandError::into_problem) {
-            // The node runs a version without SCRAM.
-            Err(problem) if problem.code == ErrorCode::RouteNotFound => {
-                services.client.idempotent_command(command).await?
-            }
-            created => created?,
-        };
+    let description = services.client.create_token(command).await?;
     let created = CreatedTokenResponse { token: token.reveal(), description };
     let never_stored = [(CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     Ok((StatusCode::CREATED, never_stored, Json(created)).into_response())

@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
 use carnax_core::id::PartitionIndex;
-use carnax_core::json_record::ExtendedEncoding;
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
 use carnax_core::problem::Problem;
@@ -32,6 +31,7 @@ use crate::fetch::{FetchRequest, Visibility};
 use crate::http::openapi::schemas;
 use crate::http::parameters;
 use crate::http::problem::Failure;
+use crate::metadata_client::schemas::RecordEncoding;
 use crate::services::{Deadline, Services};
 
 /// The limit of a download from a Lambda function that streams its responses.
@@ -44,7 +44,7 @@ struct FollowQuery {
     at: Option<String>,
     until: Option<String>,
     #[serde(default)]
-    encoding: ExtendedEncoding,
+    encoding: RecordEncoding,
 }
 
 /// Downloads a topic as NDJSON, follows it with server-sent events, or reads the records of one key.
@@ -57,7 +57,7 @@ struct FollowQuery {
         ("follow" = Option<bool>, Query, description = "Return server-sent events"),
         ("at" = Option<String>, Query, description = "earliest (default) or latest (default with follow and without a key); ignored with Last-Event-ID. For a download or a key also a timestamp in milliseconds or a time in ISO 8601"),
         ("until" = Option<String>, Query, description = "For a download: each partition ends before its first record at or after this time"),
-        ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON"),
+        ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON"),
         ("key" = Option<String>, Query, description = "Return only the records with this key"),
         ("key_base64" = Option<String>, Query, description = "The key in base64, instead of key"),
         ("partition" = Option<u32>, Query, description = "With a key: its partition, if it was appended before partitions were added, or to a chosen partition"),

@@ -14,9 +14,9 @@ use carnax_core::http::{
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_core::topic::{TopicConfig, nearest_entries};
+use carnax_core::topic::nearest_entries;
 use carnax_rpc::{
-    AlterTopic, CreateTopic, DeleteTopic, ListTopics, TopicDescription, TopicEnds, TopicRef, TrimPartition,
+    AlterTopic, CreateTopic, DeleteTopic, ListTopics, TopicConfig, TopicDescription, TopicRef, TrimPartition,
 };
 use http::{HeaderMap, StatusCode, Uri};
 use serde::Deserialize;
@@ -135,7 +135,8 @@ pub(crate) async fn describe(
     Path(topic): Path<String>,
     headers: HeaderMap,
 ) -> Result<Json<TopicDetailsResponse>, Failure> {
-    let TopicEnds { topic, ends } = services.client.topic_ends(topic_ref(&topic, &headers)?).await?;
+    let mut topic = services.client.topic_ends(topic_ref(&topic, &headers)?).await?;
+    let ends = std::mem::take(&mut topic.ends);
     services.topics.insert(&topic);
     let TopicResponse { name, topic_id, partitions, config, created, partition_offsets } = response(topic);
     let details = |(bounds, end)| PartitionDetailsResponse { bounds, end_offset: Some(end) };
@@ -212,7 +213,7 @@ pub(crate) fn topic_ref(name: &str, headers: &HeaderMap) -> Result<TopicRef, Pro
 }
 
 fn check_config(entries: &carnax_core::topic::ConfigEntries) -> Result<(), Problem> {
-    TopicConfig::from_entries(entries).map(|_| ()).map_err(|error| parameters::invalid(&error.to_string()))
+    TopicConfig::check(entries).map_err(|error| parameters::invalid(&error))
 }
 
 fn response(topic: TopicDescription) -> TopicResponse {
@@ -228,6 +229,7 @@ fn response(topic: TopicDescription) -> TopicResponse {
         .collect();
     // No defaults of later entries: clients copy a configuration, also to clusters whose feature level is too low for them.
     let mut config = TopicConfig::default().to_entries();
+    config.retain(|name, _| TopicConfig::level_of(name) < Some(12));
     config.extend(nearest_entries(&topic.config));
     TopicResponse {
         name: topic.name,

@@ -1,21 +1,16 @@
 //! `/v1/topics/{topic}/wakeups`: queues that are notified of commits to a topic.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use carnax_core::access::{Operation, Resource};
-use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{PutQueueWakeupRequest, QueueWakeupResponse, QueueWakeupsResponse};
 use carnax_core::limits;
 use carnax_core::name::WakeupName;
 use carnax_core::problem::Problem;
-use carnax_rpc::{
-    DeleteWakeup, ListQueueWakeups, ListWakeups, PutQueueWakeup, PutWakeup, QueueWakeupList,
-    WakeupDescription, check_wakeup,
-};
+use carnax_rpc::{DeleteWakeup, PutWakeup, WakeupDescription, check_wakeup};
 use http::{HeaderMap, StatusCode};
 
 use super::topics;
@@ -44,19 +39,22 @@ pub(crate) async fn put(
     let name = wakeup_name(&wakeup)?;
     let PutQueueWakeupRequest { queue, window_ms, for_queue } = services.document(body, &headers).await?;
     let default = u32::try_from(limits::WAKEUP_WINDOW_DEFAULT.as_millis()).unwrap_or(u32::MAX);
-    let command = PutWakeup { topic, name, queue, window_ms: window_ms.unwrap_or(default) };
+    let command = PutWakeup {
+        topic,
+        name,
+        queue,
+        window_ms: window_ms.unwrap_or(default),
+        for_queue: for_queue.clone(),
+    };
     check_wakeup(&command).map_err(|detail| parameters::invalid(&detail))?;
     let wakeup = match &for_queue {
         Some(queue) => {
             caller.check(Operation::Group, Resource::Group(queue.as_str()))?;
             services.client.check_queues().await?;
-            let put = services
-                .client
-                .idempotent_command(PutQueueWakeup { wakeup: command, queue: queue.clone() })
-                .await;
+            let put = services.client.put_wakeup(command).await;
             put.map_err(|error| named(queue, error.into_problem()))?
         }
-        None => services.client.idempotent_command(command).await?,
+        None => services.client.put_wakeup(command).await?,
     };
     Ok(Json(QueueWakeupResponse { wakeup, for_queue }))
 }
@@ -72,14 +70,8 @@ pub(crate) async fn list(
     headers: HeaderMap,
 ) -> Result<Json<QueueWakeupsResponse>, Failure> {
     let topic = topics::topic_ref(&topic, &headers)?;
-    let (list, queues) = match services.client.query(ListQueueWakeups { topic: topic.clone() }).await {
-        Ok(QueueWakeupList { list, queues }) => (list, queues),
-        // A metadata node of an earlier version.
-        Err(problem) if problem.code == ErrorCode::RouteNotFound => {
-            (services.client.query(ListWakeups { topic }).await?, BTreeMap::new())
-        }
-        Err(problem) => return Err(problem.into()),
-    };
+    let list = services.client.list_wakeups(topic).await?;
+    let queues = list.queues.unwrap_or_default();
     let response = |wakeup: WakeupDescription| QueueWakeupResponse {
         for_queue: queues.get(&wakeup.name).cloned(),
         wakeup,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use carnax_core::limits::ANNOUNCE_INTERVAL;
-use carnax_rpc::ReportLoad;
+use carnax_rpc::BrokerState;
 
 use crate::services::Services;
 
@@ -30,7 +30,7 @@ impl LoadMeter {
 }
 
 fn load(bytes: u64, time: Duration, connections: u64, connections_max: usize) -> u64 {
-    let full = u128::from(ReportLoad::FULL);
+    let full = u128::from(BrokerState::FULL_LOAD);
     // An early announcement must not turn one large response into a high rate.
     let bytes_per_second = u128::from(bytes) * 1_000 / time.max(ANNOUNCE_INTERVAL).as_millis();
     let of_bytes = bytes_per_second * full / BYTES_PER_SECOND;
@@ -47,8 +47,8 @@ mod tests {
     fn the_load_is_that_of_the_bytes_or_of_the_connections() {
         let seconds = Duration::from_secs;
         assert_eq!(load(0, seconds(2), 0, 10_000), 0);
-        assert_eq!(load(256 << 20, seconds(4), 32, 10_000), ReportLoad::FULL);
-        assert_eq!(load(64 << 20, Duration::ZERO, 32, 10_000), ReportLoad::FULL / 2);
-        assert_eq!(load(1 << 20, seconds(2), 5_000, 10_000), 2 * ReportLoad::FULL);
+        assert_eq!(load(256 << 20, seconds(4), 32, 10_000), BrokerState::FULL_LOAD);
+        assert_eq!(load(64 << 20, Duration::ZERO, 32, 10_000), BrokerState::FULL_LOAD / 2);
+        assert_eq!(load(1 << 20, seconds(2), 5_000, 10_000), 2 * BrokerState::FULL_LOAD);
     }
 }

@@ -5,7 +5,7 @@ use carnax_kafka::KafkaError;
 use carnax_kafka::message::leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, PartitionEpoch,
 };
-use carnax_rpc::TopicEnds;
+use carnax_rpc::TopicDescription;
 use futures::StreamExt;
 
 use super::list_offsets::{CONCURRENT_LOOKUPS, describe};
@@ -36,7 +36,7 @@ async fn in_topic(
     (name, wanted.into_iter().map(|wanted| end_offset(&topic, wanted)).collect())
 }
 
-fn end_offset(topic: &Result<TopicEnds, KafkaError>, wanted: PartitionEpoch) -> EpochEndOffset {
+fn end_offset(topic: &Result<TopicDescription, KafkaError>, wanted: PartitionEpoch) -> EpochEndOffset {
     let PartitionEpoch { partition, leader_epoch } = wanted;
     let unknown = |error| EpochEndOffset { error, partition, leader_epoch: -1, end_offset: -1 };
     let index = usize::try_from(partition).unwrap_or(usize::MAX);

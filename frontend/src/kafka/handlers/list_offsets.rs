@@ -17,7 +17,7 @@ use carnax_kafka::message::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic, ListedOffset,
     ListedOffsetsTopic,
 };
-use carnax_rpc::{FetchFrom, PlanFetch, TopicEnds, TopicRef};
+use carnax_rpc::{FetchFrom, PlanFetch, TopicDescription, TopicRef};
 use futures::StreamExt;
 
 use super::repeated::NamedPartitions;
@@ -110,8 +110,8 @@ async fn bounds(
 ) -> Result<Bounds, Problem> {
     let uncommitted = visibility == Visibility::Uncommitted;
     let [wanted] = wanted else {
-        let TopicEnds { topic, ends } = describe(server, caller, name).await?;
-        let bounds = topic.offsets.iter().zip(ends);
+        let topic = describe(server, caller, name).await?;
+        let bounds = topic.offsets.iter().zip(topic.ends);
         let bounds = bounds
             .map(|(offsets, end)| offsets.log_start..if uncommitted { end } else { offsets.high_watermark });
         let partitions = (0..).map(PartitionIndex).zip(bounds).collect();
@@ -127,12 +127,7 @@ async fn bounds(
         max_slices: 1,
         takes_inline: true,
     };
-    let client = &server.services.client;
-    let isolated = client.isolated_plans(std::slice::from_ref(&query), uncommitted).await?;
-    let plan = match isolated.and_then(|mut plans| plans.pop()) {
-        Some(isolated) => isolated?.plan,
-        None => client.query(query).await?,
-    };
+    let plan = server.services.client.plan_fetches(&[query], uncommitted).await?.remove(0)?.plan;
     let partitions = [(partition, plan.log_start..plan.high_watermark)].into();
     Ok(Bounds { name, topic_id: plan.topic_id, visibility, partitions })
 }
@@ -142,7 +137,7 @@ pub(crate) async fn describe(
     server: &KafkaServer,
     caller: &Caller,
     name: &str,
-) -> Result<TopicEnds, Problem> {
+) -> Result<TopicDescription, Problem> {
     server.services.client.topic_ends(permitted(caller, name)?).await
 }
 

@@ -7,14 +7,14 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_core::topic::{TopicConfig, TopicName};
+use carnax_core::topic::TopicName;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, DeleteRecordsRequest, DeleteRecordsResponse,
     DeletedRecords, PartitionsResult,
 };
 use carnax_kafka::message::replicas::{Replicas, WithReplicas};
-use carnax_rpc::{AlterTopic, DescribeTopic, TopicDescription, TopicRef, TrimPartition};
+use carnax_rpc::{AlterTopic, DescribeTopic, TopicConfig, TopicDescription, TopicRef, TrimPartition};
 
 use super::repeated::{self, NamedPartitions};
 use super::{replicas, topics};

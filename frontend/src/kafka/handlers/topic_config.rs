@@ -7,12 +7,12 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::topic::{
-    ConfigEntries, ExtendedTopicConfig, IgnoredEntry, IgnoredValues, KafkaValue, MAX_COMPACTION_LAG,
-    TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, TopicConfig, nearest_entries,
+    ConfigEntries, IgnoredEntry, IgnoredValues, KafkaValue, MAX_COMPACTION_LAG, TIMESTAMP_AFTER_MAX,
+    TIMESTAMP_BEFORE_MAX, nearest_entries,
 };
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::configs::{ConfigType, DescribedConfig};
-use carnax_rpc::{Call, TopicDescription};
+use carnax_rpc::{Call, TopicConfig, TopicDescription};
 
 use crate::kafka::error::Refusal;
 use crate::kafka::server::KafkaServer;
@@ -26,8 +26,8 @@ const NO_LIMIT: &str = "9223372036854775807";
 
 /// The configuration of a new topic.
 pub(crate) static DEFAULTS: LazyLock<ConfigEntries> = LazyLock::new(|| {
-    let mut config = ExtendedTopicConfig::default();
-    config.base.timestamp_after_max = Some(limits::TIMESTAMP_AFTER_MAX);
+    let config =
+        TopicConfig { timestamp_after_max: Some(limits::TIMESTAMP_AFTER_MAX), ..TopicConfig::default() };
     let typed = config.to_entries();
     let ignored = IgnoredEntry::ALL.iter().map(|entry| (entry.name.to_owned(), entry.default.to_owned()));
     typed.into_iter().map(|(name, value)| (name.clone(), spell(&name, value))).chain(ignored).collect()
@@ -69,7 +69,7 @@ pub(crate) fn apply(current: &ConfigEntries, changes: &Changes) -> Result<Config
     let mut checked = nearest_entries(&entries);
     // Only the metadata nodes can check stored entries of a later version.
     checked.retain(|name, _| changes.contains_key(name) || TopicConfig::level_of(name).is_some());
-    TopicConfig::from_entries(&checked).map_err(|error| Refusal::new(KafkaError::InvalidConfig, &error))?;
+    TopicConfig::check(&checked).map_err(|error| Refusal::new(KafkaError::InvalidConfig, &error))?;
     Ok(entries)
 }
 

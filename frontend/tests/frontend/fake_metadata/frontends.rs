@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::Router;
+use carnax_rpc::released::ReportLoad;
 use carnax_rpc::{
     AnnounceFrontend, ExchangeNotices, FrontendNotices, HealthReported, LiveFrontend, LiveFrontends,
-    RankedFrontends, ReportHealth, ReportLoad,
+    RankedFrontends, ReportHealth,
 };
 
 use super::{FakeMetadata, Inner};

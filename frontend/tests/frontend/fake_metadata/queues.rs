@@ -61,7 +61,6 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(query(inner, answer::queue_assignment))
         .unary(command!(inner, LeaveQueue => GroupLeft))
         .unary(command!(inner, PutQueueWakeup => WakeupPut))
-        .unary(query(inner, answer::list_queue_wakeups))
 }
 
 fn change(inner: &Inner, queue: &GroupName, command: Command) -> Result<QueueDescription, Problem> {

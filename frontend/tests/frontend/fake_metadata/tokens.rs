@@ -17,6 +17,7 @@ impl FakeMetadata {
             expires: None,
             quotas: Quotas::default(),
             only_without_admin: false,
+            keys: None,
         };
         self.inner.apply(Command::CreateToken(request)).unwrap();
     }

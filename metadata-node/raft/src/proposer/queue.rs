@@ -8,7 +8,10 @@ use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Outcome};
-use carnax_rpc::{CommitSegments, LeaseRef, QueueReset, ReceiveScope, ResetQueue, Settlement};
+use carnax_rpc::{
+    CommitSegments, LeaseRef, QueueReset, ReceiveScope, ResetQueue, Settlement, UnitSettlement,
+    UnitTransaction,
+};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 const WAITING: u8 = 0;
@@ -105,11 +108,11 @@ pub(super) fn estimated_bytes(command: &Command) -> usize {
     match command {
         Command::CommitSegments(commit) => commit_bytes(commit),
         Command::CommitExtendedSegments(extended) => {
-            let transactions = extended.extensions.iter().filter_map(|unit| unit.transaction.as_ref());
-            let settlements = extended.extensions.iter().filter_map(|unit| unit.settlement.as_ref());
+            let units = extended.extensions.iter();
             commit_bytes(&extended.commit)
-                + transactions.map(|of| 64 + of.id.as_str().len()).sum::<usize>()
-                + settlements.map(|of| 320 + of.acknowledged.len() * 96).sum::<usize>()
+                + units
+                    .map(|unit| effect_bytes(unit.transaction.as_ref(), unit.settlement.as_ref()))
+                    .sum::<usize>()
         }
         Command::ReceiveMessages(receive) => {
             let listed = if let ReceiveScope::Partitions(listed) = &receive.scope { listed.len() } else { 0 };
@@ -147,9 +150,16 @@ fn settlement_bytes(settlements: &[Settlement]) -> usize {
     512 + settlements.iter().map(|settlement| 144 + holder(settlement)).sum::<usize>()
 }
 
+fn effect_bytes(transaction: Option<&UnitTransaction>, settlement: Option<&UnitSettlement>) -> usize {
+    transaction.map_or(0, |transaction| 64 + transaction.id.as_str().len())
+        + settlement.map_or(0, |settlement| 320 + settlement.acknowledged.len() * 96)
+}
+
 fn commit_bytes(commit: &CommitSegments) -> usize {
     let units = commit.segments.iter().flat_map(|segment| &segment.units);
+    let effects: usize =
+        units.clone().map(|unit| effect_bytes(unit.transaction.as_ref(), unit.settlement.as_ref())).sum();
     let slices: usize = units.map(|unit| 1 + unit.slices.len() + unit.conditions.len()).sum();
     let contents = commit.segments.iter().filter_map(|segment| segment.content.as_ref());
-    256 + commit.segments.len() * 64 + slices * 128 + contents.map(Bytes::len).sum::<usize>()
+    256 + commit.segments.len() * 64 + slices * 128 + effects + contents.map(Bytes::len).sum::<usize>()
 }

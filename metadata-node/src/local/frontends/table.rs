@@ -6,9 +6,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
-use carnax_rpc::{
-    AnnounceFrontend, ListedFrontend, LiveFrontend, LiveFrontends, RankedFrontends, ReportLoad,
-};
+use carnax_rpc::{BrokerState, ListedFrontend, LiveFrontend, LiveFrontends, RankedFrontends};
 
 use super::ranks::Ranks;
 
@@ -31,34 +29,18 @@ struct Heard {
 }
 
 impl FrontendTable {
-    /// Records an announcement with a load; returns all frontends, and how many of each zone clients should use.
-    ///
-    /// # Errors
-    /// Those of [`announce`](Self::announce).
-    pub(crate) fn report_load(
-        &mut self,
-        term: u64,
-        report: ReportLoad,
-        now: Duration,
-    ) -> Result<RankedFrontends, Problem> {
-        let live = self.announce(term, report.frontend, Some(report.load), now)?;
-        let inherited = report.ranks.filter(|_| !live.complete).unwrap_or(1);
-        let ranks = self.needed_ranks().map(|needed| self.ranks.update(needed.max(inherited), now));
-        Ok(RankedFrontends { live, ranks })
-    }
-
-    /// Records an announcement; returns all frontends that were heard recently.
+    /// Records a broker; returns all that were heard recently, and how many of each zone clients should use.
     ///
     /// # Errors
     /// `invalid_value`, `too_many_requests`.
     pub(crate) fn announce(
         &mut self,
         term: u64,
-        request: AnnounceFrontend,
-        load: Option<u64>,
+        process: u64,
+        broker: BrokerState,
         now: Duration,
-    ) -> Result<LiveFrontends, Problem> {
-        let AnnounceFrontend { process, address, zone, leaving } = request;
+    ) -> Result<RankedFrontends, Problem> {
+        let BrokerState { address, zone, leaving, load, ranks } = broker;
         check_length(&address)?;
         check_length(zone.as_deref().unwrap_or("-"))?;
         let since = match self.leadership {
@@ -80,7 +62,9 @@ impl FrontendTable {
             return Err(Problem::new(ErrorCode::TooManyRequests, detail));
         }
         let complete = now.saturating_sub(since) >= limits::ANNOUNCE_EXPIRY;
-        Ok(LiveFrontends { frontends: self.by_address(), complete })
+        let inherited = ranks.filter(|_| !complete).unwrap_or(1);
+        let ranks = self.needed_ranks().map(|needed| self.ranks.update(needed.max(inherited), now));
+        Ok(RankedFrontends { live: LiveFrontends { frontends: self.by_address(), complete }, ranks })
     }
 
     /// The addresses of live frontends that report no load, as all before version 0.3 do.
@@ -100,7 +84,7 @@ impl FrontendTable {
         let listed = live.map(|((address, _), heard)| ListedFrontend {
             address: address.clone(),
             zone: heard.zone.clone(),
-            load_percent: heard.load.map(|load| load / (ReportLoad::FULL / 100)),
+            load_percent: heard.load.map(|load| load / (BrokerState::FULL_LOAD / 100)),
         });
         listed.collect()
     }
@@ -113,7 +97,7 @@ impl FrontendTable {
             *sum = sum.saturating_add((*load)?);
         }
         let busiest = zones.into_values().max().unwrap_or(0);
-        Some(u32::try_from(busiest.div_ceil(ReportLoad::FULL)).unwrap_or(u32::MAX))
+        Some(u32::try_from(busiest.div_ceil(BrokerState::FULL_LOAD)).unwrap_or(u32::MAX))
     }
 
     /// Each address once. Its zone is unknown if its processes are in several ones.
@@ -147,13 +131,15 @@ mod tests {
     fn announce(table: &mut FrontendTable, term: u64, seconds: u64, text: &str) -> (Vec<String>, bool) {
         let (process, rest) = text.split_once('@').unwrap();
         let (address, zone) = rest.split_once('/').unwrap_or((rest, ""));
-        let request = AnnounceFrontend {
-            process: process.trim_start_matches('-').parse().unwrap(),
+        let request = BrokerState {
+            load: None,
+            ranks: None,
             address: address.to_owned(),
             zone: (!zone.is_empty()).then(|| zone.to_owned()),
             leaving: process.starts_with('-'),
         };
-        let live = table.announce(term, request, None, Duration::from_secs(seconds)).unwrap();
+        let process = process.trim_start_matches('-').parse().unwrap();
+        let live = table.announce(term, process, request, Duration::from_secs(seconds)).unwrap().live;
         let name = |frontend: &LiveFrontend| match &frontend.zone {
             Some(zone) => format!("{}/{zone}", frontend.address),
             None => frontend.address.clone(),
@@ -164,9 +150,14 @@ mod tests {
     #[test]
     fn operators_see_live_processes_with_their_load() {
         let mut table = FrontendTable::default();
-        let frontend =
-            AnnounceFrontend { process: 1, address: "a:1".into(), zone: Some("west".into()), leaving: false };
-        table.announce(1, frontend, Some(ReportLoad::FULL / 4), Duration::ZERO).unwrap();
+        let frontend = BrokerState {
+            load: Some(BrokerState::FULL_LOAD / 4),
+            ranks: None,
+            address: "a:1".into(),
+            zone: Some("west".into()),
+            leaving: false,
+        };
+        table.announce(1, 1, frontend, Duration::ZERO).unwrap();
         let expected =
             ListedFrontend { address: "a:1".into(), zone: Some("west".into()), load_percent: Some(25) };
         assert_eq!(table.list(Duration::ZERO), [expected]);
@@ -187,11 +178,8 @@ mod tests {
         let mut table = FrontendTable::default();
         let report = |table: &mut FrontendTable, term, seconds, (process, zone): (u64, &str), load, ranks| {
             let (address, zone) = (process.to_string(), Some(zone.to_owned()));
-            let frontend = AnnounceFrontend { process, address, zone, leaving: false };
-            table
-                .report_load(term, ReportLoad { frontend, load, ranks }, Duration::from_secs(seconds))
-                .unwrap()
-                .ranks
+            let frontend = BrokerState { address, zone, leaving: false, load: Some(load), ranks };
+            table.announce(term, process, frontend, Duration::from_secs(seconds)).unwrap().ranks
         };
         assert_eq!(report(&mut table, 1, 0, (1, "z1"), 0, None), Some(1));
         assert_eq!(report(&mut table, 1, 0, (2, "z2"), 1_000, None), Some(1));

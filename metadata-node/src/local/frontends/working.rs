@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_rpc::{HealthReported, ReportHealth};
+use carnax_rpc::FrontendHealth;
 
 /// The working frontends of one leadership.
 #[derive(Debug, Default)]
@@ -24,8 +24,14 @@ struct Report {
 impl WorkingFrontends {
     /// Records a report; returns whether another frontend can replace its sender. Beyond the limit of frontends, reports
     /// are only answered.
-    pub(super) fn report(&mut self, term: u64, report: &ReportHealth, now: Duration) -> HealthReported {
-        let ReportHealth { process, works, serves_kafka } = *report;
+    pub(super) fn report(
+        &mut self,
+        term: u64,
+        process: u64,
+        health: &FrontendHealth,
+        now: Duration,
+    ) -> Option<bool> {
+        let FrontendHealth { works, serves_kafka } = *health;
         let since = self.leadership.filter(|(known, _)| *known == term).map_or(now, |(_, since)| since);
         self.leadership = Some((term, since));
         let is_recent = |time: Duration| now.saturating_sub(time) < limits::ANNOUNCE_EXPIRY;
@@ -34,7 +40,7 @@ impl WorkingFrontends {
         if works && self.working.len() < limits::FRONTENDS_MAX {
             self.working.insert(process, Report { at: now, serves_kafka });
         }
-        HealthReported { others_work: (others_work || !is_recent(since)).then_some(others_work) }
+        (others_work || !is_recent(since)).then_some(others_work)
     }
 }
 
@@ -47,8 +53,8 @@ mod tests {
         let mut frontends = WorkingFrontends::default();
         let mut report = |term, seconds, process, works| {
             // Only process 3 serves no Kafka clients.
-            let report = ReportHealth { process, works, serves_kafka: process != 3 };
-            frontends.report(term, &report, Duration::from_secs(seconds)).others_work
+            let report = FrontendHealth { works, serves_kafka: process != 3 };
+            frontends.report(term, process, &report, Duration::from_secs(seconds))
         };
         assert_eq!(report(1, 100, 1, true), None, "others may not have reported yet");
         assert_eq!(report(1, 101, 2, true), Some(true));

@@ -7,8 +7,8 @@ use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::{TableMode, TopicConfig};
-use carnax_rpc::{CompactionPlan, CompactionRound, PlanCompaction, SourceSlice};
+use carnax_core::topic::TableMode;
+use carnax_rpc::{CompactionPlan, CompactionRound, PlanCompaction, SourceSlice, TopicConfig};
 
 use super::partitions::partitions_from;
 use super::planned;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::problem::Problem;
-use carnax_rpc::{CommittedOffset, FetchOffsets, FetchStableOffsets, OffsetPage, StableOffsetPage};
+use carnax_rpc::{CommittedOffset, FetchOffsets, OffsetPage};
 
 use super::page_limit;
 use crate::State;
@@ -24,6 +24,11 @@ const PAGE_METADATA_BYTES: usize = 8 * 1024 * 1024;
 /// # Errors
 /// `topic_not_found`, `topic_recreated` for a named topic; `invalid_value` for a limit outside 1 to 10,000.
 pub fn fetch_offsets(state: &State, request: &FetchOffsets) -> Result<OffsetPage, Problem> {
+    let page = committed(state, request)?;
+    if request.require_stable { with_pending(state, request, page) } else { Ok(page) }
+}
+
+fn committed(state: &State, request: &FetchOffsets) -> Result<OffsetPage, Problem> {
     let limit = page_limit(request.limit, PAGE_OFFSETS_MAX)?;
     let mut named = BTreeSet::new();
     for topic in &request.topics {
@@ -42,19 +47,12 @@ pub fn fetch_offsets(state: &State, request: &FetchOffsets) -> Result<OffsetPage
     Ok(filled(partitions.filter_map(|on| offset_row(state, progress(on))), limit))
 }
 
-/// [`fetch_offsets`] with the partitions whose offsets open transactions may still move.
-///
-/// # Errors
-/// Those of [`fetch_offsets`].
-pub fn fetch_stable_offsets(
-    state: &State,
-    request: &FetchStableOffsets,
-) -> Result<StableOffsetPage, Problem> {
-    let FetchOffsets { group, topics, after, limit } = &request.offsets;
-    let mut page = fetch_offsets(state, &request.offsets)?;
+/// Adds the partitions whose offsets open transactions may still move.
+fn with_pending(state: &State, request: &FetchOffsets, mut page: OffsetPage) -> Result<OffsetPage, Problem> {
+    let FetchOffsets { group, topics, after, limit, .. } = request;
     let table = &state.groups.pending;
     if !table.has_group(group) || deliberate_bugs::makes(DeliberateBug::IgnorePendingOffsets) {
-        return Ok(StableOffsetPage { page, pending: Vec::new() });
+        return Ok(OffsetPage { pending: Some(Vec::new()), ..page });
     }
     // Named topics already have a row for each partition.
     if topics.is_empty() {
@@ -71,7 +69,7 @@ pub fn fetch_stable_offsets(
         page.offsets.truncate(limit);
     }
     let pending = page.offsets.iter().map(|row| row.on).filter(|on| table.has(group, *on)).collect();
-    Ok(StableOffsetPage { page, pending })
+    Ok(OffsetPage { pending: Some(pending), ..page })
 }
 
 /// Takes rows until the page is full, by count or by bytes of metadata.
@@ -79,11 +77,11 @@ fn filled(mut rows: impl Iterator<Item = CommittedOffset>, limit: usize) -> Offs
     let mut offsets = Vec::new();
     let mut bytes = 0;
     while offsets.len() < limit && bytes < PAGE_METADATA_BYTES {
-        let Some(row) = rows.next() else { return OffsetPage { offsets, more: false } };
+        let Some(row) = rows.next() else { return OffsetPage { offsets, more: false, pending: None } };
         bytes += row.metadata.len();
         offsets.push(row);
     }
-    OffsetPage { offsets, more: rows.next().is_some() }
+    OffsetPage { offsets, more: rows.next().is_some(), pending: None }
 }
 
 /// The partitions of a topic after `after`, in order.

@@ -12,13 +12,13 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_rpc::{
-    CommitEvent, CommittedRange, DescribeQueue, HeartbeatQueue, ListQueueWakeups, ListQueues, ListWakeups,
-    MemberAssignment, QueueCounts, QueueDescription, QueuePage, QueuePartition, QueueTopic, QueueWakeupList,
+    CommitEvent, CommittedRange, DescribeQueue, HeartbeatQueue, ListQueues, MemberAssignment, QueueCounts,
+    QueueDescription, QueuePage, QueuePartition, QueueTopic,
 };
 
 pub use self::delivery::{dead_letters, due_dead_letters, has_dead_letter_topics, must_receive, received};
 use super::page_limit;
-use super::wakeup::{Announcement, list_wakeups};
+use super::wakeup::Announcement;
 use crate::State;
 use crate::group::queue::{Extent, Position, Queue, partition_of};
 use crate::log::partition::Partition;
@@ -110,18 +110,6 @@ pub fn queues_with_expired_leases(state: &State, now: Timestamp) -> Vec<GroupNam
     let expired =
         queues.filter(|(_, queue)| queue.runs.first_exhausted().is_some_and(|(_, run)| run.due <= now));
     expired.map(|(name, _)| name.clone()).collect()
-}
-
-/// Describes the wake-ups of a topic with their queues.
-///
-/// # Errors
-/// `topic_not_found`, `topic_recreated`.
-pub fn list_queue_wakeups(state: &State, request: &ListQueueWakeups) -> Result<QueueWakeupList, Problem> {
-    let list = list_wakeups(state, &ListWakeups { topic: request.topic.clone() })?;
-    let wakeups = state.wakeups.of_topic(list.topic_id);
-    let queues =
-        wakeups.filter_map(|(name, wakeup)| Some((name.clone(), wakeup.workers_of.clone()?))).collect();
-    Ok(QueueWakeupList { list, queues })
 }
 
 /// The wake-ups whose queues can deliver messages of their topics at a log time.

@@ -29,7 +29,9 @@ pub fn list_wakeups(state: &State, request: &ListWakeups) -> Result<WakeupList, 
     let (topic_id, topic) = state.topics.resolve(&request.topic)?;
     let wakeups = state.wakeups.of_topic(topic_id);
     let wakeups = wakeups.map(|(name, wakeup)| wakeup.describe(name, topic)).collect();
-    Ok(WakeupList { topic_id, wakeups })
+    let queues = state.wakeups.of_topic(topic_id);
+    let queues = queues.filter_map(|(name, wakeup)| Some((name.clone(), wakeup.workers_of.clone()?)));
+    Ok(WakeupList { topic_id, wakeups, queues: Some(queues.collect()) })
 }
 
 /// The names of the wake-ups of one topic, or of all topics.

@@ -9,9 +9,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{CommitNumber, Incarnation, SegmentId};
 use carnax_core::limits;
 use carnax_core::problem::Problem;
-use carnax_rpc::{
-    CommitExtendedSegments, CommitSegments, SegmentCommit, SegmentOutcome, SegmentsCommitted, UnitExtension,
-};
+use carnax_rpc::{CommitSegments, SegmentCommit, SegmentOutcome, SegmentsCommitted};
 
 use super::unit::{PendingSegment, at_most, invalid};
 use crate::cluster::session::CommitStatus;
@@ -21,23 +19,9 @@ use crate::state::State;
 
 impl Apply for CommitSegments {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        state.commit_segments(at, self, &[]).map(Reply::SegmentsCommitted)
-    }
-}
-
-impl Apply for CommitExtendedSegments {
-    fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        let Self { commit, extensions } = self;
-        let has_unit = |extension: &UnitExtension| {
-            let segment = commit.segments.get(extension.segment as usize);
-            segment.is_some_and(|segment| (extension.unit as usize) < segment.units.len())
-        };
-        let in_order = extensions.is_sorted_by(|a, b| (a.segment, a.unit) < (b.segment, b.unit));
-        if !in_order || !extensions.iter().all(has_unit) {
-            return Err(Problem::of(ErrorCode::InvalidValue));
-        }
-        let committed = state.commit_segments(at, commit, extensions)?;
-        let woken = state.woken_by(extensions.iter().filter_map(|extension| extension.settlement.as_ref()));
+        let committed = state.commit_segments(at, self)?;
+        let units = self.segments.iter().flat_map(|segment| &segment.units);
+        let woken = state.woken_by(units.filter_map(|unit| unit.settlement.as_ref()));
         if woken.is_empty() {
             return Ok(Reply::SegmentsCommitted(committed));
         }
@@ -46,12 +30,10 @@ impl Apply for CommitExtendedSegments {
 }
 
 impl State {
-    /// The extensions are in order, and their units exist.
     fn commit_segments(
         &mut self,
         at: Moment,
         commit: &CommitSegments,
-        extensions: &[UnitExtension],
     ) -> Result<Arc<SegmentsCommitted>, Problem> {
         let CommitSegments { incarnation, session, number, segments } = commit;
         let cluster = self.cluster()?;
@@ -69,7 +51,7 @@ impl State {
             return Err(Problem::new(ErrorCode::Unavailable, detail));
         }
         check_segment_count(segments, *number)?;
-        let outcomes = self.commit_in_order(at, *incarnation, segments, extensions);
+        let outcomes = self.commit_in_order(at, *incarnation, segments);
         let reply = Arc::new(SegmentsCommitted { log_time: at.time, applied: at.index, outcomes });
         self.sessions.record(*session, *number, &reply, at.time);
         self.jobs.note_write(at);
@@ -83,16 +65,12 @@ impl State {
         at: Moment,
         incarnation: Incarnation,
         segments: &[SegmentCommit],
-        mut extensions: &[UnitExtension],
     ) -> Vec<SegmentOutcome> {
         let mut outcomes = Vec::with_capacity(segments.len());
         let mut refused = None;
-        for (position, segment) in (0..).zip(segments) {
-            let (own, following) =
-                extensions.split_at(extensions.partition_point(|of| of.segment == position));
-            extensions = following;
+        for segment in segments {
             let outcome = match refused {
-                None => self.commit_segment(at, incarnation, segment, own),
+                None => self.commit_segment(at, incarnation, segment),
                 Some((before, code)) => {
                     let state = if code == ErrorCode::StaleSegment { "is stale" } else { "must be uploaded" };
                     let detail =
@@ -115,7 +93,6 @@ impl State {
         at: Moment,
         incarnation: Incarnation,
         commit: &SegmentCommit,
-        extensions: &[UnitExtension],
     ) -> SegmentOutcome {
         let size = match self.check_segment(at, commit) {
             Ok(size) => size,
@@ -124,10 +101,8 @@ impl State {
         let number = self.segments.next_number();
         let mut pending = PendingSegment::new(number, size);
         let mut outcomes = Vec::with_capacity(commit.units.len());
-        let mut extensions = extensions.iter().peekable();
-        for (position, unit) in (0..).zip(&commit.units) {
-            let extension = extensions.next_if(|extension| extension.unit == position);
-            outcomes.push(self.decide_unit(at, &mut pending, unit, extension));
+        for unit in &commit.units {
+            outcomes.push(self.decide_unit(at, &mut pending, unit));
         }
         self.segments.remember(commit.segment, at.time, self.settings.typed.commit_deadline);
         let segment =

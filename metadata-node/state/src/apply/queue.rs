@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_rpc::{
-    DeleteQueue, JoinQueue, LeaveQueue, LeftGroup, PartitionNotice, PutQueue, PutQueueWakeup, QueueOrder,
-    ReceiveMessages, ResetQueue, SettleMessages, UnitSettlement,
+    DeleteQueue, JoinQueue, LeaveQueue, LeftGroup, PartitionNotice, PutQueue, QueueOrder, ReceiveMessages,
+    ResetQueue, SettleMessages, UnitSettlement,
 };
 
 use crate::command::{self, Apply, Outcome, Reply};
@@ -93,19 +92,6 @@ impl Apply for JoinQueue {
 impl Apply for LeaveQueue {
     fn apply(&self, state: &mut State, _: Moment) -> Outcome {
         Ok(Reply::GroupLeft(LeftGroup { was_member: state.groups.queues.leave(&self.queue, &self.member) }))
-    }
-}
-
-impl Apply for PutQueueWakeup {
-    fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        let (_, topic) = state.topics.resolve(&self.wakeup.topic)?;
-        if !state.groups.queues.get(&self.queue)?.topics.contains_key(&topic.name) {
-            return Err(Problem::of(ErrorCode::InvalidValue).with(|facts| {
-                facts.topic = Some(topic.name.to_string());
-                facts.expected = Some("a topic of the queue".to_owned());
-            }));
-        }
-        state.wakeups.put(&state.topics, at, &self.wakeup, Some(&self.queue)).map(Reply::WakeupPut)
     }
 }
 

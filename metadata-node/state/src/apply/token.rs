@@ -1,9 +1,6 @@
 //! Changes of access tokens, and reports of usage.
 
-use carnax_rpc::{
-    AlterToken, CreateScramToken, CreateToken, ReportUsage, RevokeToken, RevokedToken, TokenTouched,
-    TouchToken,
-};
+use carnax_rpc::{AlterToken, CreateToken, ReportUsage, RevokeToken, RevokedToken, TokenTouched, TouchToken};
 
 use crate::command::{Apply, Outcome, Reply};
 use crate::log::segment::Moment;
@@ -11,13 +8,7 @@ use crate::state::State;
 
 impl Apply for CreateToken {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        state.tokens.create(self, None, at.time).map(Reply::TokenCreated)
-    }
-}
-
-impl Apply for CreateScramToken {
-    fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        state.tokens.create(&self.token, Some(&self.keys), at.time).map(Reply::TokenCreated)
+        state.tokens.create(self, self.keys.as_ref(), at.time).map(Reply::TokenCreated)
     }
 }
 

@@ -23,9 +23,7 @@ use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::Problem;
-use carnax_rpc::{
-    AppendedSlice, BatchStamp, Condition, ConditionKind, UnitCommit, UnitExtension, UnitOutcome, UnitSlice,
-};
+use carnax_rpc::{AppendedSlice, BatchStamp, Condition, ConditionKind, UnitCommit, UnitOutcome, UnitSlice};
 
 use super::State;
 use super::topic::{as_text, condition_failed};
@@ -59,11 +57,10 @@ impl State {
         at: Moment,
         pending: &mut PendingSegment,
         unit: &UnitCommit,
-        extension: Option<&UnitExtension>,
     ) -> UnitOutcome {
-        match self.check_unit(at, pending, unit, extension) {
+        match self.check_unit(at, pending, unit) {
             Ok(Decision::Accept(batch)) => {
-                if let Some(settlement) = extension.and_then(|extension| extension.settlement.as_ref()) {
+                if let Some(settlement) = &unit.settlement {
                     self.groups.queues.settle_unit(&self.topics, at.time, settlement);
                 }
                 self.accept_unit(at, pending, unit, batch.as_ref())
@@ -78,11 +75,10 @@ impl State {
         &self,
         at: Moment,
         pending: &PendingSegment,
-        unit: &UnitCommit,
-        extension: Option<&'a UnitExtension>,
+        unit: &'a UnitCommit,
     ) -> Result<Decision<'a>, Problem> {
         check_stamps(at, unit)?;
-        let transaction = extension.and_then(|extension| extension.transaction.as_ref());
+        let transaction = unit.transaction.as_ref();
         let batch = self.check_transactional(unit, transaction)?;
         if let Some(first) = self.recall(unit)? {
             return Ok(Decision::Duplicate(first));
@@ -97,7 +93,7 @@ impl State {
         if let Some(group) = &unit.group {
             self.groups.check_unit(&self.topics, group)?;
         }
-        match extension.and_then(|extension| extension.settlement.as_ref()) {
+        match &unit.settlement {
             // An abort could not take the acknowledgement back.
             Some(_) if transaction.is_some() => return Err(Problem::of(ErrorCode::InvalidValue)),
             Some(settlement) => self.groups.queues.check_unit(settlement)?,

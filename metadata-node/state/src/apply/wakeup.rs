@@ -1,5 +1,7 @@
 //! Changes of wake-ups.
 
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
 use carnax_rpc::{DeleteWakeup, DeletedWakeup, PutWakeup};
 
 use crate::command::{self, Apply, Outcome, Reply};
@@ -8,7 +10,16 @@ use crate::state::State;
 
 impl Apply for PutWakeup {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        state.wakeups.put(&state.topics, at, self, None).map(Reply::WakeupPut)
+        if let Some(queue) = &self.for_queue {
+            let (_, topic) = state.topics.resolve(&self.topic)?;
+            if !state.groups.queues.get(queue)?.topics.contains_key(&topic.name) {
+                return Err(Problem::of(ErrorCode::InvalidValue).with(|facts| {
+                    facts.topic = Some(topic.name.to_string());
+                    facts.expected = Some("a topic of the queue".to_owned());
+                }));
+            }
+        }
+        state.wakeups.put(&state.topics, at, self).map(Reply::WakeupPut)
     }
 }
 

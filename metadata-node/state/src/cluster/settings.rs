@@ -6,7 +6,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::topic::ConfigEntries;
-use carnax_rpc::{AlterSettings, ClusterSettings, ExtendedSettings, SettingsDescription};
+use carnax_rpc::{AlterSettings, ClusterSettings, SettingsDescription};
 
 use crate::feature_level::FeatureLevel;
 
@@ -16,12 +16,12 @@ pub(crate) struct Settings {
     /// The entries that were set, with normalized values.
     entries: Arc<ConfigEntries>,
     /// All settings, including defaults.
-    pub(crate) typed: ExtendedSettings,
+    pub(crate) typed: ClusterSettings,
 }
 
 impl Settings {
     pub(crate) fn read(entries: &ConfigEntries) -> Result<Self, Problem> {
-        let typed = ExtendedSettings::from_entries(entries)
+        let typed = ClusterSettings::from_entries(entries)
             .map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
         ClusterSettings::topic_durability(entries)
             .map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
@@ -57,7 +57,7 @@ impl Settings {
                 Some(value) => {
                     entries.insert(name.clone(), value.clone());
                 }
-                None if ClusterSettings::NAMES.contains(&name.as_str()) => {
+                None if ClusterSettings::level_of(name).is_some() => {
                     entries.remove(name);
                 }
                 // Reading the unknown name returns the same error as setting it.

@@ -8,10 +8,10 @@ use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{
-    APPEND_DURABILITY, AppendDurability, ConfigEntries, ExtendedTopicConfig, KafkaValue, TIMESTAMP_AFTER_MAX,
-    TimestampType, TopicConfig, TopicName, nearest_entries,
+    APPEND_DURABILITY, AppendDurability, ConfigEntries, KafkaValue, TIMESTAMP_AFTER_MAX, TimestampType,
+    TopicName, nearest_entries,
 };
-use carnax_rpc::{AlterTopic, CreateTopic, PartitionOffsets, TopicDescription, TopicRef};
+use carnax_rpc::{AlterTopic, CreateTopic, PartitionOffsets, TopicConfig, TopicDescription, TopicRef};
 use imbl::{OrdMap, Vector};
 
 use crate::deliberate_bugs::{self, DeliberateBug};
@@ -29,7 +29,7 @@ pub(crate) struct Topic {
     /// The entries that were set, with values normalized by [`Config::read`].
     pub(crate) config: Arc<ConfigEntries>,
     /// The complete configuration, including defaults.
-    pub(crate) typed: ExtendedTopicConfig,
+    pub(crate) typed: TopicConfig,
     /// Earlier values of `message.timestamp.type`, in order; each applies to segments below the given number.
     pub(crate) former_types: Vec<(SegmentNumber, TimestampType)>,
     pub(crate) partitions: Vector<Arc<Partition>>,
@@ -134,11 +134,11 @@ impl Topics {
         if let Some((known_id, known)) = self.by_name.get(name).and_then(|id| Some((*id, self.get(*id)?))) {
             if !entries.contains_key(TIMESTAMP_AFTER_MAX) {
                 // The default depends on the level at which the topic was created.
-                config.typed.base.timestamp_after_max = known.typed.timestamp_after_max;
+                config.typed.timestamp_after_max = known.typed.timestamp_after_max;
             }
             if at.level >= FeatureLevel::V0_3 && !entries.contains_key(APPEND_DURABILITY) {
                 // The default of the cluster may have changed since then.
-                config.typed.base.append_durability = known.typed.append_durability;
+                config.typed.append_durability = known.typed.append_durability;
             }
             if known.partitions.len() as u64 == u64::from(*partitions) && known.typed == config.typed {
                 return Ok(known.describe(known_id));
@@ -382,6 +382,7 @@ impl Topic {
             created: self.created,
             offsets: Vec::new(),
             newly_created: false,
+            ends: Vec::new(),
         }
     }
 
@@ -404,7 +405,7 @@ impl Topic {
 
 /// A topic configuration as typed values and as text.
 pub(crate) struct Config {
-    pub(crate) typed: ExtendedTopicConfig,
+    pub(crate) typed: TopicConfig,
     /// The entries that were set, with normalized values: `"007"` is stored as `"7"`, which bounds their length.
     pub(crate) entries: ConfigEntries,
 }
@@ -423,7 +424,7 @@ impl Config {
     }
 
     fn read_strictly(entries: &ConfigEntries) -> Result<Self, Problem> {
-        let typed = ExtendedTopicConfig::from_entries(entries)
+        let typed = TopicConfig::from_entries(entries)
             .map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
         let mut all = typed.to_entries();
         all.retain(|name, _| entries.contains_key(name));

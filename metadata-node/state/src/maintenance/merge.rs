@@ -13,8 +13,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_core::topic::TopicConfig;
-use carnax_rpc::ClusterSettings;
+use carnax_rpc::{ClusterSettings, TopicConfig};
 
 use crate::log::partition::{Slice, Summary};
 

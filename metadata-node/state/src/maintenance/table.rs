@@ -14,7 +14,7 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableMode, TopicName};
-use carnax_rpc::{ExtendedSettings, TableSchedule, TableVersion};
+use carnax_rpc::{ClusterSettings, TableSchedule, TableVersion};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
@@ -122,7 +122,7 @@ impl Tables {
     }
 
     /// Empties the table of a topic, if it has one.
-    pub(crate) fn drop_of(&mut self, topic: &TopicName, settings: &ExtendedSettings, at: Moment) {
+    pub(crate) fn drop_of(&mut self, topic: &TopicName, settings: &ClusterSettings, at: Moment) {
         let Some(table) = self.by_topic.remove(topic).and_then(|id| self.get_mut(id)) else { return };
         table.topic = None;
         table.current = Exported::default();
@@ -140,7 +140,7 @@ impl Tables {
     }
 
     /// Ends all leases, and starts sweeps for the files of the lost tail.
-    pub(crate) fn cluster_restored(&mut self, settings: &ExtendedSettings, at: Moment) {
+    pub(crate) fn cluster_restored(&mut self, settings: &ClusterSettings, at: Moment) {
         for (id, table) in self.by_id.clone() {
             let mut table = Table { worker: None, free_at: at.time, last_active: None, ..(*table).clone() };
             table.note_activity(settings, at);
@@ -184,12 +184,12 @@ impl Table {
     }
 
     /// The earliest time of a file that can be committed.
-    pub(crate) fn open_from(&self, settings: &ExtendedSettings, now: Timestamp) -> Timestamp {
+    pub(crate) fn open_from(&self, settings: &ClusterSettings, now: Timestamp) -> Timestamp {
         self.closed_before.max(now.saturating_sub(settings.commit_deadline))
     }
 
     /// Notes that files may have been added or replaced, so that sweeps follow.
-    pub(crate) fn note_activity(&mut self, settings: &ExtendedSettings, at: Moment) {
+    pub(crate) fn note_activity(&mut self, settings: &ClusterSettings, at: Moment) {
         self.last_active = self.last_active.map(|last| last.max(at.time));
         if self.mark.is_none() {
             self.set_mark(settings, at);
@@ -197,14 +197,14 @@ impl Table {
     }
 
     /// Sets the next mark, unless the finished sweep has covered all activity.
-    pub(crate) fn end_sweep(&mut self, settings: &ExtendedSettings, at: Moment) {
+    pub(crate) fn end_sweep(&mut self, settings: &ClusterSettings, at: Moment) {
         self.mark = None;
         if self.closed_before <= *self.last_active.get_or_insert(at.time) {
             self.set_mark(settings, at);
         }
     }
 
-    fn set_mark(&mut self, settings: &ExtendedSettings, at: Moment) {
+    fn set_mark(&mut self, settings: &ClusterSettings, at: Moment) {
         let versions = self.former.iter().chain([&self.current]).filter_map(|exported| exported.version);
         self.mark = Some(Mark { index: at.index, time: at.time, versions: versions.collect() });
         self.closed_before = self.open_from(settings, at.time);
@@ -233,6 +233,6 @@ impl Exported {
 }
 
 /// A worker that is silent for longer than the commit deadline cannot commit its files any more.
-pub(crate) fn lease_duration(settings: &ExtendedSettings) -> Duration {
+pub(crate) fn lease_duration(settings: &ClusterSettings) -> Duration {
     limits::JOB_LEASE.min(settings.commit_deadline)
 }

@@ -328,7 +328,13 @@ fn offsets_are_committed_by_members_of_the_generation() {
     assert!(cluster.end_phase());
     assert_eq!(try_commit(&mut cluster, commit_at("c", 2, 9)), Err(ErrorCode::Rebalancing));
     assert_eq!(try_commit(&mut cluster, commit_at("a", 1, 9)), Err(ErrorCode::UnknownMember));
-    let request = FetchOffsets { group: GROUP.parse().unwrap(), topics: Vec::new(), after: None, limit: 9 };
+    let request = FetchOffsets {
+        group: GROUP.parse().unwrap(),
+        topics: Vec::new(),
+        after: None,
+        limit: 9,
+        require_stable: false,
+    };
     let page = answer::fetch_offsets(&cluster.state, &request).unwrap();
     assert_eq!((page.offsets[0].offset, page.offsets[0].metadata.as_str()), (Some(Offset(2)), "metadata"));
 }

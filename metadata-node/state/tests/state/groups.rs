@@ -88,7 +88,7 @@ fn commit_request(member: Option<(&str, u32)>, offsets: Vec<OffsetCommit>) -> Co
 
 fn fetch_request(topics: &[&str], after: Option<TopicPartition>, limit: u32) -> FetchOffsets {
     let topics = topics.iter().map(|name| topic_ref(name)).collect();
-    FetchOffsets { group: GROUP.parse().unwrap(), topics, after, limit }
+    FetchOffsets { group: GROUP.parse().unwrap(), topics, after, limit, require_stable: false }
 }
 
 impl Cluster {

@@ -186,9 +186,9 @@ fn the_plans_of_one_answer_contain_a_limited_number_of_inline_bytes_and_skip_no_
         fixture.commit(vec![segment]);
     }
     let fetch = plan("q", 0, FetchFrom::Offset(Offset(1)), u64::MAX, 1_000);
-    let request = PlanFetches { fetches: vec![fetch; limits::FETCH_PARTITIONS_MAX] };
+    let request = PlanFetches { fetches: vec![fetch; limits::FETCH_PARTITIONS_MAX], uncommitted: false };
     let answer = answer::plan_fetches(&fixture.cluster.state, &request);
-    let plans: Vec<_> = answer.plans.into_iter().map(Result::unwrap).collect();
+    let plans: Vec<_> = answer.plans.into_iter().map(|plan| plan.unwrap().plan).collect();
     let inline: usize = plans.iter().flat_map(|plan| &plan.inline).map(|slice| slice.bytes.len()).sum();
     assert_eq!(inline as u64, limits::FETCH_BYTES_MAX);
     assert_eq!(plans[0].slices.len(), 10);

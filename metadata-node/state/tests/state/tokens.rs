@@ -11,8 +11,8 @@ use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
 use carnax_rpc::{
-    AlterToken, CreateScramToken, CreateToken, FindScramKeys, FindToken, ListTokens, RevokeToken,
-    TokenDescription, TouchToken, Validity,
+    AlterToken, CreateToken, FindScramKeys, FindToken, ListTokens, RevokeToken, TokenDescription, TouchToken,
+    Validity,
 };
 
 use crate::formats::golden_files::cluster_with_maintenance;
@@ -36,6 +36,7 @@ pub(crate) fn request(token: &Token, grants: Vec<Grant>) -> CreateToken {
         expires: None,
         quotas: Quotas::default(),
         only_without_admin: false,
+        keys: None,
     }
 }
 
@@ -96,13 +97,14 @@ fn ids(cluster: &Cluster) -> Vec<TokenId> {
 fn the_keys_for_scram_are_stored_from_level_12_on_and_survive_changes_and_snapshots() {
     let admin = token(1);
     let keys = ScramKeys::of(&admin);
-    let create = CreateScramToken { token: request(&admin, vec![Grant::admin()]), keys: keys.clone() };
-    for (level, expected) in [(FeatureLevel(11), None), (FeatureLevel::V0_3, Some(keys))] {
+    let create = CreateToken { keys: Some(keys.clone()), ..request(&admin, vec![Grant::admin()]) };
+    for (level, expected) in
+        [(FeatureLevel(11), None), (FeatureLevel::V0_3, Some(keys.clone())), (FeatureLevel::V0_4, Some(keys))]
+    {
         let mut cluster = Cluster::of_level(level);
-        let mut command = Command::CreateScramToken(create.clone());
-        assert_eq!(command.level(), FeatureLevel::V0_3);
+        let mut command = Command::CreateToken(create.clone());
         command.drop_newer_hints(level);
-        cluster.apply(command).unwrap();
+        cluster.apply(command.stored_at(level)).unwrap();
         alter(&mut cluster, admin.id(), |change| change.description = Some("other".to_owned())).unwrap();
         let state = read_snapshot(&snapshot_bytes(&cluster.state)).unwrap();
         assert_eq!(answer::find_scram_keys(&state, &FindScramKeys { id: admin.id().clone() }).keys, expected);

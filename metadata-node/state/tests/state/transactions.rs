@@ -21,7 +21,7 @@ use carnax_metadata_state::restore::{self, NewCluster};
 use carnax_metadata_state::{Command, FeatureLevel, Reply, answer, invariant};
 use carnax_rpc::{
     AddToTransaction, BatchStamp, CommitExtendedSegments, CommitSegments, DescribeTransaction,
-    EndTransaction, FetchFrom, IsolatedPlan, OpenTransactionalProducer, PlanIsolatedFetches, ProducerPair,
+    EndTransaction, FetchFrom, IsolatedPlan, OpenTransactionalProducer, PlanFetches, ProducerPair,
     SegmentCommit, SegmentOutcome, StageOffsets, StagedOffset, TransactionDescription, TransactionEnded,
     TransactionNumber, TransactionStatus, UnitCommit, UnitExtension, UnitOutcome, UnitSlice, UnitTransaction,
 };
@@ -275,9 +275,8 @@ impl Fixture {
     }
 
     fn plan(&self, partition: u32, from: FetchFrom, uncommitted: bool) -> Result<IsolatedPlan, Problem> {
-        let request =
-            PlanIsolatedFetches { fetches: vec![plan("t", partition, from, u64::MAX, 1_000)], uncommitted };
-        answer::plan_isolated_fetches(&self.cluster.state, &request).plans.remove(0)
+        let request = PlanFetches { fetches: vec![plan("t", partition, from, u64::MAX, 1_000)], uncommitted };
+        answer::plan_fetches(&self.cluster.state, &request).plans.remove(0)
     }
 
     /// The stable offset and the end.

@@ -37,6 +37,7 @@ fn put(topic: &str, name: &str, queue: &str, window_ms: u32) -> Command {
         name: name.parse().unwrap(),
         queue: queue.to_owned(),
         window_ms,
+        for_queue: None,
     })
 }
 

@@ -15,6 +15,7 @@ use crate::name::{GroupName, WakeupName};
 /// receive messages but leave some. The events are [`CommitEvent`](crate::metadata::CommitEvent)s whose ranges start at
 /// the first unfinished offset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct PutQueueWakeup {
     pub wakeup: PutWakeup,
     /// The queue; `queue_not_found` if it does not exist, and `invalid_value` if it does not have the topic.
@@ -23,12 +24,14 @@ pub struct PutQueueWakeup {
 
 /// Lists the wake-ups of a topic with their queues (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct ListQueueWakeups {
     pub topic: TopicRef,
 }
 
 /// The reply to [`ListQueueWakeups`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct QueueWakeupList {
     /// All wake-ups of the topic.
     pub list: WakeupList,

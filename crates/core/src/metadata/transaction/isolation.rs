@@ -13,6 +13,7 @@ use crate::problem::Problem;
 
 /// [`PlanFetches`](crate::metadata::PlanFetches) with an isolation level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct PlanIsolatedFetches {
     /// Up to [`FETCH_PARTITIONS_MAX`](crate::limits::FETCH_PARTITIONS_MAX) requests.
     pub fetches: Vec<PlanFetch>,
@@ -23,6 +24,7 @@ pub struct PlanIsolatedFetches {
 
 /// The answer to [`PlanIsolatedFetches`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct IsolatedPlans {
     /// The plan or the error of each request, in the same order.
     pub plans: Vec<Result<IsolatedPlan, Problem>>,
@@ -42,12 +44,14 @@ pub struct IsolatedPlan {
 
 /// Returns a topic with the offsets and the ends of its partitions (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct DescribeTopicEnds {
     pub topic: TopicRef,
 }
 
 /// The answer to [`DescribeTopicEnds`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct TopicEnds {
     /// The topic with its offsets.
     pub topic: TopicDescription,
@@ -57,12 +61,14 @@ pub struct TopicEnds {
 
 /// [`FetchOffsets`] that also reports the offsets that open transactions will move (Kafka's `require_stable`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct FetchStableOffsets {
     pub offsets: FetchOffsets,
 }
 
 /// The answer to [`FetchStableOffsets`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated(note = "a message between servers of version 0.3")]
 pub struct StableOffsetPage {
     /// Also has a row for each partition with a pending offset but no committed one.
     pub page: OffsetPage,

@@ -188,7 +188,7 @@ fn parse_query(uri: &Uri, group: GroupName) -> Result<FetchOffsets, Problem> {
         }
     }
     let limit = parameters::limit(limit, PAGE_OFFSETS_DEFAULT, PAGE_OFFSETS_MAX)?;
-    Ok(FetchOffsets { group, topics, after, limit })
+    Ok(FetchOffsets { group, topics, after, limit, require_stable: false })
 }
 
 fn parse_cursor(text: &str) -> Result<TopicPartition, Problem> {

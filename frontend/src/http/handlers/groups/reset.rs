@@ -108,7 +108,13 @@ async fn committed(
     let mut committed: Vec<CommittedOffset> = Vec::new();
     let mut after = None;
     loop {
-        let query = FetchOffsets { group: group.clone(), topics: refs.clone(), after, limit: PAGE_OFFSETS };
+        let query = FetchOffsets {
+            group: group.clone(),
+            topics: refs.clone(),
+            after,
+            limit: PAGE_OFFSETS,
+            require_stable: false,
+        };
         let page = services.client.query(query).await?;
         after = page.offsets.last().filter(|_| page.more).map(|last| last.on);
         let is_wanted = |on: PartitionIndex| wanted.as_ref().is_none_or(|wanted| wanted.contains(&on));

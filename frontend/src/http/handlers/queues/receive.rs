@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{ReceiveRequest, content_type};
-use carnax_core::json_record::{ExtendedEncoding, StoredRecord};
+use carnax_core::json_record::StoredRecord;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -27,6 +27,7 @@ use crate::http::handlers::fetch;
 use crate::http::openapi::schemas::ReceiveResponse;
 use crate::http::parameters;
 use crate::http::problem::Failure;
+use crate::metadata_client::schemas::RecordEncoding;
 use crate::queue::read::{LeasedRecords, damaged_until};
 use crate::queue::receipt::Receipt;
 use crate::queue::{ReceiveOptions, Received};
@@ -52,7 +53,7 @@ struct Messages<'a> {
 /// The request waits until there is a message. No other worker gets a message until it is released or its lease ends.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/receive", operation_id = "receive_messages", tag = "queues",
-    params(("queue" = String, Path), ("encoding" = Option<ExtendedEncoding>, Query, description = "Representation of keys and values in JSON")),
+    params(("queue" = String, Path), ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON")),
     request_body = ReceiveRequest,
     responses(
         (status = 200, description = "The messages; none if the wait has ended", body = ReceiveResponse),

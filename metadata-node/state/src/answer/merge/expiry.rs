@@ -5,7 +5,7 @@
 
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::TopicConfig;
+use carnax_rpc::TopicConfig;
 
 use crate::State;
 use crate::feature_level::FeatureLevel;

@@ -76,7 +76,8 @@ fn topic() -> TopicRef {
 
 /// The owner of each partition, read in pages of one.
 fn owners(cluster: &Cluster, topics: Vec<TopicRef>) -> String {
-    let mut request = FetchOffsets { group: GROUP.parse().unwrap(), topics, after: None, limit: 1 };
+    let mut request =
+        FetchOffsets { group: GROUP.parse().unwrap(), topics, after: None, limit: 1, require_stable: false };
     let mut owners = String::new();
     while let Some(row) = answer::fetch_offsets(&cluster.state, &request).unwrap().offsets.pop() {
         owners += row.owner.as_ref().map_or("-", |owner| owner.as_str());

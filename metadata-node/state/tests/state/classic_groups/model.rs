@@ -204,6 +204,7 @@ impl Simulation {
                     topics: Vec::new(),
                     after: None,
                     limit: 99,
+                    require_stable: false,
                 };
                 let page = answer::fetch_offsets(&self.cluster().state, &page).unwrap();
                 let mut positions = BTreeMap::new();

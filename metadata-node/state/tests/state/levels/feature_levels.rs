@@ -3,9 +3,8 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::TopicConfig;
 use carnax_metadata_state::{Command, Entry, EntryError, FeatureLevel, Reply};
-use carnax_rpc::ClusterSettings;
+use carnax_rpc::{ClusterSettings, TopicConfig};
 use proptest::prelude::*;
 
 use crate::groups::commands_of_groups;
@@ -107,7 +106,7 @@ fn a_topic_needs_the_level_of_its_newest_configuration_entry() {
 
 #[test]
 fn every_setting_has_a_level() {
-    for name in ClusterSettings::NAMES {
+    for name in ClusterSettings::default_entries().keys().map(String::as_str) {
         let level = ClusterSettings::level_of(name).unwrap();
         assert!((2..=FeatureLevel::CURRENT.0).contains(&level), "{name}");
         assert_eq!(alter_settings(&[(name, None)]).level(), FeatureLevel(level));

@@ -7,9 +7,8 @@ use carnax_core::offset::Offset;
 use carnax_metadata_state::restore::{self, NewCluster};
 use carnax_metadata_state::{Command, Reply, answer, invariant};
 use carnax_rpc::{
-    AlterTopic, CommitOffsets, CommittedNow, DeleteQueue, HeartbeatQueue, JoinQueue, LeaveQueue,
-    ListQueueWakeups, ListQueues, OffsetCommit, PutQueue, PutQueueWakeup, PutWakeup, QueueReset, QueueStart,
-    ResetQueue,
+    AlterTopic, CommitOffsets, CommittedNow, DeleteQueue, HeartbeatQueue, JoinQueue, LeaveQueue, ListQueues,
+    ListWakeups, OffsetCommit, PutQueue, PutQueueWakeup, PutWakeup, QueueReset, QueueStart, ResetQueue,
 };
 
 use super::{LEASE, Workers, name, on, put};
@@ -35,7 +34,7 @@ pub(super) fn reset(to: QueueReset) -> Command {
 pub(super) fn wakeup(topic: &str) -> PutQueueWakeup {
     let (topic, queue) = (topic_ref(topic), "https://sqs.invalid/1/wake".to_owned());
     PutQueueWakeup {
-        wakeup: PutWakeup { topic, name: "w".parse().unwrap(), queue, window_ms: 100 },
+        wakeup: PutWakeup { topic, name: "w".parse().unwrap(), queue, window_ms: 100, for_queue: None },
         queue: name(),
     }
 }
@@ -201,11 +200,8 @@ fn a_wakeup_announces_the_messages_that_its_queue_can_deliver() {
     workers.append(0, 3);
     workers.apply(Command::PutQueueWakeup(wakeup("t"))).unwrap();
     workers.reload();
-    let list = answer::list_queue_wakeups(
-        &workers.writer.cluster.state,
-        &ListQueueWakeups { topic: topic_ref("t") },
-    );
-    assert_eq!(list.unwrap().queues, [("w".parse().unwrap(), name())].into());
+    let list = answer::list_wakeups(&workers.writer.cluster.state, &ListWakeups { topic: topic_ref("t") });
+    assert_eq!(list.unwrap().queues.unwrap(), [("w".parse().unwrap(), name())].into());
     assert_eq!(announced(&workers), Some(0..3));
     workers.receive(1, 3);
     assert_eq!(announced(&workers), None);

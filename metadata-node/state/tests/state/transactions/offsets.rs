@@ -4,9 +4,8 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, Outcome, Reply, answer};
 use carnax_rpc::{
-    ClassicPhase, CommitOffsets, CommittedNow, DeleteGroup, DescribeGroup, FetchOffsets, FetchStableOffsets,
-    GroupDescription, GroupOffset, GroupOffsets, JoinGroup, KafkaJoin, OffsetCommit, StableOffsetPage,
-    StageOffsets,
+    ClassicPhase, CommitOffsets, CommittedNow, DeleteGroup, DescribeGroup, FetchOffsets, GroupDescription,
+    GroupOffset, GroupOffsets, JoinGroup, KafkaJoin, OffsetCommit, StageOffsets,
 };
 
 use super::{Fixture, GROUP, on, plain, records};
@@ -41,11 +40,16 @@ impl Fixture {
     pub(super) fn group_offsets(&self) -> (Vec<(u32, u64)>, Vec<u32>) {
         let (mut committed, mut all_pending, mut after) = (Vec::new(), Vec::new(), None);
         loop {
-            let offsets = FetchOffsets { group: GROUP.parse().unwrap(), topics: Vec::new(), after, limit: 2 };
-            let answer = answer::fetch_stable_offsets(&self.cluster.state, &FetchStableOffsets { offsets });
-            let StableOffsetPage { page, pending } = answer.unwrap();
+            let offsets = FetchOffsets {
+                group: GROUP.parse().unwrap(),
+                topics: Vec::new(),
+                after,
+                limit: 2,
+                require_stable: true,
+            };
+            let page = answer::fetch_offsets(&self.cluster.state, &offsets).unwrap();
             committed.extend(page.offsets.iter().filter_map(|row| Some((row.on.partition.0, row.offset?.0))));
-            all_pending.extend(pending.iter().map(|on| on.partition.0));
+            all_pending.extend(page.pending.unwrap().iter().map(|on| on.partition.0));
             if !page.more {
                 return (committed, all_pending);
             }
@@ -68,7 +72,13 @@ fn offsets_are_pending_until_their_transaction_ends() {
     assert_eq!(fixture.group_offsets(), (vec![(1, 0)], vec![0, 2]));
     fixture.finish(&producer, true);
     assert_eq!(fixture.group_offsets(), (vec![(0, 6), (1, 0), (2, 7)], vec![]));
-    let request = FetchOffsets { group: GROUP.parse().unwrap(), topics: Vec::new(), after: None, limit: 1 };
+    let request = FetchOffsets {
+        group: GROUP.parse().unwrap(),
+        topics: Vec::new(),
+        after: None,
+        limit: 1,
+        require_stable: false,
+    };
     assert_eq!(answer::fetch_offsets(&fixture.cluster.state, &request).unwrap().offsets[0].metadata, "at 6");
 
     fixture.stage(&mut producer, &[(1, 9), (2, 9)]);

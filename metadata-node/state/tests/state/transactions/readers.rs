@@ -6,8 +6,8 @@ use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, answer};
 use carnax_rpc::{
-    AbortTransaction, DescribeFencingToken, DescribeTopicEnds, FetchFrom, ListKafkaProducers,
-    ListTransactions, PutWakeup, TransactionPage, TransactionState,
+    AbortTransaction, DescribeFencingToken, DescribeTopic, FetchFrom, ListKafkaProducers, ListTransactions,
+    PutWakeup, TransactionPage, TransactionState,
 };
 
 use super::{Batch, Fixture, GROUP, Producer, TIMEOUT, on, plain, records};
@@ -50,10 +50,12 @@ fn only_readers_of_uncommitted_records_pass_the_stable_offset() {
         ErrorCode::OffsetAboveHighWatermark
     );
 
-    let topic =
-        answer::describe_topic_ends(&fixture.cluster.state, &DescribeTopicEnds { topic: topic_ref("t") });
+    let topic = answer::describe_topic(
+        &fixture.cluster.state,
+        &DescribeTopic { topic: topic_ref("t"), with_offsets: true },
+    );
     let topic = topic.unwrap();
-    assert_eq!((topic.topic.offsets[0].high_watermark, topic.ends[0]), (Offset(2), Offset(6)));
+    assert_eq!((topic.offsets[0].high_watermark, topic.ends[0]), (Offset(2), Offset(6)));
     fixture.finish(&producer, true);
     assert_eq!(fixture.slices(0, false), [(0, 2), (2, 5), (5, 6)]);
 }
@@ -134,7 +136,7 @@ fn writers_see_the_end_and_lag_and_wakeups_the_stable_offset() {
 
     let name = "w".parse().unwrap();
     let queue = "http://queues.invalid/1/q".to_owned();
-    let wakeup = PutWakeup { topic: topic_ref("t"), name, queue, window_ms: 0 };
+    let wakeup = PutWakeup { topic: topic_ref("t"), name, queue, window_ms: 0, for_queue: None };
     fixture.cluster.apply(Command::PutWakeup(wakeup.clone())).unwrap();
     let lag = |fixture: &Fixture| answer::largest_lags(&fixture.cluster.state, 1).partitions[0].records;
     let announced = |fixture: &Fixture| {

@@ -11,7 +11,7 @@ use carnax_kafka::message::group_offsets::{
     CommittedOffset, FetchedGroupOffsets, OFFSET_TOPIC_IDS_VERSION, OffsetFetchGroup, OffsetFetchRequest,
     OffsetFetchResponse, OffsetTopic,
 };
-use carnax_rpc::{FetchOffsets, StableOffsetPage};
+use carnax_rpc::FetchOffsets;
 
 use super::super::response_size::{NO_ROOM, RESPONSE_BYTES_MAX, ResponseSize};
 use super::super::{failure, possible_group};
@@ -145,12 +145,13 @@ async fn committed(
     };
     let failed = |problem: Problem| failure(server, "OffsetFetch", &problem);
     let is_first = size.is_empty();
-    let mut query = FetchOffsets { group, topics: Vec::new(), after: None, limit: PAGE_OFFSETS };
+    let mut query =
+        FetchOffsets { group, topics: Vec::new(), after: None, limit: PAGE_OFFSETS, require_stable };
     let mut committed = Committed::new();
     let mut more = true;
     while more && !size.is_full() {
-        let StableOffsetPage { page, pending } =
-            server.services.client.group_offsets(query.clone(), require_stable).await.map_err(failed)?;
+        let page = server.services.client.group_offsets(query.clone()).await.map_err(failed)?;
+        let pending = page.pending.unwrap_or_default();
         (more, query.after) = (page.more, page.offsets.last().map(|row| row.on));
         for row in page.offsets {
             let (name, partition) =

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::offset::Offset;
 use carnax_metadata_state::answer;
-use carnax_rpc::{FetchFrom, IsolatedPlan, PlanIsolatedFetches};
+use carnax_rpc::{FetchFrom, IsolatedPlan, PlanFetches};
 
 use super::{COMPACTED, Fate, Model, place};
 use crate::bucket::Record;
@@ -54,8 +54,8 @@ impl Model {
     fn plan(&self, partition: usize, from: FetchFrom, uncommitted: bool) -> IsolatedPlan {
         let (name, on) = place(partition);
         let request =
-            PlanIsolatedFetches { fetches: vec![plan(name, on.partition.0, from, u64::MAX, 7)], uncommitted };
-        answer::plan_isolated_fetches(&self.fixture.cluster.state, &request).plans.remove(0).unwrap()
+            PlanFetches { fetches: vec![plan(name, on.partition.0, from, u64::MAX, 7)], uncommitted };
+        answer::plan_fetches(&self.fixture.cluster.state, &request).plans.remove(0).unwrap()
     }
 
     /// Reads like a frontend: it returns whole slices, and skips to the high watermark after a plan without any.

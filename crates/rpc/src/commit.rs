@@ -1,0 +1,80 @@
+//! Segment commits.
+
+use bytes::Bytes;
+use carnax_core::id::{CommitNumber, Incarnation, SegmentId, SessionId};
+use carnax_core::name::TokenId;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    BatchStamp, Condition, GroupOffsets, IdempotencyStamp, ProducerStamp, Routing, SegmentsCommitted,
+    UnitOutcome, UnitSettlement, UnitSlice, UnitTransaction,
+};
+
+/// Adds segments to the log, in this order. Each unit is decided separately.
+///
+/// A retry with the same session and number gets the stored reply. An older number is rejected with
+/// `stale_commit_number`, an unknown session with `session_expired`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommitSegments {
+    pub incarnation: Incarnation,
+    pub session: SessionId,
+    pub number: CommitNumber,
+    pub segments: Vec<SegmentCommit>,
+}
+
+/// A segment object and its units.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SegmentCommit {
+    pub segment: SegmentId,
+    pub size: u64,
+    pub units: Vec<UnitCommit>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<Bytes>,
+}
+
+/// An append unit, which is accepted or rejected as a whole.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnitCommit {
+    pub slices: Vec<UnitSlice>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routing: Vec<Routing>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub producer: Option<ProducerStamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idempotency: Option<IdempotencyStamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batch: Option<BatchStamp>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<GroupOffsets>,
+    /// Without one, the batch of a transactional producer is refused with `invalid_transaction_state`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<UnitTransaction>,
+    /// Messages of a queue that the unit acknowledges. Not together with a transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settlement: Option<UnitSettlement>,
+    /// The token of the caller, for its share of the cluster's limits. Removed below feature level 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<TokenId>,
+}
+
+/// Returns the stored response of a unit, if it is a retry (linearizable read). Nodes of version 0.3 lack this call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindAppend {
+    /// Only its stamps and its transaction are read, and the partition and record count of a Kafka batch.
+    pub unit: UnitCommit,
+}
+
+/// The reply to [`FindAppend`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppendFound {
+    /// `None` unless a segment commit would answer the unit as a duplicate.
+    pub outcome: Option<UnitOutcome>,
+}
+
+calls! {
+    made by Frontends:
+    CommitSegments => SegmentsCommitted;
+    FindAppend => AppendFound;
+}

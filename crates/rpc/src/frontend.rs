@@ -1,0 +1,55 @@
+//! What frontends report to the metadata leader, which keeps it in memory only.
+
+use serde::{Deserialize, Serialize};
+
+use crate::RankedFrontends;
+
+/// Reports the state of a frontend to a leader that hears most voters. Each part counts for
+/// [`ANNOUNCE_EXPIRY`](carnax_core::limits::ANNOUNCE_EXPIRY); an absent part changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportFrontend {
+    /// A random number that stays the same in all reports of a part.
+    pub process: u64,
+    pub health: Option<FrontendHealth>,
+    pub broker: Option<BrokerState>,
+}
+
+/// Whether a frontend can take over the clients of another one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FrontendHealth {
+    pub works: bool,
+    /// A frontend with Kafka clients can only be replaced by one that also serves them.
+    pub serves_kafka: bool,
+}
+
+/// A frontend as a broker for Kafka clients.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrokerState {
+    /// `HOST:PORT`. Frontends behind one load balancer have the same.
+    pub address: String,
+    pub zone: Option<String>,
+    /// Whether the frontend is removed from the list.
+    pub leaving: bool,
+    /// `None` for versions before 0.3.
+    pub load: Option<u64>,
+    /// The ranks that the frontend uses. A new leader continues with them.
+    pub ranks: Option<u32>,
+}
+
+impl BrokerState {
+    /// The load beyond which a zone needs a further frontend.
+    pub const FULL_LOAD: u64 = 1_000;
+}
+
+/// The reply to [`ReportFrontend`], for the parts that it has.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FrontendReported {
+    /// Whether another frontend can take over the clients; `None` while a new leader may not have heard all frontends.
+    pub others_work: Option<bool>,
+    pub brokers: Option<RankedFrontends>,
+}
+
+calls! {
+    made by Frontends:
+    ReportFrontend => FrontendReported;
+}

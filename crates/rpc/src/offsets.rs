@@ -1,0 +1,37 @@
+//! The committed offsets of groups.
+
+use carnax_core::id::TopicPartition;
+use carnax_core::name::GroupName;
+use serde::{Deserialize, Serialize};
+
+use crate::{CommittedOffset, TopicRef};
+
+/// Returns the committed offsets of a group (linearizable read).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FetchOffsets {
+    pub group: GroupName,
+    #[serde(default)]
+    pub topics: Vec<TopicRef>,
+    #[serde(default)]
+    pub after: Option<TopicPartition>,
+    pub limit: u32,
+    /// Whether the page reports the offsets that open transactions will move, with a row for each.
+    #[serde(default)]
+    pub require_stable: bool,
+}
+
+/// A page of committed offsets. If the request names topics, the reply includes all their partitions, even without a
+/// committed offset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffsetPage {
+    pub offsets: Vec<CommittedOffset>,
+    pub more: bool,
+    /// The partitions of this page with a pending offset, in order; `None` unless the node has applied `require_stable`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending: Option<Vec<TopicPartition>>,
+}
+
+calls! {
+    made by Frontends:
+    FetchOffsets => OffsetPage;
+}

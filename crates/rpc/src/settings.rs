@@ -1,0 +1,182 @@
+//! The cluster settings. `docs/reference/cluster-settings.md` explains each of them.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use carnax_core::limits;
+use carnax_core::metadata::{ClusterSettings as Released, InvalidSetting};
+use carnax_core::topic::{AppendDurability, ConfigEntries, InvalidConfig};
+use carnax_core::usage::Prices;
+
+/// In milliseconds.
+const DAY: u64 = 24 * 60 * 60 * 1_000;
+/// The largest value of `inline.bytes`: snapshots contain all inline segments.
+const INLINE_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+/// A row has the name of a setting, its field and default, the feature level that introduced it, and its range. The
+/// ranges of durations are in milliseconds.
+macro_rules! settings {
+    ($($(#[$doc:meta])* $name:literal => $field:ident: $type:ty = $default:expr, level $level:literal, $range:expr;)*) => {
+        /// The effective cluster settings. All times are log time.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub struct ClusterSettings {
+            $(#[doc = concat!("`", $name, "`.")] $(#[$doc])* pub $field: $type,)*
+            /// `price.*`.
+            pub prices: Prices,
+        }
+
+        impl Default for ClusterSettings {
+            fn default() -> Self {
+                Self { $($field: $default,)* prices: Prices::default() }
+            }
+        }
+
+        impl ClusterSettings {
+            /// The feature level that introduced a setting; `None` if it does not exist.
+            pub fn level_of(name: &str) -> Option<u32> {
+                match name {
+                    $($name => Some($level),)*
+                    _ => Released::level_of(name),
+                }
+            }
+
+            /// The settings of this struct with their effective values.
+            pub fn to_entries(self) -> ConfigEntries {
+                let mut entries = Released { prices: self.prices, ..Released::default() }.to_entries();
+                entries.extend([$(($name.to_owned(), self.$field.text())),*]);
+                entries
+            }
+
+            fn each_from(entries: &ConfigEntries) -> Result<Self, InvalidSetting> {
+                let mut settings = Self::default();
+                let mut others = ConfigEntries::new();
+                for (name, value) in entries {
+                    match name.as_str() {
+                        $($name => settings.$field = Value::from_number(number($name, value, $range)?),)*
+                        _ => {
+                            others.insert(name.clone(), value.clone());
+                            settings.prices = Released::from_entries(&others)?.prices;
+                        }
+                    }
+                }
+                Ok(settings)
+            }
+        }
+    };
+}
+
+settings! {
+    "commit.deadline.ms" => commit_deadline: Duration = limits::COMMIT_DEADLINE, level 4, 1_000..=limits::COMMIT_DEADLINE.as_secs() * 1_000;
+    "compact.interval.ms" => compact_interval: Duration = limits::COMPACT_INTERVAL, level 5, 1_000..=366 * DAY;
+    "delete.grace.ms" => delete_grace: Duration = limits::DELETE_GRACE, level 5, 1_000..=366 * DAY;
+    "erase.delay.ms" => erase_delay: Duration = hours(24), level 13, 1_000..=366 * DAY;
+    "group.initial.delay.ms" => group_initial_delay: Duration = limits::CLASSIC_INITIAL_DELAY, level 8, 0..=60_000;
+    "group.offsets.retention.ms" => group_retention: Duration = hours(7 * 24), level 2, 1_000..=3_660 * DAY;
+    "idempotency.max" => idempotency_keys_max: u64 = 1_000_000, level 2, 0..=100_000_000;
+    "idempotency.window.ms" => idempotency_window: Duration = hours(1), level 2, 1_000..=366 * DAY;
+    "inline.bytes" => inline_bytes: u64 = limits::INLINE_BYTES, level 10, 0..=INLINE_BYTES_MAX;
+    "kafka.producer.partitions.max" => kafka_partitions_max: u64 = 1_000_000, level 8, 0..=100_000_000;
+    "kafka.producer.window.ms" => kafka_producer_window: Duration = hours(24), level 8, 1_000..=366 * DAY;
+    "kafka.transaction.id.window.ms" => transactional_id_window: Duration = hours(7 * 24), level 12, 1_000..=366 * DAY;
+    "kafka.transaction.ids.max" => transactional_ids_max: u64 = 1_000_000, level 12, 0..=100_000_000;
+    "kafka.transaction.ranges.max" => transaction_ranges_max: u64 = 20_000, level 13, 1..=100_000_000;
+    "kafka.transaction.timeout.max.ms" => transaction_timeout_max: Duration = hours(1), level 12, 1_000..=366 * DAY;
+    "merge.bytes" => merge_bytes: u64 = limits::MERGED_BYTES_TARGET, level 5, 256..=limits::MERGED_BYTES_TARGET;
+    "merge.slices" => merge_slices: u64 = limits::MERGE_SLICES, level 5, 2..=1_000;
+    "orphan.age.ms" => orphan_age: Duration = limits::ORPHAN_AGE, level 4, 1_000..=366 * DAY;
+    "orphan.scan.interval.ms" => orphan_scan_interval: Duration = hours(6), level 4, 1_000..=366 * DAY;
+    "page.slices" => page_slices: u64 = limits::PAGE_SLICES, level 5, 2..=limits::PAGE_SLICES_MAX as u64;
+    "producer.max" => producers_max: u64 = 100_000, level 2, 0..=10_000_000;
+    "producer.window.ms" => producer_window: Duration = hours(7 * 24), level 2, 1_000..=366 * DAY;
+    "queue.commands.per.second" => queue_commands_per_second: u64 = 10_000, level 12, 1..=1_000_000;
+    "queue.unfinished.max" => queue_unfinished_max: u64 = 100_000, level 12, 1..=limits::UNFINISHED_MESSAGES_MAX;
+    "slices.max" => slices_max: u64 = limits::SLICES_MAX, level 7, 1_000..=1_000_000_000;
+    "table.grace.ms" => table_grace: Duration = hours(1), level 12, 1_000..=366 * DAY;
+}
+
+impl ClusterSettings {
+    /// The setting that new topics get as their `append.durability`; see [`topic_durability`](Self::topic_durability).
+    pub const TOPIC_DURABILITY: &str = Released::TOPIC_DURABILITY;
+
+    /// Applies entries to the defaults.
+    ///
+    /// # Errors
+    /// The first invalid entry, or a combination that is not allowed.
+    pub fn from_entries(entries: &ConfigEntries) -> Result<Self, InvalidSetting> {
+        let settings = Self::each_from(entries)?;
+        let Self { orphan_age, commit_deadline, .. } = settings;
+        if orphan_age <= commit_deadline {
+            return Err(InvalidSetting::OrphansTooYoung { orphan_age, commit_deadline });
+        }
+        Ok(settings)
+    }
+
+    /// Validates each entry separately, for callers that do not know the other entries.
+    ///
+    /// # Errors
+    /// A message about the first invalid entry. Unlike [`InvalidSetting`], it lists the names of this version.
+    pub fn check_each(entries: &ConfigEntries) -> Result<(), String> {
+        Self::topic_durability(entries).map_err(|error| error.to_string())?;
+        Self::each_from(entries).map(drop).map_err(|error| match error {
+            InvalidSetting::Unknown(name) => {
+                let known: Vec<String> = Self::default_entries().into_keys().collect();
+                format!("unknown cluster setting {name:?}, expected one of {}", known.join(", "))
+            }
+            error => error.to_string(),
+        })
+    }
+
+    /// The value of [`TOPIC_DURABILITY`](Self::TOPIC_DURABILITY).
+    ///
+    /// # Errors
+    /// The entry is neither `bucket` nor `quorum`.
+    pub fn topic_durability(entries: &ConfigEntries) -> Result<AppendDurability, InvalidConfig> {
+        Released::topic_durability(entries)
+    }
+
+    /// All settings with their defaults.
+    pub fn default_entries() -> ConfigEntries {
+        Released::default_entries().into_iter().chain(Self::default().to_entries()).collect()
+    }
+}
+
+/// The type of a field.
+trait Value {
+    fn from_number(number: u64) -> Self;
+    fn text(self) -> String;
+}
+
+impl Value for u64 {
+    fn from_number(number: u64) -> Self {
+        number
+    }
+
+    fn text(self) -> String {
+        self.to_string()
+    }
+}
+
+impl Value for Duration {
+    fn from_number(millis: u64) -> Self {
+        Self::from_millis(millis)
+    }
+
+    fn text(self) -> String {
+        self.as_millis().to_string()
+    }
+}
+
+const fn hours(hours: u64) -> Duration {
+    Duration::from_secs(hours * 60 * 60)
+}
+
+fn number(name: &'static str, value: &str, range: RangeInclusive<u64>) -> Result<u64, InvalidSetting> {
+    let (min, max) = range.into_inner();
+    let number = value.parse().ok().filter(|number| (min..=max).contains(number));
+    number.ok_or_else(|| InvalidSetting::OutOfRange {
+        name,
+        value: value.chars().take(100).collect(),
+        min,
+        max,
+    })
+}

@@ -1,0 +1,36 @@
+//! Access tokens.
+
+use carnax_core::access::scram::ScramKeys;
+use carnax_core::access::{Grant, TokenHash, TokenId};
+use carnax_core::quota::Quotas;
+use carnax_core::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::TokenDescription;
+
+/// Creates a token. Only the hash of the secret is sent.
+///
+/// Idempotent: returns an existing token that is equal and has the same hash; another token with the id is `conflict`.
+/// The first token of a cluster must be an admin token, because without one no further token could be created.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateToken {
+    pub id: TokenId,
+    pub hash: TokenHash,
+    #[serde(default)]
+    pub description: String,
+    pub grants: Vec<Grant>,
+    #[serde(default)]
+    pub expires: Option<Timestamp>,
+    #[serde(default)]
+    pub quotas: Quotas,
+    #[serde(default)]
+    pub only_without_admin: bool,
+    /// The keys for SCRAM logins. Below feature level 12, they are dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<ScramKeys>,
+}
+
+calls! {
+    made by Frontends:
+    CreateToken => TokenDescription;
+}

@@ -1,0 +1,183 @@
+//! The topic configuration. `carnax-core` parses the entries of the releases up to 0.3, and [`ENTRIES`] all later ones.
+
+use std::time::Duration;
+
+use carnax_core::quota::Quotas;
+use carnax_core::topic::{
+    self, AppendDurability, ConfigEntries, InvalidConfig, Ratio, SchemaValidation, TableConfig, TimestampType,
+};
+
+use crate::released::ReleasedTopicConfig;
+
+/// A field has its place in the released configuration, or a row in [`ENTRIES`] and the default of its type.
+macro_rules! topic_config {
+    ($($(#[$doc:meta])* $field:ident: $type:ty $(= $($place:ident).+)?,)*) => {
+        /// A typed topic configuration with Kafka's defaults. Limits are `None` if they are unlimited.
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub struct TopicConfig {
+            $($(#[$doc])* pub $field: $type,)*
+        }
+
+        #[allow(deprecated, reason = "conversions from and to the released type")]
+        impl TopicConfig {
+            fn from_released(released: ReleasedTopicConfig) -> Self {
+                Self { $($field: or_default!($(released.$($place).+)?),)* }
+            }
+
+            fn into_released(self) -> ReleasedTopicConfig {
+                let mut released = ReleasedTopicConfig::default();
+                $($(released.$($place).+ = self.$field;)?)*
+                released
+            }
+        }
+    };
+}
+
+macro_rules! or_default {
+    () => {
+        Default::default()
+    };
+    ($value:expr) => {
+        $value
+    };
+}
+
+topic_config! {
+    append_durability: AppendDurability = base.append_durability,
+    cleanup_delete: bool = base.cleanup_delete,
+    cleanup_compact: bool = base.cleanup_compact,
+    retention: Option<Duration> = base.retention,
+    retention_bytes: Option<u64> = base.retention_bytes,
+    max_message_bytes: u32 = base.max_message_bytes,
+    timestamp_type: TimestampType = base.timestamp_type,
+    timestamp_after_max: Option<Duration> = base.timestamp_after_max,
+    delete_retention: Duration = base.delete_retention,
+    min_compaction_lag: Duration = base.min_compaction_lag,
+    min_cleanable_ratio: Ratio = base.min_cleanable_ratio,
+    quotas: Quotas = base.quotas,
+    timestamp_before_max: Option<Duration> = timestamp_before_max,
+    max_compaction_lag: Option<Duration> = max_compaction_lag,
+    table: TableConfig = table,
+    schema_validation: SchemaValidation = schema_validation,
+    ignored: ConfigEntries = ignored,
+    /// 0 if none was given.
+    replication_factor: u8,
+    is_timestamp_limit_set: bool,
+}
+
+/// The number of replicas that Kafka clients see.
+pub const REPLICATION_FACTOR: &str = "kafka.replication.factor";
+/// Limits the size of Metadata responses.
+pub const REPLICATION_FACTOR_MAX: u8 = 16;
+/// Whether a Kafka client has set `message.timestamp.after.max.ms` to its default, which is stored with every topic.
+pub const TIMESTAMP_LIMIT_SET: &str = "kafka.timestamp.limit.set";
+/// Entries that only let Kafka's tools read back what they have set. They are not listed, because tools would remove or copy them.
+pub const KAFKA_NOTES: [&str; 2] = [REPLICATION_FACTOR, TIMESTAMP_LIMIT_SET];
+
+/// The entries that were added after version 0.3.
+const ENTRIES: &[Entry] = &[
+    Entry {
+        name: REPLICATION_FACTOR,
+        level: 13,
+        expects: "0 to 16",
+        set: |config, value| {
+            config.replication_factor =
+                value.parse::<u8>().ok().filter(|factor| *factor <= REPLICATION_FACTOR_MAX)?;
+            Some(())
+        },
+        text: |config| config.replication_factor.to_string(),
+    },
+    Entry {
+        name: TIMESTAMP_LIMIT_SET,
+        level: 13,
+        expects: "true or false",
+        set: |config, value| {
+            config.is_timestamp_limit_set = value.parse().ok()?;
+            Some(())
+        },
+        text: |config| config.is_timestamp_limit_set.to_string(),
+    },
+];
+
+struct Entry {
+    name: &'static str,
+    /// The feature level that introduced it.
+    level: u32,
+    /// The allowed values, for messages and the manual.
+    expects: &'static str,
+    /// Returns `None` if the value is invalid.
+    set: fn(&mut TopicConfig, &str) -> Option<()>,
+    text: fn(&TopicConfig) -> String,
+}
+
+impl Default for TopicConfig {
+    fn default() -> Self {
+        Self::from_released(ReleasedTopicConfig::default())
+    }
+}
+
+impl TopicConfig {
+    /// The names of all entries that have an effect, in order.
+    pub fn names() -> Vec<&'static str> {
+        let mut names = topic::TopicConfig::names();
+        names.extend(ENTRIES.iter().map(|entry| entry.name));
+        names.sort_unstable();
+        names
+    }
+
+    /// The feature level that introduced an entry; `None` if it does not exist.
+    pub fn level_of(name: &str) -> Option<u32> {
+        let entry = ENTRIES.iter().find(|entry| entry.name == name);
+        entry.map(|entry| entry.level).or_else(|| topic::TopicConfig::level_of(name))
+    }
+
+    /// Applies entries to the defaults.
+    ///
+    /// # Errors
+    /// An unknown name or an invalid value.
+    pub fn from_entries(entries: &ConfigEntries) -> Result<Self, InvalidConfig> {
+        let mut released = entries.clone();
+        let later: Vec<_> =
+            ENTRIES.iter().filter_map(|entry| Some((entry, released.remove(entry.name)?))).collect();
+        let mut config = Self::from_released(ReleasedTopicConfig::from_entries(&released)?);
+        for (&Entry { name, expects, set, .. }, value) in later {
+            if set(&mut config, &value).is_none() {
+                return Err(InvalidConfig::InvalidValue {
+                    name,
+                    expects,
+                    value: value.chars().take(300).collect(),
+                });
+            }
+        }
+        Ok(config)
+    }
+
+    /// Validates entries.
+    ///
+    /// # Errors
+    /// A message about the first invalid entry. Unlike [`InvalidConfig`], it lists the names of this version.
+    pub fn check(entries: &ConfigEntries) -> Result<(), String> {
+        Self::from_entries(entries).map(drop).map_err(|error| match error {
+            InvalidConfig::UnknownName { name } => {
+                format!("unknown topic configuration {name:?}, expected one of {}", Self::names().join(", "))
+            }
+            InvalidConfig::InvalidValue { .. } => error.to_string(),
+        })
+    }
+
+    /// Applies entries that a cluster has stored to the defaults. Names and values of a later version are skipped.
+    pub fn from_known_entries(entries: &ConfigEntries) -> Self {
+        let mut config = Self::from_released(ReleasedTopicConfig::from_known_entries(entries));
+        for entry in ENTRIES {
+            let _unknown = entries.get(entry.name).and_then(|value| (entry.set)(&mut config, value));
+        }
+        config
+    }
+
+    /// All entries that have an effect, including defaults, and the ignored entries that were set.
+    pub fn to_entries(&self) -> ConfigEntries {
+        let mut entries = self.clone().into_released().to_entries();
+        entries.extend(ENTRIES.iter().map(|entry| (entry.name.to_owned(), (entry.text)(self))));
+        entries
+    }
+}
