@@ -188,6 +188,7 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
     check_incarnation(components, &identity).await?;
     let stamper = Stamper::new(Arc::clone(&components.clock));
     let raft = open(settings, components, &identity, &stamper).await?;
+    components.disk.seal(&identity)?;
     if identity.bootstrap.is_some() {
         raft.initialize(advertised).await.map_err(RunError::Initialize)?;
     }

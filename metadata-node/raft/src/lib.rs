@@ -30,19 +30,22 @@ mod settings;
 mod snapshot_store;
 mod state_machine;
 mod status;
+mod storage;
 mod tasks;
 mod types;
 
 pub use applied_log::ArchiveProgress;
 pub use log_store::{MemoryDisk, OpenLogError};
 pub use network::PeerClock;
-pub use node::{OpenError, RaftNode};
+pub use node::RaftNode;
 pub use proposer::Applied;
 pub use runtime::seed_elections;
 pub use seed::seed;
 pub use settings::{Components, LOG_ENTRIES_KEPT, RaftSettings, SNAPSHOT_LOG_BYTES, Storage};
 pub use state_machine::{AppliedEntry, StateView};
 pub use status::{Leadership, Member, NoLeader, RaftStatus, Role};
+pub use storage::OpenError;
+pub use types::REPLACE_DISK;
 
 #[cfg(test)]
 mod tests;

@@ -12,9 +12,10 @@
 //! - votes and entries are written in one common order;
 //! - after a failed write or fsync, nothing more is written, because the contents of the disk are unknown until the log
 //!   is reopened;
-//! - the contents of an opened log are durable.
+//! - the contents of an opened log are durable, and include everything that was acknowledged.
 
 mod disk;
+mod end;
 mod entries;
 mod flushes;
 mod log;
@@ -25,8 +26,8 @@ mod size;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use disk::DiskLog;
 pub use disk::OpenLogError;
+pub(crate) use disk::{DiskLog, LogFiles};
 pub(crate) use entries::LogPart;
 pub(crate) use flushes::Flushes;
 pub(crate) use log::Log;

@@ -1,7 +1,6 @@
 //! A node of the replicated log.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,35 +20,19 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::applied_log::ArchiveProgress;
+use crate::log_erasure::LogErasure;
 use crate::log_limit::LogLimit;
-use crate::log_store::{DiskLog, Flushes, Log, LogSize, MemoryLog, OpenLogError};
+use crate::log_store::{Flushes, LogSize};
 use crate::network::{Connections, Envelopes, PeerClock, router};
 use crate::proposer::{Applied, Proposer, Stamper};
 use crate::read::Reader;
-use crate::runtime::blocking;
-use crate::settings::{Components, RaftSettings, Storage};
+use crate::settings::{Components, RaftSettings};
 use crate::snapshot_store::SnapshotStore;
-use crate::state_machine::{AppliedEntry, Raft, StateMachine, StateView, Watches};
+use crate::state_machine::{AppliedEntry, Raft, StateView, Watches};
 use crate::status::{self, Leadership, Observer, RaftStatus};
+use crate::storage::{self, OpenError, Opened};
 use crate::types::Peer;
 use crate::{membership, monitor, proposer, tasks};
-
-/// The reason why a node cannot be opened.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The log cannot be opened.
-    #[error(transparent)]
-    Log(#[from] OpenLogError),
-    /// The snapshots cannot be read.
-    #[error("failed to open the snapshots")]
-    Snapshots(#[source] std::io::Error),
-    /// The settings are inconsistent.
-    #[error("invalid Raft settings: {0}")]
-    Settings(#[from] openraft::ConfigError),
-    /// openraft cannot start with the stored data.
-    #[error("failed to start Raft: {0}")]
-    Raft(String),
-}
 
 /// A running node. Clones share it. It stops on [`shutdown`](Self::shutdown), or when the last clone is dropped.
 #[derive(Debug, Clone)]
@@ -64,6 +47,7 @@ struct Inner {
     watches: Watches,
     observer: Observer,
     log_size: LogSize,
+    erasing_since: watch::Receiver<Option<Instant>>,
     proposer: Proposer,
     reader: Reader,
     leadership: watch::Receiver<Leadership>,
@@ -96,30 +80,13 @@ impl RaftNode {
     }
 
     async fn start(settings: RaftSettings, components: Components) -> Result<Self, OpenError> {
+        let marker = components.storage.file("log-erased");
         let flushes = Flushes::default();
         let envelopes = Envelopes::new(&settings, Arc::clone(&components.clock));
         let connections =
             Connections::new(envelopes.clone(), Arc::clone(&components.network), settings.election_max);
-        let (log, store) = match components.storage {
-            Storage::Directory(directory) => {
-                let log = open_log(directory.join("log"), &settings, flushes.clone()).await?;
-                let snapshots = directory.join("snapshots");
-                let store = blocking(move || SnapshotStore::open(snapshots)).await;
-                (Log::Disk(log), store.map_err(OpenError::Snapshots)?)
-            }
-            Storage::Memory(disk) => {
-                let log = MemoryLog::open(disk.clone(), flushes.clone()).map_err(OpenError::Snapshots)?;
-                (Log::Memory(log), SnapshotStore::Memory(disk))
-            }
-        };
-        let (archive_bytes, level_max) = (settings.archive_bytes, settings.level_max);
-        let snapshots = store.clone();
-        let open = move || StateMachine::open(snapshots, archive_bytes, level_max);
-        let opened = match &log {
-            Log::Disk(_) => blocking(open).await,
-            Log::Memory(_) => open(),
-        };
-        let (machine, watches) = opened.map_err(OpenError::Snapshots)?;
+        let Opened { log, store, machine, watches, files } =
+            storage::open(components.storage, settings.clone(), flushes.clone()).await?;
         let log_size = log.size();
         let raft =
             Raft::new(settings.node.0, Arc::new(settings.config()?), connections.clone(), log, machine);
@@ -141,12 +108,21 @@ impl RaftNode {
             leadership: leadership.subscribe(),
             started: Instant::now(),
         };
+        let erasure = LogErasure {
+            raft: raft.clone(),
+            log: log_size.clone(),
+            purge_floor: connections.purge_floor.clone(),
+            view: watches.view.clone(),
+            marker,
+            unfinished: watch::Sender::default(),
+        };
         let node = Inner {
             node: settings.node,
             envelopes,
             store,
             observer: observer.clone(),
             log_size: log_size.clone(),
+            erasing_since: erasure.unfinished.subscribe(),
             proposer,
             reader,
             leadership: leadership.subscribe(),
@@ -162,6 +138,12 @@ impl RaftNode {
         tasks.spawn(until_stopped(Box::pin(monitor::run(observer, connections.clone()))));
         tasks.spawn(tasks::vital("proposer", propose, fatal.clone()));
         tasks.spawn(tasks::vital("reader", read, fatal.clone()));
+        tasks.spawn(until_stopped(Box::pin(erasure.run())));
+        if let Some(files) = files {
+            let refused = Arc::clone(&connections.snapshot_refused);
+            let watch = storage::watch_files(raft.clone(), files, node.store.clone(), refused, fatal.clone());
+            tasks.spawn(until_stopped(Box::pin(watch)));
+        }
         let snapshot_ends = watch::Sender::default();
         let limit = LogLimit::new(&settings, log_size, connections.purge_floor.clone());
         tasks.spawn(limit.enforce(raft.clone(), snapshot_ends.subscribe()));
@@ -186,10 +168,15 @@ impl RaftNode {
         self.0.node
     }
 
+    /// For how long this node has been removing the log before the last cut from its disk; zero if that is finished.
+    pub fn erasing_for(&self) -> Duration {
+        self.0.erasing_since.borrow().map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// The calls of its peers, for the server of this node. When `stop` is cancelled, the streams of the leader end,
     /// which otherwise stay open as long as it leads.
     pub fn router(&self, stop: &CancellationToken) -> Router {
-        router(&self.0.raft, &self.0.envelopes, &self.0.store, stop)
+        router(&self.0.raft, &self.0.envelopes, &self.0.store, &self.0.observer.flushes, stop)
     }
 
     /// Creates a cluster with this node as its only member. Idempotent.
@@ -418,16 +405,6 @@ impl RaftNode {
     fn is_member(&self) -> bool {
         self.status().members.iter().any(|member| member.node == self.0.node)
     }
-}
-
-async fn open_log(
-    directory: PathBuf,
-    settings: &RaftSettings,
-    flushes: Flushes,
-) -> Result<DiskLog, OpenError> {
-    let file_bytes = settings.log_file_bytes();
-    let opened = blocking(move || Ok(DiskLog::open(&directory, file_bytes, flushes))).await;
-    Ok(opened.map_err(OpenError::Snapshots)??)
 }
 
 /// A single voter starts an election immediately, because there are no other nodes to wait for.

@@ -29,7 +29,7 @@ pub(crate) use incoming::Incoming;
 
 use crate::log_store::MemoryDisk;
 use crate::runtime::blocking;
-use crate::types::{SnapshotMeta, invalid_data};
+use crate::types::{REPLACE_DISK, SnapshotMeta, invalid_data};
 
 const SUFFIX: &str = ".snapshot";
 
@@ -59,8 +59,31 @@ impl SnapshotStore {
             Self::Directory(directory) => newest(directory)?.map(open_file).transpose()?,
         };
         let Some(data) = data else { return Ok(None) };
-        let (meta, state) = data.read()?;
+        let (meta, state) = data.read().map_err(|error| match &data {
+            SnapshotData::File { path, .. } => invalid_data(format!(
+                "cannot read {}: {error}; unless a newer version wrote it, it is damaged: {REPLACE_DISK}",
+                path.display()
+            )),
+            SnapshotData::Memory(_) => error,
+        })?;
         Ok(Some((meta, state, data)))
+    }
+
+    /// Whether it is certain that there is no snapshot. Blocks.
+    pub(crate) fn is_empty(&self) -> bool {
+        match self {
+            Self::Memory(disk) => disk.snapshot().is_none(),
+            Self::Directory(directory) => !directory.exists() || matches!(newest(directory), Ok(None)),
+        }
+    }
+
+    /// Checks a received snapshot without installing it.
+    pub(crate) async fn check(&self, meta: SnapshotMeta, data: SnapshotData) -> io::Result<()> {
+        let check = move || validate(&meta, &data).map(drop);
+        match self {
+            Self::Memory(_) => check(),
+            Self::Directory(_) => blocking(check).await,
+        }
     }
 
     /// Writes a snapshot, which is durable when this returns. If the future is dropped, writing continues in the

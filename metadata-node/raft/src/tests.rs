@@ -6,4 +6,5 @@ mod changes;
 mod cluster;
 mod log_size;
 mod reachability;
+mod skipped_snapshot;
 mod stories;

@@ -1,10 +1,11 @@
 //! The identity of a node, stored on its disk.
 //!
 //! ```text
-//! DIR/disk.json        a random number that identifies the disk, written before anything else
+//! DIR/disk.json        a random number that identifies the disk, written before anything else; once the log
+//!                      exists, also a checksum of this number and the identity
 //! DIR/node.json        the node's id, written when the cluster has assigned it
 //! DIR/raft/…           log and snapshots
-//! DIR/restoring.json   present while a restore is incomplete; the next run deletes all other files
+//! DIR/restoring.json   present while a restore is incomplete; the next run deletes the files above
 //! ```
 //!
 //! Disk and identity belong together permanently: a node whose folder was wiped returns with a new id, so that it
@@ -16,8 +17,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use carnax_core::checksum::crc32c;
 use carnax_core::id::{ClusterId, Incarnation, NodeId};
-use carnax_metadata_raft::{MemoryDisk, Storage};
+use carnax_metadata_raft::{MemoryDisk, REPLACE_DISK, Storage};
 use carnax_platform::entropy::Entropy;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -103,10 +105,8 @@ pub enum IdentityError {
         /// The folder of the node.
         dir: PathBuf,
     },
-    /// The file cannot be parsed.
-    #[error(
-        "{file} is damaged: restore it from a copy, or wipe the whole folder so that the node joins again"
-    )]
+    /// The file cannot be parsed, or does not match the other files.
+    #[error("{file} is damaged or missing: {}", REPLACE_DISK)]
     Damaged {
         /// The name of the file.
         file: &'static str,
@@ -119,6 +119,9 @@ pub enum IdentityError {
 #[derive(Debug, Serialize, Deserialize)]
 struct DiskDocument {
     disk: String,
+    /// Absent until the log was opened, and in folders of versions before 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    checksum: Option<u32>,
 }
 
 impl Disk {
@@ -132,14 +135,14 @@ impl Disk {
 
     /// The id of this disk; generated and made durable at the first start.
     pub(crate) fn id(&self, entropy: &dyn Entropy) -> Result<u128, IdentityError> {
-        if let Some(DiskDocument { disk }) = self.read(DISK)? {
-            let not_a_number = |error| serde::de::Error::custom(format!("{error}: {disk:?}"));
-            return disk
-                .parse()
-                .map_err(|error| IdentityError::Damaged { file: DISK, source: not_a_number(error) });
+        if let Some(DiskDocument { disk, .. }) = self.read(DISK)? {
+            return disk.parse().map_err(|error| damaged(DISK, &format!("{error}: {disk:?}")));
+        }
+        if self.read::<Identity>(NODE)?.is_some() {
+            return Err(damaged(DISK, "not found, although node.json exists"));
         }
         let disk = entropy.next_u128();
-        self.write(DISK, &DiskDocument { disk: disk.to_string() })?;
+        self.write(DISK, &DiskDocument { disk: disk.to_string(), checksum: None })?;
         Ok(disk)
     }
 
@@ -162,14 +165,34 @@ impl Disk {
     ///
     /// # Errors
     /// `LogGone` if the log is missing: the node could vote a second time in the same term.
+    /// `Damaged` if the identity is missing or has changed: the node could vote in the name of another one.
     pub(crate) fn identity(&self) -> Result<Option<Identity>, IdentityError> {
-        let identity = self.read(NODE)?;
-        match self {
-            Self::Directory(dir) if identity.is_some() && !dir.join(LOG).is_dir() => {
-                Err(IdentityError::LogGone { dir: dir.clone() })
-            }
-            _ => Ok(identity),
+        let identity: Option<Identity> = self.read(NODE)?;
+        let Self::Directory(dir) = self else { return Ok(identity) };
+        let sealed = self.read::<DiskDocument>(DISK)?.filter(|document| document.checksum.is_some());
+        let has_log =
+            has_log_files(dir).map_err(|source| IdentityError::Io { file: LOG, dir: dir.clone(), source })?;
+        let Some(identity) = identity else {
+            let has_joined = sealed.is_some() || has_log;
+            return if has_joined {
+                Err(damaged(NODE, "not found, although the node has joined"))
+            } else {
+                Ok(None)
+            };
+        };
+        if !dir.join(LOG).is_dir() || (sealed.is_some() && !has_log) {
+            return Err(IdentityError::LogGone { dir: dir.clone() });
         }
+        if sealed.is_some_and(|sealed| sealed.checksum != Some(checksum(&sealed.disk, &identity))) {
+            return Err(damaged("disk.json or node.json", "checksum mismatch"));
+        }
+        Ok(Some(identity))
+    }
+
+    /// Records that this disk has an identity and a log, so that the loss of either is not mistaken for a first start.
+    pub(crate) fn seal(&self, identity: &Identity) -> Result<(), IdentityError> {
+        let Some(DiskDocument { disk, checksum: None }) = self.read(DISK)? else { return Ok(()) };
+        self.write(DISK, &DiskDocument { checksum: Some(checksum(&disk, identity)), disk })
     }
 
     /// Makes the folder of the log durable, then the identity.
@@ -182,36 +205,32 @@ impl Disk {
         self.write(NODE, identity)
     }
 
+    /// Whether the disk is empty, or contains an incomplete restore.
+    pub(crate) fn can_restore(&self) -> Result<bool, IdentityError> {
+        let Self::Directory(dir) = self else { return Ok(self.identity()?.is_none()) };
+        if !dir.exists() || self.is_half_restored()? {
+            return Ok(true);
+        }
+        let io = |source| IdentityError::Io { file: RESTORING, dir: dir.clone(), source };
+        let mut entries = std::fs::read_dir(dir).map_err(io)?;
+        Ok(entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == LOST_AND_FOUND)))
+    }
+
     /// Marks the beginning of a restore and deletes the files of an incomplete one. Returns false if the folder is in
     /// use.
     pub(crate) fn begin_restore(&self) -> Result<bool, IdentityError> {
-        let unfinished = self.is_half_restored()?;
-        match self {
-            Self::Directory(dir) => {
-                let io = |source| IdentityError::Io { file: RESTORING, dir: dir.clone(), source };
-                std::fs::create_dir_all(dir).map_err(io)?;
-                for entry in std::fs::read_dir(dir).map_err(io)? {
-                    let path = entry.map_err(io)?.path();
-                    if path.ends_with(LOST_AND_FOUND) {
-                        continue;
-                    }
-                    if !unfinished {
-                        return Ok(false);
-                    }
-                    let removed = if path.is_dir() { std::fs::remove_dir_all(&path) } else { Ok(()) };
-                    removed.map_err(io)?;
-                }
-                for file in [NODE, DISK].into_iter().filter(|_| unfinished) {
-                    self.remove(file)?;
-                }
-            }
-            Self::Memory(_) => {
-                if self.identity()?.is_some() {
-                    return Ok(false);
-                }
-            }
+        if !self.can_restore()? {
+            return Ok(false);
         }
         self.write(RESTORING, &serde_json::json!({}))?;
+        if let Self::Directory(dir) = self
+            && dir.join(RAFT).exists()
+        {
+            let removed = std::fs::remove_dir_all(dir.join(RAFT));
+            removed.map_err(|source| IdentityError::Io { file: RAFT, dir: dir.clone(), source })?;
+        }
+        self.remove(NODE)?;
+        self.remove(DISK)?;
         Ok(true)
     }
 
@@ -222,7 +241,7 @@ impl Disk {
 
     /// Makes the id of the disk and the identity durable.
     pub(crate) fn finish_restore(&self, disk: u128, identity: &Identity) -> Result<(), IdentityError> {
-        self.write(DISK, &DiskDocument { disk: disk.to_string() })?;
+        self.write(DISK, &DiskDocument { disk: disk.to_string(), checksum: None })?;
         self.assign(identity)
     }
 
@@ -276,6 +295,23 @@ impl Disk {
             }
         }
     }
+}
+
+fn checksum(disk: &str, identity: &Identity) -> u32 {
+    let Identity { cluster, incarnation, node, .. } = identity;
+    crc32c(format!("{disk} {cluster} {incarnation} {node}").as_bytes())
+}
+
+fn damaged(file: &'static str, reason: &str) -> IdentityError {
+    IdentityError::Damaged { file, source: serde::de::Error::custom(reason) }
+}
+
+fn has_log_files(dir: &Path) -> io::Result<bool> {
+    let entries = match std::fs::read_dir(dir.join(LOG)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        entries => entries?.collect::<io::Result<Vec<_>>>()?,
+    };
+    Ok(entries.iter().any(|entry| entry.path().extension().is_some_and(|extension| extension == "wal")))
 }
 
 /// Writes a temporary file and renames it, with an fsync of both file and folder: after a crash, the file is complete

@@ -12,14 +12,18 @@ use openraft::entry::RaftEntry as _;
 use openraft::storage::{IOFlushed, LogState};
 use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::chunked_wal::ChunkedWal;
-use raft_log::{RaftLog, RaftWalTypes};
+use raft_log::codeq::Span;
+use raft_log::{RaftLog, RaftLogRecord, RaftWalTypes};
 use tokio::sync::oneshot;
 
+use super::end::AcknowledgedEnd;
 use super::entries::half_open;
-use super::flushes::{FlushCallback, Flushes};
+use super::flushes::{FlushCallback, Flushes, Listener};
 use super::record::{WalLogId, WalPayload, WalTypes, WalVote, payload_bytes};
 use super::rewrite::rewrite_newest;
-use crate::types::{LogId, RaftEntry, Types, Vote};
+use crate::types::{LogId, REPLACE_DISK, RaftEntry, Types, Vote, invalid_data};
+
+type Wal = ChunkedWal<RaftWalTypes<WalTypes>>;
 
 /// How long an fsync waits for further writes. Those that were queued during the previous fsync are collected in less
 /// time; a longer wait would suspend the thread, which delays every single write by more than the wait itself. With zero,
@@ -49,10 +53,8 @@ pub enum OpenLogError {
     },
     /// The damaged data may have been acknowledged.
     #[error(
-        "the log in {} is damaged before its end, so acknowledged entries may be lost: do not delete any \
-         files; move the whole --dir of this node away, not only the log, and start the node with an empty \
-         one, so that it joins again",
-        directory.display()
+        "the log in {} is damaged before its end or incomplete, so acknowledged entries may be lost: {}",
+ directory.display(), REPLACE_DISK
     )]
     Damaged {
         /// The directory of the log.
@@ -79,6 +81,14 @@ pub enum OpenLogError {
 pub(crate) struct DiskLog {
     log: Arc<Mutex<RaftLog<WalTypes>>>,
     flushes: Flushes,
+    end: Arc<AcknowledgedEnd>,
+}
+
+/// Checks the files of a log without keeping it open.
+#[derive(Debug, Clone)]
+pub(crate) struct LogFiles {
+    log: Weak<Mutex<RaftLog<WalTypes>>>,
+    end: Arc<AcknowledgedEnd>,
 }
 
 impl DiskLog {
@@ -95,14 +105,27 @@ impl DiskLog {
         config.wal.chunk_max_records = Some(FILE_RECORDS_MAX);
         config.log_cache_capacity = Some(CACHE_BYTES_MAX);
         config.log_cache_max_items = Some(CACHE_ENTRIES_MAX);
+        let failed = |reason| explain(directory, reason);
+        let lock = Wal::acquire_lock(&config.wal).map_err(failed)?;
+        let files = Wal::load_chunk_ids(&config.wal, &lock).map_err(failed)?;
+        AcknowledgedEnd::check::<RaftLogRecord<WalTypes>>(&config.wal, &files).map_err(failed)?;
         // This node will report the contents of the log to its peers, so a power failure must not remove them.
-        let lock = ChunkedWal::<RaftWalTypes<WalTypes>>::acquire_lock(&config.wal)
-            .map_err(|reason| explain(directory, reason))?;
         rewrite_newest(directory).map_err(refused)?;
         drop(lock);
-        let log = RaftLog::open(Arc::new(config)).map_err(|reason| explain(directory, reason))?;
+        let log = RaftLog::<WalTypes>::open(Arc::new(config)).map_err(failed)?;
+        check_start(&log).map_err(failed)?;
         fsync_all(directory).map_err(refused)?;
-        Ok(Self { log: Arc::new(Mutex::new(log)), flushes })
+        let end = AcknowledgedEnd::create(directory, log.stat().open_chunk.global_end).map_err(refused)?;
+        Ok(Self { log: Arc::new(Mutex::new(log)), flushes, end: Arc::new(end) })
+    }
+
+    /// The last entry that only a snapshot contains.
+    pub(crate) fn purged(&self) -> Option<u64> {
+        self.lock().log_state().purged().map(|id| LogId::from(*id).index)
+    }
+
+    pub(crate) fn files(&self) -> LogFiles {
+        LogFiles { log: self.downgrade(), end: Arc::clone(&self.end) }
     }
 
     pub(super) fn downgrade(&self) -> Weak<Mutex<RaftLog<WalTypes>>> {
@@ -135,10 +158,52 @@ impl DiskLog {
         {
             let mut log = self.lock();
             write(&mut log)?;
-            log.flush(true, Some(FlushCallback::notify(done, self.flushes.begin())))?;
+            self.begin_flush(&mut log, Listener::Task(done))?;
         }
         flushed.await.unwrap_or_else(|_| Err(io::Error::other("the log writer has stopped")))
     }
+
+    fn begin_flush(&self, log: &mut RaftLog<WalTypes>, listener: Listener) -> io::Result<()> {
+        // An append without entries returns the place of the last record.
+        let position = log.append([])?.end().0;
+        let end = Arc::clone(&self.end);
+        log.flush(true, Some(FlushCallback { listener, ticket: self.flushes.begin(), end, position }))
+    }
+}
+
+impl LogFiles {
+    /// The path of a file that was removed or truncated. Writes to such a file still succeed. Blocks.
+    pub(crate) fn find_incomplete(&self) -> Option<String> {
+        let is_incomplete = |(path, bytes): &(String, u64)| match std::fs::metadata(path) {
+            Ok(file) => file.len() < *bytes,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        let (path, _) = self.expected()?.into_iter().find(is_incomplete)?;
+        // It may have been purged meanwhile.
+        self.expected()?.iter().any(|(other, _)| *other == path).then_some(path)
+    }
+
+    /// The path and the acknowledged bytes of each file; none after the log was closed.
+    fn expected(&self) -> Option<Vec<(String, u64)>> {
+        let log = self.log.upgrade()?;
+        let log = log.lock().unwrap_or_else(PoisonError::into_inner);
+        let stat = log.stat();
+        let files = stat.closed_chunks.iter().chain([&stat.open_chunk]).map(|file| {
+            let bytes = self.end.get().min(file.global_end).saturating_sub(file.global_start);
+            (log.config().wal.chunk_path(file.chunk_id), bytes)
+        });
+        Some(files.collect())
+    }
+}
+
+/// `raft-log` detects a missing file only between two others.
+fn check_start(log: &RaftLog<WalTypes>) -> io::Result<()> {
+    let state = log.log_state();
+    let first = state.purged().map_or(0, |id| LogId::from(*id).index + 1);
+    if state.last() > state.purged() && log.read(first, first + 1).next().is_none() {
+        return Err(invalid_data(format!("the file with entry {first} is missing")));
+    }
+    Ok(())
 }
 
 /// Makes the changes durable that opening the log has made: a removed tail, or a new file.
@@ -207,7 +272,7 @@ impl DiskLog {
             entries.into_iter().map(|entry| (WalLogId::from(&entry.log_id), WalPayload(entry.payload)));
         let mut log = self.lock();
         log.append(records)?;
-        log.flush(true, Some(FlushCallback::append(callback, self.flushes.begin())))
+        self.begin_flush(&mut log, Listener::Append(callback))
     }
 
     pub(super) async fn truncate_after(&self, last_log_id: Option<LogId>) -> io::Result<()> {

@@ -10,7 +10,10 @@ use raft_log::Callback;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::end::AcknowledgedEnd;
 use crate::types::Types;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The writes that wait for an fsync, so that a disk that hangs can be detected. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -37,6 +40,15 @@ impl Flushes {
         self.lock().since.first_key_value().map(|(_, since)| since.elapsed())
     }
 
+    /// Waits until the writes that are pending now have ended.
+    pub(crate) async fn wait(&self) {
+        let next = self.lock().next;
+        let is_pending = || self.lock().since.range(..next).next().is_some();
+        while is_pending() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Pending> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -57,27 +69,21 @@ impl Drop for FlushTicket {
 
 /// Called after an fsync.
 pub(super) struct FlushCallback {
-    listener: Listener,
-    ticket: FlushTicket,
+    pub(super) listener: Listener,
+    pub(super) ticket: FlushTicket,
+    pub(super) end: Arc<AcknowledgedEnd>,
+    /// The end of the writes that the fsync covers.
+    pub(super) position: u64,
 }
 
-enum Listener {
+pub(super) enum Listener {
     Append(IOFlushed<Types>),
     Task(oneshot::Sender<io::Result<()>>),
 }
 
-impl FlushCallback {
-    pub(super) fn append(callback: IOFlushed<Types>, ticket: FlushTicket) -> Self {
-        Self { listener: Listener::Append(callback), ticket }
-    }
-
-    pub(super) fn notify(task: oneshot::Sender<io::Result<()>>, ticket: FlushTicket) -> Self {
-        Self { listener: Listener::Task(task), ticket }
-    }
-}
-
 impl Callback for FlushCallback {
     fn send(self, result: io::Result<()>) {
+        let result = result.and_then(|()| self.end.set(self.position));
         drop(self.ticket);
         match self.listener {
             Listener::Append(callback) => callback.io_completed(result),

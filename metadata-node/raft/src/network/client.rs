@@ -20,6 +20,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory};
+use tokio::sync::Notify;
 
 use super::append::PurgeFloor;
 use super::envelope::{Envelope, Envelopes};
@@ -51,6 +52,8 @@ pub(crate) struct Connections {
     append_idle_max: Duration,
     /// Entries below this index are sent as a snapshot.
     pub(crate) purge_floor: PurgeFloor,
+    /// Notified when a follower has found the snapshot of this node damaged.
+    pub(crate) snapshot_refused: Arc<Notify>,
 }
 
 impl Connections {
@@ -63,6 +66,7 @@ impl Connections {
             failures: Arc::default(),
             append_idle_max,
             purge_floor: PurgeFloor::default(),
+            snapshot_refused: Arc::default(),
         }
     }
 
@@ -231,6 +235,7 @@ impl RaftNetworkV2<Types> for PeerClient {
             self.target,
             vote,
             snapshot,
+            &self.connections.snapshot_refused,
             option.soft_ttl(),
         );
         let sent = tokio::select! {

@@ -21,6 +21,7 @@ use super::messages::{
 use super::read_index::leader_read_index;
 use super::snapshot;
 use super::wire::{AppendReply, AppendRequest, TransferRequest, VoteRequest};
+use crate::log_store::Flushes;
 use crate::problems::stopped_by;
 use crate::snapshot_store::SnapshotStore;
 use crate::state_machine::Raft;
@@ -31,12 +32,14 @@ pub(crate) fn router(
     raft: &Raft,
     envelopes: &Envelopes,
     store: &SnapshotStore,
+    flushes: &Flushes,
     stop: &CancellationToken,
 ) -> Router {
     let calls = Calls { raft: raft.clone(), envelopes: envelopes.clone(), stop: stop.clone() };
     let append = calls.clone();
     let install = calls.clone();
     let store = store.clone();
+    let flushes = flushes.clone();
     let heartbeats = envelopes.clone();
     Router::new()
         .unary(calls.handle(
@@ -71,7 +74,8 @@ pub(crate) fn router(
         })
         .bidirectional::<SendSnapshot, _, _>(move |parts| {
             let calls = install.clone();
-            let answer = snapshot::receive(calls.raft, calls.envelopes, store.clone(), parts);
+            let answer =
+                snapshot::receive(calls.raft, calls.envelopes, store.clone(), flushes.clone(), parts);
             let answer = stream::once(answer).take_until(calls.stop.cancelled_owned());
             async move { Ok(answer.boxed()) }
         })

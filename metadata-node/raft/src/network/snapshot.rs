@@ -6,15 +6,18 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::NodeId;
 use carnax_core::problem::Problem;
-use carnax_platform::rpc::{Channel, RequestStream};
+use carnax_platform::log_repeated;
+use carnax_platform::rpc::{CallError, Channel, RequestStream};
 use futures::stream::{self, StreamExt};
 use openraft::errors::{NetworkError, RPCError, StreamingError};
 use openraft::raft::SnapshotResponse;
+use tokio::sync::Notify;
 
 use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
 use super::messages::SendSnapshot;
 use super::wire::{SnapshotPart, SnapshotReply};
+use crate::log_store::Flushes;
 use crate::problems::stopped_by;
 use crate::snapshot_store::{Snapshot, SnapshotData, SnapshotStore};
 use crate::state_machine::Raft;
@@ -29,6 +32,7 @@ pub(super) async fn send(
     target: NodeId,
     vote: Vote,
     snapshot: Snapshot,
+    refused: &Notify,
     deadline: Duration,
 ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
     let unreadable = |error: &std::io::Error| StreamingError::from(RPCError::from(NetworkError::new(error)));
@@ -46,7 +50,11 @@ pub(super) async fn send(
             .map_err(|error| rpc_error(&error))?;
         let ended =
             || NetworkError::from_string("the follower closed the stream without a reply to the snapshot");
-        let reply = replies.next().await.ok_or_else(ended)?.map_err(|error| rpc_error(&error))?;
+        let reply = replies.next().await.ok_or_else(ended)?;
+        if matches!(&reply, Err(CallError::Refused(problem)) if problem.code == ErrorCode::Malformed) {
+            refused.notify_one();
+        }
+        let reply = reply.map_err(|error| rpc_error(&error))?;
         let (_, response) = envelopes.open(reply).map_err(|problem| rpc_error(&problem.into()))?;
         Ok::<_, RPCError<Types>>(SnapshotResponse::<Types>::from(response))
     };
@@ -80,6 +88,7 @@ pub(super) async fn receive(
     raft: Raft,
     envelopes: Envelopes,
     store: SnapshotStore,
+    flushes: Flushes,
     mut parts: RequestStream<Envelope<SnapshotPart>>,
 ) -> Result<Envelope<SnapshotReply>, Problem> {
     let malformed = |detail: String| Problem::new(ErrorCode::Malformed, detail);
@@ -106,7 +115,15 @@ pub(super) async fn receive(
         return Err(malformed(format!("snapshot incomplete: expected {bytes} bytes, received {received}")));
     }
     let snapshot = incoming.finish().await.map_err(|error| failed(&error))?;
-    let response = raft.install_full_snapshot(vote.into(), Snapshot { meta: meta.into(), snapshot }).await;
+    let snapshot = Snapshot { meta: meta.into(), snapshot };
+    // A failed installation stops this node, although the damaged disk may be that of the leader.
+    if let Err(error) = store.check(snapshot.meta.clone(), snapshot.snapshot.clone()).await {
+        log_repeated!(warn, %leader, %error, "refused an unreadable snapshot");
+        return Err(malformed(format!("unreadable snapshot: {error}")));
+    }
+    let response = raft.install_full_snapshot(vote.into(), snapshot).await;
+    // openraft skips a snapshot whose entries are in the log, and replies even if they still wait for their fsync.
+    flushes.wait().await;
     let response = response.map_err(|fatal| stopped_by(&fatal))?;
     Ok(envelopes.seal(leader, response.into()))
 }

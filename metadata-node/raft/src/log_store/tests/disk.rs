@@ -13,7 +13,7 @@ const BYTES: usize = 700;
 const FULL_DISK: &str = "CARNAX_TEST_FULL_DISK";
 
 fn open(directory: &Path) -> Result<Log, OpenLogError> {
-    DiskLog::open(directory, FILE_BYTES, Flushes::default()).map(Log::Disk)
+    DiskLog::open(&directory.join("log"), FILE_BYTES, Flushes::default()).map(Log::Disk)
 }
 
 /// A log on disk with ten acknowledged entries, and ten more that count as unacknowledged.
@@ -23,6 +23,8 @@ struct Written {
     /// The end of the acknowledged data in the file.
     acknowledged: u64,
     end: u64,
+    /// The record of the acknowledged end.
+    end_record: Vec<u8>,
 }
 
 async fn written() -> Written {
@@ -32,14 +34,15 @@ async fn written() -> Written {
     append(&mut log, entries(0..10, BYTES)).await.unwrap().await.unwrap().unwrap();
     let file = wal_file(directory.path());
     let acknowledged = fs::metadata(&file).unwrap().len();
+    let end_record = fs::read(directory.path().join("log.end")).unwrap();
     append(&mut log, entries(10..20, BYTES)).await.unwrap().await.unwrap().unwrap();
     let end = fs::metadata(&file).unwrap().len();
     drop(log);
-    Written { directory, file, acknowledged, end }
+    Written { directory, file, acknowledged, end, end_record }
 }
 
 fn wal_file(directory: &Path) -> PathBuf {
-    let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let files = fs::read_dir(directory.join("log")).unwrap().map(|entry| entry.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "wal")).max().unwrap()
 }
 
@@ -47,7 +50,9 @@ impl Written {
     /// Opens a copy of the log after `damage` to its file, and returns the number of entries.
     async fn after(&self, damage: impl FnOnce(&File)) -> Result<u64, OpenLogError> {
         let copy = tempfile::tempdir().unwrap();
-        let file = copy.path().join(self.file.file_name().unwrap());
+        fs::create_dir(copy.path().join("log")).unwrap();
+        fs::write(copy.path().join("log.end"), &self.end_record).unwrap();
+        let file = copy.path().join("log").join(self.file.file_name().unwrap());
         fs::copy(&self.file, &file).unwrap();
         damage(&OpenOptions::new().write(true).open(&file).unwrap());
         let mut log = open(copy.path())?;
@@ -80,6 +85,21 @@ async fn a_torn_write_is_removed_wherever_it_ends() {
             file.set_len(written.end).unwrap();
         };
         intact_or_refused(written.after(zeros).await);
+    }
+}
+
+#[tokio::test]
+async fn a_log_is_refused_wherever_its_last_acknowledged_record_is_cut_or_changed() {
+    let written = written().await;
+    let content = fs::read(&written.file).unwrap();
+    let record_bytes = (written.end - written.acknowledged) / 10;
+    for at in written.acknowledged - record_bytes..written.acknowledged {
+        // In a length, this makes the record look like an interrupted write.
+        let changed = [content[usize::try_from(at).unwrap()] ^ 1];
+        let flipped = written.after(|file| file.write_all_at(&changed, at).unwrap()).await;
+        for opened in [flipped, written.after(|file| file.set_len(at).unwrap()).await] {
+            assert!(matches!(opened, Err(OpenLogError::Damaged { .. })), "at {at}: {opened:?}");
+        }
     }
 }
 
@@ -136,7 +156,7 @@ async fn opening_a_log_rewrites_its_newest_file() {
     let abandoned = written.file.with_extension("rewritten");
     fs::write(&abandoned, "half").unwrap();
     // The previous process had created the next file before its last fsync failed.
-    let next = written.directory.path().join("r-10_000_000_000_000_000_000.wal");
+    let next = written.directory.path().join("log/r-10_000_000_000_000_000_000.wal");
     fs::write(&next, "").unwrap();
     let old = File::open(&written.file).unwrap();
 
@@ -166,13 +186,13 @@ async fn acknowledged_entries_survive_a_full_disk() {
     let acknowledged: u64 =
         fs::read_to_string(directory.path().join("acknowledged")).unwrap().parse().unwrap();
     assert!(acknowledged > 0);
-    let mut log = open(&directory.path().join("log")).unwrap();
+    let mut log = open(directory.path()).unwrap();
     assert!(entry_count(&mut log, BYTES).await >= acknowledged);
 }
 
 /// Writes until the disk is full, and stores the number of acknowledged entries.
 async fn fill(directory: &Path) {
-    let mut log = open(&directory.join("log")).unwrap();
+    let mut log = open(directory).unwrap();
     let mut acknowledged = 0;
     loop {
         let flushed = append(&mut log, entries(acknowledged..acknowledged + 10, BYTES)).await;
