@@ -1,7 +1,9 @@
 //! Creates a frontend from its components, serves requests, and shuts down in order.
 
+mod engines;
 mod error;
 mod kafka;
+mod monitor;
 mod tls;
 
 use std::fmt;
@@ -23,16 +25,12 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-use crate::access::Access;
+use self::engines::{access, fetch, queue_engine, tables};
+use self::monitor::Monitor;
 use crate::access::admission::RequestLimiter;
-use crate::append::{Accept, AppendContext, UploadLoad, run_pipeline, submissions};
+use crate::append::{Accept, AppendContext, SplitKeys, UploadLoad, run_pipeline, submissions};
 use crate::config::{AppendSettings, Settings, TokenRequirement};
-use crate::fetch::Fetch;
-use crate::fetch::idle::IdleLimit;
-use crate::fetch::memory::FetchMemory;
-use crate::fetch::pages::PageCache;
-use crate::fetch::read_ahead::ReadAhead;
-use crate::health::{Health, Monitor, ObservedStore};
+use crate::health::{Health, ObservedStore};
 use crate::http::body::DOCUMENT_MEMORY_BYTES;
 use crate::http::router;
 use crate::http::server::Server;
@@ -40,14 +38,11 @@ use crate::ingest::{Ingest, IngestRules, Pollers, queue_url};
 use crate::maintenance::{AppendLoad, DeadLetterWorker, Maintenance, run_workers};
 use crate::metadata_client::MetadataClient;
 use crate::metadata_client::feed::CommitFeed;
-use crate::metadata_client::schemas::Schemas;
 use crate::metadata_client::topics::Topics;
 use crate::metrics::Metrics;
-use crate::queue::QueueEngine;
 use crate::quota::QuotaLimiter;
 use crate::read_cache::ReadCache;
 use crate::services::Services;
-use crate::table::Tables;
 use crate::usage::Usage;
 
 pub use error::RunError;
@@ -137,8 +132,6 @@ async fn run_until(
         &|| frontend.maintenance(),
         &frontend.draining,
     ));
-    let dead_letters =
-        tokio::spawn(DeadLetterWorker(Arc::clone(&frontend.services)).run(frontend.draining.clone()));
     let reporter = tokio::spawn(Arc::clone(&frontend.services.usage).run(frontend.closing.clone()));
     let ingest = settings.ingest.clone().map(|rules| frontend.ingest(rules));
     let pollers = Pollers::start(ingest.as_ref());
@@ -155,7 +148,6 @@ async fn run_until(
     frontend.closing.cancel();
     log_task_failure("server", server.await);
     log_task_failure("maintenance", worker.await);
-    log_task_failure("dead letters", dead_letters.await);
     log_task_failure("usage", reporter.await);
     log_task_failure("health monitor", monitor.await.map(drop));
     frontend.drain().await;
@@ -266,10 +258,11 @@ impl Frontend {
         });
         let feed = Arc::new(CommitFeed::new(settings.deliberate_bugs));
         let fetch = Arc::new(fetch(settings, &context, Arc::clone(&topics), Arc::clone(&feed), cache));
+        let queue_engine = queue_engine(&context, Arc::clone(&topics), Arc::clone(&feed), Arc::clone(&fetch));
         let (submissions, receiver) = submissions();
         let schemas = fetch.schemas.clone();
-        let accept =
-            Accept { context: Arc::clone(&context), topics: Arc::clone(&topics), schemas, submissions };
+        let split_keys = SplitKeys::new(Arc::clone(&fetch));
+        let accept = Accept { context: Arc::clone(&context), topics, schemas, split_keys, submissions };
         let pipeline = AbortOnDropHandle::new(tokio::spawn(run_pipeline(context, receiver)));
         let commits = Arc::clone(&feed);
         let on_demand = settings.watch_commits_on_demand;
@@ -278,12 +271,13 @@ impl Frontend {
             settings: settings.clone(),
             access: access(token_requirement, &accept.context),
             tables: tables(settings, &accept.context, Arc::clone(&fetch)),
+            topics: Arc::clone(&accept.topics),
             accept,
-            queues: QueueEngine::new(Arc::clone(&fetch), Arc::clone(&entropy)),
+            queues: queue_engine,
             fetch,
             client,
             health,
-            topics,
+            missing: Default::default(),
             requests: RequestLimiter::new(settings.http.requests_max, metrics.access.requests.clone()),
             metrics,
             usage,
@@ -444,51 +438,6 @@ fn log_task_failure(task: &str, result: Result<(), JoinError>) {
     if let Err(error) = result {
         tracing::error!(%error, task, "background task failed");
     }
-}
-
-fn access(requirement: TokenRequirement, context: &AppendContext) -> Access {
-    let AppendContext { client, clock, quotas, metrics, .. } = context;
-    Access::new(requirement, Arc::clone(client), Arc::clone(clock), Arc::clone(quotas), Arc::clone(metrics))
-}
-
-fn fetch(
-    settings: &Settings,
-    context: &AppendContext,
-    topics: Arc<Topics>,
-    feed: Arc<CommitFeed>,
-    cache: Arc<ReadCache>,
-) -> Fetch {
-    Fetch {
-        settings: settings.fetch.clone(),
-        bugs: settings.deliberate_bugs,
-        client: Arc::clone(&context.client),
-        topics,
-        schemas: Schemas::new(Arc::clone(&context.client), Arc::clone(&context.clock)),
-        feed,
-        read_ahead: ReadAhead::new(
-            Arc::clone(&cache),
-            context.tasks.clone(),
-            context.draining.clone(),
-            !settings.watch_commits_on_demand,
-        ),
-        cache,
-        pages: PageCache::new(Arc::clone(&context.object_store), settings.fetch.read_deadline),
-        memory: FetchMemory::new(settings.fetch.fetch_memory_bytes),
-        idle_limit: IdleLimit::new(settings.fetch.fetch_memory_bytes),
-        stream_memory: FetchMemory::new(settings.fetch.fetch_memory_bytes),
-        metrics: Arc::clone(&context.metrics),
-        usage: Arc::clone(&context.usage),
-        quotas: Arc::clone(&context.quotas),
-        draining: context.draining.clone(),
-        next_first: Default::default(),
-        shared: Default::default(),
-    }
-}
-
-fn tables(settings: &Settings, context: &AppendContext, fetch: Arc<Fetch>) -> Arc<Tables> {
-    let AppendContext { object_store, clock, entropy, .. } = context;
-    let store = Arc::clone(object_store);
-    Arc::new(Tables::new(&settings.object_store, store, fetch, Arc::clone(clock), Arc::clone(entropy)))
 }
 
 fn memory(bytes: u64) -> Arc<Semaphore> {

@@ -19,6 +19,7 @@ use crate::metrics::Metrics;
 use crate::queue::QueueEngine;
 use crate::table::Tables;
 use crate::usage::Usage;
+use crate::verify::MissingCheck;
 
 /// The time at which a long poll ends and returns the records available by then.
 ///
@@ -36,6 +37,7 @@ pub(crate) struct Services {
     pub(crate) tables: Arc<Tables>,
     pub(crate) client: Arc<MetadataClient>,
     pub(crate) health: Health,
+    pub(crate) missing: MissingCheck,
     pub(crate) topics: Arc<Topics>,
     pub(crate) requests: RequestLimiter,
     pub(crate) metrics: Arc<Metrics>,

@@ -14,6 +14,7 @@
 mod compare;
 mod examine;
 mod listing;
+mod missing;
 mod objects;
 mod pages;
 mod report;
@@ -40,6 +41,7 @@ use crate::config::CallSettings;
 use crate::health::Health;
 use crate::metadata_client::MetadataClient;
 
+pub(crate) use missing::MissingCheck;
 pub use report::{Checked, Depth, ObjectTotals, Problem, ProblemKind, Records, Report, Unreferenced};
 
 /// Memory for objects being read; at least one object.

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use carnax_metadata_node::{
-    ADMIN_TOKEN_VARIABLE, Components, Disk, RestoreComponents, RestoreSettings, Settings,
+    ADMIN_TOKEN_VARIABLE, Components, Disk, RestoreComponents, RestoreOptions, RestoreSettings, Settings,
 };
 use carnax_object_store::ObjectStoreSettings;
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
-use carnax_platform::network::TcpNetwork;
+use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::telemetry::LogSettings;
+use carnax_platform::tls::{ClusterTls, ClusterTlsSettings, Part};
 use carnax_queue::SqsQueues;
 use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
@@ -44,7 +45,7 @@ struct Arguments {
 
 /// Create a new cluster from the snapshots and the log archive in the bucket.
 ///
-/// The former cluster is fenced off first, even if its nodes still run. Then the folder of the first node is written. Start
+/// The former cluster must be stopped; it is fenced off permanently. Then the folder of the first node is written. Start
 /// a node with this folder; further nodes join with empty folders. The command prints a report of the restored and the
 /// lost data.
 #[derive(Debug, Parser)]
@@ -58,9 +59,15 @@ struct RestoreArguments {
     #[command(flatten)]
     settings: RestoreSettings,
 
+    #[command(flatten)]
+    options: RestoreOptions,
+
     /// Format of the report.
     #[arg(long, default_value = "text", value_name = "text|json")]
     output: Output,
+
+    #[command(flatten)]
+    tls: ClusterTlsSettings,
 
     #[command(flatten)]
     log: LogSettings,
@@ -114,13 +121,20 @@ async fn restore(arguments: RestoreArguments) -> anyhow::Result<()> {
         object_store: carnax_object_store::open(&settings.object_store, &store_settings).await?,
         disk: Disk::Directory(settings.dir.clone()),
     };
-    let restored =
-        Box::pin(carnax_metadata_node::restore(&settings, &components)).await.context("restore failed")?;
+    let network: Arc<dyn Network> =
+        match ClusterTls::open(&arguments.tls, Part::Node, Arc::clone(&components.clock))? {
+            Some(tls) => Arc::new(tls.network(Arc::new(TcpNetwork))),
+            None => Arc::new(TcpNetwork),
+        };
+    let restoring = carnax_metadata_node::restore_with(&settings, arguments.options, &components, network);
+    let restored = Box::pin(restoring).await.context("restore failed")?;
     let text = match arguments.output {
         Output::Text => restored.to_string(),
         Output::Json => serde_json::to_string(&restored)?,
     };
-    writeln!(std::io::stdout(), "{text}").context("failed to write the report")
+    writeln!(std::io::stdout(), "{text}").context("failed to write the report")?;
+    anyhow::ensure!(restored.complete || !restored.dry_run, "the bucket is incomplete");
+    Ok(())
 }
 
 async fn cancel_on_signal(shutdown: CancellationToken) {

@@ -1,10 +1,11 @@
 //! Creates a new cluster from the bucket, under a new incarnation.
 //!
 //! ```text
-//!  take the next incarnation ─▶ wait ─▶ read snapshot and archive ─▶ find objects written after the end of the archive
-//!        (fences the former                                                       │
-//!         cluster off)                                                            ▼
-//!  bootstrap document ◀─ folder of the first node ◀─ new cluster's state ◀─ skip offsets that may have been assigned
+//!  read snapshot and archive ─▶ check that the former ─▶ take the next incarnation ─▶ wait ─▶ read what was added
+//!                               cluster has stopped      (the first change)                           │
+//!                                                                                                     ▼
+//!  bootstrap document ◀─ folder of the first node ◀─ skip offsets that may ◀─ find later and missing objects
+//!                                                    have been assigned
 //! ```
 //!
 //! A restore can be interrupted at any point and repeated with the same folder. Each run takes a new incarnation and
@@ -12,7 +13,9 @@
 
 mod error;
 mod fence;
+mod guard;
 mod load;
+mod missing;
 mod pages;
 mod report;
 mod settings;
@@ -24,18 +27,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use carnax_core::cluster_document::{Former, IncarnationDocument};
-use carnax_core::id::{ClusterId, Incarnation, TopicPartition};
+use carnax_core::id::{ClusterId, Incarnation, NodeId, TopicPartition};
 use carnax_metadata_state::restore::{self as state_restore, NewCluster, PartitionEnd};
-use carnax_metadata_state::{State, answer, invariant};
+use carnax_metadata_state::{FeatureLevel, State, answer, invariant};
 use carnax_object_store::ObjectStore;
 use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
+use carnax_platform::network::{Network, TcpNetwork};
 
 pub use error::RestoreError;
 pub use report::{Named, Restored, SkippedOffsets, WithoutBackup};
-pub use settings::RestoreSettings;
+pub use settings::{RestoreOptions, RestoreSettings};
 
 use self::load::Loaded;
+use self::missing::Missing;
 use self::tail::Tail;
 use crate::startup::bootstrap;
 use crate::startup::identity::{Disk, Identity};
@@ -54,7 +59,7 @@ pub struct RestoreComponents {
     pub disk: Disk,
 }
 
-/// Restores the newest incarnation that has a backup into an empty disk.
+/// Restores the newest incarnation that has a backup into an empty disk, even if the former cluster still runs.
 ///
 /// # Errors
 /// See [`RestoreError`].
@@ -62,83 +67,188 @@ pub async fn restore(
     settings: &RestoreSettings,
     components: &RestoreComponents,
 ) -> Result<Restored, RestoreError> {
+    let options = RestoreOptions { force: true, ..RestoreOptions::default() };
+    restore_with(settings, options, components, Arc::new(TcpNetwork)).await
+}
+
+/// Restores the newest incarnation that has a backup into an empty disk. `network` reaches the former nodes.
+///
+/// # Errors
+/// See [`RestoreError`].
+pub async fn restore_with(
+    settings: &RestoreSettings,
+    options: RestoreOptions,
+    components: &RestoreComponents,
+    network: Arc<dyn Network>,
+) -> Result<Restored, RestoreError> {
     let RestoreComponents { clock, entropy, object_store, disk } = components;
-    if !disk.begin_restore()? {
+    if !options.dry_run && !disk.can_restore()? {
         return Err(RestoreError::NotEmpty);
     }
     let cluster = ClusterId::from_parts(clock.wall(), entropy.next_u128());
-    let fence = fence::take_incarnation(&**object_store, cluster).await?;
-    let incarnation = fence.incarnation;
-    tracing::info!(%incarnation, wait = ?settings.settle(), "former cluster fenced off");
-    tokio::time::sleep(settings.settle()).await;
-
-    let (vault, loaded) = load_newest(object_store, &fence).await?;
-    tracing::info!(last = %loaded.last, "snapshot and archive read");
-    let is_newer = |former: &&Former| former.incarnation >= vault.incarnation;
-    let incarnations: Vec<_> =
-        fence.former.iter().filter(is_newer).map(|former| former.incarnation).collect();
-    let without_backup = without_backup(&vault, &incarnations).await?;
-    let tail = survey::survey(&**object_store, &loaded.state, &incarnations).await?;
-    tracing::info!(objects = tail.objects, bytes = tail.bytes, "objects after the end of the archive found");
-
-    let mut state = loaded.state.clone();
-    let address = settings.address().to_owned();
-    let disk_id = entropy.next_u128();
-    let voters_wanted = settings.voters.unwrap_or_else(|| voters_before(&state));
-    let new = NewCluster { cluster, incarnation, voters_wanted, address: address.clone(), disk: disk_id };
-    let node = state_restore::begin(&mut state, &new)?;
-    let inline = state_restore::lost_inline_offsets(&loaded.state, loaded.unused);
-    let gaps = plan_gaps(&mut state, &tail, settings.offset_margin, inline);
-    let offsets = gaps.iter().map(|gap| (gap.end.on, gap.offsets)).collect();
-    skip::skip(object_store, &**entropy, &mut state, incarnation, offsets).await?;
-    let violations = invariant::check(&state);
-    if !violations.is_empty() {
-        return Err(RestoreError::Unsound(violations));
+    let (fence, replaced) = fence::next_incarnation(&**object_store, cluster).await?;
+    let restore = Restore { settings, options, components, fence, disk_id: entropy.next_u128() };
+    let (vault, loaded) = load_newest(object_store, &restore.fence, None).await?;
+    check_sound(&restore.begin(&loaded)?.0)?;
+    if options.dry_run {
+        return Ok(Box::pin(restore.plan(&vault, loaded)).await?.report);
+    }
+    if !options.force {
+        let watch = settings.settle().saturating_sub(clock.wall().since(loaded.state.log_time()));
+        let former = restore.fence.former[0].cluster;
+        guard::check_stopped(&network, former, &vault, &loaded.state, watch).await?;
     }
 
-    fence::check_incarnation(&**object_store, &fence).await?;
-    let identity = Identity { cluster, incarnation, node, bootstrap: None };
-    write_node(components, disk_id, &identity, &address, state.clone()).await?;
-    let tail_objects_deleted =
-        if settings.discard_tail { delete(&**object_store, &tail.keys).await? } else { 0 };
+    if !disk.begin_restore()? {
+        return Err(RestoreError::NotEmpty);
+    }
+    fence::take_incarnation(&**object_store, &restore.fence, replaced).await?;
+    tracing::info!(incarnation = %restore.fence.incarnation, wait = ?settings.settle(), "former cluster fenced off");
+    tokio::time::sleep(settings.settle()).await;
+    let (vault, loaded) = load_newest(object_store, &restore.fence, Some(loaded)).await?;
+    let plan = Box::pin(restore.plan(&vault, loaded)).await?;
+    Box::pin(restore.write(plan)).await
+}
 
-    let status = answer::status(&state);
-    let log_time = loaded.state.log_time();
-    let tail_records: u64 = tail.records.values().sum();
-    let records_of_known_topics: u64 = gaps.iter().map(|gap| gap.tail_records).sum();
-    Ok(Restored {
-        cluster,
-        incarnation,
-        node,
-        address,
-        voters_wanted,
-        restored_from: vault.incarnation,
-        snapshot_index: loaded.snapshot.map(|(index, _)| index),
-        snapshot_bytes: loaded.snapshot.map_or(0, |(_, bytes)| bytes),
-        archive_objects: loaded.archive_objects,
-        archive_bytes: loaded.archive_bytes,
-        entries_replayed: loaded.entries,
-        last_archived_index: loaded.last,
-        last_archived_log_time: log_time,
-        last_archived_age_seconds: clock.wall().since(log_time).as_secs(),
-        topics: status.topics,
-        partitions: status.partitions,
-        segments: status.segments.saturating_sub(status.inline_segments),
-        tail_objects: tail.objects,
-        tail_bytes: tail.bytes,
-        tail_records,
-        tail_records_of_unknown_topics: tail_records.saturating_sub(records_of_known_topics),
-        inline_records: inline,
-        aborted_records: state_restore::open_records(&loaded.state),
-        tail_unreadable: tail.unreadable,
-        unreferenced_merged_objects: tail.merged_objects,
-        missing_objects: tail.missing,
-        unusable_pages: tail.unusable_pages,
-        without_backup,
-        tail_objects_deleted,
-        skipped: gaps.into_iter().filter_map(Gap::skipped).collect(),
-        damaged: loaded.damaged,
-    })
+struct Restore<'a> {
+    settings: &'a RestoreSettings,
+    options: RestoreOptions,
+    components: &'a RestoreComponents,
+    fence: IncarnationDocument,
+    disk_id: u128,
+}
+
+/// What a restore will write and delete.
+struct Plan {
+    state: State,
+    gaps: Vec<(TopicPartition, u64)>,
+    missing: Missing,
+    tail_keys: Vec<String>,
+    /// Whether later objects may hold the only copies of missing records, or a repaired backup may need them.
+    needs_tail: bool,
+    report: Restored,
+}
+
+impl Restore<'_> {
+    /// The state of the new cluster without its gaps, and the id of its first node.
+    fn begin(&self, loaded: &Loaded) -> Result<(State, NodeId), RestoreError> {
+        let mut state = loaded.state.clone();
+        if self.options.skip_missing && state.feature_level() < Some(FeatureLevel::V0_3) {
+            return Err(RestoreError::CannotSkip);
+        }
+        let new = NewCluster {
+            cluster: self.fence.cluster,
+            incarnation: self.fence.incarnation,
+            voters_wanted: self.settings.voters.unwrap_or_else(|| voters_before(&state)),
+            address: self.settings.address().to_owned(),
+            disk: self.disk_id,
+        };
+        let node = state_restore::begin(&mut state, &new)?;
+        Ok((state, node))
+    }
+
+    /// Compares the backup with the bucket. Changes nothing.
+    async fn plan(&self, vault: &Vault, mut loaded: Box<Loaded>) -> Result<Box<Plan>, RestoreError> {
+        let RestoreComponents { clock, object_store, .. } = self.components;
+        let IncarnationDocument { cluster, incarnation, .. } = self.fence;
+        let is_newer = |former: &&Former| former.incarnation >= vault.incarnation;
+        let incarnations: Vec<_> =
+            self.fence.former.iter().filter(is_newer).map(|former| former.incarnation).collect();
+        let without_backup = without_backup(vault, &incarnations).await?;
+        loaded.unused += later_archive_objects(vault, &incarnations).await?;
+        if loaded.unused > 0 {
+            let Loaded { unused, last, .. } = *loaded;
+            loaded.damaged.push(format!(
+                "the backup has a gap after entry {last}: {unused} later objects of it cannot be used"
+            ));
+        }
+        let tail = survey::survey(&**object_store, &loaded.state, &incarnations).await?;
+        tracing::info!(
+            objects = tail.objects,
+            bytes = tail.bytes,
+            "objects after the end of the archive found"
+        );
+
+        let (mut state, node) = self.begin(&loaded)?;
+        let missing = Missing::find(&**object_store, &state, &tail).await?;
+        let inline = state_restore::lost_inline_offsets(&loaded.state, loaded.unused);
+        let gaps = plan_gaps(&mut state, &tail, self.settings.offset_margin, inline);
+        let offsets = gaps.iter().map(|gap| (gap.end.on, gap.offsets)).collect();
+        let has_whole_log = loaded.unused == 0 && without_backup.is_empty();
+        let needs_tail = !has_whole_log || !tail.missing.is_empty();
+        let status = answer::status(&state);
+        let log_time = loaded.state.log_time();
+        let tail_records: u64 = tail.records.values().sum();
+        let records_of_known_topics: u64 = gaps.iter().map(|gap| gap.tail_records).sum();
+        let report = Restored {
+            cluster,
+            incarnation,
+            node,
+            address: self.settings.address().to_owned(),
+            voters_wanted: status.voters_wanted,
+            restored_from: vault.incarnation,
+            snapshot_index: loaded.snapshot.map(|(index, _)| index),
+            snapshot_bytes: loaded.snapshot.map_or(0, |(_, bytes)| bytes),
+            archive_objects: loaded.archive_objects,
+            archive_bytes: loaded.archive_bytes,
+            entries_replayed: loaded.entries,
+            last_archived_index: loaded.last,
+            last_archived_log_time: log_time,
+            last_archived_age_seconds: clock.wall().since(log_time).as_secs(),
+            topics: status.topics,
+            partitions: status.partitions,
+            segments: status.segments.saturating_sub(status.inline_segments),
+            tail_objects: tail.objects,
+            tail_bytes: tail.bytes,
+            tail_records,
+            tail_records_of_unknown_topics: tail_records.saturating_sub(records_of_known_topics),
+            inline_records: inline,
+            aborted_records: state_restore::open_records(&loaded.state),
+            tail_unreadable: tail.unreadable,
+            unreferenced_merged_objects: tail.merged_objects,
+            missing_objects: Named::of(&tail.missing),
+            unusable_pages: tail.unusable_pages,
+            without_backup,
+            tail_objects_deleted: 0,
+            skipped: gaps.into_iter().filter_map(Gap::skipped).collect(),
+            damaged: loaded.damaged,
+            missing_offsets: Named::of(&missing.records),
+            missing_skipped: self.options.skip_missing,
+            missing_table_files: Named::of(&missing.table_files),
+            complete: has_whole_log && missing.records.is_empty() && missing.table_files.is_empty(),
+            dry_run: self.options.dry_run,
+        };
+        Ok(Box::new(Plan { state, gaps: offsets, missing, tail_keys: tail.keys, needs_tail, report }))
+    }
+
+    async fn write(&self, plan: Box<Plan>) -> Result<Restored, RestoreError> {
+        let Plan { mut state, gaps, mut missing, tail_keys, needs_tail, mut report } = *plan;
+        let RestoreComponents { entropy, object_store, .. } = self.components;
+        let IncarnationDocument { cluster, incarnation, .. } = self.fence;
+        if self.options.skip_missing {
+            missing.skip(&**object_store, &**entropy, &mut state, incarnation).await?;
+        }
+        missing.publish(&**object_store, incarnation).await?;
+        skip::skip(object_store, &**entropy, &mut state, incarnation, gaps).await?;
+        check_sound(&state)?;
+        fence::check_incarnation(&**object_store, &self.fence).await?;
+        let identity = Identity { cluster, incarnation, node: report.node, bootstrap: None };
+        write_node(self.components, self.disk_id, &identity, &report.address, state).await?;
+        let may_discard = self.options.skip_missing || !needs_tail;
+        if self.settings.discard_tail && may_discard {
+            report.tail_objects_deleted = delete(&**object_store, &tail_keys).await?;
+        } else if self.settings.discard_tail {
+            tracing::warn!(
+                "kept later objects: in an incomplete bucket, --discard-tail also needs --skip-missing"
+            );
+        }
+        Ok(report)
+    }
+}
+
+fn check_sound(state: &State) -> Result<(), RestoreError> {
+    let violations = invariant::check(state);
+    if violations.is_empty() { Ok(()) } else { Err(RestoreError::Unsound(violations)) }
 }
 
 /// Writes the disk of the first node, then lets other nodes find the new cluster.
@@ -166,19 +276,38 @@ fn voters_before(state: &State) -> u32 {
 }
 
 /// Loads the newest incarnation that has a backup. Newer incarnations without one belong to interrupted restores.
+/// An `earlier` result is used again if its backup is unchanged.
 async fn load_newest(
     store: &Arc<dyn ObjectStore>,
     fence: &IncarnationDocument,
-) -> Result<(Vault, Loaded), RestoreError> {
+    mut earlier: Option<Box<Loaded>>,
+) -> Result<(Vault, Box<Loaded>), RestoreError> {
     for former in &fence.former {
         let incarnation = former.incarnation;
         let vault = Vault { store: Arc::clone(store), cluster: former.cluster, incarnation };
-        if let Some(loaded) = load::load(&vault).await? {
-            return Ok((vault, loaded));
+        if let Some(earlier) = earlier.take()
+            && vault.inventory().await?.holdings == earlier.holdings
+        {
+            return Ok((vault, earlier));
+        }
+        if let Some(loaded) = Box::pin(load::load(&vault)).await? {
+            tracing::info!(last = %loaded.last, "snapshot and archive read");
+            return Ok((vault, Box::new(loaded)));
         }
         tracing::warn!(%incarnation, "incarnation has no backup, trying the previous one");
     }
     Err(RestoreError::NoBackup)
+}
+
+/// The number of archive objects of incarnations after the restored one, whose snapshots are therefore missing.
+async fn later_archive_objects(vault: &Vault, incarnations: &[Incarnation]) -> Result<u64, RestoreError> {
+    let mut objects = 0;
+    for &incarnation in incarnations {
+        if incarnation > vault.incarnation {
+            objects += Vault { incarnation, ..vault.clone() }.inventory().await?.archive_objects as u64;
+        }
+    }
+    Ok(objects)
 }
 
 /// When leaders of these incarnations began to delete objects without an archive.

@@ -23,6 +23,7 @@ mod fetch;
 mod frontend;
 mod group;
 mod merge;
+mod missing;
 mod offsets;
 mod producer;
 mod queue;
@@ -42,6 +43,7 @@ pub use self::fetch::{FetchPlans, PlanFetches};
 pub use self::frontend::{BrokerState, FrontendHealth, FrontendReported, ReportFrontend};
 pub use self::group::{CommitOffsets, JoinClassicGroup, JoinGroup};
 pub use self::merge::{MergePlan, PlanMerge};
+pub use self::missing::{MissingObject, MissingObjects, MissingRecords};
 pub use self::offsets::{FetchOffsets, OffsetPage};
 pub use self::producer::{OpenTransactionalProducer, RaiseProducerEpoch};
 pub use self::queue::{

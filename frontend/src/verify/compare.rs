@@ -7,6 +7,7 @@ use carnax_core::id::{Incarnation, SegmentId, SegmentNumber};
 use carnax_core::object_key::{
     ArchiveKey, BOOTSTRAP, BackupOffKey, INCARNATION, PageKey, SegmentKey, SnapshotKey, SnapshotPartKey,
 };
+use carnax_rpc::MissingObjects;
 
 /// The objects in the manifests and manifest pages. Uses about 70 bytes per object.
 #[derive(Debug)]
@@ -108,7 +109,7 @@ impl KnownObjects {
     }
 
     fn classify_other(&self, text: &str) -> Verdict {
-        if [BOOTSTRAP, INCARNATION].contains(&text) {
+        if [BOOTSTRAP, INCARNATION].contains(&text) || text.starts_with(MissingObjects::KEY_PREFIX) {
             return Verdict::Cluster;
         }
         if let Ok(key) = text.parse::<PageKey>() {

@@ -21,6 +21,18 @@ pub enum RestoreError {
     /// All snapshots are damaged.
     #[error("no usable snapshot in this bucket: {}", .0.join("; "))]
     Unusable(Vec<String>),
+    /// The former cluster seems to run.
+    #[error(
+        "the former cluster is still running: {}; nothing was changed. Stop its nodes first, or test the backup with \
+         --dry-run. Use --force if this bucket is a copy, or to stop that cluster permanently",
+        .0.join("; ")
+    )]
+    StillRunning(Vec<String>),
+    /// Frontends of the cluster may not know holes.
+    #[error(
+        "--skip-missing needs feature level 12: restore without it, upgrade the cluster, and restore again"
+    )]
+    CannotSkip,
     /// Another restore is running.
     #[error("another restore has started meanwhile: let it finish, or run this one again")]
     Overtaken,

@@ -11,20 +11,33 @@ use serde::de::DeserializeOwned;
 use super::error::RestoreError;
 use crate::startup::bootstrap::{BootstrapDocument, BootstrapError, parse_document};
 
-/// Takes the next incarnation. The leader of the former cluster stops at its next write to the archive. Returns the
-/// document, which lists all former incarnations, newest first.
-pub(super) async fn take_incarnation(
+/// Returns the document of the next incarnation, which lists all former ones, newest first, and the version that it replaces.
+pub(super) async fn next_incarnation(
     store: &dyn ObjectStore,
     cluster: ClusterId,
-) -> Result<IncarnationDocument, RestoreError> {
+) -> Result<(IncarnationDocument, Version), RestoreError> {
     let found = read::<IncarnationDocument>(store, object_key::INCARNATION).await?;
     let (found, version) = found.ok_or(RestoreError::NoCluster)?;
     let mut former = vec![Former { cluster: found.cluster, incarnation: found.incarnation }];
     former.extend(found.former);
     let incarnation = Incarnation(found.incarnation.0.saturating_add(1));
     let wanted = IncarnationDocument { format_version: FORMAT_VERSION, cluster, incarnation, former };
-    swap(store, object_key::INCARNATION, Some(version), &wanted).await?;
-    Ok(wanted)
+    Ok((wanted, version))
+}
+
+/// The leader of the former cluster stops at its next write to the archive after this.
+pub(super) async fn take_incarnation(
+    store: &dyn ObjectStore,
+    wanted: &IncarnationDocument,
+    replaced: Version,
+) -> Result<(), RestoreError> {
+    swap(store, object_key::INCARNATION, Some(replaced), wanted).await
+}
+
+/// The addresses with which the current cluster was created.
+pub(super) async fn first_addresses(store: &dyn ObjectStore) -> Result<Vec<String>, RestoreError> {
+    let found = read::<BootstrapDocument>(store, object_key::BOOTSTRAP).await?;
+    Ok(found.map(|(document, _)| document.voters).unwrap_or_default())
 }
 
 /// Fails if another restore has taken a newer incarnation.

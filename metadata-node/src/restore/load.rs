@@ -26,6 +26,8 @@ pub(super) struct Loaded {
     pub(super) damaged: Vec<String>,
     /// The number of snapshots and archive objects that contain later entries, but cannot be used.
     pub(super) unused: u64,
+    /// The objects of the backup when it was read.
+    pub(super) holdings: Holdings,
 }
 
 /// Reads the newest valid snapshot and the entries that follow it without a gap; none if there is no backup.
@@ -57,6 +59,7 @@ async fn replay(vault: &Vault, holdings: &Holdings, mut loaded: Loaded) -> Resul
             let later =
                 holdings.ranges.iter().map(|range| range.last).chain(holdings.snapshots.iter().copied());
             loaded.unused = later.filter(|last| *last > loaded.last).count() as u64;
+            loaded.holdings = holdings.clone();
             return Ok(loaded);
         };
         let (entries, bytes) = match vault.entries(next).await {
@@ -109,6 +112,7 @@ impl Loaded {
             entries: 0,
             damaged: Vec::new(),
             unused: 0,
+            holdings: Holdings::default(),
         }
     }
 }

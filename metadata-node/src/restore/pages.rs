@@ -39,6 +39,7 @@ pub(super) async fn check_partition(
     let mut references = read_all(store, on, pages, tail).await?;
     let mut all: BTreeSet<Incarnation> = references.objects.keys().copied().collect();
     all.extend(incarnations);
+    let mut lost: BTreeSet<SegmentId> = references.unreadable.iter().map(|(first, _)| *first).collect();
     for incarnation in all {
         let mut wanted = references.objects.remove(&incarnation).unwrap_or_default();
         let has_tail = incarnations.contains(&incarnation);
@@ -51,9 +52,13 @@ pub(super) async fn check_partition(
         })
         .await?;
         for (segment, _) in wanted.into_iter().filter(|(_, live)| *live) {
-            tail.missing.add(SegmentKey { incarnation, segment, merged: Some(on) });
+            lost.insert(segment);
+            tail.missing.insert(SegmentKey { incarnation, segment, merged: Some(on) });
         }
     }
+    let is_suspect =
+        |page: &KnownPage| page.live && lost.range(page.segments.0..=page.segments.1).next().is_some();
+    tail.suspect_pages.extend(pages.iter().copied().filter(is_suspect));
     Ok(())
 }
 
@@ -86,7 +91,7 @@ async fn read_all(
 }
 
 /// Returns a page, or the reason why it is not valid.
-async fn read_page(
+pub(super) async fn read_page(
     store: &dyn ObjectStore,
     on: TopicPartition,
     page: &KnownPage,

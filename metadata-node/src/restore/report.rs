@@ -75,6 +75,16 @@ pub struct Restored {
     pub skipped: Vec<SkippedOffsets>,
     /// Damaged parts of the backup, with the reasons.
     pub damaged: Vec<String>,
+    /// The offsets of the records in missing objects and unusable pages.
+    pub missing_offsets: Named,
+    /// Whether these offsets were turned into gaps.
+    pub missing_skipped: bool,
+    /// Missing files of tables.
+    pub missing_table_files: Named,
+    /// Whether the backup could be read to its end, and the bucket has all objects that it needs.
+    pub complete: bool,
+    /// Whether nothing was changed.
+    pub dry_run: bool,
 }
 
 /// A period in which leaders deleted objects without waiting for an archive.
@@ -98,6 +108,12 @@ pub struct Named {
 impl Named {
     /// The maximum number of names.
     pub const FIRST_MAX: usize = 100;
+
+    pub(super) fn of(names: impl IntoIterator<Item: fmt::Display>) -> Self {
+        let mut named = Self::default();
+        names.into_iter().for_each(|name| named.add(name));
+        named
+    }
 
     pub(super) fn add(&mut self, name: impl fmt::Display) {
         self.count += 1;
@@ -123,9 +139,10 @@ pub struct SkippedOffsets {
 
 impl fmt::Display for Restored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let restored = if self.dry_run { "would restore" } else { "restored" };
         writeln!(
             f,
-            "restored incarnation {} as incarnation {}, cluster {}",
+            "{restored} incarnation {} as incarnation {}, cluster {}",
             self.restored_from, self.incarnation, self.cluster
         )?;
         let snapshot = match self.snapshot_index {
@@ -170,6 +187,12 @@ impl fmt::Display for Restored {
         }
         self.write_skipped(f)?;
         self.write_damage(f)?;
+        if !self.complete {
+            writeln!(f, "  incomplete   the bucket lacks data, see above")?;
+        }
+        if self.dry_run {
+            return write!(f, "dry run: nothing was changed");
+        }
         write!(
             f,
             "start node {} at {} with this folder, then further nodes with empty folders until the cluster \
@@ -202,9 +225,16 @@ impl Restored {
                  objects that this cluster refers to may have been deleted"
             )?;
         }
+        let offsets = if self.missing_skipped {
+            "ranges of offsets: skipped, consumers continue after them"
+        } else {
+            "ranges of offsets: consumers stop there; put the objects back, or restore with --skip-missing"
+        };
         let missing = [
             ("objects: their records cannot be read", &self.missing_objects),
             ("manifest pages: records that they refer to cannot be read", &self.unusable_pages),
+            (offsets, &self.missing_offsets),
+            ("table files: put them back, or drop the table and enable it again", &self.missing_table_files),
         ];
         for (description, objects) in missing {
             if objects.count > 0 {

@@ -38,14 +38,31 @@ pub struct RestoreSettings {
     #[arg(long, default_value_t = 10_000, value_name = "OFFSETS")]
     pub offset_margin: u32,
 
-    /// Time to wait before the backup is read, in milliseconds. Use at least the --backup-interval-ms of the former
+    /// Time to wait after the former cluster is fenced off, in milliseconds. Use at least the --backup-interval-ms of the former
     /// cluster, whose leader stops at its next write to the archive, or 0 if none of its nodes is running.
     #[arg(long, default_value_t = 15_000, value_name = "MS", value_parser = carnax_platform::quantity::whole_millis::<u64>)]
     pub settle_ms: u64,
 
     /// Delete the objects with records that were written after the end of the archive, instead of keeping them.
+    /// If the bucket is incomplete, this also needs --skip-missing.
     #[arg(long)]
     pub discard_tail: bool,
+}
+
+/// What a restore may change or give up.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct RestoreOptions {
+    /// Only read the bucket and print the report, also while the cluster runs; exit code 1 if the bucket is incomplete.
+    #[arg(long)]
+    pub dry_run: bool,
+
+    /// Restore although nodes of the former cluster seem to run. If they use this bucket, they stop permanently.
+    #[arg(long)]
+    pub force: bool,
+
+    /// Permanently give up the records of missing segments and manifest pages, so that consumers continue after them.
+    #[arg(long)]
+    pub skip_missing: bool,
 }
 
 impl RestoreSettings {

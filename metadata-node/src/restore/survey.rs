@@ -66,7 +66,7 @@ pub(super) async fn survey(
             .await?;
         }
     }
-    live.iter().for_each(|key| tail.missing.add(key));
+    tail.missing = live;
     for (on, pages) in &pages {
         pages::check_partition(store, *on, pages, &known, incarnations, &mut tail).await?;
     }

@@ -1,6 +1,6 @@
 //! The objects that were written after the end of the archive, which the restored state does not know.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::id::TopicPartition;
 use carnax_core::object_key::SegmentKey;
@@ -42,7 +42,9 @@ pub(super) struct Tail {
     /// Merged objects that may contain such records, which have no other copy.
     maybe_flushed: Vec<ListedObject>,
     /// Missing objects that the state or one of its pages refers to.
-    pub(super) missing: Named,
+    pub(super) missing: BTreeSet<SegmentKey>,
+    /// Live pages that cannot be read, or may refer to a missing object.
+    pub(super) suspect_pages: Vec<restore::KnownPage>,
     /// Manifest pages that cannot be read, with the reasons.
     pub(super) unusable_pages: Named,
 }

@@ -18,6 +18,8 @@
 //! incarnation in their object key. Queues are kept without their members, and their leases end.
 //! Tables continue from their restored versions and offsets.
 
+pub mod missing;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::error_code::ErrorCode;

@@ -38,6 +38,10 @@ use crate::services::Services;
 /// Time after which all nodes are asked for the status. Waiting for paused nodes in turn would take longer than
 /// `carnax cluster status` and load balancers wait.
 const SLOW_STATUS: Duration = Duration::from_millis(500);
+/// The time for checking the objects that were missing at a restore.
+const MISSING_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Sixty times the default interval of the backup.
+const BACKUP_WAITING_SECONDS_MAX: u64 = 600;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -69,8 +73,18 @@ pub(crate) async fn describe(
         notices.extend(of_frontends.unwrap_or_default());
     }
     let mut reasons = metadata.concerns();
-    reasons.extend(findings);
     let store_lost = services.health.get(Status::store_lost);
+    if findings.is_empty() && metadata.leader.is_some() && store_lost.is_none() {
+        reasons.extend(Box::pin(missing_object(&services, &metadata)).await);
+    }
+    reasons.extend(findings);
+    if let Some(seconds) =
+        metadata.backup_waiting_seconds.filter(|seconds| *seconds > BACKUP_WAITING_SECONDS_MAX)
+    {
+        reasons.push(format!(
+            "the backup is {seconds} s behind, which a restore would lose: see the log of the leader"
+        ));
+    }
     reasons.extend(store_lost.map(|problem| format!("from this frontend, {}", problem.detail)));
     let states =
         if checksums { Some(states::compare(&services.client, &metadata.nodes).await?) } else { None };
@@ -124,6 +138,17 @@ pub(crate) async fn view(client: &MetadataClient) -> Result<ClusterView, Problem
             Ok(ClusterView { metadata, findings: vec![finding] })
         }
     }
+}
+
+async fn missing_object(services: &Services, metadata: &ClusterStatus) -> Option<String> {
+    let store = &services.accept.context.object_store;
+    let check = services.missing.concern(&services.client, store, metadata.incarnation?);
+    let failure = match tokio::time::timeout(MISSING_CHECK_TIMEOUT, check).await {
+        Ok(Ok(concern)) => return concern,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "not finished yet, ask again".to_owned(),
+    };
+    Some(format!("failed to check for objects that were missing at the restore: {failure}"))
 }
 
 /// Returns the status of the current node or, if it is slow, of the first one that answers.

@@ -126,7 +126,7 @@ impl State {
     }
 
     /// Removes one reference per entry of `of` from the segments.
-    pub(super) fn drop_slices(&mut self, at: Moment, of: &[SegmentNumber]) {
+    pub(crate) fn drop_slices(&mut self, at: Moment, of: &[SegmentNumber]) {
         for segment in of {
             self.segments.drop_slice(*segment, at);
         }

@@ -20,12 +20,18 @@ use crate::state::State;
 impl Apply for command::CreateTopic<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         if !state.topics.by_name.contains_key(&self.request.name) {
-            state.groups.queues.check_growth(&state.topics, &self.request.name, self.request.partitions)?;
+            state.groups.queues.check_growth(
+                &state.topics,
+                at.level,
+                &self.request.name,
+                self.request.partitions,
+            )?;
             state.check_table_room(self.request.config.get(TABLE_MODE))?;
         }
         let created = state.topics.create(*self.id, self.request, at, state.settings.default_durability())?;
         if created.newly_created {
-            state.groups.topic_grew(&state.topics, at.level, &created.name);
+            state.groups.queues.topic_grew(&state.topics, &created.name);
+            state.topic_changed(created.topic_id, &created.name);
             state.configure_table(created.topic_id, at);
         }
         Ok(Reply::TopicCreated(created))
@@ -34,7 +40,12 @@ impl Apply for command::CreateTopic<'_> {
 
 impl Apply for AlterTopic {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        state.groups.queues.check_growth(&state.topics, &self.topic.name, self.partitions.unwrap_or(0))?;
+        state.groups.queues.check_growth(
+            &state.topics,
+            at.level,
+            &self.topic.name,
+            self.partitions.unwrap_or(0),
+        )?;
         state.check_table_config(self)?;
         let partitions = state.topics.partition_count;
         let altered = state.topics.alter(at, self, &state.segments, state.settings.default_durability())?;
@@ -42,7 +53,8 @@ impl Apply for AlterTopic {
             state.inline_window.growths = state.inline_window.growths.saturating_add(1);
         }
         if self.partitions.is_some() {
-            state.groups.topic_grew(&state.topics, at.level, &altered.name);
+            state.groups.queues.topic_grew(&state.topics, &altered.name);
+            state.topic_changed(altered.topic_id, &altered.name);
         }
         state.configure_table(altered.topic_id, at);
         Ok(Reply::TopicAltered(altered))
@@ -53,22 +65,25 @@ impl Apply for DeleteTopic {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let (topic_id, topic) = state.topics.remove(&self.topic)?;
         for PartitionRef { on, partition, .. } in topic.partition_refs(topic_id) {
+            state.erasure.trimmed_pages.remove(&on);
             for page in partition.pages.all() {
                 state.dead_pages.add(page, on, at, true);
                 state.topics.page_count = state.topics.page_count.saturating_sub(1);
             }
-            partition.slices.visit(&mut |slice| state.segments.drop_slice(slice.segment, at));
-            let slices = partition.slices.summary().slices;
-            state.topics.slice_count = state.topics.slice_count.saturating_sub(slices);
         }
-        state.lower_slice_ceiling();
-        state.groups.topic_deleted(&state.topics, at.level, topic_id, &topic.name);
+        state.discard_slices(topic.partitions.iter().map(|partition| partition.slices.clone()));
+        state.topic_changed(topic_id, &topic.name);
+        state.groups.queues.topic_deleted(topic_id, &topic.name);
         state.wakeups.topic_deleted(topic_id);
         state.compactions.topic_deleted(topic_id);
         state.tables.drop_of(&topic.name, &state.settings.typed, at);
         state.usage.topic_deleted(topic_id);
-        state.kafka_producers.topic_deleted(topic_id, at.level);
-        state.transactions.parts.topic_deleted(topic_id);
+        state.kafka_producers.note_deletion(at.level);
+        // From level 13 on, a transaction keeps the partitions until it ends.
+        if at.level < FeatureLevel::V0_4 {
+            state.transactions.parts.topic_deleted(topic_id);
+            state.groups.pending.topic_deleted(topic_id);
+        }
         Ok(Reply::TopicDeleted(DeletedTopic { topic_id }))
     }
 }
@@ -118,18 +133,19 @@ impl Apply for TrimPartition {
 
 impl State {
     /// Moves the log start of an existing partition forward and drops everything below it. Returns the new log start.
-    pub(super) fn move_log_start(&mut self, at: Moment, on: TopicPartition, before: Offset) -> Offset {
-        let mut dropped = Vec::new();
+    pub(crate) fn move_log_start(&mut self, at: Moment, on: TopicPartition, before: Offset) -> Offset {
         let mut pages = 0;
         let partition = self.topics.get_mut(on.topic).and_then(|topic| topic.partition_mut(on.partition));
         let partition = partition.expect("the caller has found the partition");
-        partition.trim(before, &mut |slice| dropped.push(slice.segment), &mut |page| {
+        let dropped = partition.trim(before, &mut |page| {
             pages += 1;
             self.dead_pages.add(page, on, at, true);
         });
         let log_start = partition.log_start;
         self.topics.page_count = self.topics.page_count.saturating_sub(pages);
-        self.drop_slices(at, &dropped);
+        self.discard_slices(dropped);
+        let earlier = self.erasure.trimmed_pages.remove(&on).filter(|_| pages == 0);
+        self.note_trimmed(on, earlier.unwrap_or(at.time));
         self.groups.queues.trimmed(&self.topics, at.time, on);
         log_start
     }

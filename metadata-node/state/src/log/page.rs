@@ -101,6 +101,18 @@ impl Pages {
         Arc::make_mut(self.0.get_or_insert_default()).push(page);
     }
 
+    /// Replaces or removes a page, and returns it.
+    pub(crate) fn replace(&mut self, id: PageId, new: impl FnOnce(Page) -> Option<Page>) -> Option<Page> {
+        let mut pages = self.all().to_vec();
+        let index = pages.iter().position(|page| page.id == id)?;
+        let old = pages.remove(index);
+        if let Some(new) = new(old) {
+            pages.insert(index, new);
+        }
+        self.0 = (!pages.is_empty()).then(|| Arc::new(pages));
+        Some(old)
+    }
+
     /// Removes the last page.
     pub(crate) fn pop(&mut self) {
         let others = self.all().split_last().map(|(_, others)| others).filter(|others| !others.is_empty());

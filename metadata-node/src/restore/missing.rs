@@ -1,0 +1,154 @@
+//! The records and tables that need objects which the bucket lacks.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use bytes::Bytes;
+use carnax_core::cluster_document::FORMAT_VERSION;
+use carnax_core::id::{Incarnation, PageId, TopicPartition};
+use carnax_core::manifest_page::ManifestPage;
+use carnax_core::object_key::{PageKey, SegmentKey, table_folder, table_metadata};
+use carnax_core::offset::Offset;
+use carnax_metadata_state::State;
+use carnax_metadata_state::restore::missing::{self, UsedTable};
+use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError, Payload};
+use carnax_platform::entropy::Entropy;
+use carnax_rpc::{MissingObject, MissingObjects, PlannedSlice};
+
+use super::pages::read_page;
+use super::tail::Tail;
+use crate::tasks::backup::list_each;
+
+/// The largest metadata file or manifest of a table that is read.
+const TABLE_FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct Missing {
+    pub(super) records: Vec<MissingObject>,
+    pub(super) table_files: Vec<MissingObject>,
+    slices: Vec<(SegmentKey, TopicPartition, Range<Offset>)>,
+    /// The affected pages, with the slices that remain.
+    pages: Vec<(PageKey, Vec<PlannedSlice>)>,
+}
+
+impl Missing {
+    pub(super) async fn find(
+        store: &dyn ObjectStore,
+        state: &State,
+        tail: &Tail,
+    ) -> Result<Self, ObjectStoreError> {
+        let mut found = Self { slices: missing::slices_in(state, &tail.missing), ..Self::default() };
+        for page in &tail.suspect_pages {
+            let on = page.key.on;
+            let Ok(content) = read_page(store, on, page).await? else {
+                let offsets = page.offsets.0..page.offsets.1;
+                found.records.extend(missing::describe(state, page.key.to_string(), on, &offsets));
+                found.pages.push((page.key, Vec::new()));
+                continue;
+            };
+            let (lost, rest): (Vec<PlannedSlice>, Vec<PlannedSlice>) =
+                content.slices().iter().copied().partition(|slice| tail.missing.contains(&slice.segment));
+            for slice in &lost {
+                let offsets = slice.base_offset..slice.end_offset;
+                found.records.extend(missing::describe(state, slice.segment.to_string(), on, &offsets));
+            }
+            if !lost.is_empty() {
+                found.pages.push((page.key, rest));
+            }
+        }
+        for (key, on, offsets) in &found.slices {
+            found.records.extend(missing::describe(state, key.to_string(), *on, offsets));
+        }
+        for table in missing::used_tables(state) {
+            for key in missing_files(store, &table).await? {
+                let topic = table.topic.clone();
+                found.table_files.push(MissingObject { key, topic, topic_id: table.topic_id, records: None });
+            }
+        }
+        Ok(found)
+    }
+
+    /// Turns the records into holes. Tables are unchanged, because they may have rows that the log no longer has.
+    pub(super) async fn skip(
+        &mut self,
+        store: &dyn ObjectStore,
+        entropy: &dyn Entropy,
+        state: &mut State,
+        incarnation: Incarnation,
+    ) -> Result<(), ObjectStoreError> {
+        for (old, rest) in std::mem::take(&mut self.pages) {
+            if rest.is_empty() {
+                missing::replace_page(state, old, None);
+                continue;
+            }
+            let content = ManifestPage::with_holes(old.on, rest).expect("the slices are from a valid page");
+            let new = PageKey {
+                incarnation,
+                on: old.on,
+                page: PageId::from_parts(state.log_time(), entropy.next_u128()),
+            };
+            store.put_if_absent(&new.to_string(), Payload::from(Bytes::from(content.encode()))).await?;
+            missing::replace_page(state, old, Some((new, &content)));
+        }
+        for (_, on, offsets) in self.slices.drain(..) {
+            missing::remove_slice(state, on, &offsets);
+        }
+        self.records.clear();
+        Ok(())
+    }
+
+    /// Writes the list for the status of the new cluster, unless it is empty.
+    pub(super) async fn publish(
+        self,
+        store: &dyn ObjectStore,
+        incarnation: Incarnation,
+    ) -> Result<(), ObjectStoreError> {
+        let mut objects = self.records;
+        objects.extend(self.table_files);
+        if objects.is_empty() {
+            return Ok(());
+        }
+        let more = objects.len() > MissingObjects::LISTED_MAX;
+        objects.truncate(MissingObjects::LISTED_MAX);
+        let document = MissingObjects { format_version: FORMAT_VERSION, objects, more };
+        let bytes = Bytes::from(serde_json::to_vec(&document).expect("the document is plain data"));
+        store.put_if_absent(&MissingObjects::key(incarnation), Payload::from(bytes)).await
+    }
+}
+
+/// The missing files of a table, and its damaged metadata files and manifests.
+async fn missing_files(
+    store: &dyn ObjectStore,
+    used: &UsedTable,
+) -> Result<BTreeSet<String>, ObjectStoreError> {
+    let folder = table_folder(used.id);
+    let key = |path: String| format!("{folder}{path}");
+    let metadata = table_metadata(used.id, used.version.number, used.version.file);
+    let Some(table) = read(store, &metadata).await?.and_then(|bytes| carnax_table::Table::parse(&bytes).ok())
+    else {
+        return Ok(BTreeSet::from([metadata]));
+    };
+    let mut absent = BTreeSet::from_iter(table.manifest_list().map(key));
+    let mut unreadable = Vec::new();
+    for path in table.manifests() {
+        let manifest = key(path);
+        match read(store, &manifest).await?.and_then(|bytes| carnax_table::data_files(&bytes).ok()) {
+            Some(files) => absent.extend(files.into_iter().map(key)),
+            None => unreadable.push(manifest),
+        }
+    }
+    list_each(store, &folder, &mut |object| {
+        absent.remove(&object.key);
+    })
+    .await?;
+    absent.extend(unreadable);
+    Ok(absent)
+}
+
+async fn read(store: &dyn ObjectStore, key: &str) -> Result<Option<Bytes>, ObjectStoreError> {
+    match store.get(key, GetRange::WholeUpTo(TABLE_FILE_BYTES_MAX)).await {
+        Ok((bytes, _)) => Ok(Some(bytes)),
+        Err(ObjectStoreError::NotFound { .. } | ObjectStoreError::TooLarge { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
