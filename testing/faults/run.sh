@@ -8,6 +8,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
 
 programs=$target/debug
 trap wait EXIT
+python3 testing/faults/restores.py "$programs"
 has_kafka_clients || { left_out "the faults (there are no Kafka clients for Python)"; exit; }
 
 if has prometheus; then

@@ -188,7 +188,9 @@ class Cluster:
 
     def carnax(self, *arguments: str) -> str:
         """Runs the command line as the administrator, and returns its output."""
-        client = {"CARNAX_ENDPOINT": ",".join(f"http://{frontend.http_address}" for frontend in self.frontends), "CARNAX_TOKEN": TOKEN}
+        client = {"CARNAX_ENDPOINT": ",".join(f"http://{frontend.http_address}" for frontend in self.frontends)}
+        if self.has_tokens:
+            client["CARNAX_TOKEN"] = TOKEN
         result = subprocess.run([self.programs / "carnax", *arguments], env=self.settings | client, capture_output=True, text=True)
         assert result.returncode == 0, f"carnax {' '.join(arguments)}: {result.stdout}{result.stderr}"
         return result.stdout

@@ -81,7 +81,7 @@ pub(crate) async fn put_object(cluster: &TestCluster, writer: &Writer) {
     cluster.store.inner().put_if_absent(&key, Payload::new(segment.seal().chunks)).await.unwrap();
 }
 
-fn plan() -> PlanFetch {
+pub(crate) fn plan() -> PlanFetch {
     let topic = TopicRef { name: "t".parse().unwrap(), id: None };
     PlanFetch {
         topic,

@@ -11,8 +11,8 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_node::{
-    BackupSettings, Components, Disk, Listening, MemoryNodeDisk, RestoreComponents, RestoreError,
-    RestoreSettings, Restored, RunError, Settings, Space, restore, run,
+    BackupSettings, Components, Disk, Listening, LogLength, MemoryNodeDisk, RestoreComponents, RestoreError,
+    RestoreOptions, RestoreSettings, Restored, RunError, Settings, Space, restore_with, run,
 };
 use carnax_metadata_raft::{OpenError, OpenLogError};
 use carnax_object_store::{FaultStore, MemoryStore};
@@ -40,6 +40,8 @@ pub(crate) struct TestCluster {
     addresses: Vec<String>,
     pub(crate) store: Arc<FaultStore<MemoryStore>>,
     pub(crate) backup: BackupSettings,
+    pub(crate) log: LogLength,
+    pub(crate) restore_options: RestoreOptions,
     /// The configured token of nodes that are started from now on.
     pub(crate) admin_token: Option<Token>,
     pub(crate) topic_default_durability: Option<String>,
@@ -60,7 +62,7 @@ pub(crate) struct TestNode {
     pub(crate) tls: ClusterTlsSettings,
     /// The HTTP address, when the node has started.
     pub(crate) http: Arc<OnceLock<SocketAddr>>,
-    dir: TempDir,
+    pub(crate) dir: TempDir,
     clock: Arc<AdjustableClock>,
     /// Used instead of the folder, if set.
     memory: Option<MemoryNodeDisk>,
@@ -129,6 +131,8 @@ impl TestCluster {
             addresses,
             store,
             backup: BackupSettings::off(),
+            log: LogLength::default(),
+            restore_options: RestoreOptions { force: true, ..RestoreOptions::default() },
             admin_token: None,
             topic_default_durability: None,
             feature_level_max: None,
@@ -174,6 +178,7 @@ impl TestCluster {
             heartbeat: Duration::from_millis(100),
             maintenance_queue: Some(MAINTENANCE_QUEUE.to_owned()),
             backup: self.backup.clone(),
+            log: self.log,
             feature_level_max: self.feature_level_max,
             admin_token: self.admin_token.clone(),
             topic_default_durability: self.topic_default_durability.clone(),
@@ -267,7 +272,7 @@ impl TestCluster {
             object_store: Arc::clone(&self.store) as _,
             disk: Disk::Directory(settings.dir.clone()),
         };
-        Box::pin(restore(&settings, &components)).await
+        Box::pin(restore_with(&settings, self.restore_options, &components, Arc::clone(&self.network))).await
     }
 
     /// Waits until a node has failed, and returns the error.

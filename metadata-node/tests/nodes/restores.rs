@@ -9,7 +9,7 @@ use carnax_core::object_key::{BackupOffKey, PageKey, SegmentKey};
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::time::Timestamp;
 use carnax_metadata_node::{BackupSettings, RestoreSettings, Restored, WithoutBackup};
-use carnax_object_store::{ObjectStore, Payload};
+use carnax_object_store::{GetRange, ObjectStore, Payload};
 use carnax_rpc::{
     AlterSettings, AlterTopic, FetchFrom, FetchPlan, FindDead, ForgetDead, PlanFetch, PlannedSlice,
     ReplaceByPage, ReplaceSlices, ReplacedPart, TopicRef, TrimPartition,
@@ -328,5 +328,42 @@ async fn the_leader_pages_in_for_key_compaction_and_a_restore_keeps_the_objects(
     assert_eq!((restored.missing_objects.count, restored.unusable_pages.count), (0, 0), "{restored}");
     for key in &former.merged {
         assert!(former.has(key).await, "{key} is kept");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_objects_and_pages_become_gaps_on_request() {
+    for has_page in [true, false] {
+        let mut former = FormerCluster::start().await;
+        let first = if has_page { former.merged[0].to_string() } else { former.page.to_string() };
+        for key in [first, former.merged[2].to_string(), former.committed.to_string()] {
+            former.delete(key).await;
+        }
+        let kept = former.restore(|_| ()).await;
+        assert_eq!((kept.complete, kept.missing_offsets.count), (false, 3), "{kept}");
+        assert!(kept.to_string().contains("t/0 offsets 20 to 30"), "{kept}");
+
+        former.cluster.restore_options.skip_missing = true;
+        assert_eq!(former.restore(|_| ()).await.missing_offsets, kept.missing_offsets);
+        assert_eq!(keys(&former.cluster, "cluster/missing").await, ["cluster/missing-2.json"]);
+        former.cluster.start_node(0);
+        let mut slices = Vec::new();
+        if let Some(page) = former.plan(0).await.page {
+            let (bytes, _) = former
+                .cluster
+                .store
+                .get(&page.key.to_string(), GetRange::WholeUpTo(page.size))
+                .await
+                .unwrap();
+            slices.extend_from_slice(ManifestPage::decode(&bytes).unwrap().slices());
+        }
+        slices.extend(former.plan(20).await.slices);
+        let starts: Vec<u64> = slices.iter().map(|slice| slice.base_offset.0).collect();
+        assert_eq!(starts, [10, 30, 40, 60][usize::from(!has_page)..]);
+
+        wait_archived(&former.cluster, Incarnation(3)).await;
+        former.cluster.restore_options.dry_run = true;
+        let again = former.cluster.restore(0, |_| ()).await.unwrap();
+        assert!(again.complete && again.restored_from == Incarnation(3), "{again}");
     }
 }

@@ -1,0 +1,86 @@
+"""Tests a backup beside its running cluster, then restores a bucket that lacks a segment and a table file."""
+
+import argparse
+import pathlib
+import shutil
+import subprocess
+
+from harness import servers
+from harness.servers import Cluster
+from harness.waiting import wait_for
+
+
+def restore(cluster: Cluster, folder: str, *options: str, code: int = 0) -> str:
+    node = cluster.nodes[0]
+    place = ["--dir", str(cluster.folder / folder), "--node-listen", f"{node.address}:{servers.NODE_PORT}", "--settle-ms", "0"]
+    result = subprocess.run([node.program, "restore", *place, *options], env=node.settings, capture_output=True, text=True)
+    assert result.returncode == code, result
+    return result.stdout + result.stderr
+
+
+def lose_disks(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        node.kill()
+        shutil.rmtree(cluster.folder / node.name)
+
+
+def start_nodes(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        node.start()
+
+
+def wait_for_reason(cluster: Cluster, text: str) -> None:
+    def is_only_reason() -> bool:
+        return [text in reason for reason in cluster.frontends[0].call("GET", "/v1/cluster")["reasons"]] == [True]
+
+    wait_for(f"status with {text}", is_only_reason)
+
+
+def check(cluster: Cluster) -> None:
+    frontend, objects, first = cluster.frontends[0], cluster.folder / "objects", cluster.nodes[0].name
+    cluster.carnax("topic", "create", "events", "--partitions", "1", "--config", "append.durability=bucket", "--config", "table.mode=raw")
+    for value in ["first-value", "lost-value", "last-value"]:
+        frontend.call("POST", "/v1/topics/events/records", {"records": [{"value": value}]})
+    frontend.call("GET", "/iceberg/v1/namespaces/topics/tables/events")
+    applied = frontend.call("GET", "/v1/cluster")["metadata"]["applied"]
+    # Not every entry causes a write to the backup, but this one does.
+    cluster.carnax("topic", "create", "other")
+    wait_for("backup", lambda: any(int(path.name.split("-")[1]) > applied for path in objects.glob("1/archive/[0-9]*[0-9]")))
+
+    assert "still running" in restore(cluster, "scratch", code=1)
+    assert "would restore" in restore(cluster, "scratch", "--dry-run")
+    assert not (cluster.folder / "scratch").exists()
+    cluster.carnax("cluster", "verify")
+
+    lose_disks(cluster)
+    [segment] = [path for path in objects.glob("1/segments/*/*") if b"lost-value" in path.read_bytes()]
+    table_file = min(objects.rglob("*.parquet"))
+    rows = table_file.read_bytes()
+    segment.unlink()
+    table_file.unlink()
+    report = restore(cluster, first, "--dry-run", code=1)
+    assert "events/0 offsets 1 to 2" in report and table_file.name in report, report
+    assert "incomplete" in restore(cluster, first)
+    start_nodes(cluster)
+    wait_for_reason(cluster, segment.name)
+
+    lose_disks(cluster)
+    restore(cluster, first, "--skip-missing")
+    start_nodes(cluster)
+    wait_for_reason(cluster, table_file.name)
+    assert cluster.carnax("consume", "events", "--output", "text").split() == ["first-value", "last-value"]
+    table_file.write_bytes(rows)
+    cluster.wait_until_healthy()
+    cluster.carnax("cluster", "verify", "--deep")
+    print("The running cluster was left alone, missing objects were named, and consumers passed the gap.")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/debug")
+    with servers.on_folder(parser.parse_args().programs, 1, "--roles", "serve") as cluster:
+        check(cluster)
+
+
+if __name__ == "__main__":
+    main()
