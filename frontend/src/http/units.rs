@@ -1,10 +1,13 @@
 //! Durations, times and sizes as people write them, where the API has numbers of milliseconds or bytes.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::http::ConfigValue;
 use carnax_core::problem::Problem;
 use carnax_core::time::{Timestamp, iso_8601};
+use carnax_core::topic::ConfigEntries;
 use carnax_platform::quantity;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -33,18 +36,39 @@ pub(super) fn plain_query(query: &str) -> Cow<'_, str> {
     pairs.join("&").into()
 }
 
-/// Parses a request body. Fields with `_ms` may be durations, as may configuration entries with `.ms`; those with `.bytes` may have a unit.
+/// Configuration entries as they are stored. Those with `.ms` may be durations, and those with `.bytes` may have a unit.
+pub(super) fn entries(given: BTreeMap<String, ConfigValue>) -> ConfigEntries {
+    given.into_iter().map(|(name, value)| (name.clone(), plain_value(&name, value))).collect()
+}
+
+/// As [`entries`], where `None` restores a default.
+pub(super) fn changes(given: BTreeMap<String, Option<ConfigValue>>) -> BTreeMap<String, Option<String>> {
+    given
+        .into_iter()
+        .map(|(name, value)| (name.clone(), value.map(|value| plain_value(&name, value))))
+        .collect()
+}
+
+fn plain_value(name: &str, ConfigValue(text): ConfigValue) -> String {
+    let number = if name.ends_with(".ms") {
+        millis(&text)
+    } else if name.contains(".bytes") && text.ends_with(|last: char| last.is_ascii_alphabetic()) {
+        quantity::bytes::<u64>(&text).ok()
+    } else {
+        None
+    };
+    number.map_or(text, |number| number.to_string())
+}
+
+/// Parses a request body. Fields with `_ms` may be durations, and `timestamp` may be a time.
 ///
 /// # Errors
 /// `malformed`, with the name of the field.
 pub(super) fn parse_document<T: DeserializeOwned>(document: &[u8]) -> Result<T, Problem> {
-    let is_typed = document.len() <= TYPED_BYTES_MAX;
-    // A configuration value can be any text, so its unit causes no error here.
-    let has_config = is_typed && document.windows(4).any(|text| matches!(text, b".ms\"" | b".byt"));
-    if !has_config && let Ok(parsed) = serde_json::from_slice(document) {
+    if let Ok(parsed) = serde_json::from_slice(document) {
         return Ok(parsed);
     }
-    let plain = Some(document).filter(|_| is_typed).and_then(|document| {
+    let plain = Some(document).filter(|document| document.len() <= TYPED_BYTES_MAX).and_then(|document| {
         let mut value = serde_json::from_slice(document).ok()?;
         convert(&mut value).then(|| value.to_string())
     });
@@ -88,10 +112,8 @@ fn convert(value: &mut Value) -> bool {
 }
 
 fn number(name: &str, text: &str) -> Option<Value> {
-    if name.ends_with("_ms") || name.ends_with(".ms") {
+    if name.ends_with("_ms") {
         millis(text).map(Value::from)
-    } else if name.contains(".bytes") && text.ends_with(|it: char| it.is_ascii_alphabetic()) {
-        quantity::bytes::<u64>(text).ok().map(Value::from)
     } else if name == "timestamp" {
         iso_8601(text).map(|time| time.millis().into())
     } else {
@@ -111,18 +133,24 @@ mod tests {
 
     #[test]
     fn only_fields_with_such_a_unit_are_converted() {
-        let typed = json!({
-            "config": {"retention.ms": "7d", "retention.bytes": "1GiB", "segment.ms": "-1", "cleanup.policy": "7d"},
+        let mut typed = json!({
             "release": [{"receipt": "5s", "delay_ms": "5s"}],
             "timestamp": "2026-12-23",
         });
         let plain = json!({
-            "config": {"retention.ms": 604_800_000, "retention.bytes": 1 << 30, "segment.ms": "-1", "cleanup.policy": "7d"},
             "release": [{"receipt": "5s", "delay_ms": 5_000}],
             "timestamp": 1_797_984_000_000_i64,
         });
-        assert_eq!(parse_document::<Value>(typed.to_string().as_bytes()), Ok(plain));
+        assert!(convert(&mut typed));
+        assert_eq!(typed, plain);
         assert_eq!(plain_query("key=5s&wait_ms=5s&follow"), "key=5s&wait_ms=5000&follow");
+    }
+
+    #[test]
+    fn entries_have_units_however_their_names_are_written() {
+        let body = br#"{"a":"7d", "b\u002ems":"7d", "c\u002ebytes":"1KiB", "d\u002ems":"-1"}"#;
+        let values: Vec<String> = entries(parse_document(body).unwrap()).into_values().collect();
+        assert_eq!(values, ["7d", "604800000", "1024", "-1"]);
     }
 
     #[test]

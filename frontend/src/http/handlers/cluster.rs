@@ -30,8 +30,8 @@ use serde::Deserialize;
 
 use super::transactions;
 use crate::health::Status;
-use crate::http::parameters;
 use crate::http::problem::Failure;
+use crate::http::{parameters, units};
 use crate::metadata_client::MetadataClient;
 use crate::services::Services;
 
@@ -308,8 +308,7 @@ pub(crate) async fn alter_settings(
     body: Body,
 ) -> Result<Json<SettingsResponse>, Failure> {
     let AlterSettingsRequest { settings } = services.document(body, &headers).await?;
-    let entries: BTreeMap<_, _> =
-        settings.into_iter().map(|(name, value)| (name, value.map(|value| value.0))).collect();
+    let entries = units::changes(settings);
     check_settings(&entries)?;
     let altered = services.client.command(AlterSettings { entries }).await?;
     Ok(Json(response(&services, altered).await))

@@ -24,8 +24,8 @@ use http::{HeaderMap, StatusCode, Uri};
 use serde::Deserialize;
 
 use crate::access::Caller;
-use crate::http::parameters;
 use crate::http::problem::Failure;
+use crate::http::{parameters, units};
 use crate::queue::named;
 use crate::services::Services;
 
@@ -166,7 +166,7 @@ fn put_command(queue: GroupName, request: PutQueueRequest, caller: &Caller) -> R
             return Err(parameters::invalid(&detail));
         }
     };
-    let mut entries: ConfigEntries = config.into_iter().map(|(name, value)| (name, value.0)).collect();
+    let mut entries: ConfigEntries = units::entries(config);
     let parsed =
         QueueConfig::from_entries(&entries).map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
     if let Some(topic) = &parsed.dead_letter_topic {

@@ -22,8 +22,8 @@ use http::{HeaderMap, StatusCode, Uri};
 use serde::Deserialize;
 
 use crate::access::Caller;
-use crate::http::parameters;
 use crate::http::problem::Failure;
+use crate::http::{parameters, units};
 use crate::services::Services;
 
 const PAGE_TOPICS_MAX: u32 = 1_000;
@@ -116,7 +116,7 @@ pub(crate) async fn create(
 ) -> Result<Response, Failure> {
     let name = parameters::topic(&topic)?;
     let CreateTopicRequest { partitions, config } = services.document(body, &headers).await?;
-    let config = config.into_iter().map(|(name, value)| (name, value.0)).collect();
+    let config = units::entries(config);
     check_config(&config)?;
     let command = CreateTopic { name, partitions, config };
     let created = services.client.command(command).await?;
@@ -158,10 +158,9 @@ pub(crate) async fn alter(
 ) -> Result<Json<TopicResponse>, Failure> {
     let topic = topic_ref(&topic, &headers)?;
     let AlterTopicRequest { partitions, config } = services.document(body, &headers).await?;
-    let set =
-        config.iter().filter_map(|(name, value)| Some((name.clone(), value.as_ref()?.0.clone()))).collect();
+    let config = units::changes(config);
+    let set = config.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
     check_config(&set)?;
-    let config = config.into_iter().map(|(name, value)| (name, value.map(|value| value.0))).collect();
     let command = AlterTopic { topic, partitions, config };
     let altered = services.client.command(command).await?;
     services.topics.insert(&altered);
