@@ -10,6 +10,7 @@
 
 pub(crate) mod admission;
 mod credentials;
+pub(crate) mod memory;
 mod scram;
 mod token_cache;
 

@@ -7,18 +7,15 @@
 //! text (`require-trusted-types-for`), which a record could otherwise exploit.
 
 use axum::body::Body;
-use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use carnax_core::checksum;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, LOCATION, REFERRER_POLICY,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, REFERRER_POLICY,
     X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-
-use crate::http::problem::Failure;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
      base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
@@ -95,25 +92,7 @@ const ASSETS: &[Asset] = assets! {
     }
 };
 
-pub(crate) async fn page(headers: HeaderMap) -> Result<Response, Failure> {
-    serve("index.html", &headers)
-}
-
-/// Redirects `/` to the console. The path is relative, because a gateway can add a prefix.
-pub(crate) async fn home() -> Response {
-    (StatusCode::TEMPORARY_REDIRECT, [(LOCATION, HeaderValue::from_static("console"))]).into_response()
-}
-
-/// Redirects `/console/` to `/console`, because the page refers to its files by relative paths.
-pub(crate) async fn redirect() -> Response {
-    (StatusCode::PERMANENT_REDIRECT, [(LOCATION, HeaderValue::from_static("../console"))]).into_response()
-}
-
-pub(crate) async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, Failure> {
-    serve(&name, &headers)
-}
-
-fn serve(name: &str, headers: &HeaderMap) -> Result<Response, Failure> {
+pub(crate) fn serve(name: &str, headers: &HeaderMap) -> Result<Response, Problem> {
     let asset = ASSETS.iter().find(|asset| asset.name == name).ok_or_else(|| {
         let shown: String = name.chars().take(100).collect();
         Problem::new(ErrorCode::RouteNotFound, format!("console file {shown:?} not found"))

@@ -11,32 +11,30 @@
 //! Without a leader, the other frontends probably have none either, and a browser gives up an event stream for good if it
 //! cannot reconnect. If no other frontend works, nothing is gained by a withdrawal: requests are tried as usual.
 
-mod monitor;
 mod observed_store;
 
 use carnax_core::problem::Problem;
 use tokio::sync::watch;
 
-pub(crate) use monitor::Monitor;
 pub(crate) use observed_store::ObservedStore;
 
-/// The status that the [`Monitor`] has found. Without a monitor, there is never an outage. Clones share it.
+/// The status that the monitor has found. Without a monitor, there is never an outage. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Health(watch::Sender<Status>);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Status {
-    nodes: Option<NodesOutage>,
-    store: Option<Problem>,
+    pub(crate) nodes: Option<NodesOutage>,
+    pub(crate) store: Option<Problem>,
     /// Whether another frontend can take over the clients, according to the last answer of the metadata leader.
-    others_work: bool,
+    pub(crate) others_work: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct NodesOutage {
-    problem: Problem,
+pub(crate) struct NodesOutage {
+    pub(crate) problem: Problem,
     /// Whether no node has answered at all.
-    is_silent: bool,
+    pub(crate) is_silent: bool,
 }
 
 /// One of the methods of [`Status`]. It returns the error for clients while the condition holds.
@@ -65,7 +63,7 @@ impl Health {
     }
 
     /// Changes the status and returns the previous one.
-    fn update(&self, change: impl FnOnce(&mut Status)) -> Status {
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Status)) -> Status {
         let mut before = Status::default();
         self.0.send_if_modified(|status| {
             before.clone_from(status);

@@ -16,6 +16,7 @@ mod parameters;
 pub(crate) mod problem;
 mod request_memory;
 pub(crate) mod routes;
+mod schemas;
 pub(crate) mod server;
 mod units;
 mod unread_body;

@@ -6,10 +6,12 @@
 
 mod classic_groups;
 mod cluster;
+mod commit_feed;
 mod groups;
 mod jobs;
 mod kafka;
 mod manifests;
+pub(crate) mod membership;
 mod queues;
 mod scrape;
 mod tables;

@@ -21,7 +21,6 @@ mod config;
 mod handle;
 mod http;
 mod local;
-mod membership;
 mod metrics;
 mod restore;
 mod rpc;

@@ -1,6 +1,5 @@
 //! What a node knows outside the Raft state. It is lost at a restart.
 
-pub(crate) mod commit_feed;
 pub(crate) mod disk_space;
 pub(crate) mod frontends;
 pub(crate) mod group_sessions;

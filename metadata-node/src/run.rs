@@ -23,7 +23,7 @@ use crate::config::Settings;
 use crate::handle::{Handle, HandleParts};
 use crate::http::{self, Joined};
 use crate::local::frontends::Frontends;
-use crate::local::group_sessions::{self, GroupSessions};
+use crate::local::group_sessions::GroupSessions;
 use crate::stamper::Stamper;
 use crate::startup::bootstrap::{self, BootstrapError};
 use crate::startup::components::Components;
@@ -36,7 +36,8 @@ use crate::tasks::duties::Duties;
 use crate::tasks::flush::Flush;
 use crate::tasks::incarnation_check::IncarnationCheck;
 use crate::tasks::{
-    announce, due_jobs, expire_leases, page_in, queue_wakeups, retention, transactions, usage_reporter,
+    announce, due_jobs, expire_leases, expire_members, page_in, queue_wakeups, retention, transactions,
+    usage_reporter,
 };
 use crate::tls;
 
@@ -326,7 +327,7 @@ async fn serve(node: Node, listener: Box<dyn Listener>, shutdown: CancellationTo
     tasks.spawn(node.disk_monitor.run(stop.clone()));
     tasks.spawn(node.duties.run(stop.clone()));
     tasks.spawn(node.address_reporter.run(stop.clone()));
-    tasks.spawn(group_sessions::expiry::run(handle.clone(), stop.clone()));
+    tasks.spawn(expire_members::run(handle.clone(), stop.clone()));
     tasks.spawn(due_jobs::run(
         handle.clone(),
         Arc::clone(&node.queues),

@@ -7,6 +7,7 @@ pub(crate) mod disk_monitor;
 pub(crate) mod due_jobs;
 pub(crate) mod duties;
 pub(crate) mod expire_leases;
+pub(crate) mod expire_members;
 pub(crate) mod flush;
 pub(crate) mod incarnation_check;
 pub(crate) mod page_in;

@@ -7,7 +7,7 @@ use carnax_core::problem::Problem;
 use prometheus::IntGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::append::memory::reserve;
+use super::memory::reserve;
 
 /// Memory of a partition in a fetch from several, until the response is written.
 const PARTITION_MEMORY_BYTES: usize = 1024;

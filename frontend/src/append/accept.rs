@@ -27,8 +27,8 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::acknowledge::Appended;
 use super::context::{AppendContext, draining};
-use super::memory::reserve;
 use super::submission::{Content, Submission, SubmissionGroup};
+use crate::access::memory::reserve;
 use crate::cpu_bound::{run_blocking, with_bytes};
 use crate::metadata_client::schemas::Schemas;
 use crate::metadata_client::topics::{Topic, Topics, TopicsByName, resolved_topic};

@@ -3,7 +3,6 @@
 //! It only observes: no append is handled differently because of it.
 
 mod notice;
-mod report;
 mod window;
 
 use std::net::IpAddr;
@@ -14,7 +13,7 @@ use carnax_core::name::TokenId;
 use carnax_platform::log_rate::LogRate;
 use tokio::time::Instant;
 
-use self::notice::Writer;
+pub(super) use self::notice::Writer;
 use self::window::Window;
 use crate::metadata_client::topics::Topic;
 
@@ -34,6 +33,6 @@ pub(crate) struct BudgetWait<'a> {
 
 #[derive(Debug, Default)]
 pub(crate) struct SlowWriters {
-    window: Mutex<Window>,
-    log_rate: LogRate<Writer>,
+    pub(super) window: Mutex<Window>,
+    pub(super) log_rate: LogRate<Writer>,
 }

@@ -43,7 +43,7 @@ impl ObservedStore {
     ///
     /// # Errors
     /// There was no answer in time. The store remains suspect.
-    pub(super) async fn check_when_suspect(&self) -> Result<(), String> {
+    pub(crate) async fn check_when_suspect(&self) -> Result<(), String> {
         let mut is_suspect = self.is_suspect.subscribe();
         // The channel never closes, because `self` holds the sender.
         let _ = is_suspect.wait_for(|is_suspect| *is_suspect).await.map(drop);

@@ -15,7 +15,7 @@ use super::body_buffer::{collect, too_large};
 use super::content_coding::ContentCoding;
 use super::parameters;
 use super::request_memory::keep_until_response;
-use crate::append::memory::reserve_more;
+use crate::access::memory::reserve_more;
 use crate::config::HttpSettings;
 use crate::services::Services;
 

@@ -11,7 +11,7 @@ use carnax_object_store::Buffer;
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::append::memory::reserve;
+use crate::access::memory::reserve;
 
 /// Maximum size of a buffer for bytes that have not arrived.
 const UNFILLED_BYTES_MAX: usize = 1024 * 1024;

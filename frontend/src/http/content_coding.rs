@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::body_buffer::too_large;
 use super::parameters;
-use crate::append::memory::reserve;
+use crate::access::memory::reserve;
 use crate::cpu_bound::{INLINE_BYTES_MAX, run_blocking};
 
 /// The supported codings, as in an `Accept-Encoding` header.

@@ -3,6 +3,7 @@
 pub(crate) mod append;
 pub(crate) mod atomic;
 pub(crate) mod cluster;
+pub(super) mod console;
 pub(crate) mod deduplication;
 mod download;
 pub(crate) mod fencing;

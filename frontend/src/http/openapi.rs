@@ -1,7 +1,6 @@
 //! `/openapi.json`: the OpenAPI description, generated from the handlers. `docs/reference/openapi.json` is a copy.
 
 mod modifiers;
-pub(crate) mod schemas;
 
 use std::sync::LazyLock;
 

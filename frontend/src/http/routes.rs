@@ -27,15 +27,14 @@ use super::handlers::deduplication::ArrivalTime;
 use super::handlers::key_query::KeyQuery;
 use super::handlers::stream_permission::while_permitted;
 use super::handlers::{
-    append, atomic, cluster, fencing, fetch, fetch_partitions, groups, operations, producers, queues,
-    registry, tables, tokens, topic_records, topics, transactions, usage, wakeups,
+    append, atomic, cluster, console, fencing, fetch, fetch_partitions, groups, operations, producers,
+    queues, registry, tables, tokens, topic_records, topics, transactions, usage, wakeups,
 };
 use super::problem::{self, Failure};
 use super::{confluent, iceberg, openapi, parameters};
 use crate::access::admission::RequestPermit;
 use crate::access::{Access, CACHE_TTL, Caller, SignedRead};
 use crate::config::Role;
-use crate::console;
 use crate::health::Status;
 use crate::services::Services;
 

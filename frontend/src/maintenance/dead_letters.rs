@@ -10,18 +10,16 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_core::time::jitter;
 use carnax_rpc::{
     DeadLetters, DeadLettersTaken, DeadRange, LeaseId, LeasedRange, MessageRange, SettleAction,
     TakeDeadLetters, UnitSettlement,
 };
-use tokio_util::sync::CancellationToken;
 
+use super::POLL_INTERVAL_MAX;
+use crate::access::memory::{PARSED_RECORD_BYTES, reserve, reserve_more};
 use crate::append::accept::atomic::AtomicAppend;
 use crate::append::accept::deduplication::Deduplication;
 use crate::append::accept::{AppendRecords, AppendRequest};
-use crate::append::memory::{PARSED_RECORD_BYTES, reserve, reserve_more};
-use crate::config::Role;
 use crate::cpu_bound::with_records;
 use crate::metadata_client::CommandError;
 use crate::queue::Leases;
@@ -35,40 +33,11 @@ const MESSAGES_MAX: u32 = 500;
 const BYTES_MAX: usize = 1024 * 1024;
 /// Time until messages that could not be copied are due again.
 const RETRY_DELAY_MS: u32 = 5_000;
-const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Messages can die at any time, through other frontends.
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct DeadLetterWorker(pub(crate) Arc<Services>);
 
 impl DeadLetterWorker {
-    /// Copies dead messages until `stop`, if the frontend has this role: periodically, and after it has released or
-    /// rejected messages.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        if !self.0.settings.roles.contains(&Role::Maintain) {
-            return;
-        }
-        let work = async {
-            loop {
-                let pause = self.copy_due(&|| false).await.unwrap_or_else(|problem| {
-                    // The health monitor logs this outage once.
-                    if !matches!(
-                        problem.code,
-                        ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown | ErrorCode::Draining
-                    ) {
-                        tracing::warn!(%problem, "failed to copy dead letters, retrying");
-                    }
-                    POLL_INTERVAL_MIN
-                });
-                let pause =
-                    jitter(pause.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX), self.0.entropy.next_u64());
-                let _ = tokio::time::timeout(pause, self.0.queues.dead_letters.notified()).await;
-            }
-        };
-        stop.run_until_cancelled(work).await;
-    }
-
     /// Copies dead messages until none is due or `stop` returns true. Returns the time until more may be due.
     ///
     /// Cancellation: the messages are copied, or are due again.

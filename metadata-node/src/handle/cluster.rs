@@ -14,8 +14,8 @@ use carnax_rpc::{
 };
 use prometheus::IntGauge;
 
+use super::membership;
 use super::{DEADLINE, Handle, NO_TIME};
-use crate::membership;
 
 impl Handle {
     pub(crate) async fn add_node(&self, request: AddNode) -> Result<MembershipChanged, Problem> {

@@ -8,10 +8,7 @@
 //!
 //! `docs/adr/metadata/0014-session-clock.md` describes what the session clock guarantees.
 
-pub(crate) mod expiry;
-mod phases;
 mod table;
-mod timers;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -22,8 +19,7 @@ use carnax_platform::clock::Clock;
 use carnax_rpc::Heartbeat;
 use tokio::sync::watch;
 
-pub(crate) use self::table::HeartbeatStatus;
-use self::table::SessionTable;
+pub(crate) use self::table::{HeartbeatStatus, RemovalOutcome, SessionTable};
 
 /// How long a quorum may take to confirm a tick or a heartbeat. This must not exceed the shortest session: otherwise a
 /// member that is new to the table could be added and removed while its heartbeat is being answered.
@@ -51,6 +47,10 @@ impl GroupSessions {
             settled: watch::Sender::default(),
             phases: watch::Sender::default(),
         }))
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.0.clock.monotonic()
     }
 
     /// Reports decisions from now on. Subscribe before calling [`record_heartbeat`](Self::record_heartbeat) or
@@ -93,12 +93,12 @@ impl GroupSessions {
         Some(self.0.clock.monotonic().saturating_sub(at))
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut SessionTable) -> T) -> T {
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut SessionTable) -> T) -> T {
         work(&mut self.0.table.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Wakes the calls that wait for a decision.
-    fn notify_settled(&self) {
+    pub(crate) fn notify_settled(&self) {
         self.0.settled.send_modify(|count| *count += 1);
     }
 }

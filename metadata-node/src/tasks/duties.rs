@@ -19,8 +19,8 @@ use carnax_rpc::{AddNode, AlterSettings, ClusterSettings, CreateToken};
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
+use crate::handle::membership::{self, lost_member, next_voter, replaced_by};
 use crate::local::log_clock::{Reading, offset_from_median, voters_for_time};
-use crate::membership::{self, lost_member, next_voter, replaced_by};
 use crate::metrics;
 use crate::stamper::Stamper;
 use crate::startup::bootstrap::BootstrapDocument;

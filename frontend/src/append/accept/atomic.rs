@@ -23,9 +23,9 @@ use super::route::{RETRIES_ONLY, check_partition_count, check_record, too_many_p
 use super::timestamp::{RequestTime, check_timestamp};
 use super::values::Values;
 use crate::access::Caller;
+use crate::access::memory::PARSED_RECORD_BYTES;
 use crate::append::json_body::ValueKind;
 use crate::append::json_body::atomic::AtomicRecord;
-use crate::append::memory::PARSED_RECORD_BYTES;
 use crate::append::topic_batch_builder::{RoutedRecord, TopicBatchBuilder};
 use crate::append::unit::Unit;
 use crate::metadata_client::topics::{Topic, TopicsByName, resolved_topic};

@@ -16,17 +16,17 @@ const CONNECT_PREFIX: &str = "connector-producer-";
 
 /// A client that appends to a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Writer {
-    pub(super) topic: TopicName,
+pub(crate) struct Writer {
+    pub(crate) topic: TopicName,
     /// Shortened, and without characters that could make it look like another part of a notice.
-    pub(super) client: String,
-    pub(super) address: Option<IpAddr>,
-    pub(super) token: Option<TokenId>,
+    pub(crate) client: String,
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) token: Option<TokenId>,
     has_quorum: bool,
 }
 
 impl Writer {
-    pub(super) fn of(append: &BudgetWait<'_>) -> Self {
+    pub(crate) fn of(append: &BudgetWait<'_>) -> Self {
         let plain = |c: char| if c.is_ascii_alphanumeric() || " ._-/+()".contains(c) { c } else { '?' };
         Self {
             topic: append.topic.name.clone(),
@@ -38,7 +38,7 @@ impl Writer {
     }
 
     /// The three remedies. `put_price` is in nanodollars.
-    pub(super) fn remedies(&self, puts_per_second: f64, put_price: u64) -> String {
+    pub(crate) fn remedies(&self, puts_per_second: f64, put_price: u64) -> String {
         let quorum = match self.has_quorum {
             true => {
                 "let these `quorum` appends skip the upload (docs/concepts.md, \"Small appends\")".to_owned()

@@ -20,7 +20,7 @@ const WRITERS_MAX: usize = 1_024;
 const SLOW_WRITERS_MAX: usize = 8;
 
 #[derive(Debug, Default)]
-pub(super) struct Window {
+pub(crate) struct Window {
     /// The arrival of the first append.
     start: Option<Instant>,
     /// By a hash of the writer, so that only its first append allocates.
@@ -38,7 +38,7 @@ struct Waits {
 
 impl Window {
     /// Adds an append that is answered at `now`. If it ends the window, returns the slow writers.
-    pub(super) fn add(&mut self, append: &BudgetWait<'_>, now: Instant) -> Vec<Writer> {
+    pub(crate) fn add(&mut self, append: &BudgetWait<'_>, now: Instant) -> Vec<Writer> {
         let length = now.duration_since(*self.start.get_or_insert(append.arrived));
         let mut hasher = DefaultHasher::new();
         (append.address, append.client, append.token, &append.topic.name).hash(&mut hasher);

@@ -29,10 +29,10 @@ use crate::fetch::memory::FetchMemory;
 use crate::fetch::resolve::Position;
 use crate::fetch::respond::{JsonSpace, Layout, ResponseLimit, Written};
 use crate::fetch::{Fetch, FetchRequest, Fetched, Visibility};
-use crate::http::openapi::schemas;
 use crate::http::parameters;
 use crate::http::problem::Failure;
 use crate::http::request_memory::Reserved;
+use crate::http::schemas;
 use crate::metadata_client::schemas::RecordEncoding;
 use crate::services::{Deadline, Services};
 

@@ -22,9 +22,9 @@ use super::fetch;
 use crate::access::{CACHE_TTL, Caller};
 use crate::fetch::respond::{JsonSpace, ResponseLimit};
 use crate::fetch::{FetchRequest, ResponseSize, Visibility};
-use crate::http::openapi::schemas::FetchPartitionsResponse;
 use crate::http::parameters;
 use crate::http::problem::Failure;
+use crate::http::schemas::FetchPartitionsResponse;
 use crate::metadata_client::schemas::RecordEncoding;
 use crate::services::{Deadline, Services};
 

@@ -28,9 +28,9 @@ use crate::fetch::follow::{
 use crate::fetch::keyed::{END_EVENT_ID, KeyPosition};
 use crate::fetch::respond::ResponseLimit;
 use crate::fetch::{FetchRequest, Visibility};
-use crate::http::openapi::schemas;
 use crate::http::parameters;
 use crate::http::problem::Failure;
+use crate::http::schemas;
 use crate::metadata_client::schemas::RecordEncoding;
 use crate::services::{Deadline, Services};
 

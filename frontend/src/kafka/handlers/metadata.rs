@@ -2,7 +2,7 @@
 
 pub(crate) mod pages;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use carnax_core::access::{Operation, Resource};
@@ -15,17 +15,22 @@ use carnax_kafka::message::metadata::{
     AuthorizedOperations, MetadataRequest, MetadataRequestTopic, MetadataResponse, PartitionMetadata,
     TopicMetadata, WithFollowers, WithOperations,
 };
+use carnax_kafka::message::quorum::METADATA_TOPIC;
 use carnax_kafka::{KafkaError, Uuid};
 use carnax_rpc::{CreateTopic, DescribeTopic, ListTopics, TopicDescription, TopicRef};
 use futures::StreamExt;
 
-use super::{authorized, repeated};
+use super::{authorized, repeated, topic_config};
 use crate::access::Caller;
 use crate::kafka::brokers::leaders::{Lanes, Leaders};
 use crate::kafka::brokers::list::BrokerList;
 use crate::kafka::server::{KafkaServer, report};
 use crate::kafka::{client, error};
 use crate::metadata_client::CommandError;
+
+/// Kafka's internal topics. Tools would take an ordinary topic with such a name for the state of the cluster.
+pub(crate) const RESERVED_NAMES: [&str; 4] =
+    [METADATA_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 /// Concurrent topic queries per request.
 const CONCURRENT_TOPICS: usize = 16;
@@ -35,6 +40,9 @@ const PAGE_TOPICS: u32 = 1_000;
 const IDS_VERSION: i16 = 12;
 /// In place of the node id of a broker.
 const NO_BROKER: i32 = -1;
+
+/// The replication factors of the topics in a response.
+type Factors = BTreeMap<Uuid, u8>;
 
 pub(crate) async fn describe(
     server: &KafkaServer,
@@ -47,29 +55,40 @@ pub(crate) async fn describe(
     let brokers = server.brokers.get().await;
     let zone = client::id::zone(client_id);
     let leaders = Leaders::new(&brokers, zone, lanes);
+    let mut factors = Factors::new();
     let response = match request.topics.as_deref() {
         Some(topics) if version < IDS_VERSION && topics.iter().any(needs_ids) => all_invalid(topics),
-        _ => with_leaders(server, caller, request, leaders).await,
+        _ => with_leaders(server, caller, request, leaders, &mut factors).await,
     };
     let operations = AuthorizedOperations {
         cluster: include_cluster.then(|| authorized::operations(caller, Resource::Cluster)),
         topics: if include_topics { authorized::of_topics(caller, &response.topics) } else { Vec::new() },
     };
-    WithFollowers { response, followers: followers(brokers, zone.map(str::to_owned)), operations }
+    WithFollowers { response, followers: followers(brokers, zone.map(str::to_owned), factors), operations }
 }
 
 /// The replicas of a partition besides its leader for clients in `own_zone`: in each other zone, the frontend to which a
 /// fetch refers the clients of that zone. Java clients read only from replicas.
+///
+/// Other frontends fill the list up to the replication factor. If there are too few, they repeat: clients cannot resolve unknown ids.
 fn followers(
     brokers: Arc<BrokerList>,
     own_zone: Option<String>,
+    factors: Factors,
 ) -> impl Fn(Uuid, PartitionMetadata) -> Vec<i32> {
     let zones: BTreeSet<String> = brokers.brokers().into_iter().filter_map(|broker| broker.rack).collect();
+    let all: Vec<i32> = brokers.brokers().iter().map(|broker| broker.node_id).collect();
     move |topic: Uuid, partition: PartitionMetadata| {
+        let factor = usize::from(factors.get(&topic).copied().unwrap_or(1));
         let (topic, index) = (TopicId::from_bytes(topic), partition.partition_index.unsigned_abs());
         let leader = brokers.leader(topic, index, own_zone.as_deref());
         let replicas = zones.iter().map(|zone| brokers.leader(topic, index, Some(zone)));
-        replicas.filter(|replica| *replica != leader).collect()
+        let mut followers: Vec<i32> = replicas.filter(|replica| *replica != leader).collect();
+        let unused = all.iter().filter(|id| **id != leader && !followers.contains(*id));
+        let missing = factor.saturating_sub(followers.len() + 1);
+        let added: Vec<i32> = unused.chain(all.iter().cycle()).take(missing).copied().collect();
+        followers.extend(added);
+        followers
     }
 }
 
@@ -78,8 +97,9 @@ async fn with_leaders(
     caller: &Caller,
     request: MetadataRequest,
     leaders: Leaders<'_>,
+    factors: &mut Factors,
 ) -> MetadataResponse {
-    let topics = match request.topics {
+    let topics: Vec<(TopicMetadata, u8)> = match request.topics {
         None => match all_topics(server, caller, |topic| topic_metadata(topic, leaders)).await {
             Ok(topics) => topics,
             Err(problem) => {
@@ -98,6 +118,8 @@ async fn with_leaders(
             futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).collect().await
         }
     };
+    factors.extend(topics.iter().map(|(topic, factor)| (topic.topic_id, *factor)));
+    let topics: Vec<TopicMetadata> = topics.into_iter().map(|(topic, _)| topic).collect();
     MetadataResponse {
         controller_id: leaders.list.nearest(server.brokers.node_id(), "", leaders.zone).node_id,
         brokers: leaders.brokers(),
@@ -153,13 +175,13 @@ async fn named_topic(
     topic: MetadataRequestTopic,
     create: bool,
     leaders: Leaders<'_>,
-) -> TopicMetadata {
+) -> (TopicMetadata, u8) {
     match find(server, caller, &topic, create).await {
         Ok(description) => {
             server.services.topics.insert(&description);
             topic_metadata(&description, leaders)
         }
-        Err(error) => without_partitions(topic, error),
+        Err(error) => (without_partitions(topic, error), 1),
     }
 }
 
@@ -205,11 +227,16 @@ async fn find_or_create(
         described => return described,
     };
     let partitions = server.services.settings.kafka.kafka_auto_create_partitions;
-    if !create || partitions == 0 {
+    if !create || partitions == 0 || RESERVED_NAMES.contains(&name.as_str()) {
         return Err(missing);
     }
     caller.check(Operation::Create, Resource::Topic(name.as_str()))?;
-    let command = CreateTopic { name: name.clone(), partitions, config: ConfigEntries::new() };
+    let command = CreateTopic {
+        name: name.clone(),
+        token: caller.token().cloned(),
+        partitions,
+        config: ConfigEntries::new(),
+    };
     match server.services.client.command(command).await.map_err(CommandError::into_problem) {
         // Another client has created it with other settings.
         Err(problem) if problem.code == ErrorCode::TopicExists => {
@@ -219,15 +246,17 @@ async fn find_or_create(
     }
 }
 
-fn topic_metadata(topic: &TopicDescription, leaders: Leaders<'_>) -> TopicMetadata {
+/// A topic with its replication factor.
+fn topic_metadata(topic: &TopicDescription, leaders: Leaders<'_>) -> (TopicMetadata, u8) {
     let partition = |index| PartitionMetadata {
         partition_index: i32::try_from(index).unwrap_or(i32::MAX),
         leader_id: leaders.leader(topic.topic_id, index),
     };
-    TopicMetadata {
+    let metadata = TopicMetadata {
         error: KafkaError::None,
         name: Some(topic.name.to_string()),
         topic_id: Uuid::from(topic.topic_id.to_bytes()),
         partitions: (0..topic.partition_count).map(partition).collect(),
-    }
+    };
+    (metadata, topic_config::replication_factor(&topic.config))
 }

@@ -17,6 +17,7 @@ use carnax_kafka::{KafkaError, Uuid};
 use carnax_rpc::{ClusterSettings, CreateTopic, DescribeSettings};
 use futures::StreamExt;
 
+use super::metadata::RESERVED_NAMES;
 use super::repeated::{self, TOPIC_REPEATED};
 use super::replicas;
 use super::topic_config::{self, Changes, DEFAULTS};

@@ -11,9 +11,9 @@ use carnax_rpc::{DescribeCluster, FrontendHealth, ReportFrontend};
 use futures::StreamExt;
 use tokio::time::{sleep, timeout};
 
-use super::{NodesOutage, ObservedStore, Status};
 use crate::config::{CallSettings, Role};
 use crate::deliberate_bugs::DeliberateBug;
+use crate::health::{NodesOutage, ObservedStore, Status};
 use crate::metadata_client::is_node_error;
 use crate::services::Services;
 

@@ -17,7 +17,7 @@ use futures::stream::{self, BoxStream, Stream, StreamExt};
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
-use crate::handle::Handle;
+use super::Handle;
 
 /// How often a feed checks that this node still has a leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);

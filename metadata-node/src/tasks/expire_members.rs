@@ -1,5 +1,8 @@
 //! Removes group members whose sessions have expired, and ends what takes too long, while this node leads.
 
+mod phases;
+mod timers;
+
 use std::time::Duration;
 
 use carnax_core::error_code::SideEffects;
@@ -8,10 +11,9 @@ use carnax_metadata_state::{Command, Reply, answer};
 use carnax_platform::log_repeated;
 use tokio_util::sync::CancellationToken;
 
-use super::CONFIRM_TIMEOUT;
-use super::phases::{self, GroupTimers};
-use super::table::{RemovalOutcome, SessionTable};
+use self::phases::GroupTimers;
 use crate::handle::Handle;
+use crate::local::group_sessions::{CONFIRM_TIMEOUT, RemovalOutcome, SessionTable};
 
 /// How often the leader advances the session clock.
 const TICK: Duration = Duration::from_millis(200);
@@ -59,7 +61,7 @@ async fn tick(handle: &Handle, last_sync: &mut LastSync) -> bool {
     let is_new_term = sessions.with(|table| table.term() != Some(term));
     let has_no_members = || answer::sessions(&raft.state().state).next().is_none();
     if !is_new_term && sessions.with(|table| table.is_empty()) && has_no_members() {
-        sessions.with(|table| table.tick_idle(sessions.0.clock.monotonic()));
+        sessions.with(|table| table.tick_idle(sessions.now()));
         return false;
     }
     let view = match handle.linearizable_within(CONFIRM_TIMEOUT).await {
@@ -72,7 +74,7 @@ async fn tick(handle: &Handle, last_sync: &mut LastSync) -> bool {
     };
     sessions.with(|table| {
         // Read the clock under the lock, so that heartbeats recorded after this tick are not older than the tick.
-        let now = sessions.0.clock.monotonic();
+        let now = sessions.now();
         if is_new_term {
             table.start_leading(term, answer::sessions(&view.state), now);
         } else {

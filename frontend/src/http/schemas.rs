@@ -98,6 +98,8 @@ pub(crate) struct FetchKeyResponse {
     records: Vec<Record>,
     /// The partition of the key.
     partition: u32,
+    /// Present if the response has no value, and the other partitions could not be searched completely.
+    warning: Option<String>,
     /// The offset in the partition at which to continue.
     next_offset: Offset,
     /// One past the last committed offset.

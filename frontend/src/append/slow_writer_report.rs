@@ -5,9 +5,8 @@ use std::sync::{Arc, PoisonError};
 use carnax_rpc::{ClusterSettings, DescribeSettings, ExchangeNotices};
 use tokio::time::Instant;
 
-use super::BudgetWait;
-use super::notice::Writer;
-use crate::append::context::AppendContext;
+use super::context::AppendContext;
+use super::slow_writers::{BudgetWait, Writer};
 
 impl BudgetWait<'_> {
     /// Counts the wait, and reports the slow writers in the background if it ends a window.

@@ -1,4 +1,4 @@
-//! The memory of an append beyond its body.
+//! The memory of a request beyond its body.
 
 use std::sync::Arc;
 
