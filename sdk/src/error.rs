@@ -127,9 +127,15 @@ impl RequestError {
         }
     }
 
+    /// Returns the error code that the frontend reported, such as `topic_not_found`. It may be newer than this SDK: codes
+    /// after version 0.3 have no [`ErrorCode`].
+    pub fn code(&self) -> Option<&str> {
+        self.problem().map(|document| document.code.as_str())
+    }
+
     /// Returns whether the frontend reported this error code.
     pub fn is(&self, code: ErrorCode) -> bool {
-        self.problem().is_some_and(|document| document.code == code.as_str())
+        self.code() == Some(code.as_str())
     }
 
     /// Whether the request exceeds a limit of the frontend, or of a proxy.

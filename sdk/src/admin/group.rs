@@ -61,7 +61,7 @@ impl Admin {
         }
     }
 
-    /// Describes a group and its members, with the partitions that each member has, releases and awaits.
+    /// Returns a part of [`group_details`](Self::group_details), which new programs should use.
     ///
     /// # Errors
     /// `group_not_found`; any other [`RequestError`].
@@ -69,7 +69,7 @@ impl Admin {
         Ok(self.group_details(group).await?.description)
     }
 
-    /// Like [`describe_group`](Self::describe_group), with the assignment strategy that Kafka clients have chosen.
+    /// Describes a group, its assignment strategy, and the partitions that each member has, releases and awaits.
     ///
     /// # Errors
     /// `group_not_found`; any other [`RequestError`].

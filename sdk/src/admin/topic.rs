@@ -94,7 +94,7 @@ impl Admin {
         Ok(response.json::<DeletedTopicResponse>()?.topic_id)
     }
 
-    /// Describes a topic, including the offsets of its partitions.
+    /// Returns a part of [`topic_details`](Self::topic_details), which new programs should use.
     ///
     /// # Errors
     /// `topic_not_found`; any other [`RequestError`].
@@ -102,7 +102,7 @@ impl Admin {
         self.send(&topic_request(Method::GET, topic, "")?, true).await?.json()
     }
 
-    /// Like [`describe_topic`](Self::describe_topic), with the ends of the partitions. The offsets from the high watermark
+    /// Describes a topic, with the offsets and the ends of its partitions. The offsets from the high watermark
     /// to the end wait for an [open transaction](Self::open_transactions).
     ///
     /// # Errors

@@ -17,8 +17,8 @@ use crate::transport::{ApiRequest, parse};
 /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
 /// let queue = "https://sqs.eu-west-1.amazonaws.com/123456789012/count";
 /// client.admin().put_wakeup("flights", "count", queue, None).await?;
-/// for wakeup in client.admin().wakeups("flights").await? {
-///     println!("{}: {} records pending", wakeup.name, wakeup.pending_records);
+/// for details in client.admin().wakeup_details("flights").await? {
+///     println!("{}: {} records pending", details.wakeup.name, details.wakeup.pending_records);
 /// }
 /// # Ok(())
 /// # }
@@ -57,8 +57,7 @@ impl Admin {
         self.send(&put_request(topic, wakeup, queue, window, Some(parse(for_queue)?))?, true).await?.json()
     }
 
-    /// Lists the wake-ups of a topic in order of their names, with the records that their queues have not been notified
-    /// of.
+    /// Returns a part of [`wakeup_details`](Self::wakeup_details), which new programs should use.
     ///
     /// # Errors
     /// `topic_not_found`; any other [`RequestError`].
@@ -66,7 +65,8 @@ impl Admin {
         Ok(self.wakeup_details(topic).await?.into_iter().map(|details| details.wakeup).collect())
     }
 
-    /// Like [`wakeups`](Self::wakeups), with the Carnax queues that they name.
+    /// Lists the wake-ups of a topic in order of their names, with the records that their queues have not been notified
+    /// of, and the Carnax queues that they name.
     ///
     /// # Errors
     /// `topic_not_found`; any other [`RequestError`].

@@ -216,3 +216,15 @@ fn groups(received: &Received) -> Reply {
         _ => Reply::problem(ErrorCode::RouteNotFound, |_| {}),
     }
 }
+
+#[tokio::test]
+async fn an_error_of_a_later_version_keeps_its_code_and_facts() {
+    let server = Server::start(|_: Received| {
+let problem = json!({"code": "topic_frozen", "retryable": false, "side_effects": "none", "actual": "frozen", "since": 7});
+let response = http::Response::builder().status(409).body(problem.to_string().into());
+std::future::ready(Reply::Response(response.unwrap()))
+}).await;
+    let error = client(&server).admin().topic_details("t").await.unwrap_err();
+    assert_eq!((error.code(), error.actual()), (Some("topic_frozen"), Some("frozen")));
+    assert_eq!((error.retryable(), error.side_effects()), (false, carnax::SideEffects::None));
+}
