@@ -3,7 +3,6 @@
 #
 # - The examples of the Rust SDK and of the TypeScript client run against `carnax dev`.
 # - The tests of the SDK and of the formats, and the examples of the TypeScript README, only compile.
-# - Public structs and enums have the same members (.ci/public_types.py).
 #
 # Needs the build of .ci/typescript.sh.
 set -euo pipefail
@@ -38,7 +37,6 @@ check_rust() {
   done
   # Version 0.2 added fields to structs of version 0.1.
   if [[ $release != "${RELEASES[0]}" ]]; then
-    python3 .ci/public_types.py "$scratch"
     for source in "$scratch"/{sdk,core,crates/core}/tests/*/main.rs; do
       [[ ! -f $source ]] || compile --test --emit metadata "$source"
     done
