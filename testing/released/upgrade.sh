@@ -41,4 +41,7 @@ for release in "${RELEASES[@]}"; do
   if [[ $("$servers/carnax-frontend" --help) == *--kafka-listen* ]]; then
     python3 testing/faults/upgrade.py "$servers" "$programs"
   fi
+  if [[ " ${RELEASES[*]:2} " == *" $release "* ]]; then
+    python3 testing/released/mixed.py "$servers" "$programs"
+  fi
 done

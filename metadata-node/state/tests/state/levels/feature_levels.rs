@@ -113,3 +113,15 @@ fn every_setting_has_a_level() {
     }
     assert_eq!(alter_settings(&[("merge.slices", None), ("producer.max", None)]).level(), FeatureLevel(5));
 }
+
+#[test]
+fn released_settings_keep_their_defaults_levels_and_ranges() {
+    use carnax_core::metadata::ClusterSettings as Released;
+
+    for (name, default) in Released::default_entries() {
+        assert_eq!(ClusterSettings::default_entries()[&name], default, "{name}");
+        assert_eq!(ClusterSettings::level_of(&name), Released::level_of(&name), "{name}");
+        let empty = [(name, String::new())].into();
+        assert_eq!(ClusterSettings::from_entries(&empty).err(), Released::from_entries(&empty).err());
+    }
+}

@@ -102,3 +102,20 @@ fn every_command_of_queues_needs_level_12() {
         assert_eq!(code(cluster.apply(command)), ErrorCode::FeatureLevelTooLow);
     }
 }
+
+#[test]
+fn current_commands_are_stored_as_in_the_golden_entries_until_level_13() {
+    let mut compared = 0;
+    for stored in [entry().commands, crate::transactions::formats::golden_entry().commands].concat() {
+        let current = match stored.clone() {
+            Command::CommitExtendedSegments(wrapper) => Command::CommitSegments(wrapper.try_into().unwrap()),
+            Command::PutQueueWakeup(wrapper) => Command::PutWakeup(wrapper.into()),
+            _ => continue,
+        };
+        assert_eq!(current.level(), FeatureLevel::V0_4);
+        assert_eq!(current.clone().stored_at(FeatureLevel::V0_4), current);
+        assert_eq!(current.stored_at(FeatureLevel::V0_3), stored);
+        compared += 1;
+    }
+    assert_eq!(compared, 3);
+}
