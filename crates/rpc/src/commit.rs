@@ -16,18 +16,26 @@ use crate::{
 /// `stale_commit_number`, an unknown session with `session_expired`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitSegments {
+    /// The incarnation that the frontend expects.
     pub incarnation: Incarnation,
     pub session: SessionId,
+    /// The last number of the session plus one.
     pub number: CommitNumber,
+    /// Segments in the order of sealing; 1 to [`COMMIT_SEGMENTS_MAX`](carnax_core::limits::COMMIT_SEGMENTS_MAX).
     pub segments: Vec<SegmentCommit>,
 }
 
 /// A segment object and its units.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentCommit {
+    /// The segment id; its time must be within the commit deadline of log time.
     pub segment: SegmentId,
+    /// Size of the object in bytes.
     pub size: u64,
+    /// Units in the order in which they are decided.
     pub units: Vec<UnitCommit>,
+    /// The object itself, if it was not uploaded. The metadata nodes store it until their leader moves its records to
+    /// the object store. If they cannot, the segment is rejected with `upload_required`. Feature level 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<Bytes>,
 }
@@ -35,17 +43,21 @@ pub struct SegmentCommit {
 /// An append unit, which is accepted or rejected as a whole.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitCommit {
+    /// The slices of the unit, sorted by (topic, partition); at least one, and at most one per partition.
     pub slices: Vec<UnitSlice>,
+    /// The partition counts used to route keyed records; empty if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routing: Vec<Routing>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub producer: Option<ProducerStamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idempotency: Option<IdempotencyStamp>,
+    /// Deduplication by the sequence numbers of an idempotent Kafka producer. Feature level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch: Option<BatchStamp>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
+    /// Group offsets to commit atomically with the unit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<GroupOffsets>,
     /// Without one, the batch of a transactional producer is refused with `invalid_transaction_state`.

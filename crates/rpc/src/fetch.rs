@@ -16,6 +16,7 @@ pub struct PlanFetches {
 /// The reply to [`PlanFetches`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchPlans {
+    /// The plan or the error of each request, in the same order.
     pub plans: Vec<Result<IsolatedPlan, Problem>>,
 }
 

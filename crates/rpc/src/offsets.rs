@@ -9,9 +9,12 @@ use crate::{CommittedOffset, TopicRef};
 /// Returns the committed offsets of a group (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchOffsets {
+    /// The group; if it does not exist, the reply is empty.
     pub group: GroupName,
+    /// Returns only these topics; empty: all.
     #[serde(default)]
     pub topics: Vec<TopicRef>,
+    /// Returns only partitions after this one, in order of topic id and partition.
     #[serde(default)]
     pub after: Option<TopicPartition>,
     pub limit: u32,
@@ -24,6 +27,7 @@ pub struct FetchOffsets {
 /// committed offset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetPage {
+    /// Offsets in order of topic id and partition.
     pub offsets: Vec<CommittedOffset>,
     pub more: bool,
     /// The partitions of this page with a pending offset, in order; `None` unless the node has applied `require_stable`.

@@ -18,12 +18,16 @@ pub struct PlanTable {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TablePlan {
     pub table: TableSummary,
+    /// Without offsets.
     pub topic: TopicDescription,
+    /// In order of their indexes.
     pub partitions: Vec<TablePartition>,
     pub incarnation: Incarnation,
+    /// The time for the ids of new files. The stable offsets include every append that was acknowledged before it.
     pub log_time: Timestamp,
     pub grace_ms: u64,
     pub commit_deadline_ms: u64,
+    /// As in the last table commit.
     pub schedule: TableSchedule,
 }
 

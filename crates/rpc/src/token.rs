@@ -16,13 +16,16 @@ use crate::TokenDescription;
 pub struct CreateToken {
     pub id: TokenId,
     pub hash: TokenHash,
+    /// A description of the owner and the purpose.
     #[serde(default)]
     pub description: String,
     pub grants: Vec<Grant>,
+    /// Log time at which the token expires; `None` for no expiry.
     #[serde(default)]
     pub expires: Option<Timestamp>,
     #[serde(default)]
     pub quotas: Quotas,
+    /// Whether to create the token only if there is no valid admin token; used to create the first token of a cluster.
     #[serde(default)]
     pub only_without_admin: bool,
     /// The keys for SCRAM logins. Below feature level 12, they are dropped.

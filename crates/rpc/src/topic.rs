@@ -14,7 +14,9 @@ use crate::{PartitionOffsets, TopicRef};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateTopic {
     pub name: TopicName,
+    /// Number of partitions, at least 1.
     pub partitions: u32,
+    /// Entries that differ from the defaults.
     #[serde(default)]
     pub config: ConfigEntries,
     /// The token of the caller, for its share of the cluster's limits. Removed below feature level 13.
@@ -26,8 +28,10 @@ pub struct CreateTopic {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlterTopic {
     pub topic: TopicRef,
+    /// The new number of partitions; it cannot decrease.
     #[serde(default)]
     pub partitions: Option<u32>,
+    /// Entries to set, or to reset to their default (`None`).
     #[serde(default)]
     pub config: std::collections::BTreeMap<String, Option<String>>,
 }
@@ -36,6 +40,7 @@ pub struct AlterTopic {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeTopic {
     pub topic: TopicRef,
+    /// Whether to return the offsets of all partitions; routing needs only the partition count.
     #[serde(default)]
     pub with_offsets: bool,
 }
@@ -43,17 +48,21 @@ pub struct DescribeTopic {
 /// Lists topics in order of their names (linearizable read).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListTopics {
+    /// Returns only names with this prefix.
     #[serde(default)]
     pub prefix: String,
+    /// Returns only names after this one.
     #[serde(default)]
     pub after: Option<TopicName>,
     pub limit: u32,
+    /// Returns only topics with these ids, if there are any. Ignored by versions before feature level 9.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ids: Vec<TopicId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicPage {
+    /// Topics in order of their names, without offsets.
     pub topics: Vec<TopicDescription>,
     pub more: bool,
 }
@@ -64,10 +73,14 @@ pub struct TopicDescription {
     pub topic_id: TopicId,
     pub name: TopicName,
     pub partition_count: u32,
+    /// Explicitly set entries, without the defaults.
     pub config: ConfigEntries,
+    /// Log time of creation.
     pub created: Timestamp,
+    /// Offsets of each partition, in order; empty unless requested.
     #[serde(default)]
     pub offsets: Vec<PartitionOffsets>,
+    /// Whether the `CreateTopic` created the topic; false if it existed.
     #[serde(default)]
     pub newly_created: bool,
     /// The next offset to be assigned in each partition of `offsets`; empty from nodes before version 0.4.

@@ -1,4 +1,4 @@
-//! The topic configuration. `carnax-core` parses the entries of the releases up to 0.3, and [`ENTRIES`] all later ones.
+//! The topic configuration. `carnax-core` parses the entries of the releases up to 0.3, and `ENTRIES` all later ones.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use carnax_core::topic::{
 
 use crate::released::ReleasedTopicConfig;
 
-/// A field has its place in the released configuration, or a row in [`ENTRIES`] and the default of its type.
+/// A field has its place in the released configuration, or a row in `ENTRIES` and the default of its type.
 macro_rules! topic_config {
     ($($(#[$doc:meta])* $field:ident: $type:ty $(= $($place:ident).+)?,)*) => {
         /// A typed topic configuration with Kafka's defaults. Limits are `None` if they are unlimited.

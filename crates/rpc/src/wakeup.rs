@@ -17,6 +17,7 @@ pub struct PutWakeup {
     pub topic: TopicRef,
     pub name: WakeupName,
     pub queue: String,
+    /// Milliseconds over which commits are combined into one event.
     pub window_ms: u32,
     /// A queue of the topic whose due messages are announced as well.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -33,6 +34,7 @@ pub struct ListWakeups {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WakeupList {
     pub topic_id: TopicId,
+    /// Wake-ups in order of their names.
     pub wakeups: Vec<WakeupDescription>,
     /// The `for_queue` of each wake-up that has one; `None` from nodes before version 0.4.
     pub queues: Option<BTreeMap<WakeupName, GroupName>>,
