@@ -11,13 +11,13 @@ use carnax_core::object_key::{PageKey, SegmentKey, table_folder, table_metadata}
 use carnax_core::offset::Offset;
 use carnax_metadata_state::State;
 use carnax_metadata_state::restore::missing::{self, UsedTable};
-use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError, Payload};
+use carnax_object_store::{ObjectStore, ObjectStoreError, Payload};
 use carnax_platform::entropy::Entropy;
 use carnax_rpc::{MissingObject, MissingObjects, PlannedSlice};
 
 use super::pages::read_page;
 use super::tail::Tail;
-use crate::tasks::backup::list_each;
+use crate::tasks::backup::{get_small, list_each};
 
 /// The largest metadata file or manifest of a table that is read.
 const TABLE_FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -124,7 +124,9 @@ async fn missing_files(
     let folder = table_folder(used.id);
     let key = |path: String| format!("{folder}{path}");
     let metadata = table_metadata(used.id, used.version.number, used.version.file);
-    let Some(table) = read(store, &metadata).await?.and_then(|bytes| carnax_table::Table::parse(&bytes).ok())
+    let Some(table) = get_small(store, &metadata, TABLE_FILE_BYTES_MAX)
+        .await?
+        .and_then(|bytes| carnax_table::Table::parse(&bytes).ok())
     else {
         return Ok(BTreeSet::from([metadata]));
     };
@@ -132,7 +134,10 @@ async fn missing_files(
     let mut unreadable = Vec::new();
     for path in table.manifests() {
         let manifest = key(path);
-        match read(store, &manifest).await?.and_then(|bytes| carnax_table::data_files(&bytes).ok()) {
+        match get_small(store, &manifest, TABLE_FILE_BYTES_MAX)
+            .await?
+            .and_then(|bytes| carnax_table::data_files(&bytes).ok())
+        {
             Some(files) => absent.extend(files.into_iter().map(key)),
             None => unreadable.push(manifest),
         }
@@ -143,12 +148,4 @@ async fn missing_files(
     .await?;
     absent.extend(unreadable);
     Ok(absent)
-}
-
-async fn read(store: &dyn ObjectStore, key: &str) -> Result<Option<Bytes>, ObjectStoreError> {
-    match store.get(key, GetRange::WholeUpTo(TABLE_FILE_BYTES_MAX)).await {
-        Ok((bytes, _)) => Ok(Some(bytes)),
-        Err(ObjectStoreError::NotFound { .. } | ObjectStoreError::TooLarge { .. }) => Ok(None),
-        Err(error) => Err(error),
-    }
 }

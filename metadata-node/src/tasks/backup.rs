@@ -37,7 +37,7 @@ pub(crate) use off::BackupOff;
 pub use settings::{BackupMode, BackupSettings};
 use settings::{POLL_INTERVAL, RETRY_PAUSE_MIN};
 pub use vault::VaultError;
-pub(crate) use vault::{Vault, list_each};
+pub(crate) use vault::{Vault, get_small, list_each};
 
 use crate::handle::Handle;
 use crate::metrics;

@@ -160,7 +160,9 @@ impl Vault {
 
     /// All objects whose keys begin with `prefix`.
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, ObjectStoreError> {
-        list_all(&*self.store, prefix).await
+        let mut all = Vec::new();
+        list_each(&*self.store, prefix, &mut |object| all.push(object)).await?;
+        Ok(all)
     }
 
     pub(crate) fn snapshot_key(&self, last: LogIndex) -> SnapshotKey {
@@ -178,13 +180,6 @@ impl Vault {
         }
         self.store.delete_many(&keys).await.into_iter().collect::<Result<Vec<()>, _>>().map(|all| all.len())
     }
-}
-
-/// All objects whose keys begin with `prefix`, in key order.
-async fn list_all(store: &dyn ObjectStore, prefix: &str) -> Result<Vec<ListedObject>, ObjectStoreError> {
-    let mut all = Vec::new();
-    list_each(store, prefix, &mut |object| all.push(object)).await?;
-    Ok(all)
 }
 
 /// Calls `each` for all objects whose keys begin with `prefix`, in key order. Keeps one page of the listing in memory.
