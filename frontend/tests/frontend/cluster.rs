@@ -159,6 +159,16 @@ async fn a_merge_backlog_is_reported_before_appends_are_refused() {
 }
 
 #[tokio::test]
+async fn a_backup_that_is_far_behind_is_reported() {
+    let (statuses, frontend) = start().await;
+    statuses.change(2, |status| status.backup_waiting_seconds = Some(600));
+    assert_eq!(frontend.get("/v1/cluster").await.json()["healthy"], true);
+    statuses.change(2, |status| status.backup_waiting_seconds = Some(601));
+    let cluster = frontend.get("/v1/cluster").await.json();
+    assert!(cluster["reasons"][0].as_str().unwrap().contains("backup is 601 s behind"), "{cluster}");
+}
+
+#[tokio::test]
 async fn different_states_make_the_cluster_unhealthy_and_a_possible_upgrade_is_a_notice() {
     let (statuses, frontend) = start().await;
     let set_checksum = |node, checksum: &str| {
