@@ -29,6 +29,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         .query::<rpc::DescribeTopic>(answer::describe_topic)
         .query::<rpc::ListTopics>(answer::list_topics)
         .query::<rpc::DescribeProducer>(answer::describe_producer)
+        .query::<rpc::FindAppend>(|state, request| Ok(answer::find_append(state, request)))
         .query::<rpc::ListKafkaProducers>(answer::list_kafka_producers)
         .query::<rpc::DescribeFencingToken>(answer::describe_fencing_token)
         .query::<rpc::ListWakeups>(answer::list_wakeups)

@@ -2,7 +2,7 @@
 //!
 //! Records are routed with cached topic metadata. If it is outdated, it is refreshed and the request is routed again. A
 //! request that may be a retry is never rejected here because of topic ids, partition counts or deleted topics: the
-//! state machine first checks whether it has stored a response.
+//! state machine first checks whether it has stored a response. Before any other refusal of its records, a query does that.
 
 pub(crate) mod atomic;
 mod batches;
@@ -89,8 +89,10 @@ impl Accept {
         for _ in 0..ROUTINGS_MAX {
             let submitted = match self.route(&request, &topics) {
                 Ok(content) => self.submit_one(content, &request).await,
-                Err(problem) if fresh => return Err(problem),
-                Err(problem) => Err(problem),
+                Err(problem) => match request.deduplication.stored_or(&self.context.client, problem).await {
+                    Err(problem) if fresh => return Err(problem),
+                    result => result,
+                },
             };
             let problem = match submitted {
                 Ok(appended) => {

@@ -400,6 +400,9 @@ fn router(inner: &Arc<Inner>) -> Router {
         .unary(command!(inner, OpenSession => SessionOpened))
         .unary(command!(inner, RaiseProducerEpoch => ProducerEpochRaised))
         .unary(query(inner, answer::describe_producer))
+        .unary(query(inner, |state, request: &carnax_rpc::FindAppend| {
+            Ok(answer::find_append(state, request))
+        }))
         .unary(query(inner, answer::list_kafka_producers))
         .unary(handler(inner, Inner::plan_fetch))
         .unary(handler(inner, Inner::plan_fetches))

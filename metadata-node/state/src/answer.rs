@@ -52,21 +52,23 @@ pub use group::{
     sessions,
 };
 pub use inline::{accepts_inline, inline_mark, is_archive_urgent, new_inline_mark};
-pub use job::{find_dead, find_orphans};
+pub use job::{find_dead, find_orphans, pending_erasure};
 pub use lag::{LargestLags, PartitionLag, largest_lags};
 pub use manifest::{list_dead, list_manifests, list_pages};
 pub use merge::{MergePlanner, due_retention, plan_merge};
 pub use offsets::fetch_offsets;
-pub use page::{pages_to_page_in, plan_page};
-pub use producer::{describe_fencing_token, describe_producer, describe_settings, list_kafka_producers};
+pub use page::{pages_to_erase, pages_to_page_in, plan_page};
+pub use producer::{
+    describe_fencing_token, describe_producer, describe_settings, find_append, list_kafka_producers,
+};
 pub use queue::{
     QueueAnnouncement, dead_letters, describe_queue, due_dead_letters, has_dead_letter_topics, list_queues,
-    must_receive, queue_announcements, queue_assignment, queue_commands_per_second, queue_counts,
-    queues_with_expired_leases, received,
+    must_receive, next_dead_letters, queue_announcements, queue_assignment, queue_commands_per_second,
+    queue_counts, queue_owner, queues_with_expired_leases, received,
 };
 pub use registry::{describe_subject, find_schemas, list_schema_versions};
 pub use table::{DueTables, TableHealth, has_tables, list_tables, plan_table, table_health};
-pub use token::{find_scram_keys, find_token, has_admin, list_tokens};
+pub use token::{find_scram_keys, find_token, has_admin, list_tokens, was_configured};
 pub use transaction::{describe_transaction, has_overdue_transaction, list_transactions};
 pub use usage::{describe_usage, has_usage_report};
 pub use wakeup::{Announcement, announcement, list_wakeups, wakeups};

@@ -113,7 +113,8 @@ impl Accept {
             let content = match self.route(request, topics) {
                 Ok(content) => content,
                 Err(problem) => {
-                    results.results[position] = Some(Err(problem));
+                    let result = request.deduplication.stored_or(&self.context.client, problem).await;
+                    results.results[position] = Some(result);
                     results.add_failed_key(position, &mut failed_keys);
                     continue;
                 }

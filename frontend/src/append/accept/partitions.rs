@@ -11,19 +11,20 @@ use bytes::{Bytes, BytesMut};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::name::TokenId;
-use carnax_core::offset::Offset;
+use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::problem::Problem;
 use carnax_core::record::{Batch, BatchHeader, clear_transactional};
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::SchemaValidation;
 use carnax_platform::requests::Cause;
-use carnax_rpc::{BatchStamp, UnitCommit, UnitTransaction};
+use carnax_rpc::{BatchStamp, UnitCommit, UnitSlice, UnitTransaction};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::batches::{SentBatches, ValidBatches, read_batches};
+use super::deduplication::stored_response;
 use super::values::{InvalidRecord, check_batches};
 use super::{Accept, no_result};
 use crate::access::memory::reserve_more;
@@ -51,9 +52,17 @@ struct Target {
     transaction: Option<UnitTransaction>,
 }
 
-/// Keeps the partitions of one request from repeating the queries for rules.
+/// What happens with an append that is not refused.
+enum Accepted {
+    Empty,
+    Submit(Box<Unit>),
+    /// A retry that the topic would no longer accept.
+    Stored(Appended),
+}
+
+/// Keeps the partitions of one request from repeating queries.
 #[derive(Default)]
-struct RuleQueries {
+struct Queries {
     refreshed: BTreeSet<TopicId>,
     failed: Option<Problem>,
 }
@@ -138,23 +147,31 @@ impl Accept {
         let memory = Arc::new(memory);
         let mut submissions = Vec::with_capacity(targets.len());
         let mut submitted = Vec::with_capacity(targets.len());
-        let mut queries = RuleQueries::default();
+        let mut queries = Queries::default();
         for (target, result) in targets.into_iter().zip(results) {
             let log_append_time = target.topic.log_append_time;
-            let result = match result {
-                Ok(valid) if target.topic.validation != SchemaValidation::Off => {
-                    Box::pin(self.check_values(&target.topic, &valid, &mut queries)).await.map(|()| valid)
-                }
-                result => result.map_err(RefusedAppend::from),
+            let accepted = match result {
+                Ok(valid) => self.accept_batches(target, valid, producers, &mut queries).await,
+                Err(problem) => Err(problem.into()),
             };
-            let content = result.and_then(|valid| self.content(target, valid, producers));
-            submitted.push(content.map(|content| SubmittedAppend {
-                result: content.map(|content| {
-                    let (reply, result) = oneshot::channel();
-                    let (memory, token) = (Arc::clone(&memory), token.cloned());
-                    submissions.push(Submission { content, reply, memory, token, cause: Cause::current() });
-                    result
-                }),
+            let (reply, result) = oneshot::channel();
+            submitted.push(accepted.map(|accepted| SubmittedAppend {
+                result: match accepted {
+                    Accepted::Empty => None,
+                    Accepted::Stored(appended) => reply.send(Ok(appended)).ok().map(|()| result),
+                    Accepted::Submit(unit) => {
+                        let (content, memory, token) =
+                            (Content::Unit(unit), Arc::clone(&memory), token.cloned());
+                        submissions.push(Submission {
+                            content,
+                            reply,
+                            memory,
+                            token,
+                            cause: Cause::current(),
+                        });
+                        Some(result)
+                    }
+                },
                 log_append_time,
                 submitted: Instant::now(),
                 metrics: Arc::clone(&self.context.metrics),
@@ -175,7 +192,7 @@ impl Accept {
         &self,
         topic: &Topic,
         valid: &ValidBatches,
-        queries: &mut RuleQueries,
+        queries: &mut Queries,
     ) -> Result<(), RefusedAppend> {
         queries.failed.clone().map_or(Ok(()), Err)?;
         let mut fresh = false;
@@ -194,33 +211,64 @@ impl Accept {
         }
     }
 
-    /// The unit for an append; `None` if there are no records.
-    fn content(
+    async fn accept_batches(
         &self,
         Target { topic, transaction }: Target,
         valid: ValidBatches,
         producers: &Result<(), Problem>,
-    ) -> Result<Option<Content>, RefusedAppend> {
+        queries: &mut Queries,
+    ) -> Result<Accepted, RefusedAppend> {
         let stamp = batch_stamp(&valid.batches)?;
         if stamp.is_some() {
             producers.clone()?;
         }
+        let Some(first) = valid.batches.first() else { return Ok(Accepted::Empty) };
+        let on = TopicPartition { topic: topic.id, partition: valid.partition };
+        let commit = UnitCommit { batch: stamp, transaction, ..UnitCommit::default() };
+        let mut checked = self.check_limits(&topic, &valid);
+        if checked.is_ok() && topic.validation != SchemaValidation::Off {
+            checked = Box::pin(self.check_values(&topic, &valid, queries)).await;
+        }
+        if checked.is_err()
+            && stamp.is_some()
+            && let Some(appended) = Box::pin(self.stored_batch(on, first, &commit, queries)).await?
+        {
+            return Ok(Accepted::Stored(appended));
+        }
+        checked?;
+        let parts = vec![PartitionBatches { on, batches: valid.batches, encoded_by_frontend: false }];
+        Ok(Accepted::Submit(Box::new(Unit { parts, commit, quorum: topic.quorum })))
+    }
+
+    fn check_limits(&self, topic: &Topic, valid: &ValidBatches) -> Result<(), RefusedAppend> {
         let log_time = self.context.log_time().unwrap_or_else(|| self.context.clock.wall());
-        valid.check_sizes(&topic)?;
-        if let Err(problem) = valid.check_timestamps(&topic, log_time) {
+        valid.check_sizes(topic)?;
+        if let Err(problem) = valid.check_timestamps(topic, log_time) {
             return Err(RefusedAppend { has_invalid_timestamp: true, ..problem.into() });
         }
-        if let Err(problem) = valid.check_keys(&topic) {
-            return Err(RefusedAppend { invalid_records: valid.missing_keys, ..problem.into() });
-        }
-        let ValidBatches { partition, batches, .. } = valid;
-        if batches.is_empty() {
-            return Ok(None);
-        }
-        let on = TopicPartition { topic: topic.id, partition };
-        let parts = vec![PartitionBatches { on, batches, encoded_by_frontend: false }];
-        let commit = UnitCommit { batch: stamp, transaction, ..UnitCommit::default() };
-        Ok(Some(Content::Unit(Box::new(Unit { parts, commit, quorum: topic.quorum }))))
+        let missing_keys = |problem: Problem| RefusedAppend {
+            invalid_records: valid.missing_keys.clone(),
+            ..problem.into()
+        };
+        valid.check_keys(topic).map_err(missing_keys)
+    }
+
+    /// The first response for a batch of an idempotent producer, if it was stored.
+    async fn stored_batch(
+        &self,
+        TopicPartition { topic, partition }: TopicPartition,
+        batch: &Batch,
+        commit: &UnitCommit,
+        queries: &mut Queries,
+    ) -> Result<Option<Appended>, Problem> {
+        queries.failed.clone().map_or(Ok(()), Err)?;
+        let (bytes, max_timestamp) = (ByteRange { start: 0, length: 0 }, batch.max_timestamp());
+        let slices =
+            vec![UnitSlice { topic, partition, bytes, records: batch.offset_count(), max_timestamp }];
+        let stored = stored_response(&self.context.client, UnitCommit { slices, ..commit.clone() }).await;
+        let stored = stored.inspect_err(|problem| queries.failed = Some(problem.clone()))?;
+        // An old sequence without an offset may also be that of a batch that was refused.
+        Ok(stored.filter(|stored| !stored.slices.is_empty()))
     }
 }
 

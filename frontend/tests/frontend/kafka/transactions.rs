@@ -276,3 +276,22 @@ async fn the_second_protocol_is_announced_in_version_4_only() {
     };
     assert_eq!((features(3).await, features(4).await), (None, Some(2)));
 }
+
+#[tokio::test]
+async fn a_repeated_batch_gets_its_offset_although_the_topic_would_now_refuse_it() {
+    let value = "x".repeat(2_000);
+    for (name, setting) in
+        [("value.schema.validation", "id"), ("max.message.bytes", "1024"), ("cleanup.policy", "compact")]
+    {
+        let frontend = start().await;
+        frontend.create_topic("t", 1).await;
+        let mut producer = Producer::open(&frontend, "p", Protocol::V2).await;
+        producer.send("t", "first").await;
+        let [stored, next] = [(); 2].map(|()| producer.batch("t", &value));
+        assert_eq!(producer.produce("t", stored.clone()).await, (0, 1));
+        let change = format!(r#"{{"config": {{"{name}": "{setting}"}}}}"#);
+        frontend.call("PATCH", "/v1/topics/t", &[], change).await.ok();
+        assert_eq!(producer.produce("t", stored).await, (0, 1), "{name}");
+        assert_ne!(producer.produce("t", next).await.0, 0, "{name}");
+    }
+}

@@ -88,3 +88,44 @@ async fn a_new_version_applies_at_once_and_a_deletion_after_the_cache_has_expire
         assert_eq!(accepts(&frontend, Some(value)).await, is_valid, "{value:?}");
     }
 }
+
+#[tokio::test]
+async fn a_retry_gets_its_first_response_after_a_change_of_the_schema_or_of_a_limit() {
+    let value = format!("{{\"n\":21{}}}", " ".repeat(2_000));
+    let record = json!({"value": value, "timestamp": 7});
+    let atomic = json!({"topic": "t", "value": value, "timestamp": 7});
+    let requests = [
+        (RECORDS, record, vec![("idempotency-key", "1")]),
+        ("/v1/append", atomic, vec![("carnax-sequence", "0"), ("carnax-producer-id", "1")]),
+    ];
+    for change in [
+        None,
+        Some(("max.message.bytes", "1024")),
+        Some(("message.timestamp.before.max.ms", "1000")),
+        Some(("cleanup.policy", "compact")),
+    ] {
+        for (path, record, mut headers) in requests.clone() {
+            let frontend = start().await;
+            frontend.create_topic("t", 1).await;
+            frontend.register("t-value", &json_schema()).await.unwrap();
+            frontend.set_validation("t", "full").await;
+            let body = json!({"records": [record]}).to_string();
+            let mut first = frontend.call("POST", path, &headers, body.clone()).await.ok();
+            if let Some((name, value)) = change {
+                frontend
+                    .call("PATCH", "/v1/topics/t", &[], json!({"config": {name: value}}).to_string())
+                    .await
+                    .ok();
+            } else {
+                frontend.expect(&[("DELETE /subjects/t-value", Ok(json!([1])))]).await;
+            }
+
+            let other = frontend.start_another().await;
+            first["duplicate"] = true.into();
+            assert_eq!(other.call("POST", path, &headers, body.clone()).await.ok(), first, "{change:?}");
+            headers.last_mut().unwrap().1 = "2";
+            assert!(other.call("POST", path, &headers, body).await.status.is_client_error(), "{change:?}");
+            assert_eq!(other.values("t").await.len(), 1);
+        }
+    }
+}

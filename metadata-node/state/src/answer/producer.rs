@@ -3,8 +3,8 @@
 use carnax_core::id::{KafkaProducerId, TopicPartition};
 use carnax_core::problem::Problem;
 use carnax_rpc::{
-    DescribeFencingToken, DescribeProducer, KafkaProducerPage, ListKafkaProducers, PartitionFence,
-    ProducerDescription, SettingsDescription,
+    AppendFound, DescribeFencingToken, DescribeProducer, FindAppend, KafkaProducerPage, ListKafkaProducers,
+    PartitionFence, ProducerDescription, SettingsDescription,
 };
 
 use crate::State;
@@ -20,6 +20,11 @@ const PAGE_PARTITIONS: usize = 10_000;
 pub fn describe_producer(state: &State, request: &DescribeProducer) -> Result<ProducerDescription, Problem> {
     let known = state.producers.get(&request.producer);
     known.map(Producer::describe).ok_or_else(|| unknown(&request.producer))
+}
+
+/// Looks up the response for a retry.
+pub fn find_append(state: &State, request: &FindAppend) -> AppendFound {
+    AppendFound { outcome: state.stored_outcome(&request.unit) }
 }
 
 /// Lists the Kafka producers of a topic. The time depends on the page only.

@@ -70,6 +70,12 @@ impl State {
         }
     }
 
+    /// The first answer to a unit that would be decided as a duplicate.
+    pub(crate) fn stored_outcome(&self, unit: &UnitCommit) -> Option<UnitOutcome> {
+        self.check_transactional(unit, unit.transaction.as_ref()).ok()?;
+        self.recall(unit).ok()?
+    }
+
     /// Runs all checks in the order of the module documentation; changes nothing.
     fn check_unit<'a>(
         &self,
