@@ -9,6 +9,7 @@ mod encode;
 mod graph;
 mod parse;
 mod rewrite;
+pub(crate) mod writer;
 
 use std::sync::Arc;
 

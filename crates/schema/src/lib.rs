@@ -26,6 +26,7 @@ mod schema;
 mod source;
 mod varint;
 
+pub use avro::writer::AvroWriter;
 pub use compatibility::{Compatibility, Direction, Incompatibility};
 pub use error::{SchemaError, ValueError};
 pub use frame::{Frame, KEY_HEADER, SchemaId, VALUE_HEADER};

@@ -11,11 +11,3 @@ pub(crate) fn read(input: &mut &[u8]) -> Result<i64, ValueError> {
 pub(crate) fn read_size(input: &mut &[u8]) -> Result<usize, ValueError> {
     usize::try_from(read(input)?).map_err(|_| ValueError::invalid("negative length or index"))
 }
-
-pub(crate) fn write(number: i64, output: &mut Vec<u8>) {
-    varint::write(output, number);
-}
-
-pub(crate) fn write_size(size: usize, output: &mut Vec<u8>) {
-    varint::write(output, (size as u64).cast_signed());
-}

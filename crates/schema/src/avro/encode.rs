@@ -5,21 +5,26 @@ use carnax_core::time::Syntax;
 use serde_json::value::RawValue;
 
 use super::graph::{Graph, Logical, Node, RecordField, Shape};
+use super::writer::AvroWriter;
 use crate::budget::Budget;
 use crate::error::ValueError;
 use crate::json::{Json, Members};
-use crate::{calendar, decimal, varint};
+use crate::{calendar, decimal};
 
 pub(super) fn encode(graph: &Graph, json: &RawValue) -> Result<Vec<u8>, ValueError> {
-    let mut encoder =
-        Encoder { graph, output: Vec::new(), budget: Budget::new(json.get().len()), in_default: false };
+    let mut encoder = Encoder {
+        graph,
+        output: AvroWriter::default(),
+        budget: Budget::new(json.get().len()),
+        in_default: false,
+    };
     encoder.raw(graph.root, json, 0)?;
-    Ok(encoder.output)
+    Ok(encoder.output.0)
 }
 
 struct Encoder<'a> {
     graph: &'a Graph,
-    output: Vec<u8>,
+    output: AvroWriter,
     budget: Budget,
     /// In a default, bytes and decimals have one character per byte.
     in_default: bool,
@@ -37,17 +42,19 @@ impl Encoder<'_> {
         let mismatch = || json.mismatch(node);
         match (&node.shape, json) {
             (Shape::Null, Json::Null) => {}
-            (Shape::Boolean, Json::Boolean(value)) => self.output.push(u8::from(*value)),
-            (Shape::Int, _) => {
-                varint::write(integer::<i32>(node, json).ok_or_else(mismatch)?.into(), &mut self.output)
+            (Shape::Boolean, Json::Boolean(value)) => self.output.0.push(u8::from(*value)),
+            (Shape::Int, _) => _ = self.output.long(integer::<i32>(node, json).ok_or_else(mismatch)?.into()),
+            (Shape::Long, _) => _ = self.output.long(integer(node, json).ok_or_else(mismatch)?),
+            (Shape::Float, _) => {
+                self.output.0.extend(json.float::<f32>().ok_or_else(mismatch)?.to_le_bytes())
             }
-            (Shape::Long, _) => varint::write(integer(node, json).ok_or_else(mismatch)?, &mut self.output),
-            (Shape::Float, _) => self.output.extend(json.float::<f32>().ok_or_else(mismatch)?.to_le_bytes()),
-            (Shape::Double, _) => self.output.extend(json.float::<f64>().ok_or_else(mismatch)?.to_le_bytes()),
-            (Shape::String, Json::String(text)) => self.sized(text.as_bytes()),
+            (Shape::Double, _) => {
+                self.output.0.extend(json.float::<f64>().ok_or_else(mismatch)?.to_le_bytes())
+            }
+            (Shape::String, Json::String(text)) => _ = self.output.bytes(text.as_bytes()),
             (Shape::Bytes | Shape::Fixed(_), _) => self.binary(id, json)?,
             (Shape::Enum { .. }, Json::String(symbol)) => {
-                varint::write_size(*node.positions.get(symbol).ok_or_else(mismatch)?, &mut self.output);
+                self.output.count(*node.positions.get(symbol).ok_or_else(mismatch)? as u64);
             }
             (Shape::Array(item), Json::Array(items)) => self
                 .block(items.iter().enumerate(), |this, (index, raw)| {
@@ -55,7 +62,7 @@ impl Encoder<'_> {
                 })?,
             (Shape::Map(value), Json::Object(members)) => {
                 self.block(members.iter(), |this, (key, raw)| {
-                    this.sized(key.as_bytes());
+                    this.output.bytes(key.as_bytes());
                     this.raw(*value, raw, depth + 1).map_err(|error| error.at(key))
                 })?
             }
@@ -109,7 +116,7 @@ impl Encoder<'_> {
 
     /// Writes the first branch that fits, or else the branch that an object such as `{"int": 1}` names.
     fn union(&mut self, branches: &[usize], json: &Json<'_>, depth: usize) -> Result<(), ValueError> {
-        let (graph, start) = (self.graph, self.output.len());
+        let (graph, start) = (self.graph, self.output.0.len());
         self.budget.spend(branches.len())?;
         let mut order: Vec<_> = branches.iter().copied().enumerate().collect();
         // Branches that would round a number or read text as base64 come last.
@@ -121,18 +128,18 @@ impl Encoder<'_> {
         });
         let mut first_error = None;
         for (index, id) in order {
-            varint::write_size(index, &mut self.output);
+            self.output.count(index as u64);
             match self.value(id, json, depth) {
                 Err(error @ ValueError::Invalid { .. }) => first_error = first_error.or(Some(error)),
                 result => return result,
             }
-            self.output.truncate(start);
+            self.output.0.truncate(start);
         }
         if let Json::Object(members) = json
             && let [(tag, raw)] = members.as_slice()
             && let Some(index) = branches.iter().position(|id| graph.nodes[*id].tag() == tag)
         {
-            varint::write_size(index, &mut self.output);
+            self.output.count(index as u64);
             return self.raw(branches[index], raw, depth);
         }
         Err(graph.optional(branches).and(first_error).unwrap_or_else(|| json.mismatch("a type of the union")))
@@ -161,9 +168,9 @@ impl Encoder<'_> {
         };
         // The schema "bytes" has no length: see the decoder.
         if size.is_some() || (id == self.graph.root && node.logical.is_none()) {
-            self.output.extend(bytes);
+            self.output.0.extend(bytes);
         } else {
-            self.sized(&bytes);
+            self.output.bytes(&bytes);
         }
         Ok(())
     }
@@ -174,16 +181,11 @@ impl Encoder<'_> {
         write: impl Fn(&mut Self, T) -> Result<(), ValueError>,
     ) -> Result<(), ValueError> {
         if items.len() > 0 {
-            varint::write_size(items.len(), &mut self.output);
+            self.output.count(items.len() as u64);
         }
         items.try_for_each(|item| write(self, item))?;
-        self.output.push(0);
+        self.output.0.push(0);
         Ok(())
-    }
-
-    fn sized(&mut self, bytes: &[u8]) {
-        varint::write_size(bytes.len(), &mut self.output);
-        self.output.extend(bytes);
     }
 }
 

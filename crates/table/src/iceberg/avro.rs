@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use carnax_core::record::varint;
+use carnax_schema::AvroWriter;
 
 use crate::error::Error;
 
@@ -11,54 +12,24 @@ const MAGIC: &[u8] = b"Obj\x01";
 /// Readers search for the marker only to split a file into blocks, so it need not be random.
 const SYNC_MARKER: &[u8; 16] = b"\xffcarnax-table-1\xfe";
 
-#[derive(Debug, Default)]
-pub(super) struct Encoder(Vec<u8>);
-
-impl Encoder {
-    pub(super) fn file<T>(header: &[(&str, &str)], records: &[T], record: impl Fn(&mut Self, &T)) -> Bytes {
-        let mut file = Self(MAGIC.to_vec());
-        let header = [header, &[("avro.codec", "null"), ("format-version", "2")]].concat();
-        file.array(&header, |file, (key, value)| {
-            file.bytes(key).bytes(value);
-        });
-        file.0.extend(SYNC_MARKER);
-        if !records.is_empty() {
-            let mut block = Self::default();
-            records.iter().for_each(|item| record(&mut block, item));
-            file.count(records.len() as u64).bytes(block.0).0.extend(SYNC_MARKER);
-        }
-        file.0.into()
+pub(super) fn encode_file<T>(
+    header: &[(&str, &str)],
+    records: &[T],
+    record: impl Fn(&mut AvroWriter, &T),
+) -> Bytes {
+    let mut file = AvroWriter(MAGIC.to_vec());
+    let header = [header, &[("avro.codec", "null"), ("format-version", "2")]].concat();
+    file.array(&header, |file, (key, value)| _ = file.bytes(key).bytes(value));
+    file.0.extend(SYNC_MARKER);
+    if !records.is_empty() {
+        let mut block = AvroWriter::default();
+        records.iter().for_each(|item| record(&mut block, item));
+        file.count(records.len() as u64).bytes(block.0).0.extend(SYNC_MARKER);
     }
-
-    pub(super) fn long(&mut self, value: i64) -> &mut Self {
-        varint::write(&mut self.0, value);
-        self
-    }
-
-    pub(super) fn count(&mut self, value: u64) -> &mut Self {
-        self.long(value.cast_signed())
-    }
-
-    /// Selects the second branch of a union with null.
-    pub(super) fn some(&mut self) -> &mut Self {
-        self.long(1)
-    }
-
-    pub(super) fn bytes(&mut self, value: impl AsRef<[u8]>) -> &mut Self {
-        self.count(value.as_ref().len() as u64).0.extend(value.as_ref());
-        self
-    }
-
-    pub(super) fn array<T>(&mut self, items: &[T], item: impl Fn(&mut Self, &T)) {
-        if !items.is_empty() {
-            self.count(items.len() as u64);
-            items.iter().for_each(|value| item(self, value));
-        }
-        self.long(0);
-    }
+    file.0.into()
 }
 
-/// Reads what [`Encoder`] wrote. Every item takes at least one byte, so a claimed count allocates nothing.
+/// Reads what [`encode_file`] wrote. Every item takes at least one byte, so a claimed count allocates nothing.
 #[derive(Debug)]
 pub(super) struct Decoder<'a>(&'a [u8]);
 

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::avro::{Decoder, Encoder};
+use super::avro::{Decoder, encode_file};
 use super::relative_path;
 use crate::error::Error;
-use crate::run::{Contents, DataFile, Statistics};
+use crate::run::{Contents, DataFile, Run, Statistics};
 
 /// The header entry with the [`Contents`] of each file. Its name has the version of the manifest's layout.
 const CONTENTS_KEY: &str = "carnax.files.v1";
@@ -36,6 +36,15 @@ pub fn data_files(manifest: &[u8]) -> Result<Vec<String>, Error> {
     Ok(decode(manifest)?.into_iter().map(|entry| entry.file.path).collect())
 }
 
+/// Returns the runs in a manifest, without the offsets that they were made from.
+///
+/// # Errors
+///
+/// As [`data_files`].
+pub fn listed_runs(manifest: &[u8]) -> Result<Vec<Run>, Error> {
+    Ok(decode(manifest)?.into_iter().map(|entry| Run { file: entry.file, ranges: Vec::new() }).collect())
+}
+
 pub(crate) fn encode(location: &str, origin: Origin, schema: &serde_json::Value, entries: &[Entry]) -> Bytes {
     let contents: Vec<_> = entries.iter().map(|entry| entry.file.contents).collect();
     let header = [
@@ -47,7 +56,7 @@ pub(crate) fn encode(location: &str, origin: Origin, schema: &serde_json::Value,
         ("content", "data"),
         (CONTENTS_KEY, &serde_json::to_string(&contents).expect("numbers are valid JSON")),
     ];
-    Encoder::file(&header, entries, |out, entry| {
+    encode_file(&header, entries, |out, entry| {
         let Origin { snapshot_id, sequence } = entry.origin;
         let DataFile { path, contents, statistics } = &entry.file;
         out.long(if entry.origin == origin { STATUS_ADDED } else { STATUS_EXISTING });

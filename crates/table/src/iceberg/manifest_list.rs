@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::avro::{Decoder, Encoder};
+use super::avro::{Decoder, encode_file};
 use super::manifest::{CONTENT_DATA, Origin};
 use super::relative_path;
 use crate::error::Error;
@@ -63,7 +63,7 @@ pub(crate) fn encode(location: &str, origin: Origin, manifests: &[Manifest]) -> 
         ("sequence-number", &origin.sequence.to_string()),
         (COUNT_KEY, &manifests.len().to_string()),
     ];
-    Encoder::file(&header, manifests, |out, manifest| {
+    encode_file(&header, manifests, |out, manifest| {
         let (spec_id, deleted, partitions) = (0, 0, 0);
         let totals = manifest.contents.totals;
         out.bytes(format!("{location}/{}", manifest.path))
