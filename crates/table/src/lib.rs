@@ -3,6 +3,7 @@
 //! ```text
 //! records ─ Survey ─▶ Columns ─┐
 //! records ─────────────────── Writer ─▶ Run ─▶ Change ─ Table::apply ─▶ Version
+//! data files ─ Reader ─▶ rows ─┘
 //! ```
 //!
 //! Each record becomes one row. If the columns cannot hold all of a value, the row keeps it in `_value`.
@@ -17,6 +18,7 @@ mod json;
 pub mod limits;
 mod lookup;
 mod merge;
+mod reader;
 mod record;
 mod run;
 mod scalar;
@@ -28,9 +30,10 @@ mod writer;
 pub use change::Change;
 pub use columns::Columns;
 pub use error::Error;
-pub use iceberg::manifest::data_files;
+pub use iceberg::manifest::{data_files, listed_runs};
 pub use iceberg::manifest_list::listed_manifests;
 pub use merge::Merge;
+pub use reader::{Reader, StoredRow};
 pub use record::{Content, Record};
 pub use run::{OffsetRange, Run, Totals};
 pub use survey::Survey;

@@ -1,4 +1,4 @@
-//! Which open runs are exported again as one.
+//! Which open runs become one.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ const RUNS_PER_LEVEL: usize = 8;
 /// A planned merge. Its run is written with the table's columns, without a survey.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Merge {
-    /// The offsets to export again, in order. A partition can have several ranges.
+    /// The offsets of its sources, in order. A partition can have several ranges.
     pub ranges: Vec<OffsetRange>,
     /// The paths of the manifests that it replaces.
-    pub(crate) sources: Vec<String>,
+    pub sources: Vec<String>,
     /// `None` if the result is a closed run.
     pub(crate) level: Option<u8>,
     pub(crate) retained_from_ms: i64,
@@ -23,8 +23,6 @@ pub struct Merge {
 
 impl Merge {
     /// Whether `run` has as many rows and errors as the sources, and its values in the same columns.
-    ///
-    /// They differ after retention, a trim, or a change of the mode or of a schema.
     pub fn matches(&self, run: &Run) -> bool {
         let facts = |of: Contents| (of.totals.rows, of.totals.errors, of.placement);
         facts(self.contents) == facts(run.file.contents)

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::columns::Column;
 use crate::limits::{RUN_FILE_BYTES_MAX, RUN_RECORD_BYTES_MAX};
 
-/// A written Parquet file that is not yet part of a table.
+/// A written Parquet file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
     pub(crate) file: DataFile,
@@ -20,6 +21,21 @@ impl Run {
     /// The size of the run.
     pub fn totals(&self) -> Totals {
         self.file.contents.totals
+    }
+
+    /// Whether it may have rows of a partition.
+    pub fn may_have(&self, partition: u32) -> bool {
+        self.file.contents.may_have(partition)
+    }
+
+    /// An upper bound of its rows below `offsets`, which has an offset for each partition.
+    pub fn rows_below(&self, offsets: &[u64]) -> u64 {
+        let lower = self.file.statistics.lower.iter().find(|(id, _)| *id == Column::OFFSET);
+        let first = lower.and_then(|(_, bound)| bound.first_chunk().copied()).map_or(0, u64::from_le_bytes);
+        let own = (0..).zip(offsets).filter(|(partition, _)| self.may_have(*partition));
+        own.map(|(_, offset)| offset.saturating_sub(first))
+            .fold(0, u64::saturating_add)
+            .min(self.totals().rows)
     }
 }
 
@@ -92,6 +108,19 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
+    pub(crate) fn may_have(&self, partition: u32) -> bool {
+        (self.partition_min..=self.partition_max).contains(&partition)
+    }
+
+    /// Counts a row of one file.
+    pub(crate) fn add_row(&mut self, partition: u32, timestamp_ms: i64, has_error: bool) {
+        self.totals.rows += 1;
+        self.totals.errors += u64::from(has_error);
+        self.partition_min = self.partition_min.min(partition);
+        self.partition_max = self.partition_max.max(partition);
+        self.retained_from_ms = self.retained_from_ms.max(timestamp_ms);
+    }
+
     pub(crate) fn of(all: impl IntoIterator<Item = Self>) -> Self {
         let none = Self {
             totals: Totals::default(),

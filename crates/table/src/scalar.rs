@@ -19,6 +19,15 @@ pub(crate) enum Scalar<'a> {
     Bytes(&'a [u8]),
 }
 
+/// The place of a value or a null among nested columns.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Levels {
+    /// How many optional or repeated fields on its path are present.
+    pub definition: i16,
+    /// The depth of the list that it continues; 0 starts a row.
+    pub repetition: i16,
+}
+
 impl<'a> Scalar<'a> {
     /// Converts valid JSON other than `null`.
     pub(crate) fn from_json(json: &'a str, to: Primitive) -> Option<Self> {

@@ -105,9 +105,15 @@ impl Table {
         self.progress.manifests.iter().map(|manifest| manifest.contents.totals).sum()
     }
 
-    /// The number of offsets that left the log before they were exported.
+    /// The number of offsets that were damaged, or left the log before they were exported.
     pub fn skipped(&self) -> u64 {
         self.progress.skipped
+    }
+
+    /// Returns this table with more [skipped](Self::skipped) offsets.
+    pub fn with_skipped(mut self, offsets: u64) -> Self {
+        self.progress.skipped = self.skipped().saturating_add(offsets);
+        self
     }
 
     /// The time of the last commit, if there was one.

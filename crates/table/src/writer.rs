@@ -3,6 +3,7 @@
 //! The memory holds the compressed file and one uncompressed row group. Columns are encoded one after another, so
 //! there is one dictionary and one compressor at a time.
 
+mod copy;
 mod envelope;
 mod group;
 mod layout;
@@ -15,18 +16,20 @@ use parquet::file::writer::SerializedFileWriter;
 
 use self::group::{RowGroup, with_leaves};
 use self::values::ValueColumns;
-use crate::columns::Columns;
+use crate::columns::{Column, Columns};
 use crate::error::Error;
 use crate::limits::BOUNDED_COLUMNS_MAX;
+use crate::reader::{Reader, StoredRow};
 use crate::record::Record;
 use crate::run::{Contents, DataFile, OffsetRange, Run, Statistics};
 
 const ROW_GROUP_BYTES: usize = 16 << 20;
 
-/// Writes one row for each record.
+/// Writes one row for each record, and copies rows of other files.
 #[derive(Debug)]
 pub struct Writer {
     file: SerializedFileWriter<Vec<u8>>,
+    columns: Vec<Column>,
     group: RowGroup,
     values: ValueColumns,
     /// The leaves that get statistics in the manifest.
@@ -45,11 +48,13 @@ impl Writer {
         let mut group = RowGroup::default();
         group.add_leaves(&all);
         let primitive = with_leaves(&all, 0).filter(|(column, _)| column.kind.children().is_empty());
+        let bounded = primitive.map(|(_, leaves)| leaves.start).take(BOUNDED_COLUMNS_MAX).collect();
         Ok(Self {
             file: layout::create_file(&all)?,
             group,
             values: ValueColumns::new(&columns.values),
-            bounded: primitive.map(|(_, leaves)| leaves.start).take(BOUNDED_COLUMNS_MAX).collect(),
+            bounded,
+            columns: all,
             contents: Contents { retained_from_ms: i64::MIN, ..Contents::of([]) },
         })
     }
@@ -66,14 +71,34 @@ impl Writer {
         self.values.write(group, record);
         let has_error = envelope::end_row(group, record);
 
-        contents.totals.rows += 1;
-        contents.totals.errors += u64::from(has_error);
+        contents.add_row(record.partition, record.timestamp_ms, has_error);
         // Counting the row limits the row groups, whose metadata stays in memory, if small records fill many columns.
         contents.totals.record_bytes += record.bytes().max(group.bytes - buffered) as u64;
-        contents.partition_min = contents.partition_min.min(record.partition);
-        contents.partition_max = contents.partition_max.max(record.partition);
-        contents.retained_from_ms = contents.retained_from_ms.max(record.timestamp_ms);
         if group.bytes >= ROW_GROUP_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    /// Adds some of the [rows](Reader::rows) of a row group of `file`, which belongs to the same table.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Invalid`] if the file is damaged. The writer is unusable then.
+    ///
+    /// # Panics
+    ///
+    /// If the rows are not in the order of the file.
+    pub fn copy(&mut self, file: &Reader, group: usize, rows: &[StoredRow]) -> Result<(), Error> {
+        let share = file.totals.record_bytes.saturating_mul(rows.len() as u64) / file.totals.rows.max(1);
+        // Otherwise a row group could grow with each copy.
+        if self.group.rows > 0 && share.saturating_add(self.group.bytes as u64) > ROW_GROUP_BYTES as u64 {
+            self.flush()?;
+        }
+        let buffered = self.group.bytes;
+        copy::copy_rows(&mut self.group, &self.columns, file, group, rows)?;
+        for row in rows {
+            self.contents.add_row(row.partition, row.timestamp_ms, row.has_error);
+        }
+        self.contents.totals.record_bytes += share.max((self.group.bytes - buffered) as u64);
+        if self.group.bytes >= ROW_GROUP_BYTES { self.flush() } else { Ok(()) }
     }
 
     /// Whether the run has reached a limit. The file grows by whole row groups.

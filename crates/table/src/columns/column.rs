@@ -36,17 +36,24 @@ pub(crate) fn envelope() -> [Column; 7] {
     let column = |id, name, kind| Column::new(id, name, Kind::Primitive(kind));
     let header = vec![column(9, "key", Primitive::String), column(10, "value", Primitive::Binary)];
     [
-        column(1, "_partition_id", Primitive::Int),
-        column(2, "_offset", Primitive::Long),
-        column(3, "_timestamp", Primitive::Timestamp { utc: true }),
-        column(4, "_key", Primitive::Binary),
+        column(Column::PARTITION, "_partition_id", Primitive::Int),
+        column(Column::OFFSET, "_offset", Primitive::Long),
+        column(Column::TIMESTAMP, "_timestamp", Primitive::Timestamp { utc: true }),
+        column(Column::KEY, "_key", Primitive::Binary),
         Column::new(5, "_headers", Kind::list(8, Kind::Struct(header))),
         column(6, "_value", Primitive::Binary),
-        column(7, "_error", Primitive::String),
+        column(Column::ERROR, "_error", Primitive::String),
     ]
 }
 
 impl Column {
+    // Ids in the envelope.
+    pub(crate) const PARTITION: i32 = 1;
+    pub(crate) const OFFSET: i32 = 2;
+    pub(crate) const TIMESTAMP: i32 = 3;
+    pub(crate) const KEY: i32 = 4;
+    pub(crate) const ERROR: i32 = 7;
+
     pub(super) fn new(id: i32, name: &str, kind: Kind) -> Self {
         Self { id, name: name.to_owned(), required: false, kind, doc: None }
     }

@@ -3,9 +3,8 @@
 use std::borrow::Cow;
 
 use super::group::{RowGroup, TOP_LEVEL};
-use super::leaf::Levels;
 use crate::record::Record;
-use crate::scalar::Scalar;
+use crate::scalar::{Levels, Scalar};
 
 // The leaves of `columns::envelope`.
 const PARTITION: usize = 0;

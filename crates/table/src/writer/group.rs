@@ -3,9 +3,9 @@
 use std::fmt;
 use std::ops::Range;
 
-use super::leaf::{Leaf, Levels};
+use super::leaf::Leaf;
 use crate::columns::{Column, Kind};
-use crate::scalar::Scalar;
+use crate::scalar::{Levels, Scalar};
 
 /// The levels of a value in a top-level primitive column.
 pub(super) const TOP_LEVEL: Levels = Levels { definition: 1, repetition: 0 };

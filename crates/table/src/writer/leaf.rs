@@ -11,19 +11,10 @@ use parquet::errors::Result;
 use super::layout::decimal_bytes;
 use crate::columns::Primitive;
 use crate::run::Statistics;
-use crate::scalar::Scalar;
+use crate::scalar::{Levels, Scalar};
 
 /// Levels are expanded for the Parquet library in batches of about this size.
 const BATCH_LEVELS: usize = 4_096;
-
-/// The place of a value or a null among nested columns.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Levels {
-    /// How many optional or repeated fields on its path are present.
-    pub definition: i16,
-    /// The depth of the list that it continues; 0 starts a row.
-    pub repetition: i16,
-}
 
 /// Rows without the column take no memory, and no time until the row group is written.
 #[derive(Debug)]

@@ -5,12 +5,11 @@ use std::ops::Range;
 use carnax_schema::{Type, Value};
 
 use super::group::{RowGroup, with_leaves};
-use super::leaf::Levels;
 use crate::columns::{Column, Kind, Primitive};
 use crate::limits::ROW_CELLS_MAX;
 use crate::lookup::ByName;
 use crate::record::root_fields;
-use crate::scalar::{NANOS_PER_MICRO, Scalar};
+use crate::scalar::{Levels, NANOS_PER_MICRO, Scalar};
 
 /// Where the values of one type go.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! Tables through the public interface, with a map as the bucket.
 
 mod bucket;
+mod copying;
 mod external;
 mod plain;
 mod random;
