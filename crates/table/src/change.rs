@@ -1,5 +1,7 @@
 //! What a commit adds to a table and removes from it.
 
+use std::slice::from_ref;
+
 use crate::columns::Columns;
 use crate::iceberg::manifest_list::Manifest;
 use crate::limits::MANIFEST_FILES_MAX;
@@ -42,13 +44,12 @@ pub enum Change {
     },
 }
 
-/// What a change does with a manifest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Action {
-    Keep,
-    Drop,
-    /// Its remaining files move to a new manifest of closed runs.
-    Combine,
+/// The manifests of a table after a change. Those of merged runs are in neither list.
+#[derive(Debug)]
+pub(crate) struct Remaining<'a> {
+    pub kept: Vec<&'a Manifest>,
+    /// Their remaining files move to a new manifest of closed runs.
+    pub combined: Vec<&'a Manifest>,
 }
 
 impl Change {
@@ -57,9 +58,7 @@ impl Change {
         let (runs, level) = match self {
             Self::Append { runs, .. } => (&runs[..], Some(0)),
             Self::Rewrite { runs, .. } => (&runs[..], None),
-            Self::Merge { merge, run: Some(run) } if merge.matches(run) => {
-                (std::slice::from_ref(run), merge.level)
-            }
+            Self::Merge { merge, run: Some(run) } if merge.matches(run) => (from_ref(run), merge.level),
             Self::Merge { .. } | Self::Expire { .. } => (&[][..], None),
         };
         runs.iter()
@@ -67,18 +66,18 @@ impl Change {
             .map(move |run| (run, level.filter(|_| !run.totals().is_full())))
     }
 
-    pub(crate) fn action(&self, manifest: &Manifest) -> Action {
-        let closes_sources = matches!(self, Self::Merge { .. }) && self.runs().next().is_none();
-        if matches!(self, Self::Merge { merge, .. } if merge.sources.contains(&manifest.path)) {
-            return if closes_sources { Action::Combine } else { Action::Drop };
-        }
-        let closes_runs = closes_sources || self.runs().any(|(_, level)| level.is_none());
-        let has_room = manifest.open.is_none() && manifest.contents.totals.files < MANIFEST_FILES_MAX as u64;
-        if self.removes(&manifest.contents) || (closes_runs && has_room) {
-            Action::Combine
-        } else {
-            Action::Keep
-        }
+    pub(crate) fn remaining<'a>(&self, manifests: &'a [Manifest]) -> Remaining<'a> {
+        let (merged, closed): (&[String], &[String]) = match self {
+            Self::Merge { merge, run: Some(run) } if merge.matches(run) => (&merge.sources, &[]),
+            Self::Merge { merge, .. } => (&[], &merge.sources),
+            _ => (&[], &[]),
+        };
+        let closes_runs = !closed.is_empty() || self.runs().any(|(_, level)| level.is_none());
+        let (combined, kept) = manifests.iter().filter(|old| !merged.contains(&old.path)).partition(|old| {
+            let has_room = old.open.is_none() && old.contents.totals.files < MANIFEST_FILES_MAX as u64;
+            closed.contains(&old.path) || self.removes(&old.contents) || (closes_runs && has_room)
+        });
+        Remaining { kept, combined }
     }
 
     /// Whether it removes this file, or may remove one of these files.
@@ -86,9 +85,7 @@ impl Change {
         match self {
             Self::Append { .. } | Self::Merge { .. } => false,
             Self::Expire { before_ms } => files.retained_from_ms < *before_ms,
-            Self::Rewrite { partitions, .. } => partitions
-                .iter()
-                .any(|partition| (files.partition_min..=files.partition_max).contains(partition)),
+            Self::Rewrite { partitions, .. } => partitions.iter().any(|index| files.may_have(*index)),
         }
     }
 

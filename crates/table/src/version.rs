@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::change::{Action, Change};
+use crate::change::{Change, Remaining};
 use crate::error::Error;
 use crate::iceberg::manifest::{self, Entry, Origin};
 use crate::iceberg::manifest_list::{self, Manifest, OpenRun};
@@ -39,7 +39,7 @@ pub struct Version {
 impl Table {
     /// The paths of the manifests that [`Table::apply`] needs. A change that only concerns open runs needs none.
     pub fn manifests_for(&self, change: &Change) -> Vec<String> {
-        self.combined_by(change).map(|manifest| manifest.path.clone()).collect()
+        change.remaining(&self.progress.manifests).combined.iter().map(|old| old.path.clone()).collect()
     }
 
     /// Returns the version after `change`.
@@ -79,8 +79,10 @@ impl Table {
         let list = new_path();
         let sequence = self.metadata.last_sequence_number.saturating_add(1);
         let origin = Origin { snapshot_id: snapshot_id(&list), sequence };
-        next.table.progress.manifests.retain(|manifest| change.action(manifest) == Action::Keep);
-        let mut closed = self.remaining_entries(change, manifests)?;
+        let Remaining { kept, combined } = change.remaining(&self.progress.manifests);
+        next.table.progress.manifests = kept.into_iter().cloned().collect();
+        let mut closed = entries(&combined, manifests)?;
+        closed.retain(|entry| !change.removes(&entry.file.contents));
         for (run, level) in change.runs() {
             let mut entry = Entry { origin, file: run.file.clone() };
             entry.file.contents.retained_from_ms =
@@ -111,22 +113,6 @@ impl Table {
         metadata.snapshots.push(snapshot);
         metadata.drop_snapshots(commit.now_ms.saturating_sub(commit.grace_ms));
         Ok(next)
-    }
-
-    fn combined_by(&self, change: &Change) -> impl Iterator<Item = &Manifest> {
-        self.progress.manifests.iter().filter(|manifest| change.action(manifest) == Action::Combine)
-    }
-
-    fn remaining_entries(&self, change: &Change, manifests: &[Bytes]) -> Result<Vec<Entry>, Error> {
-        let mut remaining = Vec::new();
-        for (index, expected) in self.combined_by(change).enumerate() {
-            let entries = manifest::decode(manifests.get(index).ok_or(Error::Stale)?)?;
-            if Contents::of(entries.iter().map(|entry| entry.file.contents)) != expected.contents {
-                return Err(Error::invalid(format!("manifest differs from the metadata: {}", expected.path)));
-            }
-            remaining.extend(entries.into_iter().filter(|entry| !change.removes(&entry.file.contents)));
-        }
-        Ok(remaining)
     }
 
     /// DuckDB selects a snapshot by the start of its query, which precedes the export that the query causes. So a
@@ -179,6 +165,18 @@ impl Version {
         });
         self.files.push((path, file));
     }
+}
+
+fn entries(manifests: &[&Manifest], files: &[Bytes]) -> Result<Vec<Entry>, Error> {
+    let mut all = Vec::new();
+    for (index, expected) in manifests.iter().enumerate() {
+        let entries = manifest::decode(files.get(index).ok_or(Error::Stale)?)?;
+        if Contents::of(entries.iter().map(|entry| entry.file.contents)) != expected.contents {
+            return Err(Error::invalid(format!("manifest differs from the metadata: {}", expected.path)));
+        }
+        all.extend(entries);
+    }
+    Ok(all)
 }
 
 /// The FNV-1a hash of a unique path, because sequence numbers repeat after a restore. JavaScript can read its 53 bits.
