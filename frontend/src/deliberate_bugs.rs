@@ -25,6 +25,8 @@ pub enum DeliberateBug {
     StayBrokerWhenCutOff,
     /// The load of a table is answered from an export that was planned before the load arrived.
     ShareOlderExport,
+    /// The export of a compacted partition drops the rows whose records are no longer in the log.
+    RebuildFromExpiredRecords,
 }
 
 impl DeliberateBugs {

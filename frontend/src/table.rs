@@ -8,17 +8,21 @@
 //! commit   compare-and-swap of the version, together with the offsets
 //! ```
 //!
-//! Invariants: files are made only from the log, and never change. An export needs no lease and can be cancelled at any
+//! Invariants: files never change. A row is converted from its record once, and later only copied, because the log and the
+//! registry may have lost its source; only a rebuild converts it again. An export needs no lease and can be cancelled at any
 //! time: only its table commit has an effect, and sweeps delete the rest.
 
 mod commit;
 mod compacted;
 mod convert;
+mod copy;
 mod current;
+mod damage;
 mod export;
 pub(crate) mod files;
 mod plan;
 mod read;
+mod rebuild;
 mod turn;
 mod upkeep;
 mod upload;

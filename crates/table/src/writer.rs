@@ -35,6 +35,8 @@ pub struct Writer {
     /// The leaves that get statistics in the manifest.
     bounded: Vec<usize>,
     contents: Contents,
+    /// The uncompressed size of the written row groups.
+    group_bytes: u64,
 }
 
 impl Writer {
@@ -54,6 +56,7 @@ impl Writer {
             group,
             values: ValueColumns::new(&columns.values),
             bounded,
+            group_bytes: 0,
             columns: all,
             contents: Contents { retained_from_ms: i64::MIN, ..Contents::of([]) },
         })
@@ -92,12 +95,11 @@ impl Writer {
         if self.group.rows > 0 && share.saturating_add(self.group.bytes as u64) > ROW_GROUP_BYTES as u64 {
             self.flush()?;
         }
-        let buffered = self.group.bytes;
         copy::copy_rows(&mut self.group, &self.columns, file, group, rows)?;
         for row in rows {
             self.contents.add_row(row.partition, row.timestamp_ms, row.has_error);
         }
-        self.contents.totals.record_bytes += share.max((self.group.bytes - buffered) as u64);
+        self.contents.totals.record_bytes += share;
         if self.group.bytes >= ROW_GROUP_BYTES { self.flush() } else { Ok(()) }
     }
 
@@ -139,6 +141,9 @@ impl Writer {
             column.close()?;
         }
         columns.close()?;
+        self.group_bytes += self.group.bytes as u64;
+        // Copied rows were counted with the average size in their file.
+        self.contents.totals.record_bytes = self.contents.totals.record_bytes.max(self.group_bytes);
         (self.group.rows, self.group.bytes) = (0, 0);
         self.contents.totals.file_bytes = self.file.bytes_written() as u64;
         Ok(())

@@ -62,7 +62,7 @@ impl NewestOffsets {
         record.key.as_ref().is_none_or(|key| record.value.is_some() && !self.is_superseded(offset, key))
     }
 
-    fn is_superseded(&self, offset: Offset, key: &[u8]) -> bool {
+    pub(crate) fn is_superseded(&self, offset: Offset, key: &[u8]) -> bool {
         self.offsets.get(&key_hash(self.seed, key)).is_some_and(|newest| *newest > offset)
     }
 }

@@ -139,6 +139,8 @@ routes! { API, api_routes:
     get "/v1/tables/{topic}" Topic(Describe) => tables::describe;
     delete "/v1/tables/{topic}" Topic(Alter) => tables::drop;
     post "/v1/tables/{topic}/rebuild" Topic(Alter) => tables::rebuild;
+    get "/v1/tables/{topic}/rebuild" Topic(Describe) => tables::preview_rebuild;
+    post "/v1/tables/{topic}/skip-damaged" Topic(Alter) => tables::skip_damaged;
     get "/iceberg/v1/config" Checked => tables::catalog::config;
     get "/iceberg/v1/namespaces" Checked => tables::catalog::namespaces;
     get "/iceberg/v1/namespaces/{namespace}" Checked => tables::catalog::namespace;

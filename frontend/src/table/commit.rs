@@ -10,12 +10,15 @@ use carnax_rpc::{CommitTable, TableSchedule, TableVersion};
 use carnax_table::{Change, Commit, Table, Version};
 
 use super::Tables;
-use super::convert::internal;
 use super::files::metadata_key;
 use super::plan::{Plan, explain};
-use super::upload::Upload;
+use super::read::LogReader;
+use super::upload::{Upload, internal};
 use crate::cpu_bound::compute;
 use crate::metadata_client::CommandError;
+
+/// How often a change is committed on the newest version while other frontends export the table.
+pub(super) const COMMIT_ATTEMPTS: u32 = 20;
 
 /// How far the export is with a version.
 pub(super) struct Progress {
@@ -43,6 +46,22 @@ impl Progress {
             restart: false,
             schedule: plan.schedule,
         }
+    }
+
+    /// Passes the [gap](Plan::gap).
+    pub(super) fn resumed(plan: &Plan) -> Self {
+        let offsets = plan.offsets(|partition| partition.exported.max(partition.log_start));
+        Self { offsets, restart: false, schedule: plan.schedule }
+    }
+
+    pub(super) fn advance(&mut self, reader: &LogReader<'_>) {
+        for (partition, next) in reader.positions() {
+            self.offsets[partition as usize] = next;
+        }
+    }
+
+    pub(super) fn has_moved(&self, plan: &Plan) -> bool {
+        self.offsets != plan.offsets(|partition| partition.exported)
     }
 
     pub(super) fn restart(plan: &Plan) -> Self {
@@ -92,6 +111,7 @@ impl Tables {
         let schedule = TableSchedule {
             needs_merge: table.next_merge().is_some(),
             expires_from: table.next_expiry(0).map(Timestamp::from_millis),
+            needs_compaction: false,
             ..schedule
         };
         let command = CommitTable {
@@ -138,4 +158,11 @@ impl Tables {
             Change::Expire { .. } => {}
         }
     }
+}
+
+pub(super) fn contended(plan: &Plan) -> Problem {
+    Problem::new(
+        ErrorCode::Unavailable,
+        format!("table {} changed during each attempt to commit", plan.topic.name),
+    )
 }

@@ -1,24 +1,23 @@
 //! The third step of an export: one pass over the records finds their columns, and a second one writes data files.
 
-use std::fmt::Display;
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
-use carnax_table::{Columns, OffsetRange, Run, Survey, Totals, Writer};
+use carnax_table::{Columns, Content, OffsetRange, Run, StoredRow, Survey, Totals};
 
 use super::plan::Plan;
-use super::read::LogReader;
-use super::upload::Upload;
+use super::read::{Damage, LogReader};
+use super::upload::{DataFiles, internal};
 use super::values::ValueSchemas;
 use super::{IsLate, Tables};
-use crate::cpu_bound::compute;
 use crate::fetch::Fetch;
 use crate::fetch::newest::NewestOffsets;
 
+/// Limits the time of an export whose small records become rows with many columns.
+pub(super) const EXPORT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Records between two checks of the time.
 const TIME_CHECK_RECORDS: u64 = 64;
 
@@ -29,14 +28,51 @@ pub(super) struct Converter<'a> {
     fetch: &'a Fetch,
     plan: &'a Plan,
     schemas: ValueSchemas<'a>,
-    /// In a compacted partition: selects the records that become rows.
-    pub(super) newest: Option<NewestOffsets>,
+    pub(super) selection: Selection,
+    /// The first damaged batch at which a range has ended.
+    pub(super) damage: Option<Damage>,
+}
+
+/// The records that become rows, unless they have expired.
+pub(super) enum Selection {
+    All,
+    /// The current value of each key of a compacted partition.
+    Newest(NewestOffsets),
+    /// Those of existing rows, sorted. A record that can no longer be decoded is omitted.
+    Rows(Vec<ExistingRow>),
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ExistingRow {
+    pub(super) partition: u32,
+    pub(super) offset: u64,
+    pub(super) has_error: bool,
+}
+
+impl Selection {
+    /// Whether the key of a row has a newer record.
+    pub(super) fn replaces(&self, row: &StoredRow) -> bool {
+        matches!((self, &row.key), (Self::Newest(newest), Some(key)) if newest.is_superseded(Offset(row.offset), key))
+    }
+
+    /// For a selected record, whether it also becomes a row if it cannot be decoded.
+    fn select(&self, partition: PartitionIndex, offset: Offset, record: &Record) -> Option<bool> {
+        match self {
+            Self::All => Some(true),
+            Self::Newest(newest) => newest.is_live(offset, record).then_some(true),
+            Self::Rows(rows) => {
+                let found =
+                    rows.binary_search_by_key(&(partition.0, offset.0), |row| (row.partition, row.offset));
+                found.ok().map(|index| rows[index].has_error)
+            }
+        }
+    }
 }
 
 impl<'a> Converter<'a> {
     pub(super) async fn new(tables: &'a Tables, plan: &'a Plan) -> Result<Self, Problem> {
         let schemas = ValueSchemas::new(&tables.fetch.schemas, plan).await?;
-        Ok(Self { fetch: &tables.fetch, plan, schemas, newest: None })
+        Ok(Self { fetch: &tables.fetch, plan, schemas, selection: Selection::All, damage: None })
     }
 
     /// Adds the columns of records, and returns their offsets. With `is_late`, it may end early, also at the size of a
@@ -64,54 +100,46 @@ impl<'a> Converter<'a> {
         Ok((survey.finish(), reader.take_ranges()))
     }
 
-    /// Writes data files until the reader is finished, or until they have `bytes_max` before compression.
+    /// Writes records until the reader is finished, or until the files have `bytes_max` before compression.
     pub(super) async fn write(
         &mut self,
-        columns: &Columns,
         reader: &mut LogReader<'_>,
         bytes_max: u64,
-        upload: &mut Upload<'_>,
-    ) -> Result<Vec<Run>, Problem> {
-        let mut runs = Vec::new();
-        while !reader.is_finished() && runs.iter().map(Run::totals).sum::<Totals>().record_bytes < bytes_max {
-            runs.extend(self.write_run(columns, reader, Writer::is_full, upload).await?);
+        output: &mut DataFiles<'_, '_>,
+    ) -> Result<(), Problem> {
+        while !reader.is_finished()
+            && output.runs.iter().map(Run::totals).sum::<Totals>().record_bytes < bytes_max
+        {
+            let writer = &mut output.writer;
+            self.rows(reader, &mut |record| {
+                if writer.is_full() {
+                    Ok(Break(()))
+                } else {
+                    writer.add(record).map(Continue).map_err(internal)
+                }
+            })
+            .await?;
+            output.end_file(reader.take_ranges()).await?;
         }
-        Ok(runs)
-    }
-
-    /// Writes the next records into one data file; `None` if there are none.
-    pub(super) async fn write_run(
-        &mut self,
-        columns: &Columns,
-        reader: &mut LogReader<'_>,
-        is_full: fn(&Writer) -> bool,
-        upload: &mut Upload<'_>,
-    ) -> Result<Option<Run>, Problem> {
-        upload.make_room().await?;
-        let mut writer = Writer::new(columns).map_err(internal)?;
-        self.rows(reader, &mut |record| {
-            if is_full(&writer) { Ok(Break(())) } else { writer.add(record).map(Continue).map_err(internal) }
-        })
-        .await?;
-        let id = upload.new_id(self.plan).to_string();
-        let (run, bytes) = compute(|| writer.finish(&id, reader.take_ranges())).map_err(internal)?;
-        if run.totals().rows == 0 {
-            return Ok(None);
-        }
-        upload.add(self.plan, run.path(), bytes);
-        Ok(Some(run))
+        Ok(())
     }
 
     async fn rows(&mut self, reader: &mut LogReader<'_>, visit: &mut VisitRow<'_>) -> Result<(), Problem> {
+        let expired_before_ms = self.plan.expired_before_ms();
         loop {
             let mut lacks_schema = false;
             let mut convert = |partition: PartitionIndex, offset: Offset, record: &Record| {
-                if self.newest.as_ref().is_some_and(|newest| !newest.is_live(offset, record)) {
+                let selected = self.selection.select(partition, offset, record);
+                let Some(may_fail) = selected.filter(|_| record.timestamp.millis() >= expired_before_ms)
+                else {
                     return Ok(Continue(()));
-                }
+                };
                 let headers: Vec<_> =
                     record.headers.iter().map(|header| (&header.key[..], header.value.as_deref())).collect();
                 let visited = self.schemas.decode(record, |content| {
+                    if !may_fail && matches!(content, Content::Error(_)) {
+                        return Ok(Continue(()));
+                    }
                     visit(&carnax_table::Record {
                         partition: partition.0,
                         offset: offset.0,
@@ -127,13 +155,10 @@ impl<'a> Converter<'a> {
             };
             reader.read(&mut convert).await?;
             if !lacks_schema {
+                self.damage = self.damage.take().or_else(|| reader.damage.pop());
                 return Ok(());
             }
             self.schemas.look_up(reader.clone()).await?;
         }
     }
-}
-
-pub(super) fn internal(error: impl Display) -> Problem {
-    Problem::new(ErrorCode::Internal, format!("failed to write table file: {error}"))
 }

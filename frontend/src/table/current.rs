@@ -1,4 +1,5 @@
-//! Requests that need an export first: the load of a table, a rebuild, and a trim above the exported offset.
+//! Requests that need an export first: the load of a table, a rebuild, the skip of damaged batches, and a trim above the
+//! exported offset.
 //!
 //! A request notes the stable offsets at its arrival, and exports until the table has them. Concurrent requests wait for
 //! their turn and then usually find that one export has served them all.
@@ -12,9 +13,9 @@ use carnax_rpc::{TableVersion, TopicRef, TrimPartition, TrimmedPartition};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Tables;
-use super::commit::Outcome;
+use super::commit::{COMMIT_ATTEMPTS, Outcome, contended};
 use super::plan::Plan;
-use super::upkeep::{COMMIT_ATTEMPTS, contended};
+use super::read::Damage;
 use crate::deliberate_bugs::DeliberateBug;
 use crate::metadata_client::{CommandError, waits_for_table};
 
@@ -70,13 +71,7 @@ impl Tables {
         for _ in 0..COMMIT_ATTEMPTS {
             // It takes no turn, because a worker can keep one for longer than a client waits.
             let plan = self.plan_again(&first).await?;
-            if plan.is_paused() {
-                let detail = format!(
-                    "table {} is paused: set table.mode before a rebuild, or drop the table",
-                    topic.name
-                );
-                return Err(Problem::new(ErrorCode::Conflict, detail));
-            }
+            check_running(&plan)?;
             if Box::pin(self.restart(&plan)).await? == Outcome::Committed {
                 tracing::info!(topic = %topic.name, "rebuilding table on request");
                 if let Err(problem) = self.catch_up(&plan, deadline).await {
@@ -88,7 +83,22 @@ impl Tables {
         Err(contended(&first))
     }
 
-    /// Trims a partition. Records that its table still needs are exported first.
+    /// Exports a table without the records of damaged batches. Workers continue where the time ends.
+    ///
+    /// # Errors
+    /// `conflict` if the table is paused.
+    pub(crate) async fn skip_damaged(
+        &self,
+        topic: &TopicRef,
+        deadline: Option<Instant>,
+    ) -> Result<Plan, Problem> {
+        let plan = self.plan(topic).await?;
+        check_running(&plan)?;
+        self.catch_up_past_damage(&plan, None, deadline).await?;
+        self.plan_again(&plan).await
+    }
+
+    /// Trims a partition. Records that its table still needs are exported first, except damaged ones.
     pub(crate) async fn trim(&self, command: TrimPartition) -> Result<TrimmedPartition, Problem> {
         let client = &self.fetch.client;
         let mut refusal = match client.command(command.clone()).await.map_err(CommandError::into_problem) {
@@ -96,11 +106,13 @@ impl Tables {
             result => return result,
         };
         let plan = self.plan(&command.topic).await?;
-        let cause = match self.catch_up(&plan, None).await {
-            Ok(Some(_)) => return client.command(command).await.map_err(CommandError::into_problem),
-            Ok(None) => "the export is running".to_owned(),
-            Err(problem) => problem.detail,
-        };
+        let exported = self.catch_up_past_damage(&plan, Some(&command), None).await;
+        // An export that has not caught up may still have passed these records.
+        match client.command(command).await.map_err(CommandError::into_problem) {
+            Err(problem) if waits_for_table(&problem) => {}
+            result => return result,
+        }
+        let cause = exported.map_or_else(|problem| problem.detail, |()| "the export is running".to_owned());
         refusal.detail = format!(
             "records not yet in table {}: {cause}; retry, or set table.mode=off to delete them without an export",
             plan.topic.name
@@ -108,10 +120,30 @@ impl Tables {
         Err(refusal)
     }
 
+    async fn catch_up_past_damage(
+        &self,
+        target: &Plan,
+        trim: Option<&TrimPartition>,
+        deadline: Option<Instant>,
+    ) -> Result<(), Problem> {
+        let deadline = end_of_wait(deadline);
+        let mut stopped = None;
+        loop {
+            let plan = self.plan_again(target).await?;
+            let has_skipped = Box::pin(self.skip_next_damage(&plan, trim, deadline)).await?;
+            if let Some(problem) = stopped.filter(|_| !has_skipped) {
+                return Err(problem);
+            }
+            stopped = match self.catch_up(target, Some(deadline)).await {
+                Err(problem) if Damage::of(&problem).is_some() => Some(problem),
+                result => return result.map(drop),
+            };
+        }
+    }
+
     /// Returns a plan that covers `target`, or one of a paused table; `None` if the time has ended.
     async fn catch_up(&self, target: &Plan, deadline: Option<Instant>) -> Result<Option<Plan>, Problem> {
-        let latest = Instant::now() + WAIT_MAX;
-        let deadline = deadline.map_or(latest, |deadline| deadline.min(latest));
+        let deadline = end_of_wait(deadline);
         timeout_at(deadline, Box::pin(self.export_until(target, deadline))).await.ok().transpose()
     }
 
@@ -132,7 +164,20 @@ impl Tables {
             }
             let now = Instant::now();
             let late = now + deadline.saturating_duration_since(now) / SURVEY_TIME_DIVISOR;
-            self.export(&plan, &|| Instant::now() >= late).await?;
+            self.export(plan, &|| Instant::now() >= late).await?;
         }
     }
+}
+
+fn end_of_wait(deadline: Option<Instant>) -> Instant {
+    let latest = Instant::now() + WAIT_MAX;
+    deadline.map_or(latest, |deadline| deadline.min(latest))
+}
+
+fn check_running(plan: &Plan) -> Result<(), Problem> {
+    if !plan.is_paused() {
+        return Ok(());
+    }
+    let detail = format!("table {} is paused: set table.mode first, or drop the table", plan.topic.name);
+    Err(Problem::new(ErrorCode::Conflict, detail))
 }

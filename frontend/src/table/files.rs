@@ -11,12 +11,12 @@ use carnax_core::object_key::{table_folder, table_metadata};
 use carnax_core::problem::Problem;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 use carnax_rpc::TableVersion;
-use carnax_table::Table;
+use carnax_table::{Run, Table};
 use futures::{StreamExt, TryStreamExt};
 
 use crate::cpu_bound::with_bytes;
 
-/// The largest metadata file or manifest that is read.
+/// The largest file that is read.
 const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The size of all cached metadata files; the cache is cleared when it is full.
 const CACHE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -75,15 +75,21 @@ impl TableFiles {
         let key = |path: String| table_folder(id) + &path;
         let mut used = BTreeSet::from([metadata_key(id, version)]);
         used.extend(table.manifest_list().map(key));
-        for paths in table.manifests().chunks(CONCURRENT_GETS) {
-            for (path, bytes) in paths.iter().zip(self.get_all(id, paths.to_vec()).await?) {
-                let manifest = key(path.clone());
-                let files = with_bytes(bytes.len(), || carnax_table::data_files(&bytes));
-                used.extend(files.map_err(|error| damaged(&manifest, error))?.into_iter().map(key));
-                used.insert(manifest);
-            }
+        for manifests in table.manifests().chunks(CONCURRENT_GETS) {
+            used.extend(self.runs(id, manifests).await?.iter().map(|run| key(run.path().to_owned())));
+            used.extend(manifests.iter().cloned().map(key));
         }
         Ok(used)
+    }
+
+    /// The data files in manifests.
+    pub(super) async fn runs(&self, id: TableId, manifests: &[String]) -> Result<Vec<Run>, Problem> {
+        let mut runs = Vec::new();
+        for (path, bytes) in manifests.iter().zip(self.get_all(id, manifests.to_vec()).await?) {
+            let listed = with_bytes(bytes.len(), || carnax_table::listed_runs(&bytes));
+            runs.extend(listed.map_err(|error| damaged(&(table_folder(id) + path), error))?);
+        }
+        Ok(runs)
     }
 
     /// Reads files in the folder of a table.
@@ -119,7 +125,7 @@ impl TableFiles {
             .map(|cached| Arc::clone(&cached.table))
     }
 
-    async fn get(&self, key: String) -> Result<Bytes, Problem> {
+    pub(super) async fn get(&self, key: String) -> Result<Bytes, Problem> {
         match self.store.get(&key, GetRange::WholeUpTo(FILE_BYTES_MAX)).await {
             Ok((bytes, _)) => Ok(bytes),
             Err(ObjectStoreError::NotFound { .. }) => Err(damaged(&key, "not found")),
@@ -133,7 +139,7 @@ fn unavailable(error: &ObjectStoreError) -> Problem {
     Problem::new(ErrorCode::ObjectStoreUnavailable, error)
 }
 
-fn damaged(key: &str, reason: impl Display) -> Problem {
+pub(super) fn damaged(key: &str, reason: impl Display) -> Problem {
     let detail =
         format!("damaged table file {key}: {reason}; restore it, or drop the table and enable it again");
     Problem::new(ErrorCode::DamagedBatch, detail)

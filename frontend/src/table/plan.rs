@@ -2,6 +2,7 @@
 
 use std::ops::{Deref, Range};
 use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
@@ -24,6 +25,8 @@ pub(crate) struct Plan {
     pub(crate) config: TableConfig,
     /// Whether the table has only the newest row of each key.
     pub(crate) compacted: bool,
+    /// `max.compaction.lag.ms`.
+    pub(super) compaction_lag: Option<Duration>,
 }
 
 impl Tables {
@@ -38,7 +41,13 @@ impl Tables {
             answer => answer.map_err(|error| explain(error.into_problem(), &topic.name))?,
         };
         let config = TopicConfig::from_known_entries(&answer.topic.config);
-        Ok(Plan { answer, answered: Instant::now(), config: config.table, compacted: config.cleanup_compact })
+        Ok(Plan {
+            answer,
+            answered: Instant::now(),
+            config: config.table,
+            compacted: config.cleanup_compact,
+            compaction_lag: config.max_compaction_lag,
+        })
     }
 
     /// Plans the same topic again, never a new one with its name.
@@ -83,6 +92,21 @@ impl Plan {
         self.table.version.is_some()
             && !self.is_rebuilding()
             && partitions.all(|(own, other)| own.exported >= other.stable.min(own.stable))
+    }
+
+    /// Rows with an earlier timestamp are beyond `table.retention.ms`. No new file contains them.
+    pub(super) fn expired_before_ms(&self) -> i64 {
+        self.config.retention.map_or(i64::MIN, |retention| self.log_time.saturating_sub(retention).millis())
+    }
+
+    /// The offsets that are in the log and not yet exported.
+    pub(super) fn backlog(&self) -> Vec<OffsetRange> {
+        self.ranges(|partition| partition.exported.max(partition.log_start)..partition.stable)
+    }
+
+    /// The number of offsets that left the log while the table was paused.
+    pub(super) fn gap(&self) -> u64 {
+        self.partitions.iter().map(|partition| partition.log_start.since(partition.exported)).sum()
     }
 
     /// One offset of each partition.

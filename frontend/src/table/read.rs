@@ -25,7 +25,7 @@ const RANGES_MAX: usize = 256;
 /// Takes a record, or breaks: the next read then starts with it.
 type Visit<'a> = dyn FnMut(PartitionIndex, Offset, &Record) -> Result<ControlFlow<()>, Problem> + Send + 'a;
 
-/// A position in each of several ranges. They take turns, so that rows are about in their order of arrival.
+/// A position in ranges of different partitions. They take turns, so that rows are about in their order of arrival.
 #[derive(Clone)]
 pub(super) struct LogReader<'a> {
     fetch: &'a Fetch,
@@ -33,6 +33,24 @@ pub(super) struct LogReader<'a> {
     cursors: Vec<Cursor>,
     /// The cursor with which the next fetch starts.
     first: usize,
+    /// The batches at which ranges have ended early.
+    pub(super) damage: Vec<Damage>,
+}
+
+/// A batch that is damaged or missing.
+#[derive(Clone)]
+pub(super) struct Damage {
+    pub(super) partition: u32,
+    /// The offset after it.
+    pub(super) end: u64,
+    pub(super) problem: Problem,
+}
+
+impl Damage {
+    pub(super) fn of(problem: &Problem) -> Option<Self> {
+        let (partition, end) = (problem.facts.partition?.0, problem.facts.next_offset?.0);
+        (problem.code == ErrorCode::DamagedBatch).then(|| Self { partition, end, problem: problem.clone() })
+    }
 }
 
 #[derive(Clone)]
@@ -44,7 +62,7 @@ struct Cursor {
 impl<'a> LogReader<'a> {
     pub(super) fn new(fetch: &'a Fetch, plan: &Plan, ranges: &[OffsetRange]) -> Self {
         let cursors = ranges.iter().map(|range| Cursor { range: *range, next: range.start }).collect();
-        Self { fetch, topic: fetch.topics.insert(&plan.topic), cursors, first: 0 }
+        Self { fetch, topic: fetch.topics.insert(&plan.topic), cursors, first: 0, damage: Vec::new() }
     }
 
     pub(super) fn is_finished(&self) -> bool {
@@ -66,11 +84,24 @@ impl<'a> LogReader<'a> {
         moved.map(take).collect()
     }
 
-    /// Visits the remaining records until `visit` breaks. It runs outside of the async threads.
+    /// Visits the remaining records until `visit` breaks. It runs outside of the async threads. A damaged batch ends its range.
     ///
     /// # Errors
-    /// Those of a fetch, such as `offset_below_log_start` and `damaged_batch`, and those of `visit`.
+    /// Those of a fetch, such as `offset_below_log_start`, and those of `visit`.
     pub(super) async fn read(&mut self, visit: &mut Visit<'_>) -> Result<(), Problem> {
+        while let Err(problem) = self.read_intact(visit).await {
+            let damage = Damage::of(&problem).ok_or(problem)?;
+            let mut open = self.cursors.iter_mut().filter(|cursor| !cursor.is_finished());
+            let Some(cursor) = open.find(|cursor| cursor.range.partition == damage.partition) else {
+                return Err(damage.problem);
+            };
+            cursor.range.end = cursor.next;
+            self.damage.push(damage);
+        }
+        Ok(())
+    }
+
+    async fn read_intact(&mut self, visit: &mut Visit<'_>) -> Result<(), Problem> {
         while !self.is_finished() {
             let turns = (self.first..self.cursors.len()).chain(0..self.first);
             let chosen: Vec<usize> =
@@ -143,11 +174,11 @@ impl Cursor {
         let OffsetRange { partition, end, .. } = self.range;
         for batch in fetched.batches.iter().take_while(|batch| batch.base_offset.0 < end) {
             let damaged = |error: BatchError| {
-                let detail = format!(
-                    "damaged batch at offset {} of partition {partition}: {error}",
-                    batch.base_offset
-                );
-                Problem::new(ErrorCode::DamagedBatch, detail)
+                let detail = format!("damaged batch at offset {}: {error}", batch.base_offset);
+                Problem::new(ErrorCode::DamagedBatch, detail).with(|facts| {
+                    facts.partition = Some(PartitionIndex(partition));
+                    facts.next_offset = Some(batch.end_offset());
+                })
             };
             for record in batch.batch.to_batch().and_then(|batch| batch.record_stream()).map_err(damaged)? {
                 let mut record = record.map_err(damaged)?;

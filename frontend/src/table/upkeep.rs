@@ -1,19 +1,17 @@
-//! The work on a leased table: an export, the expiry of old files, and merges of small ones.
+//! The work on a leased table: an export, the expiry of old files, erasure without an export, and merges of small files.
+
+use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::TopicRef;
-use carnax_table::{Change, Merge, Table};
+use carnax_table::{Change, Merge, Run, Table};
 
-use super::commit::{Outcome, Progress};
-use super::convert::Converter;
+use super::commit::{COMMIT_ATTEMPTS, Outcome, Progress, contended};
+use super::copy::RowReader;
 use super::plan::Plan;
-use super::read::LogReader;
-use super::upload::Upload;
+use super::upload::{DataFiles, Upload};
 use super::{IsLate, Tables};
-
-/// How often a change is committed on the newest version while other frontends export the table.
-pub(super) const COMMIT_ATTEMPTS: u32 = 20;
 
 impl Tables {
     /// Does the due work until `is_late`, but one step of each kind in any case, so that none is starved.
@@ -21,6 +19,11 @@ impl Tables {
         let plan = self.plan(topic).await?;
         let exported = self.export_backlog(&plan, is_late).await;
         let expired = self.expire(&plan).await;
+        if plan.compacted && (plan.is_paused() || exported.is_err() && is_overdue(&plan)) {
+            let plan = self.plan_again(&plan).await?;
+            let erased = Box::pin(self.erase(&plan)).await;
+            return exported.and(expired).and(erased);
+        }
         loop {
             let plan = self.plan_again(&plan).await?;
             let table = self.metadata(&plan, plan.table.version).await?;
@@ -40,38 +43,48 @@ impl Tables {
         }
         let _turn = self.turns.take(first.table.id).await;
         let plan = self.plan_again(first).await?;
-        if plan.is_paused() || plan.covers(first) { Ok(()) } else { self.export(&plan, is_late).await }
+        if plan.covers(first) { Ok(()) } else { self.export(plan, is_late).await }
     }
 
     async fn expire(&self, plan: &Plan) -> Result<(), Problem> {
-        let before = plan.config.retention.map(|retention| plan.log_time.saturating_sub(retention));
-        let Some(before) =
-            before.filter(|before| plan.schedule.expires_from.is_some_and(|from| from <= *before))
-        else {
+        let before_ms = plan.expired_before_ms();
+        if plan.config.retention.is_none()
+            || plan.schedule.expires_from.is_none_or(|from| from.millis() > before_ms)
+        {
             return Ok(());
-        };
-        self.commit_on_newest(plan, &Change::Expire { before_ms: before.millis() }, Upload::new(self)).await
+        }
+        self.commit_on_newest(plan, &Change::Expire { before_ms }, Upload::new(self)).await
     }
 
     async fn merge(&self, plan: &Plan, table: &Table, merge: Merge) -> Result<(), Problem> {
         let mut upload = Upload::new(self);
-        let mut reader = LogReader::new(&self.fetch, plan, &merge.ranges);
-        let mut converter = Converter::new(self, plan).await?;
-        let run = match converter.write_run(table.columns(), &mut reader, |_| false, &mut upload).await {
+        let run = match self.copy_sources(&merge, DataFiles::new(plan, table.columns(), &mut upload)?).await {
+            // Files with expired rows stay as they are, so that newer rows do not delay their removal.
             Ok(run) => run.filter(|run| merge.matches(run)),
-            Err(problem)
-                if matches!(problem.code, ErrorCode::OffsetBelowLogStart | ErrorCode::DamagedBatch) =>
-            {
+            Err(problem) if problem.code == ErrorCode::DamagedBatch => {
+                tracing::warn!(topic = %plan.topic.name, %problem, "failed to merge table files, keeping them");
                 None
             }
             Err(problem) => return Err(problem),
         };
         if run.is_none() {
-            tracing::info!(topic = %plan.topic.name, "keeping small table files: the log no longer gives their rows");
             upload = Upload::new(self);
         }
-        upload.make_room().await?;
         self.commit_on_newest(plan, &Change::Merge { merge, run }, upload).await
+    }
+
+    async fn copy_sources(
+        &self,
+        merge: &Merge,
+        mut output: DataFiles<'_, '_>,
+    ) -> Result<Option<Run>, Problem> {
+        let sources = self.files.runs(output.plan.table.id, &merge.sources).await?;
+        let mut reader = RowReader::new(&self.files, output.plan, &sources);
+        while let Some(group) = reader.next_group().await? {
+            group.copy_to(&mut output)?;
+        }
+        output.end_file(merge.ranges.clone()).await?;
+        Ok(output.runs.pop())
     }
 
     /// Commits a change that does not depend on later exports. After a conflict, only its metadata is written again.
@@ -97,8 +110,9 @@ impl Tables {
     }
 }
 
-pub(super) fn contended(plan: &Plan) -> Problem {
-    let detail =
-        format!("table {} changed during each of {COMMIT_ATTEMPTS} attempts to commit", plan.topic.name);
-    Problem::new(ErrorCode::Unavailable, detail)
+/// Whether key compaction no longer waits for the export.
+fn is_overdue(plan: &Plan) -> bool {
+    let waited = plan.table.backlog_ms;
+    waited >= plan.commit_deadline_ms
+        && plan.compaction_lag.is_some_and(|lag| Duration::from_millis(waited) >= lag)
 }

@@ -1,14 +1,19 @@
 //! The fourth step of an export: uploads the files of a version. Small data files wait for the metadata, so that a
 //! reader waits for one round of requests.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
+use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TableFileId;
 use carnax_core::object_key::table_folder;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_table::{Columns, OffsetRange, Run, Writer};
 
 use super::Tables;
 use super::plan::Plan;
+use crate::cpu_bound::compute;
 
 /// More waiting bytes are uploaded before the next data file is started.
 const WAITING_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -29,7 +34,8 @@ impl<'a> Upload<'a> {
 
     /// The id for a file that is complete. Its time starts the deadline of the table commit.
     pub(super) fn new_id(&mut self, plan: &Plan) -> TableFileId {
-        let now = plan.now();
+        // The metadata nodes compare this time with rounds of key compaction, so it must be that of the offsets.
+        let now = if plan.compacted { plan.log_time } else { plan.now() };
         self.oldest = self.oldest.min(now);
         TableFileId::from_parts(now, self.tables.entropy.next_u128())
     }
@@ -44,13 +50,45 @@ impl<'a> Upload<'a> {
         self.waiting.push((key, bytes));
     }
 
-    pub(super) async fn make_room(&mut self) -> Result<(), Problem> {
-        if self.waiting_bytes > WAITING_BYTES_MAX { self.flush().await } else { Ok(()) }
-    }
-
     pub(super) async fn flush(&mut self) -> Result<(), Problem> {
         self.tables.files.put_all(std::mem::take(&mut self.waiting)).await?;
         self.tables.fetch.metrics.tables.written_bytes.inc_by(std::mem::take(&mut self.waiting_bytes) as u64);
         Ok(())
     }
+}
+
+/// Data files with the same columns, of which one is in memory.
+pub(super) struct DataFiles<'a, 'b> {
+    pub(super) plan: &'a Plan,
+    columns: &'a Columns,
+    upload: &'a mut Upload<'b>,
+    pub(super) writer: Writer,
+    /// The complete files.
+    pub(super) runs: Vec<Run>,
+}
+
+impl<'a, 'b> DataFiles<'a, 'b> {
+    pub(super) fn new(
+        plan: &'a Plan,
+        columns: &'a Columns,
+        upload: &'a mut Upload<'b>,
+    ) -> Result<Self, Problem> {
+        Ok(Self { plan, columns, upload, writer: Writer::new(columns).map_err(internal)?, runs: Vec::new() })
+    }
+
+    /// Completes the current file, which was made from `ranges`. A file without rows is discarded.
+    pub(super) async fn end_file(&mut self, ranges: Vec<OffsetRange>) -> Result<(), Problem> {
+        let writer = std::mem::replace(&mut self.writer, Writer::new(self.columns).map_err(internal)?);
+        let id = self.upload.new_id(self.plan).to_string();
+        let (run, bytes) = compute(|| writer.finish(&id, ranges)).map_err(internal)?;
+        if run.totals().rows > 0 {
+            self.upload.add(self.plan, run.path(), bytes);
+            self.runs.push(run);
+        }
+        if self.upload.waiting_bytes > WAITING_BYTES_MAX { self.upload.flush().await } else { Ok(()) }
+    }
+}
+
+pub(super) fn internal(error: impl Display) -> Problem {
+    Problem::new(ErrorCode::Internal, format!("failed to write table file: {error}"))
 }

@@ -96,6 +96,13 @@ impl Fetch {
                     tracing::debug!(%error, "planned object not found, planning again");
                     missing.push(error.to_string());
                 }
+                // A read fails only before its first batch, so a reader can continue after the first slice.
+                Err(ReadFailure::Missing(error)) if missing.contains(&error.to_string()) => {
+                    return Err(ReadFailure::Missing(error).into_problem().with(|facts| {
+                        facts.partition = Some(request.partition);
+                        facts.next_offset = plan.slices.first().map(|slice| slice.end_offset);
+                    }));
+                }
                 Err(failure) => return Err(failure.into_problem()),
             }
             new_plan = Some(self.plan(&request, &mut topic).await?);

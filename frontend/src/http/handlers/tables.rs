@@ -15,7 +15,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_rpc::{DropTable, TableSummary};
 use http::{HeaderMap, Uri};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::topics::topic_ref;
 use crate::access::Caller;
@@ -31,6 +31,15 @@ struct ListQuery {
     prefix: String,
     after: Option<String>,
     limit: Option<u32>,
+}
+
+/// `GET /v1/tables/{topic}/rebuild`.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct RebuildPreview {
+    /// The rows of the table.
+    rows: u64,
+    /// An upper bound of the rows that a rebuild deletes for good, because the topic no longer has their records.
+    lost_rows_max: u64,
 }
 
 /// Lists tables, sorted by the names of their topics.
@@ -68,7 +77,24 @@ pub(crate) async fn describe(
     Ok(Json(details(&services.tables, &plan).await?))
 }
 
-/// Exports a table again from the log, which removes the rows of deleted records.
+/// Shows how many rows a rebuild would delete. Changes nothing.
+#[utoipa::path(
+    get, path = "/v1/tables/{topic}/rebuild", operation_id = "preview_table_rebuild", tag = "tables",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The effect of a rebuild", body = RebuildPreview), (status = "default", body = carnax_core::problem::ProblemDocument))
+)]
+pub(crate) async fn preview_rebuild(
+    State(services): State<Arc<Services>>,
+    Path(topic): Path<String>,
+    headers: HeaderMap,
+) -> Result<Json<RebuildPreview>, Failure> {
+    let plan = services.tables.plan(&topic_ref(&topic, &headers)?).await?;
+    let table = services.tables.metadata(&plan, plan.table.published).await?;
+    let lost_rows_max = services.tables.rows_without_records(&plan, &table).await?;
+    Ok(Json(RebuildPreview { rows: table.totals().rows, lost_rows_max }))
+}
+
+/// Exports a table again from the log, which deletes the rows of deleted and expired records for good.
 ///
 /// After 10 s, the response has a backlog, and workers continue. The old rows stay until the new ones have reached them.
 #[utoipa::path(
@@ -84,6 +110,25 @@ pub(crate) async fn rebuild(
 ) -> Result<Json<TableDetailsResponse>, Failure> {
     let deadline = deadline.map(|Extension(Deadline(at))| at);
     let plan = services.tables.rebuild(&topic_ref(&topic, &headers)?, deadline).await?;
+    Ok(Json(details(&services.tables, &plan).await?))
+}
+
+/// Continues an export that has stopped at damaged batches. Their offsets get no rows, and are counted in `gap`.
+///
+/// After 10 s, the response has a backlog, and workers continue up to the next damaged batch.
+#[utoipa::path(
+    post, path = "/v1/tables/{topic}/skip-damaged", operation_id = "skip_damaged_table_records", tag = "tables",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The table", body = TableDetailsResponse), (status = "default", body = carnax_core::problem::ProblemDocument))
+)]
+pub(crate) async fn skip_damaged(
+    State(services): State<Arc<Services>>,
+    Path(topic): Path<String>,
+    deadline: Option<Extension<Deadline>>,
+    headers: HeaderMap,
+) -> Result<Json<TableDetailsResponse>, Failure> {
+    let deadline = deadline.map(|Extension(Deadline(at))| at);
+    let plan = services.tables.skip_damaged(&topic_ref(&topic, &headers)?, deadline).await?;
     Ok(Json(details(&services.tables, &plan).await?))
 }
 

@@ -2,6 +2,8 @@
 
 mod catalog;
 mod columns;
+mod compacted;
+mod damaged;
 mod deleting;
 mod exporting;
 mod reader;

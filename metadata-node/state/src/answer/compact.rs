@@ -55,7 +55,10 @@ pub(super) fn compaction_candidate(
     if !config.cleanup_compact {
         return None;
     }
-    let known = state.compactions.get(on);
+    let mut known = state.compactions.get(on);
+    if state.tables.needs_tombstones(PartitionRef { on, topic, partition }, &known) {
+        known.mark = None;
+    }
     let (due_since, until) = range_to_compact(state, PartitionRef { on, topic, partition }, &known, now)?;
     let removable = known.removable_tombstones(partition, config.delete_retention, now);
     let tombstones_until = removable.map_or(Offset::ZERO, |(until, _)| until);
@@ -68,7 +71,8 @@ pub(super) fn compaction_candidate(
 /// `max.compaction.lag.ms`, or when tombstones can be removed. It waits for `compact.interval.ms` after the last round, or
 /// for that lag if it is shorter, unless many new bytes have arrived.
 ///
-/// A round ends at the exported offset of a table, and is due at once if the export waits for it.
+/// A round ends at the exported offset of a table, and is due at once if an export of version 0.3 waits for it. For the
+/// lag, it passes that offset with records that are older than the plan of any export that can still commit.
 fn range_to_compact(
     state: &State,
     of @ PartitionRef { topic, partition, .. }: PartitionRef<'_>,
@@ -117,6 +121,7 @@ fn range_to_compact(
         slices.visit_from(known.clean_until, &mut |slice| {
             // The keys of a single slice can be too many for an export.
             let is_held = if is_awaited { slice.base >= exported } else { slice.end() > exported };
+            let is_held = is_held && !(is_overdue && is_past_commit_deadline(state, slice, now));
             if seen >= limits::COMPACT_SLICES_MAX
                 || slice.end() > end
                 || is_held
@@ -133,6 +138,11 @@ fn range_to_compact(
         since = since.or(first.filter(|_| enough(new_bytes)).map(|first| first.max(next_round)));
     }
     Some((since?.min(now), until))
+}
+
+fn is_past_commit_deadline(state: &State, slice: &Slice, now: Timestamp) -> bool {
+    let deadline = state.settings.typed.commit_deadline;
+    state.segments.get(slice.segment).is_some_and(|segment| now.since(segment.append_time) > deadline)
 }
 
 /// Whether the clean part is more than trimmed offsets and a hole.

@@ -19,6 +19,9 @@ use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::topic::{PartitionRef, Topic};
 use crate::maintenance::table::{Table, lease_duration};
 
+/// Workers of version 0.3 end the job of a paused table without erasing rows, and would take it again at once.
+const ERASURE_PAUSE: Duration = Duration::from_secs(1);
+
 /// The tables that had due work at a scan, in the order in which workers get them.
 #[derive(Debug, Clone)]
 pub struct DueTables {
@@ -131,7 +134,7 @@ impl DueTables {
     }
 
     fn job(&self, state: &State, id: TableId, table: &Table, now: Timestamp) -> Option<TableJob> {
-        let topic = export_due_since(state, table, now).and(exported_topic(state, table));
+        let topic = export_due_since(state, table, now).and(table.topic).and_then(|id| state.topics.get(id));
         let job = TableJob {
             table: id,
             incarnation: state.cluster.as_ref()?.incarnation,
@@ -143,20 +146,34 @@ impl DueTables {
     }
 }
 
-/// Since when a table needs a new version.
+/// Since when a table needs a new version. A paused table only loses rows.
 fn export_due_since(state: &State, table: &Table, now: Timestamp) -> Option<Timestamp> {
-    let topic = exported_topic(state, table)?;
+    let topic = state.topics.get(table.topic?)?;
+    let expiry = table.schedule.expires_from.zip(topic.typed.table.retention);
+    let expiry = expiry.map(|(from, retention)| from.saturating_add(retention)).filter(|at| *at < now);
+    if topic.typed.table.mode == TableMode::Off {
+        return expiry.or_else(|| erasure_due_since(state, table, topic, now));
+    }
     let at_once = table.last_active.unwrap_or(now).min(now);
     if table.current.version.is_none() || table.former.is_some() || table.schedule.needs_merge {
         return Some(at_once);
     }
-    let expiry = table.schedule.expires_from.zip(topic.typed.table.retention);
-    let expiry = expiry.map(|(from, retention)| from.saturating_add(retention)).filter(|at| *at < now);
     if expiry.is_some() || table.schedule.not_before > Some(now) || table.backlog(topic) == 0 {
         return expiry;
     }
     let by_interval = interval_end(table, topic).filter(|end| *end <= now);
     by_interval.or_else(|| (backlog_bytes(table, topic) >= limits::TABLE_BACKLOG_BYTES).then_some(at_once))
+}
+
+/// Since when a paused table may have values that key compaction has erased.
+fn erasure_due_since(state: &State, table: &Table, topic: &Topic, now: Timestamp) -> Option<Timestamp> {
+    if !topic.typed.cleanup_compact || (!table.has_open_job() && now.since(table.free_at) < ERASURE_PAUSE) {
+        return None;
+    }
+    topic.partition_refs(table.topic?).find_map(|PartitionRef { on, .. }| {
+        let known = state.compactions.get(on);
+        table.has_missed(on.partition, &known).then_some(known.finished.1)
+    })
 }
 
 /// The sweep that may run, and since when.
@@ -180,8 +197,11 @@ fn exported_topic<'a>(state: &'a State, table: &Table) -> Option<&'a Topic> {
     state.topics.get(table.topic?).filter(|topic| topic.typed.table.mode != TableMode::Off)
 }
 
+/// Key compaction waits for the export, which therefore starts after half of `max.compaction.lag.ms`.
 fn interval_end(table: &Table, topic: &Topic) -> Option<Timestamp> {
-    Some(table.behind_since?.saturating_add(topic.typed.table.interval))
+    let config = &topic.typed;
+    let lag = config.max_compaction_lag.filter(|_| config.cleanup_compact).unwrap_or(Duration::MAX);
+    Some(table.behind_since?.saturating_add(config.table.interval.min(lag / 2)))
 }
 
 /// The size of the slices with records that can be exported.

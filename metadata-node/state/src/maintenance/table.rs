@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::log::segment::Moment;
 use crate::log::topic::{PartitionRef, Topic};
+use crate::maintenance::compact::Compaction;
 
 /// A table. The names of its fields, also nested ones, are part of the snapshot format.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -93,6 +94,18 @@ impl Tables {
             return Offset::MAX;
         }
         self.of(topic).map_or(Offset::MAX, |(_, table)| table.current.offset(on.partition))
+    }
+
+    /// Whether a table may still have rows that the removable tombstones of a partition delete.
+    pub(crate) fn needs_tombstones(
+        &self,
+        PartitionRef { on, topic, .. }: PartitionRef<'_>,
+        known: &Compaction,
+    ) -> bool {
+        self.of(topic).zip(known.mark).is_some_and(|((_, table), (until, _))| {
+            until > table.current.offset(on.partition)
+                && (topic.typed.table.mode != TableMode::Off || table.has_missed(on.partition, known))
+        })
     }
 
     /// Adds a table that starts at the log start of each partition.
@@ -176,6 +189,21 @@ impl Table {
                     .zip(&**offsets)
                     .all(|(known, offset)| *offset <= known.stable_offset())
         })
+    }
+
+    /// Whether key compaction has passed the export of a partition since the last complete job. The version of a compacted
+    /// table has the time of its plan.
+    pub(crate) fn has_missed(&self, partition: PartitionIndex, known: &Compaction) -> bool {
+        known.clean_until > self.current.offset(partition)
+            && self
+                .current
+                .version
+                .is_some_and(|version| version.file.time() < known.finished.1 || self.has_open_job())
+    }
+
+    /// Whether the last job is running, was abandoned, or has failed.
+    pub(crate) fn has_open_job(&self) -> bool {
+        self.worker.is_some() || self.failures > 0
     }
 
     /// Whether a worker can take the lease.

@@ -51,6 +51,7 @@ async fn a_type_conflict_widens_the_column_only_while_the_log_has_all_rows() {
         ("delete", 0, json!([10.0, 2.5]), json!([null, null])),
         ("compact", 0, json!([10.0, 2.5]), json!([null, null])),
         ("delete", 1, json!([10, null]), json!([null, 2.5])),
+        ("compact,delete", 1, json!([10, null]), json!([null, 2.5])),
     ] {
         let frontend = start_with_table(json!({"cleanup.policy": policy})).await;
         append(&frontend, json!([{"partition": 0, "key": "a", "value": r#"{"price":10}"#}])).await;
@@ -94,4 +95,22 @@ async fn a_rebuild_gives_columns_the_types_of_a_json_schema() {
     register(&frontend, "JSON", json!({"type": "object", "properties": {"legs": legs}})).await;
     frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
     assert_eq!(column(&rows(&frontend).await, "legs"), json!([[1, 3]]));
+}
+
+#[tokio::test]
+async fn values_stay_after_their_subject_is_deleted_also_in_a_type_conflict() {
+    for policy in ["delete", "compact"] {
+        let frontend = start_with_table(json!({"cleanup.policy": policy})).await;
+        let fields = json!([{"name": "n", "type": "long"}]);
+        register(&frontend, "AVRO", json!({"type": "record", "name": "Count", "fields": fields})).await;
+        append(&frontend, json!([{"partition": 0, "key": "a", "value": "\0\0\0\0\x01\x2a"}])).await;
+        load(&frontend).await;
+        for query in ["", "?permanent=true"] {
+            frontend.call("DELETE", &format!("/registry/subjects/t-value{query}"), &[], "").await.ok();
+        }
+        let other = frontend.start_another().await;
+        append(&other, json!([{"partition": 0, "key": "b", "value": r#"{"n":2.5}"#}])).await;
+        let rows = rows(&other).await;
+        assert_eq!([column(&rows, "n"), column(&rows, "n_double")], [json!([21, null]), json!([null, 2.5])]);
+    }
 }

@@ -8,20 +8,14 @@ use carnax_core::id::{TableFileId, TableId};
 use carnax_core::object_key::table_metadata;
 use carnax_frontend::verify::{Depth, ProblemKind, Unreferenced};
 use carnax_object_store::{Failure, Fault, ObjectStore, Verb};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::reader::{
-    GRACE, LOAD, append, append_numbers, column, load, numbers, rows_in, start_with_table, stored_files,
-    sweep, trim, work_after,
+    GRACE, LOAD, append, append_numbers, configure, load, numbers, start_with_table, stored_files,
+    stored_numbers, sweep, trim, work_after,
 };
 use crate::frontend::jobs::maintenance::worker;
 use crate::frontend::jobs::verifying::verify_log;
-use crate::frontend::support::Frontend;
-
-/// The column `n` of all data files in the bucket.
-async fn stored_numbers(frontend: &Frontend) -> Value {
-    column(&rows_in(frontend, &stored_files(frontend).await).await, "n")
-}
 
 #[tokio::test]
 async fn a_rebuild_erases_deleted_records_after_the_grace_period_and_then_the_table_is_idle() {
@@ -33,6 +27,7 @@ async fn a_rebuild_erases_deleted_records_after_the_grace_period_and_then_the_ta
     assert!(refused.problem("too_many_requests")["detail"].as_str().unwrap().contains("table.mode=off"));
     trim(&frontend, 2).await;
     assert_eq!(numbers(&frontend).await, [0, 2, 4], "rows outlive their records");
+    assert_eq!(frontend.get("/v1/tables/t/rebuild").await.ok(), json!({"rows": 3, "lost_rows_max": 2}));
     let replaced = load(&frontend).await;
 
     work_after(&frontend, GRACE * 3 / 2).await;
@@ -44,8 +39,10 @@ async fn a_rebuild_erases_deleted_records_after_the_grace_period_and_then_the_ta
     assert_eq!(stored_numbers(&frontend).await, json!([4]));
     assert_eq!(stored_files(&frontend).await, load(&frontend).await);
 
-    // The log has its own last job: the search for orphans.
-    work_after(&frontend, GRACE * 24).await;
+    // The log has its own last jobs: the erasure of the trimmed records, and the search for orphans.
+    for _ in 0..3 {
+        work_after(&frontend, GRACE * 24).await;
+    }
     let before = frontend.store.calls_total();
     sweep(&frontend).await;
     assert_eq!(frontend.store.calls_total(), before);
@@ -80,6 +77,12 @@ async fn retention_drops_old_files_although_the_log_keeps_their_records() {
     }
     assert_eq!(numbers(&frontend).await, [1]);
     assert_eq!(frontend.values("t").await.len(), 1);
+    frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
+    assert_eq!(numbers(&frontend).await, [1], "expired rows do not return");
+
+    configure(&frontend, "table.mode", "off").await;
+    sweep(&frontend).await;
+    assert_eq!(stored_numbers(&frontend).await, json!([]), "rows also expire during a pause");
 }
 
 #[tokio::test]

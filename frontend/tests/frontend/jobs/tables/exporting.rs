@@ -128,16 +128,18 @@ async fn a_paused_table_stays_readable_and_reports_the_records_that_it_missed() 
 }
 
 #[tokio::test]
-async fn small_files_are_merged_unless_the_log_has_lost_their_records() {
-    for (trimmed, files) in [(0, 1), (1, 8)] {
+async fn small_files_are_merged_without_their_records_unless_a_row_has_expired() {
+    for (retention, files) in [("-1", 1), ("86400000", 8)] {
         let frontend = start_with_table(json!({})).await;
-        for n in 0..8 {
+        append(&frontend, json!([{"partition": 0, "timestamp": 7, "value": r#"{"n":0}"#}])).await;
+        for n in 1..=8 {
             append_numbers(&frontend, [n]).await;
             load(&frontend).await;
         }
-        trim(&frontend, trimmed).await;
+        trim(&frontend, 5).await;
+        configure(&frontend, "table.retention.ms", retention).await;
         work_after(&frontend, Duration::ZERO).await;
         assert_eq!(describe(&frontend).await["files"], files);
-        assert_eq!(numbers(&frontend).await, Vec::from_iter(0..8));
+        assert_eq!(numbers(&frontend).await, Vec::from_iter(0..=8));
     }
 }

@@ -47,6 +47,12 @@ pub async fn append_numbers(frontend: &Frontend, numbers: impl IntoIterator<Item
     append(frontend, numbers.into_iter().map(record).collect()).await;
 }
 
+/// Appends `{"n": …}` or a tombstone to partition 0.
+pub async fn put(frontend: &Frontend, key: &str, n: Option<i64>) {
+    append(frontend, json!([{"partition": 0, "key": key, "value": n.map(|n| json!({"n": n}).to_string())}]))
+        .await;
+}
+
 pub async fn trim(frontend: &Frontend, before: u64) {
     frontend
         .call("DELETE", &format!("/v1/topics/t/partitions/0/records?before={before}"), &[], "")
@@ -117,6 +123,11 @@ pub async fn numbers(frontend: &Frontend) -> Vec<i64> {
     let mut numbers: Vec<_> = rows(frontend).await.iter().map(|row| row["n"].as_i64().unwrap()).collect();
     numbers.sort_unstable();
     numbers
+}
+
+/// The column `n` of all data files in the bucket.
+pub async fn stored_numbers(frontend: &Frontend) -> Value {
+    column(&rows_in(frontend, &stored_files(frontend).await).await, "n")
 }
 
 async fn get(frontend: &Frontend, key: &str) -> Bytes {

@@ -268,6 +268,38 @@ fn key_compaction_waits_for_the_export_and_stays_on_until_a_drop() {
 }
 
 #[test]
+fn the_compaction_lag_passes_a_stopped_export_but_keeps_its_tombstones() {
+    let lag = ("max.compaction.lag.ms", "60000");
+    let mut fixture = Fixture::new(&[ON, ("cleanup.policy", "compact"), lag, ("delete.retention.ms", "0")]);
+    let round = |fixture: &mut Fixture, after: i64| {
+        fixture.cluster.now += after;
+        let plan =
+            answer::plan_compaction(&fixture.cluster.state, &PlanCompaction { after: None }, fixture.now());
+        plan.unwrap().round.map(|round| (round.until.0, round.tombstones_until.0))
+    };
+    fixture.export(&[0, 0]);
+    fixture.append(0, 10);
+    assert_eq!((round(&mut fixture, MINUTE / 2), fixture.is_export_due()), (None, true));
+    fixture.append(0, 10);
+    assert_eq!(round(&mut fixture, 15 * MINUTE), Some((10, 0)));
+    let finish = FinishCompaction {
+        incarnation: Incarnation(1),
+        on: TopicPartition { topic: topic_id(1), partition: PartitionIndex(0) },
+        follows: LogIndex(0),
+        clean_until: Offset(10),
+        tombstones_until: Offset::ZERO,
+        tombstones_left: true,
+    };
+    fixture.cluster.apply(Command::FinishCompaction(finish)).unwrap();
+    assert_eq!(round(&mut fixture, MINUTE), Some((20, 0)));
+
+    fixture.alter("table.mode", Some("off")).unwrap();
+    assert_eq!((round(&mut fixture, 0), fixture.is_export_due()), (Some((20, 0)), true));
+    fixture.export(&[0, 0]);
+    assert_eq!((round(&mut fixture, 0), fixture.is_export_due()), (Some((20, 10)), false));
+}
+
+#[test]
 fn readers_keep_their_version_until_a_rebuild_has_caught_up() {
     let mut fixture = Fixture::new(&[ON]);
     fixture.append(0, 10);

@@ -1,0 +1,70 @@
+//! The export of a partition stops at a damaged batch, because its object can often be restored. Only a request skips it.
+
+use std::ops::ControlFlow::Continue;
+
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_rpc::TrimPartition;
+use carnax_table::{Change, OffsetRange};
+use tokio::time::Instant;
+
+use super::Tables;
+use super::commit::{Outcome, Progress};
+use super::plan::Plan;
+use super::read::{Damage, LogReader};
+use super::upload::Upload;
+
+impl Tables {
+    /// Skips the damaged batches at the exported offsets; for a trim, only what it deletes. Returns whether there were any.
+    pub(super) async fn skip_next_damage(
+        &self,
+        plan: &Plan,
+        trim: Option<&TrimPartition>,
+        deadline: Instant,
+    ) -> Result<bool, Problem> {
+        let limit = |partition: u32| match trim {
+            None => plan.partitions[partition as usize].stable.0,
+            Some(trim) if trim.partition.0 == partition => trim.before.0,
+            Some(_) => 0,
+        };
+        let probe = |partition: u32, start: u64| {
+            (start < limit(partition)).then_some(OffsetRange { partition, start, end: start + 1 })
+        };
+        let mut probes: Vec<_> =
+            plan.backlog().iter().filter_map(|range| probe(range.partition, range.start)).collect();
+        let mut progress = Progress::resumed(plan);
+        let mut skipped = 0;
+        while !probes.is_empty() && Instant::now() < deadline {
+            let mut reader = LogReader::new(&self.fetch, plan, &std::mem::take(&mut probes));
+            reader.read(&mut |_, _, _| Ok(Continue(()))).await?;
+            for Damage { partition, end, .. } in reader.damage {
+                let end = Offset(end.min(limit(partition)));
+                skipped += end.since(std::mem::replace(&mut progress.offsets[partition as usize], end));
+                probes.extend(probe(partition, end.0));
+            }
+        }
+        if skipped == 0 {
+            return Ok(false);
+        }
+        let table = self.metadata(plan, plan.table.version).await?;
+        let change = Change::Append {
+            columns: table.columns().clone(),
+            runs: Vec::new(),
+            skipped: skipped + plan.gap(),
+        };
+        if self.commit(plan, &table, &change, progress, &mut Upload::new(self)).await? == Outcome::Committed {
+            tracing::warn!(topic = %plan.topic.name, offsets = skipped, "skipped damaged records of table on request");
+        }
+        Ok(true)
+    }
+}
+
+/// The error of an export that has reached a damaged batch.
+pub(super) fn stopped_at(plan: &Plan, Damage { partition, problem, .. }: Damage) -> Problem {
+    let topic = &plan.topic.name;
+    let detail = format!(
+        "export of {topic}/{partition} stopped: {}; restore the object, or run `carnax table skip-damaged {topic}`",
+        problem.detail
+    );
+    Problem { detail, ..problem }
+}
