@@ -84,6 +84,7 @@ pub use carnax_core::usage::{Prices, StoreRequests, Traffic};
 
 pub use admin::Admin;
 pub use admin::queue::PutQueue;
+pub use admin::table::RebuildPreview;
 pub use admin::token::{AlterToken, NewToken};
 pub use admin::topic::AlterTopic;
 pub use append::AtomicAppend;

@@ -1,8 +1,8 @@
-//! `carnax table`: list, describe, rebuild, drop.
+//! `carnax table`: list, describe, rebuild, skip-damaged, drop.
 
 mod readers;
 
-use carnax::{TableDetailsResponse, TableResponse};
+use carnax::{RebuildPreview, TableDetailsResponse, TableResponse};
 use carnax_core::time::Utc;
 use clap::Subcommand;
 use indicatif::HumanBytes;
@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::confirm::Confirmation;
 use crate::options::GlobalOptions;
-use crate::output::{Output, printable, table};
+use crate::output::{Output, message, printable, table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Table {
@@ -31,6 +31,18 @@ pub(crate) enum Table {
     /// terminal
     #[command(after_help = "Example: carnax table rebuild flights")]
     Rebuild {
+        /// Name of the topic
+        topic: String,
+        /// Only show how many rows would be lost
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Continue an export that has stopped at damaged batches, without rows for their records; asks for confirmation on a
+    /// terminal
+    #[command(after_help = "Example: carnax table skip-damaged flights")]
+    SkipDamaged {
         /// Name of the topic
         topic: String,
         #[command(flatten)]
@@ -61,11 +73,22 @@ impl Table {
                     description(table) + &readers::examples(endpoint, &table.summary.topic, &table.location)
                 })?;
             }
-            Self::Rebuild { topic, confirmation } => {
+            Self::Rebuild { topic, dry_run: true, .. } => {
+                out.document(&admin.preview_table_rebuild(&topic).await?, |preview| loss(preview) + "\n")?;
+            }
+            Self::Rebuild { topic, dry_run: false, confirmation } => {
+                admin.describe_table(&topic).await?;
+                match admin.preview_table_rebuild(&topic).await {
+                    Ok(RebuildPreview { lost_rows_max: 0, .. }) => {}
+                    Ok(preview) => message(&format!("warning: {}", loss(&preview))),
+                    // A rebuild also repairs a table without manifests, and servers of version 0.3 have no preview.
+                    Err(_) => {
+                        message("warning: a rebuild deletes the rows of deleted and expired records for good")
+                    }
+                }
                 if confirmation.is_needed() {
-                    let rows = admin.describe_table(&topic).await?.rows;
                     confirmation.ask(&format!(
-                        "replace the {rows} rows of table {topic}? Those of deleted and expired records are lost for good"
+                        "replace all rows of table {topic}? Values whose schemas were deleted lose their columns"
                     ))?;
                 }
                 out.document(&admin.rebuild_table(&topic).await?, |table| match table.summary.backlog {
@@ -75,6 +98,21 @@ impl Table {
                             "rebuilding table {topic}: `carnax table list` shows its backlog, now {backlog}\n"
                         )
                     }
+                })?;
+            }
+            Self::SkipDamaged { topic, confirmation } => {
+                let gap = admin.describe_table(&topic).await?.gap;
+                if confirmation.is_needed() {
+                    confirmation.ask(&format!(
+                        "skip the damaged records of table {topic}? If you restore them later, only a rebuild adds their rows"
+                    ))?;
+                }
+                out.document(&admin.skip_damaged_table_records(&topic).await?, |table| {
+                    let skipped = table.gap.saturating_sub(gap);
+                    format!(
+                        "skipped {skipped} offsets of table {topic}; backlog: {}\n",
+                        backlog(&table.summary)
+                    )
                 })?;
             }
             Self::Drop { topic, confirmation } => {
@@ -87,6 +125,15 @@ impl Table {
             }
         }
         Ok(())
+    }
+}
+
+fn loss(&RebuildPreview { rows, lost_rows_max, .. }: &RebuildPreview) -> String {
+    match lost_rows_max {
+        0 => format!("the topic has the records of all {rows} rows"),
+        lost => format!(
+            "a rebuild deletes up to {lost} of {rows} rows for good: the topic no longer has their records"
+        ),
     }
 }
 
@@ -109,7 +156,7 @@ fn description(details: &TableDetailsResponse) -> String {
         format!("  files: {files} with {} in {}", HumanBytes(details.bytes), details.location),
     ];
     if *gap > 0 {
-        lines.push(format!("  missing: {gap} offsets were deleted while the export was paused"));
+        lines.push(format!("  missing: {gap} offsets were damaged, or deleted while the export was paused"));
     }
     let mut text = lines.join("\n") + "\n";
     if !details.columns.is_empty() {

@@ -25,7 +25,13 @@ fn a_table_is_enabled_described_rebuilt_and_dropped() {
 
     server.trim("a.b", 0, 1);
     assert!(run("table describe a.b").contains("rows: 3,"));
-    assert_eq!(run("table rebuild a.b"), "rebuilt table a.b: 2 rows\n");
+    let loss = run("table rebuild a.b --dry-run");
+    assert!(loss.contains("up to 1 of 3 rows for good"), "{loss}");
+    let rebuilt = server.run(&["table", "rebuild", "a.b"], b"");
+    assert_eq!(text(&rebuilt.stderr), format!("warning: {loss}"));
+    assert_eq!(text(&rebuilt.stdout), "rebuilt table a.b: 2 rows\n");
+    assert_eq!(run("table rebuild a.b --dry-run"), "the topic has the records of all 2 rows\n");
+    assert_eq!(run("table skip-damaged a.b"), "skipped 0 offsets of table a.b; backlog: 0\n");
     run("table drop a.b");
     assert!(server.fail(&["table", "describe", "a.b"], b"").contains("table_not_found"));
     assert_eq!(server.records("a.b").len(), 2);

@@ -3,10 +3,21 @@
 use carnax_core::http::{TableDetailsResponse, TableResponse, TablesResponse};
 use carnax_core::topic::TopicName;
 use http::Method;
+use serde::{Deserialize, Serialize};
 
 use super::Admin;
 use crate::error::RequestError;
 use crate::transport::{ApiRequest, parse, percent_encoded};
+
+/// The effect that the rebuild of a table would have.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RebuildPreview {
+    /// The rows of the table.
+    pub rows: u64,
+    /// An upper bound of the rows that are deleted for good, because the topic no longer has their records.
+    pub lost_rows_max: u64,
+}
 
 /// Tables. A topic gets one with the configuration `table.mode=columns`. Its rows outlive deleted records until the table
 /// is rebuilt or dropped.
@@ -37,13 +48,33 @@ impl Admin {
         self.send(&table_request(Method::GET, topic, "")?, true).await?.json()
     }
 
-    /// Replaces all rows by the records that the topic still has. Workers export a remaining
+    /// Returns how many rows [`rebuild_table`](Self::rebuild_table) would delete.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `table_not_found`; any other [`RequestError`].
+    pub async fn preview_table_rebuild(&self, topic: &str) -> Result<RebuildPreview, RequestError> {
+        self.send(&table_request(Method::GET, topic, "/rebuild")?, true).await?.json()
+    }
+
+    /// Replaces all rows by the records that the topic still has, which cannot be undone. Workers export a remaining
     /// [backlog](TableResponse::backlog). Not repeated if the outcome is unknown.
     ///
     /// # Errors
     /// `topic_not_found`, `table_not_found`; any other [`RequestError`].
     pub async fn rebuild_table(&self, topic: &str) -> Result<TableDetailsResponse, RequestError> {
         self.send(&table_request(Method::POST, topic, "/rebuild")?, false).await?.json()
+    }
+
+    /// Continues an export that has stopped at damaged batches. Their offsets get no rows, and are added to the
+    /// [gap](TableDetailsResponse::gap).
+    ///
+    /// # Errors
+    /// `topic_not_found`, `table_not_found`, `conflict` if the table is paused; any other [`RequestError`].
+    pub async fn skip_damaged_table_records(
+        &self,
+        topic: &str,
+    ) -> Result<TableDetailsResponse, RequestError> {
+        self.send(&table_request(Method::POST, topic, "/skip-damaged")?, true).await?.json()
     }
 
     /// Removes a table and resets `table.mode`; the topic keeps its records. Not repeated if the outcome is unknown.
