@@ -27,6 +27,7 @@ mod worker_count;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use carnax_core::cluster_document::{self, BYTES_MAX, IncarnationDocument};
@@ -48,13 +49,15 @@ use crate::table::Tables;
 
 pub(crate) use append_load::AppendLoad;
 pub(crate) use dead_letters::DeadLetterWorker;
-use lease_renewal::LeaseRenewal;
+use lease_renewal::renew_until_lost;
 use orphans::OrphanSearch;
 pub(crate) use throttle::RequestThrottle;
 pub(crate) use worker::run_workers;
 
 /// Maximum time for a job before the worker checks whether another kind of job is due.
 const JOB_TIME_MAX: Duration = Duration::from_secs(10);
+/// Work may be due earlier than predicted, for example if another worker releases it or a setting changes.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// When a worker looks for jobs again after it postponed a merge.
 const POSTPONED: Duration = Duration::from_secs(10);
 
@@ -209,15 +212,8 @@ impl Maintenance {
         Ok(JobTotals { next_poll_after: totals.next_poll_after.min(copied?).min(first.and(last)?), ..totals })
     }
 
-    /// Runs the due jobs of the log. `stop` also cancels the current step, which may wait for the object store for
-    /// minutes. Its job is released.
-    pub(crate) async fn run_due_jobs_until(
-        &self,
-        stop: &CancellationToken,
-    ) -> Result<JobTotals, MaintenanceError> {
-        self.run_jobs(&|| stop.is_cancelled(), stop, JobTotals::default()).await
-    }
-
+    /// Runs the due jobs of the log. `cancel` also ends the current step, which may wait for the object store for minutes.
+    /// Its job is released.
     async fn run_jobs(
         &self,
         stop: StopCheck<'_>,
@@ -281,11 +277,15 @@ impl Maintenance {
         cancel: &CancellationToken,
         totals: &mut JobTotals,
     ) -> Result<AfterJob, MaintenanceError> {
-        let lease = LeaseRenewal::new(self, job);
+        let folders_done = AtomicU32::new(match job.task {
+            JobTask::CollectOrphans { folders_done, .. } => folders_done,
+            JobTask::CollectDead | JobTask::PageOut | JobTask::Merge | JobTask::CompactKeys => 0,
+        });
+        let report = |next: AfterReport| self.report(job, folders_done.load(Ordering::Relaxed), next);
         let outcome = tokio::select! {
             biased;
-            outcome = self.run_task(job, stop, totals, &lease) => outcome,
-            lost = lease.renew() => Err(lost.into()),
+            outcome = self.run_task(job, stop, totals, &folders_done) => outcome,
+            lost = renew_until_lost(job.expires_in_ms, || report(AfterReport::GoOn)) => Err(lost.into()),
             () = cancel.cancelled() => Ok(Outcome::Interrupted),
         };
         if matches!(outcome, Ok(Outcome::Interrupted)) && !stop() {
@@ -293,7 +293,7 @@ impl Maintenance {
         }
         let finished = matches!(outcome, Ok(Outcome::Finished));
         let next = if finished { AfterReport::Finish } else { AfterReport::LayDown };
-        let reported = self.report(job, lease.folders_done(), next).await;
+        let reported = report(next).await;
         // If both failed, the error of the job is the cause.
         let outcome = outcome?;
         reported?;
@@ -306,13 +306,13 @@ impl Maintenance {
         job: &JobLease,
         stop: StopCheck<'_>,
         totals: &mut JobTotals,
-        lease: &LeaseRenewal<'_>,
+        folders_done: &AtomicU32,
     ) -> Result<Outcome, MaintenanceError> {
         let limit = TimeLimit { stop, deadline: Instant::now() + JOB_TIME_MAX };
         match job.task {
             // Has no deadline: a search is short, and an interrupted folder would be searched again from its start.
             JobTask::CollectOrphans { from, until, .. } => {
-                OrphanSearch { maintenance: self, job, from, until, totals, lease }.run(stop).await
+                OrphanSearch { maintenance: self, job, from, until, totals, folders_done }.run(stop).await
             }
             JobTask::CollectDead => dead::collect(self, job, &limit, totals).await,
             JobTask::PageOut => page_out::page_out(self, &limit, totals).await,

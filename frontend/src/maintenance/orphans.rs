@@ -2,6 +2,8 @@
 
 mod covering;
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use carnax_core::id::{SegmentId, TopicPartition};
 use carnax_core::limits::FIND_ORPHANS_MAX;
 use carnax_core::object_key::{
@@ -11,7 +13,6 @@ use carnax_core::time::Timestamp;
 use carnax_object_store::{LIST_PAGE_KEYS_MAX, ListedObject};
 use carnax_rpc::{FindOrphans, JobLease};
 
-use super::lease_renewal::LeaseRenewal;
 use super::{JobTotals, Maintenance, MaintenanceError, Outcome, StopCheck, delete_many};
 
 const _: () = assert!(LIST_PAGE_KEYS_MAX <= FIND_ORPHANS_MAX);
@@ -24,16 +25,17 @@ pub(super) struct OrphanSearch<'a> {
     pub(super) from: Timestamp,
     pub(super) until: Timestamp,
     pub(super) totals: &'a mut JobTotals,
-    pub(super) lease: &'a LeaseRenewal<'a>,
+    /// Reported with each renewal of the lease.
+    pub(super) folders_done: &'a AtomicU32,
 }
 
 impl OrphanSearch<'_> {
     pub(super) async fn run(&mut self, stop: StopCheck<'_>) -> Result<Outcome, MaintenanceError> {
-        while self.lease.folders_done() < SEGMENT_FOLDERS {
-            if !self.search_folder(self.lease.folders_done(), stop).await? {
+        for folder in self.folders_done.load(Ordering::Relaxed)..SEGMENT_FOLDERS {
+            if !self.search_folder(folder, stop).await? {
                 return Ok(Outcome::Interrupted);
             }
-            self.lease.finish_folder();
+            self.folders_done.store(folder + 1, Ordering::Relaxed);
         }
         let JobTotals { seen, deleted, deleted_bytes, .. } = *self.totals;
         tracing::info!(seen, deleted, deleted_bytes, "finished search for orphans");

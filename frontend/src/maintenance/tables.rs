@@ -7,33 +7,21 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::object_key::{parse_table_file, table_folder};
 use carnax_core::problem::Problem;
-use carnax_core::time::jitter;
 use carnax_object_store::LIST_PAGE_KEYS_MAX;
 use carnax_rpc::{MarkTable, ReportTable, TableJob, TableProgress, TableSweep, TableTaken, TakeTable};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{JOB_TIME_MAX, JobTotals, Maintenance, MaintenanceError, StopCheck, delete_many};
+use super::lease_renewal::renew_until_lost;
+use super::{
+    JOB_TIME_MAX, JobTotals, Maintenance, MaintenanceError, POLL_INTERVAL_MAX, StopCheck, delete_many,
+};
 use crate::metadata_client::CommandError;
 
-const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// A table can be created at any time.
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// How long a process that stops tries to release its table.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Maintenance {
-    /// Runs the jobs of tables until `stop`, then cancels and releases the current one.
-    pub(super) async fn poll_tables(self, stop: CancellationToken) {
-        while !stop.is_cancelled() {
-            // Failed jobs are logged with their tables, and the health monitor logs an outage of the nodes.
-            let result = self.run_table_jobs(&|| false, &stop, &mut JobTotals::default()).await;
-            let pause = result.unwrap_or_default().clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX);
-            let pause = jitter(self.bugs.job_pause(pause), self.entropy.next_u64());
-            stop.run_until_cancelled(sleep(pause)).await;
-        }
-    }
-
     /// Runs jobs until none is due or `stop` returns true. Returns the time until more may be due.
     ///
     /// # Errors
@@ -57,6 +45,7 @@ impl Maintenance {
                 Err(problem) if problem.code == ErrorCode::RouteNotFound => return Ok(POLL_INTERVAL_MAX),
                 Err(problem) => return Err(problem.into()),
             };
+            let renew = || self.report_table(&job, TableProgress::Working);
             let outcome = tokio::select! {
                 biased;
                 () = cancel.cancelled() => {
@@ -64,7 +53,7 @@ impl Maintenance {
                     break;
                 }
                 outcome = Box::pin(self.run_table_job(&job, stop, totals)) => outcome,
-                () = self.renew_until_lost(&job) => continue,
+                _ = renew_until_lost(job.expires_in_ms, renew) => continue,
             };
             let progress = if outcome.is_ok() { TableProgress::Released } else { TableProgress::Failed };
             totals.finished += u64::from(outcome.is_ok());
@@ -152,17 +141,6 @@ impl Maintenance {
             }
         }
         Ok(())
-    }
-
-    /// After other errors than `lease_lost`, the job continues: it is safe even if another worker runs it too.
-    async fn renew_until_lost(&self, job: &TableJob) {
-        loop {
-            sleep(Duration::from_millis(job.expires_in_ms) / 3).await;
-            let renewed = self.report_table(job, TableProgress::Working).await;
-            if renewed.is_err_and(|problem| problem.code == ErrorCode::LeaseLost) {
-                return;
-            }
-        }
     }
 
     async fn report_table(&self, job: &TableJob, progress: TableProgress) -> Result<(), Problem> {

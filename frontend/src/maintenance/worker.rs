@@ -1,5 +1,4 @@
-//! The maintenance workers of a process. The first one runs jobs periodically, or when a message arrives in a queue. The
-//! others ask for a job only while a merge is running, so that an idle cluster pays nothing for them.
+//! The maintenance workers of a process: one loop for the jobs of the log, for tables and for dead letters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +11,10 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::worker_count::worker_count;
-use super::{Maintenance, MaintenanceError};
+use super::{JobTotals, Maintenance, MaintenanceError, POLL_INTERVAL_MAX};
 use crate::config::{Role, Settings};
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Jobs may be due earlier than predicted, for example if another worker releases one or a setting changes.
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// It applies to all jobs, so its maximum is short: a damaged partition must not delay the others.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(5), max: Duration::from_secs(30) };
 /// Visibility timeout of a received message: about the duration of a job lease.
@@ -27,17 +24,23 @@ const TABLE_WORKERS_MAX: u64 = 4;
 
 struct Worker {
     maintenance: Maintenance,
-    trigger: Trigger,
+    work: Work,
     queues: Arc<dyn Queues>,
 }
 
-/// When a worker asks for jobs.
-enum Trigger {
-    Poll,
-    /// The URL of the queue that announces jobs.
-    Queue(String),
-    /// Another worker of this process starts a merge plan.
-    Merge,
+/// What a worker asks for, and when.
+#[derive(PartialEq, Eq)]
+enum Work {
+    /// Jobs of the log, periodically.
+    Jobs,
+    /// Jobs of the log, when the queue with this URL announces them.
+    AnnouncedJobs(String),
+    /// Jobs of the log, when another worker of this process starts a merge plan. An idle cluster pays nothing for this.
+    Merges,
+    /// Periodically.
+    Tables,
+    /// Periodically, and after this frontend has released or rejected messages.
+    DeadLetters,
 }
 
 /// Runs the workers of a frontend until `stop`, if it has this role.
@@ -47,18 +50,19 @@ pub(crate) fn run_workers(
     new: &dyn Fn() -> Maintenance,
     stop: &CancellationToken,
 ) -> impl Future<Output = ()> + Send + use<> {
-    let count = if settings.roles.contains(&Role::Maintain) { worker_count(settings) } else { 0 };
-    let mut first = Some(settings.maintenance_queue.clone().map_or(Trigger::Poll, Trigger::Queue));
     let merging = Arc::new(Notify::new());
     let mut workers = JoinSet::new();
-    for _ in 0..count {
-        let maintenance = Maintenance { merging: Arc::clone(&merging), ..new() };
-        let trigger = first.take().unwrap_or(Trigger::Merge);
-        workers.spawn(Worker { maintenance, trigger, queues: Arc::clone(queues) }.run(stop.clone()));
-    }
-    if settings.table_worker {
-        for _ in 0..count.min(TABLE_WORKERS_MAX) {
-            workers.spawn(new().poll_tables(stop.clone()));
+    if settings.roles.contains(&Role::Maintain) {
+        let count = worker_count(settings);
+        let tables = if settings.table_worker { count.min(TABLE_WORKERS_MAX) } else { 0 };
+        let mut all = vec![
+            settings.maintenance_queue.clone().map_or(Work::Jobs, Work::AnnouncedJobs),
+            Work::DeadLetters,
+        ];
+        all.extend((1..count).map(|_| Work::Merges).chain((0..tables).map(|_| Work::Tables)));
+        for work in all {
+            let maintenance = Maintenance { merging: Arc::clone(&merging), ..new() };
+            workers.spawn(Worker { maintenance, work, queues: Arc::clone(queues) }.run(stop.clone()));
         }
     }
     async move {
@@ -70,44 +74,67 @@ impl Worker {
     /// Runs until `stop`, then cancels and releases the current job.
     async fn run(self, stop: CancellationToken) {
         let mut failures: u32 = 0;
-        loop {
-            let result = match &self.trigger {
-                Trigger::Poll => self.run_jobs(&stop).await.map_err(Into::into),
-                Trigger::Queue(url) => self.run_jobs_on_message(url, &stop).await,
-                Trigger::Merge => {
-                    stop.run_until_cancelled(self.maintenance.merging.notified()).await;
-                    self.run_jobs(&stop).await.map(|_| Duration::ZERO).map_err(Into::into)
-                }
-            };
-            let pause = match result {
-                Ok(pause) => {
-                    failures = 0;
-                    pause
-                }
-                Err(error) => {
-                    failures = failures.saturating_add(1);
-                    let pause = BACKOFF.delay(failures);
-                    match error.downcast_ref() {
-                        // The health monitor logs this outage once.
-                        Some(MaintenanceError::Metadata(problem))
-                            if matches!(problem.code, ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown) => {}
-                        _ => tracing::warn!(%error, ?pause, "maintenance failed, retrying"),
-                    }
-                    pause
-                }
-            };
+        while !stop.is_cancelled() {
+            let result = Box::pin(self.run_due(&stop)).await;
+            failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
+            let pause = result.unwrap_or_else(|error| self.pause_after(&error, failures));
             // Separates workers that started at the same time.
             let pause = jitter(self.maintenance.bugs.job_pause(pause), self.maintenance.entropy.next_u64());
+            let dead_letters = &self.maintenance.dead_letters.0.queues.dead_letters;
             tokio::select! {
-                () = stop.cancelled() => return,
+                () = stop.cancelled() => {}
+                () = dead_letters.notified(), if self.work == Work::DeadLetters => {}
                 () = tokio::time::sleep(pause) => {}
             }
         }
     }
 
+    /// Runs the work that is due, and returns the pause before the next call.
+    async fn run_due(&self, stop: &CancellationToken) -> anyhow::Result<Duration> {
+        let maintenance = &self.maintenance;
+        let next = match &self.work {
+            Work::Jobs => self.run_jobs(stop).await?,
+            Work::AnnouncedJobs(url) => return self.run_jobs_on_message(url, stop).await,
+            Work::Merges => {
+                stop.run_until_cancelled(maintenance.merging.notified()).await;
+                self.run_jobs(stop).await?;
+                return Ok(Duration::ZERO);
+            }
+            // Failed jobs are logged with their tables.
+            Work::Tables => maintenance
+                .run_table_jobs(&|| false, stop, &mut JobTotals::default())
+                .await
+                .unwrap_or_default(),
+            Work::DeadLetters => {
+                let copied = stop.run_until_cancelled(maintenance.dead_letters.copy_due(&|| false)).await;
+                copied.unwrap_or(Ok(Duration::ZERO)).map_err(MaintenanceError::Metadata)?
+            }
+        };
+        Ok(next.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX))
+    }
+
+    /// Logs a failure, and returns the pause before the next attempt.
+    fn pause_after(&self, error: &anyhow::Error, failures: u32) -> Duration {
+        // Dead letters that failed have a delay of their own.
+        let (work, pause) = match self.work {
+            Work::DeadLetters => ("dead letters", POLL_INTERVAL_MIN),
+            _ => ("jobs", BACKOFF.delay(failures)),
+        };
+        match error.downcast_ref() {
+            // The health monitor logs this outage once.
+            Some(MaintenanceError::Metadata(problem))
+                if matches!(
+                    problem.code,
+                    ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown | ErrorCode::Draining
+                ) => {}
+            _ => tracing::warn!(work, %error, ?pause, "maintenance failed, retrying"),
+        }
+        pause
+    }
+
     async fn run_jobs(&self, stop: &CancellationToken) -> Result<Duration, MaintenanceError> {
-        match self.maintenance.run_due_jobs_until(stop).await {
-            Ok(totals) => Ok(totals.next_poll_after.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)),
+        match self.maintenance.run_jobs(&|| stop.is_cancelled(), stop, JobTotals::default()).await {
+            Ok(totals) => Ok(totals.next_poll_after),
             Err(error @ MaintenanceError::OtherIncarnation { .. }) => {
                 tracing::error!(%error, "maintenance stopped until restart");
                 stop.cancelled().await;
