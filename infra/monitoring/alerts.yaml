@@ -131,6 +131,13 @@ groups:
           summary: "Maintenance job {{ or $labels.exported_job $labels.job }} does not run"
           description: "The job has been due for {{ $value | humanizeDuration }}. No worker runs, or it fails."
 
+      - alert: CarnaxErasureOverdue
+        expr: carnax_metadata_erasure_overdue_seconds > 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "Deleted records stay in the {{ $labels.place }}"
+          description: "Their erasure has been due for {{ $value | humanizeDuration }}. See the logs of the workers and of this node."
+
       - alert: CarnaxMergeBacklog
         expr: carnax_metadata_slices > 0.8 * carnax_metadata_slices_max
         for: 5m

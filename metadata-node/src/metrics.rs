@@ -99,6 +99,8 @@ carnax_platform::metrics! {
         due: IntGaugeVec("carnax_metadata_job_due_seconds", ["job"]);
         /// Dead objects to delete, or partitions to merge or compact. Measured while leading.
         backlog: IntGaugeVec("carnax_metadata_job_backlog", ["job"]);
+        /// For how long a step of erasure has been due: in `objects` and `backup` while leading, and in the own `log`.
+        erasure_overdue: IntGaugeVec("carnax_metadata_erasure_overdue_seconds", ["place"]);
         /// Time since retention was last applied; -1 if it never was. Measured while leading.
         retention_age: IntGauge("carnax_metadata_retention_age_seconds");
         /// Log start offsets that this leader has moved because of retention.

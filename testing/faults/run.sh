@@ -19,6 +19,11 @@ else
   left_out "the alerts (there is no prometheus)"
 fi
 python3 testing/faults/transactions.py "$programs" --short
+if python3 -c 'import pyarrow' 2>/dev/null; then
+  python3 testing/faults/erasure.py "$programs"
+else
+  left_out "the erasure (there is no pyarrow)"
+fi
 if unshare --net sh -c 'ip link add test type bridge && nft add table ip test' 2>/dev/null; then
   python3 testing/faults/outages.py "$programs" --short
 else

@@ -8,6 +8,7 @@ import pathlib
 import re
 import secrets
 import shutil
+import signal
 import ssl
 import subprocess
 import sys
@@ -156,6 +157,13 @@ class Cluster:
         for server in self.servers:
             server.start()
         self.wait_until_healthy()
+
+    def take_store_requests(self) -> dict[str, int]:
+        """The requests of all servers that the store has answered since the previous call, by operation."""
+        start = self.store.log.stat().st_size
+        self.store.running().send_signal(signal.SIGUSR1)
+        table = wait_for("statistics of the store", lambda: re.search(r"(?s).*delete.*\n", self.store.log.read_text()[start:]))
+        return {operation: int(count) for operation, count in re.findall(r"^(\w+) +(\d+)", table[0], re.MULTILINE)}
 
     def wait_until_healthy(self) -> None:
         for server in self.servers:

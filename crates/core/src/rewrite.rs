@@ -93,7 +93,21 @@ pub fn rewrite<'a>(
     read: impl Fn(&SourceSlice) -> Result<SliceContent, String>,
     keep: Keep<'a>,
 ) -> Result<Rewritten, String> {
-    let mut rewriting = Rewriting::new(part, keep);
+    rewrite_from(Offset::ZERO, part, read, keep)
+}
+
+/// Same as [`rewrite`], but the unit has neither the records nor the offsets below `start`, which must be below the end of
+/// the part.
+///
+/// # Errors
+/// Describes the first damaged source.
+pub fn rewrite_from<'a>(
+    start: Offset,
+    part: Part<'a>,
+    read: impl Fn(&SourceSlice) -> Result<SliceContent, String>,
+    keep: Keep<'a>,
+) -> Result<Rewritten, String> {
+    let mut rewriting = Rewriting::new(start, part, keep);
     for source in part.slices {
         let found = read(source);
         let added = found.and_then(|content| rewriting.add(&source.slice, content));
@@ -134,14 +148,15 @@ struct Rewriting<'a> {
     part: Part<'a>,
     keep: Keep<'a>,
     packer: Packer,
+    start: Offset,
     end: Offset,
     dropped: u64,
 }
 
 impl<'a> Rewriting<'a> {
-    fn new(part: Part<'a>, keep: Keep<'a>) -> Self {
-        let base = part.slices.first().map_or(Offset::ZERO, |first| first.slice.base_offset);
-        Self { part, keep, packer: Packer::new(base), end: base, dropped: 0 }
+    fn new(start: Offset, part: Part<'a>, keep: Keep<'a>) -> Self {
+        let start = part.slices.first().map_or(start, |first| first.slice.base_offset.max(start));
+        Self { part, keep, packer: Packer::new(start), start, end: start, dropped: 0 }
     }
 
     fn add(&mut self, slice: &PlannedSlice, content: SliceContent) -> Result<(), String> {
@@ -153,7 +168,9 @@ impl<'a> Rewriting<'a> {
             batch.verify_checksum().map_err(|error| error.to_string())?;
             let by_frontend = flags.next().ok_or("more batches than in the footer")?;
             let end = advance(offset, batch.offset_count());
-            self.add_batch(batch, offset, by_frontend, stamp)?;
+            if end > self.start {
+                self.add_batch(batch, offset, by_frontend, stamp)?;
+            }
             offset = end;
         }
         self.end = offset;
@@ -179,7 +196,7 @@ impl<'a> Rewriting<'a> {
             }
         }
         self.dropped += removed.len() as u64;
-        if !small && removed.is_empty() {
+        if !small && removed.is_empty() && base >= self.start {
             let mut whole = batch.into_bytes().to_vec();
             set_base_offset(&mut whole, base);
             if let Some(append_time) = stamp {
@@ -191,9 +208,10 @@ impl<'a> Rewriting<'a> {
         let compression = batch.compression().map_err(|error| error.to_string())?;
         for record in read(&batch)? {
             let record = record?;
-            if removed.binary_search(&record.offset_delta).is_err() {
+            let offset = advance(base, record.offset_delta);
+            if offset >= self.start && removed.binary_search(&record.offset_delta).is_err() {
                 let timestamp = stamp.unwrap_or(record.timestamp);
-                self.packer.pack(&record, timestamp, advance(base, record.offset_delta), compression)?;
+                self.packer.pack(&record, timestamp, offset, compression)?;
             }
         }
         Ok(())

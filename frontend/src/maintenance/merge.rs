@@ -12,9 +12,9 @@
 use std::collections::BTreeSet;
 
 use carnax_core::id::TopicPartition;
-use carnax_core::rewrite::{Keep, Part, Rewritten, rewrite};
+use carnax_core::rewrite::{Keep, Part, Rewritten, rewrite_from};
 use carnax_core::segment::{SegmentFull, SegmentWriter};
-use carnax_rpc::{JobLease, MergePart, MergePlan, PlanMerge, SourceSlice};
+use carnax_rpc::{JobLease, MergePart, MergePlan, PlanMerge, ReplacedPart, SourceSlice};
 
 use super::batch_limit::{SOURCE_BATCHES_MAX, divide};
 use super::sources::Sources;
@@ -75,19 +75,19 @@ pub(super) async fn merge(
 
 async fn execute(
     maintenance: &Maintenance,
-    plan: MergePlan,
+    mut plan: MergePlan,
     totals: &mut JobTotals,
 ) -> Result<Vec<DamagedPart>, MaintenanceError> {
     let time = PlanTime::new(plan.log_time);
     let slices = plan.parts.iter().flat_map(|part| part.slices.iter().map(|source| (part.on, source.slice)));
     let sources = Sources::read(maintenance, slices.collect()).await?;
     let batches = |source: &SourceSlice| sources.batches(&source.slice);
-    let divided = divide(plan.parts, SOURCE_BATCHES_MAX, batches);
+    let divided = divide(std::mem::take(&mut plan.parts), SOURCE_BATCHES_MAX, batches);
     let mut damaged = Vec::new();
     let mut objects = Vec::new();
     compute(|| {
         for parts in divided {
-            objects.push(MergedObject::rewrite(maintenance, &sources, parts, &mut damaged));
+            objects.push(MergedObject::rewrite(&plan, &sources, parts, &mut damaged));
         }
     });
     drop(sources);
@@ -96,7 +96,10 @@ async fn execute(
             continue;
         }
         let uploaded = upload(maintenance, plan.incarnation, time.now(), writer).await?;
-        let replaced = parts.iter().zip(&uploaded.slices).map(|(part, new)| part.replaced_by(new));
+        let replaced = parts
+            .iter()
+            .zip(&uploaded.slices)
+            .map(|(part, new)| ReplacedPart { base_offset: plan.start_of(part), ..part.replaced_by(new) });
         let replaced = replace(maintenance, &uploaded, replaced.collect()).await?.replaced;
         count(maintenance, uploaded.size, &parts, &replaced);
         totals.merged += 1;
@@ -107,7 +110,7 @@ async fn execute(
 impl MergedObject {
     /// Rewrites the parts that are not damaged, and adds the others to `damaged`.
     fn rewrite(
-        maintenance: &Maintenance,
+        plan: &MergePlan,
         sources: &Sources,
         parts: Vec<MergePart>,
         damaged: &mut Vec<DamagedPart>,
@@ -116,7 +119,8 @@ impl MergedObject {
         for part in parts {
             let MergePart { on, stamp, slices } = &part;
             let read = |source: &SourceSlice| sources.slice(&source.slice);
-            let rewritten = rewrite(Part { on: *on, stamp: *stamp, slices }, read, Keep::All);
+            let rewritten =
+                rewrite_from(plan.start_of(&part), Part { on: *on, stamp: *stamp, slices }, read, Keep::All);
             let added = rewritten.and_then(|Rewritten { unit, .. }| {
                 object.writer.push_unit(unit).map_err(|full: SegmentFull| full.to_string())
             });

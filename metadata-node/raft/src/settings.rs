@@ -126,6 +126,16 @@ pub enum Storage {
     Memory(MemoryDisk),
 }
 
+impl Storage {
+    /// A file beside log and snapshots; none in memory.
+    pub(crate) fn file(&self, name: &str) -> Option<PathBuf> {
+        match self {
+            Self::Directory(directory) => Some(directory.join(name)),
+            Self::Memory(_) => None,
+        }
+    }
+}
+
 impl fmt::Debug for Components {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Components").field("storage", &self.storage).finish_non_exhaustive()

@@ -17,6 +17,8 @@ use super::{Handle, stale_incarnation};
 
 /// This many partitions are searched in about a millisecond.
 const PARTITIONS_INLINE_MAX: u64 = 5_000;
+/// The same for slices, all of which a search for erasure visits.
+const SLICES_INLINE_MAX: u64 = 100_000;
 /// Workers accept a scan of this age, in case the leader is late with the next one.
 pub(super) const WORKER_SCAN_AGE_MAX: Duration = Duration::from_secs(10);
 
@@ -141,7 +143,8 @@ impl Handle {
     ) -> T {
         let view = self.raft().state();
         let search = Arc::new(search);
-        if answer::status(&view.state).partitions > PARTITIONS_INLINE_MAX {
+        let counts = answer::status(&view.state);
+        if counts.partitions > PARTITIONS_INLINE_MAX || counts.slices > SLICES_INLINE_MAX {
             let view = Arc::clone(&view);
             let search = Arc::clone(&search);
             if let Ok(found) = tokio::task::spawn_blocking(move || search(&view.state)).await {

@@ -46,6 +46,11 @@ impl Handle {
         metrics.state.inline_bytes.set(metrics::signed(counts.inline_bytes));
         metrics.state.inline_unarchived.set(metrics::signed(counts.inline_unarchived));
         metrics.jobs.dead_segments.set(metrics::signed(counts.dead_segments));
+        let erasure = answer::pending_erasure(&view.state).filter(|_| status.leads_with_quorum());
+        let objects = erasure.map(|due| self.log_time().since(due)).unwrap_or_default();
+        for (place, overdue) in [("objects", objects), ("log", self.raft().erasing_for())] {
+            metrics.jobs.erasure_overdue.with_label_values(&[place]).set(metrics::signed(overdue.as_secs()));
+        }
         metrics.state.sessions.set(metrics::signed(counts.sessions));
         metrics.state.producers.set(metrics::signed(counts.producers));
         metrics.state.idempotency_keys.set(metrics::signed(counts.idempotency_keys));

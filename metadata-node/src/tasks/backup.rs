@@ -27,7 +27,7 @@ use std::sync::Arc;
 use carnax_core::id::LogIndex;
 use carnax_core::object_key::BackupOffKey;
 use carnax_core::problem::Problem;
-use carnax_metadata_state::{Command, InlineMark, answer};
+use carnax_metadata_state::{Command, InlineMark, LogCut, answer};
 use carnax_platform::entropy::Entropy;
 use carnax_platform::log_repeated;
 use tokio::time::Instant;
@@ -72,6 +72,8 @@ struct Progress {
     stored: Option<Stored>,
     /// Bytes that this process had applied at its last write.
     applied_bytes: u64,
+    /// The last cut before which this leader has deleted the backup.
+    erased: Option<LogCut>,
 }
 
 /// The contents of the bucket.
@@ -168,12 +170,15 @@ impl Backup {
         };
         let archivable = *self.handle.raft().watch_archivable().borrow();
         if self.progress.is_none_or(|progress| progress.term != term) {
-            self.progress = Some(Progress { term, stored: None, applied_bytes: archivable.bytes });
+            self.progress =
+                Some(Progress { term, stored: None, applied_bytes: archivable.bytes, erased: None });
             self.next_write = Instant::now();
         }
         if archivable.worth <= self.handle.archived() {
             self.waiting_since = None;
-            return None;
+            return self
+                .progress
+                .filter(|_| self.unfinished_cut().is_some() && self.next_write <= Instant::now());
         }
         self.waiting_since.get_or_insert_with(Instant::now);
         let progress = self.progress?;
@@ -192,6 +197,7 @@ impl Backup {
         // Before the write, which therefore includes everything that the mark counts.
         let mark = answer::new_inline_mark(&self.handle.raft().state().state);
         progress.applied_bytes = self.handle.raft().watch_archivable().borrow().bytes;
+        let cut = self.unfinished_cut();
         let mut snapshot_written = false;
         let mut stored = match progress.stored {
             Some(stored) => stored,
@@ -212,11 +218,43 @@ impl Backup {
         self.progress = Some(progress);
         self.handle.set_archived(stored.end);
         self.note_archived(mark).await;
-        if snapshot_written {
+        if let Some(cut) = cut {
+            self.erase(cut, &mut stored, progress.erased.is_none()).await?;
+            self.progress = Some(Progress { stored: Some(stored), erased: Some(cut), ..progress });
+        } else if snapshot_written {
             match self.vault.prune().await {
                 Ok(objects) => tracing::info!(objects, "deleted old backup objects"),
                 Err(error) => tracing::warn!(%error, "failed to delete old backup objects"),
             }
+        }
+        Ok(())
+    }
+
+    /// The last cut of the log, if this node leads and has not deleted the backup before it.
+    fn unfinished_cut(&self) -> Option<LogCut> {
+        let erased = self.progress?.erased;
+        self.handle.raft().state().state.log_cut().filter(|cut| Some(*cut) != erased)
+    }
+
+    /// Deletes everything before a cut, which contains the records of small appends. Two snapshots replace it, so that a
+    /// restore can still do without one of them.
+    async fn erase(&self, cut: LogCut, stored: &mut Stored, is_first: bool) -> Result<(), WriteError> {
+        let snapshots = self.vault.inventory().await.map_err(VaultError::from)?.holdings.snapshots;
+        // An earlier leader may have written them.
+        if !is_first || snapshots.range(cut.index..).count() < 2 {
+            let end = stored.end;
+            self.snapshot(stored).await?;
+            // The key of a snapshot is its last entry, so the second one needs another entry.
+            self.handle.propose(Command::ExpireSessions).await.map_err(WriteError::Unconfirmed)?;
+            self.snapshot(stored).await?;
+            // A restore from the first snapshot needs the entries up to the second one.
+            let between = self.handle.raft().applied_entries(end, ENTRIES_BYTES_KEPT).unwrap_or_default();
+            self.vault.put_entries(&between).await?;
+        }
+        self.check_incarnation().await?;
+        self.vault.prune().await.map_err(VaultError::from)?;
+        if is_first {
+            self.vault.delete_former().await.map_err(VaultError::from)?;
         }
         Ok(())
     }
@@ -315,6 +353,13 @@ impl Backup {
         let seconds = |since: Instant| i64::try_from(since.elapsed().as_secs()).unwrap_or(i64::MAX);
         metrics.age.set(self.last_success.map_or(-1, seconds));
         metrics.waiting.set(self.waiting_since.map_or(0, seconds));
+        let overdue = self.unfinished_cut().map_or(0, |cut| self.handle.log_time().since(cut.time).as_secs());
+        self.handle
+            .metrics()
+            .jobs
+            .erasure_overdue
+            .with_label_values(&["backup"])
+            .set(metrics::signed(overdue));
         metrics.archived.set(metrics::signed(self.handle.archived().0));
     }
 }

@@ -1,4 +1,4 @@
-//! The leader reads the manifest pages of topics that were changed to key compaction, and returns their slices to the state.
+//! The leader reads manifest pages and returns their slices to the state, for key compaction and for erasure.
 //!
 //! A page is decided in `apply`, so it does not matter if a leader stops at any point, or if two nodes do this at the same
 //! time.
@@ -9,14 +9,14 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::manifest_page::{ManifestPage, ManifestPageError};
 use carnax_core::problem::Problem;
-use carnax_metadata_state::{Command, answer};
+use carnax_metadata_state::{Command, State, answer};
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 use carnax_rpc::PlannedPage;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
 
-/// How often a leader checks whether a compacted topic has pages.
+/// How often a leader checks for such pages.
 const PERIOD: Duration = Duration::from_secs(2);
 /// The pause after failures, which limits the requests and log lines for a damaged page.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -50,7 +50,10 @@ pub(crate) async fn run(handle: Handle, store: Arc<dyn ObjectStore>, shutdown: C
 async fn page_in_some(handle: &Handle, store: &dyn ObjectStore) -> Duration {
     let mut done = 0;
     let mut failure = None;
-    for page in handle.search(answer::pages_to_page_in).await {
+    let now = handle.log_time();
+    let due =
+        move |state: &State| [answer::pages_to_page_in(state), answer::pages_to_erase(state, now)].concat();
+    for page in handle.search(due).await {
         match page_in(handle, store, page).await {
             Ok(()) => done += 1,
             Err(error) => failure = Some((page.key, error)),
@@ -63,7 +66,7 @@ async fn page_in_some(handle: &Handle, store: &dyn ObjectStore) -> Duration {
         _ if done > 0 => Duration::ZERO,
         Some((page, error)) => {
             let error = format!("{:#}", anyhow::Error::from(error));
-            tracing::warn!(%page, error, "failed to load manifest page for key compaction, retrying");
+            tracing::warn!(%page, error, "failed to load manifest page, retrying");
             RETRY_PAUSE
         }
         None => PERIOD,

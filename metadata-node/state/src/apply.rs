@@ -5,6 +5,7 @@
 
 mod cluster;
 mod commit;
+mod erasure;
 mod group;
 mod inline;
 mod page;
@@ -48,6 +49,7 @@ pub fn due(state: &State, now: Timestamp) -> bool {
     let settings = &state.settings.typed;
     (is_time_known(now) && !is_time_known(state.log_time))
         || state.sessions.due(now)
+        || state.erasure.is_cut_due(settings.erase_delay, now)
         || state.producers.due(settings.producer_window, now)
         || state.keys.due(settings.idempotency_window, now)
         || state.kafka_producers.due(settings.kafka_producer_window, now)
@@ -71,6 +73,7 @@ impl State {
         if is_time_known(at.time) && !time_was_known {
             self.jobs.time_became_known(at);
         }
+        self.cut_log_if_due(at);
         let outcomes = entry.commands.iter().map(|command| self.decide(at, command)).collect();
         #[cfg(feature = "deliberate-bugs")]
         invariant::after(before, self);

@@ -29,6 +29,8 @@ pub enum DeliberateBug {
     AnswerWithoutQuorum,
     /// Retention removes one slice too many.
     RetireTooMuch,
+    /// Objects that contain deleted records beside live ones are never rewritten.
+    KeepDeadBytes,
     /// A restored cluster reuses offsets that the former one may have assigned.
     ReuseOffsets,
     /// Units are accepted regardless of their conditions.

@@ -49,7 +49,13 @@ use violated;
 pub fn check(state: &State) -> Vec<String> {
     let mut broken = Vec::new();
     for (on, partition) in partitions(state) {
-        let names = violated!(partition, bounds_are_ordered, slices_are_in_order, slice_tree_is_valid);
+        let names = violated!(
+            partition,
+            bounds_are_ordered,
+            slices_are_in_order,
+            slice_tree_is_valid,
+            releases_are_in_order
+        );
         broken.extend(names.into_iter().map(|name| format!("{on}: {name}")));
     }
     let names = violated!(
@@ -72,6 +78,7 @@ pub fn check(state: &State) -> Vec<String> {
         late_segments_have_one_partition,
         inline_segments_are_valid,
         compactions_are_committed,
+        trimmed_records_await_erasure,
         tokens_are_valid,
         usage_is_valid,
     );
@@ -132,6 +139,22 @@ fn holes_were_aborted(state: &State) -> bool {
         partition.end.since(partition.log_start).saturating_sub(covered)
     };
     partitions(state).map(holes).fold(0, u64::saturating_add) <= state.transactions.aborted_offsets
+}
+
+/// A release is added when the stable offset moves on, which it never takes back.
+fn releases_are_in_order(partition: &Partition) -> bool {
+    let releases = &partition.releases.0;
+    releases.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1)
+        && releases.last().is_none_or(|(from, _)| *from < partition.stable_offset())
+}
+
+/// A trim notes the page or slice that it ends in, and whatever replaces that inherits the note.
+fn trimmed_records_await_erasure(state: &State) -> bool {
+    let noted = || partitions(state).filter(|_| state.erases());
+    let pages = noted().filter(|(_, partition)| partition.has_trimmed_page()).map(|(on, _)| on);
+    let mut slices = noted().filter_map(|(_, partition)| partition.trimmed_slice());
+    pages.eq(state.erasure.trimmed_pages.keys().copied())
+        && slices.all(|slice| state.segments.partly_dead_since(slice.segment).is_some())
 }
 
 /// Each change of a leaf updates the summaries on the path to it.

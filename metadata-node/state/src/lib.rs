@@ -43,4 +43,5 @@ pub use entry::{Entry, EntryError};
 pub use feature_level::FeatureLevel;
 pub use group::MEMBER_EPOCH as CLASSIC_MEMBER_EPOCH;
 pub use log::inline::InlineMark;
+pub use maintenance::erasure::LogCut;
 pub use state::State;

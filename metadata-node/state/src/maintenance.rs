@@ -1,6 +1,7 @@
 //! Maintenance: the jobs of workers, and the policies that decide what they rewrite or remove.
 
 pub(crate) mod compact;
+pub(crate) mod erasure;
 pub(crate) mod job;
 pub(crate) mod merge;
 pub(crate) mod retention;

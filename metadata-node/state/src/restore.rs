@@ -197,6 +197,8 @@ pub fn begin(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
     state.groups = Groups { queues, ..without_members(&state.groups, state.log_time) };
     state.jobs.cluster_restored(state.log_time);
     state.tables.cluster_restored(&state.settings.typed, at);
+    let has_small_appends = state.erases() && state.topics.quorum_count > 0;
+    state.erasure.cluster_restored(has_small_appends, state.log_time);
     // The new cluster has its own archive.
     state.inline_window = InlineWindow::default();
     Ok(node)

@@ -48,6 +48,7 @@
 //! | `tables` | 12 |
 //! | `workers_of` in `wakeups` | 12 |
 //! | `registry`, `schemas`, `subjects`, `schema_versions` | 12 |
+//! | `erasure`, `releases` | 13 |
 //! | `end` | 1 |
 //!
 //! `end` contains the number of frames before it and a CRC32C over all their contents, to detect missing or reordered
@@ -61,6 +62,7 @@
 mod check;
 mod classic_group;
 mod compact;
+mod erasure;
 mod frame;
 mod group;
 mod inline;

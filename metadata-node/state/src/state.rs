@@ -15,6 +15,7 @@ use crate::log::page::DeadPages;
 use crate::log::segment::Segments;
 use crate::log::topic::Topics;
 use crate::maintenance::compact::Compactions;
+use crate::maintenance::erasure::{Erasure, LogCut};
 use crate::maintenance::job::Jobs;
 use crate::maintenance::table::Tables;
 use crate::producer::http::Producers;
@@ -45,6 +46,7 @@ pub struct State {
     pub(crate) wakeups: Wakeups,
     pub(crate) jobs: Jobs,
     pub(crate) compactions: Compactions,
+    pub(crate) erasure: Erasure,
     pub(crate) tables: Tables,
     pub(crate) dead_pages: DeadPages,
     pub(crate) tokens: Tokens,
@@ -71,6 +73,7 @@ impl Default for State {
             wakeups: Wakeups::default(),
             jobs: Jobs::default(),
             compactions: Compactions::default(),
+            erasure: Erasure::default(),
             tables: Tables::default(),
             dead_pages: DeadPages::default(),
             tokens: Tokens::default(),
@@ -94,6 +97,11 @@ impl State {
     /// The level at which entries are proposed; none before the cluster is bootstrapped.
     pub fn feature_level(&self) -> Option<FeatureLevel> {
         self.cluster.as_ref().map(|cluster| cluster.level)
+    }
+
+    /// The entry before which the Raft log and its snapshots must be removed, because they contain records.
+    pub fn log_cut(&self) -> Option<LogCut> {
+        self.erasure.cut
     }
 
     /// The node with a disk, if it is registered.

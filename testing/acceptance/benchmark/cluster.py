@@ -5,8 +5,6 @@ import contextlib
 import dataclasses
 import itertools
 import pathlib
-import re
-import signal
 import socket
 import struct
 import threading
@@ -93,13 +91,6 @@ class Cluster(servers.Cluster):
     def metric(self, name: str) -> float:
         """The sum over all frontends."""
         return sum(frontend.metric(name, must_exist=True) for frontend in self.frontends)
-
-    def take_store_requests(self) -> dict[str, int]:
-        """The requests of all servers that the store has answered since the previous call, by operation."""
-        start = self.store.log.stat().st_size
-        self.store.running().send_signal(signal.SIGUSR1)
-        table = wait_for("statistics of the store", lambda: re.search(r"(?s).*delete.*\n", self.store.log.read_text()[start:]))
-        return {operation: int(count) for operation, count in re.findall(r"^(\w+) +(\d+)", table[0], re.MULTILINE)}
 
     def spend_put_budget(self) -> None:
         """Appends tiny records to a temporary topic until no frontend has saved requests left, as under a lasting load."""

@@ -29,7 +29,7 @@ type Wal = ChunkedWal<RaftWalTypes<WalTypes>>;
 /// time; a longer wait would suspend the thread, which delays every single write by more than the wait itself. With zero,
 /// each write has its own fsync.
 const FLUSH_BATCH_WAIT: Duration = Duration::from_micros(1);
-const FILE_RECORDS_MAX: usize = 262_144;
+const FILE_RECORDS_MAX: usize = 65_536;
 const READ_BUFFER_BYTES: usize = 4 * 1024 * 1024;
 /// The cache of recent entries.
 const CACHE_BYTES_MAX: usize = 128 * 1024 * 1024;

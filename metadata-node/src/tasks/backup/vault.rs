@@ -142,6 +142,18 @@ impl Vault {
         Ok(found.iter().filter_map(|object| object.key.parse().ok()).collect())
     }
 
+    /// Deletes the backups of earlier incarnations.
+    pub(super) async fn delete_former(&self) -> Result<(), ObjectStoreError> {
+        for former in (1..self.incarnation.0).map(Incarnation) {
+            for folder in
+                [SnapshotKey::folder(former), SnapshotPartKey::folder(former), ArchiveKey::folder(former)]
+            {
+                self.delete(self.list(&folder).await?.into_iter().map(|object| object.key).collect()).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Writes a mark. May be repeated.
     pub(super) async fn put_mark(&self, mark: BackupOffKey) -> Result<(), ObjectStoreError> {
         let key = mark.to_string();

@@ -188,6 +188,12 @@ fn is_too_young(state: &State, config: &TopicConfig, slice: &Slice, now: Timesta
     if lag.is_zero() {
         return false;
     }
+    // A rewrite loses the time of the append. Waiting again after each one must not exceed `max.compaction.lag.ms`.
+    let is_overdue =
+        config.max_compaction_lag.is_some_and(|max| now.since(slice.max_timestamp_or(now)) >= max.max(lag));
+    if is_overdue && state.segments.rewritten().contains_key(&slice.segment) {
+        return false;
+    }
     let append_time = state.segments.get(slice.segment).map_or(now, |segment| segment.append_time);
     append_time.max(slice.max_timestamp).saturating_add(lag) > now
 }

@@ -12,7 +12,7 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::{JobDescription, JobKind, MaintenanceDescription};
 
 use super::compact::compaction_candidate;
-use super::job::{deletable, deletable_from, deletable_pages};
+use super::job::{deletable, deletable_from, deletable_pages, next_deletion};
 use super::merge::{MergePlanner, Run};
 use super::page::slices_to_page;
 use super::partitions::partitions_from;
@@ -96,6 +96,10 @@ impl DueWork {
             }
         }
         due.merged_objects = merges.objects(state.settings.typed.merge_bytes) + other_plans as u64;
+        if let Some((since, plans)) = planner.erasure_backlog(state, now) {
+            due.add(JobKind::Merge, since);
+            due.merged_objects += plans as u64;
+        }
         let segments = deletable(state, now, archived).map(|(_, dead)| dead.died);
         for died in segments.chain(deletable_pages(state, now, archived).map(|(_, dead)| dead.died)) {
             due.add(JobKind::CollectDead, deletable_from(state, died));
@@ -157,11 +161,9 @@ pub fn next_job(state: &State, due: &DueWork, worker: &str, now: Timestamp) -> N
             Some(lease) => wait = wait.min(lease),
         }
     }
-    let segment = state.segments.dead().get_min().map(|(_, dead)| dead.died);
-    let page = state.dead_pages.iter().next().map(|(_, dead)| dead.died);
-    if let Some(died) = segment.into_iter().chain(page).min() {
+    if let Some(deletion) = next_deletion(state) {
         // Objects that can be deleted by now are found by the next scan.
-        wait = wait.min(deletable_from(state, died).since(now).max(DueWork::PERIOD));
+        wait = wait.min(deletion.since(now).max(DueWork::PERIOD));
     }
     NextJob::Wait(wait)
 }

@@ -40,7 +40,7 @@ pub fn is_flush_due(state: &State, now: Timestamp) -> bool {
     let Some((oldest, _)) = inline.iter().next() else { return false };
     let appended = state.segments.get(oldest).map_or(now, |segment| segment.append_time);
     let allowed = state.settings.inline_bytes(state.feature_level().unwrap_or(FeatureLevel::CURRENT));
-    now.since(appended) >= limits::INLINE_AGE_MAX
+    now.since(appended) >= limits::INLINE_AGE_MAX.min(state.settings.typed.erase_delay)
         || inline.bytes() >= limits::INLINE_FLUSH_BYTES.min(allowed / 2)
 }
 

@@ -125,6 +125,23 @@ pub fn find_dead(
     Ok(DeadObjects { objects, pages: pages.collect(), dead: dead as u64 })
 }
 
+/// When the next step of erasure is or was due: a rewrite, a cut of the Raft log, or the deletion of a dead object. None if
+/// nothing is left to erase.
+pub fn pending_erasure(state: &State) -> Option<Timestamp> {
+    let objects = state.segments.partly_dead().map(|(_, since)| since);
+    let copies =
+        objects.chain(state.erasure.trimmed_pages.values().copied()).chain(state.erasure.logged_since);
+    let rewrite = copies.min().map(|since| since.saturating_add(state.settings.typed.erase_delay));
+    rewrite.into_iter().chain(next_deletion(state)).min()
+}
+
+/// When the grace period of the first dead object ends.
+pub(super) fn next_deletion(state: &State) -> Option<Timestamp> {
+    let segment = state.segments.dead().get_min().map(|(_, dead)| dead.died);
+    let page = state.dead_pages.iter().next().map(|(_, dead)| dead.died);
+    segment.into_iter().chain(page).min().map(|died| deletable_from(state, died))
+}
+
 /// Dead objects that no reader can still need and whose death is archived, in order of death.
 pub(super) fn deletable(
     state: &State,

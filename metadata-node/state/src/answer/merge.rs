@@ -5,6 +5,7 @@
 //! depend on this memory: a replacement is a compare-and-swap.
 
 mod claims;
+mod erasure;
 mod expiry;
 mod round;
 mod run;
@@ -12,11 +13,13 @@ mod search;
 mod window;
 
 use carnax_core::id::{LogIndex, TopicPartition};
+use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_rpc::{JobKind, MergePart, MergePlan, PlanMerge, SourceSlice};
 
 use self::claims::Claims;
+use self::erasure::ErasurePass;
 use self::round::{Round, RoundSegments};
 pub(super) use self::run::Run;
 use self::search::RunSearch;
@@ -33,6 +36,7 @@ use crate::maintenance::retention;
 #[derive(Debug, Clone, Default)]
 pub struct MergePlanner {
     claims: Claims,
+    erasure: ErasurePass,
     /// The number of the first segment that has not been in a round. A segment is offered once, so that slices that
     /// cannot be merged do not block later rounds.
     next_round: u64,
@@ -43,36 +47,63 @@ pub struct MergePlanner {
 impl MergePlanner {
     /// Plans the next merge: a full round, else runs, else a round that is not full. The request ends the previous plan of
     /// its lease. A worker whose lease has expired or was lost gets an empty plan, and one without a lease no rounds.
+    /// Erasure comes first, or last if memory is scarce.
     ///
     /// # Errors
     /// `unavailable` before the bootstrap.
     pub fn plan(&mut self, state: &State, request: &PlanMerge, now: Timestamp) -> Result<MergePlan, Problem> {
         let incarnation = state.cluster()?.incarnation;
         self.release_abandoned(state, now);
-        let runs = match request.lease {
-            None => self.search(state, now).without_rounds().for_plan(request.after),
+        let (runs, erases) = match request.lease {
+            None => (self.search(state, now).without_rounds().for_plan(request.after), false),
             Some(lease) if is_valid(state, lease, now) => self.assign(state, lease, request.after, now),
-            Some(_) => Vec::new(),
+            Some(_) => (Vec::new(), false),
         };
         let mut parts: Vec<MergePart> = runs.iter().map(|run| part(state, run)).collect();
-        parts.sort_by_key(|part| part.on);
+        parts.sort_by_key(|part| (part.on, part.slices.first().map(|first| first.slice.base_offset)));
+        let log_starts = runs.iter().filter(|_| state.erases()).filter_map(log_start_in).collect();
         #[cfg(feature = "deliberate-bugs")]
         {
             let sources = parts.iter().flat_map(|part| &part.slices);
             let inline = sources.filter(|source| state.segments.inline().contains(source.segment));
             crate::invariant::merge_reads_inline(inline.count());
         }
-        Ok(MergePlan { log_time: now, incarnation, parts, can_wait: state.merges_can_wait() })
+        Ok(MergePlan {
+            log_time: now,
+            incarnation,
+            parts,
+            can_wait: state.merges_can_wait() && !erases,
+            log_starts,
+        })
     }
 
+    /// Returns the runs of a worker, and whether they erase.
     fn assign<'a>(
         &mut self,
         state: &'a State,
         lease: LogIndex,
         after: Option<TopicPartition>,
         now: Timestamp,
-    ) -> Vec<Run<'a>> {
+    ) -> (Vec<Run<'a>>, bool) {
         self.claims.release(|holder| holder == lease);
+        if !state.merges_can_wait() || self.erasure_backlog(state, now).is_none() {
+            let runs = self.assign_merge(state, lease, after, now);
+            if !runs.is_empty() {
+                return (runs, false);
+            }
+        }
+        let Some(runs) = self.erasure.take(state, &self.claims, now) else { return (Vec::new(), false) };
+        self.claims.add(lease, None, &runs);
+        (runs, true)
+    }
+
+    fn assign_merge<'a>(
+        &mut self,
+        state: &'a State,
+        lease: LogIndex,
+        after: Option<TopicPartition>,
+        now: Timestamp,
+    ) -> Vec<Run<'a>> {
         let mut round = self.due_round(state, now, true);
         if round.is_none() {
             let runs = self.search(state, now).for_plan(self.after.or(after));
@@ -119,6 +150,11 @@ impl MergePlanner {
         (round.runs, self.claims.plans() + 1 + RoundSegments::count_full(state, round.end))
     }
 
+    /// Since when plans that erase wait for workers, and their number.
+    pub(super) fn erasure_backlog(&mut self, state: &State, now: Timestamp) -> Option<(Timestamp, usize)> {
+        self.erasure.backlog(state, &self.claims, now)
+    }
+
     /// The search for runs of slices that no plan has, and that wait for no round.
     pub(super) fn search<'a>(&self, state: &'a State, now: Timestamp) -> RunSearch<'a, '_> {
         let rounds_from = has_rounds(state).then_some(SegmentNumber(self.next_round));
@@ -149,6 +185,12 @@ fn has_rounds(state: &State) -> bool {
 
 fn is_valid(state: &State, lease: LogIndex, now: Timestamp) -> bool {
     state.jobs.holders(JobKind::Merge, now).any(|known| known.id == lease)
+}
+
+/// The log start of the partition, if the run begins below it.
+fn log_start_in(run: &Run<'_>) -> Option<(TopicPartition, Offset)> {
+    let log_start = run.topic.partition(run.on.partition).ok()?.log_start;
+    (run.slices.first()?.base < log_start).then_some((run.on, log_start))
 }
 
 fn part(state: &State, run: &Run<'_>) -> MergePart {

@@ -46,6 +46,28 @@ pub fn pages_to_page_in(state: &State) -> Vec<PlannedPage> {
     partitions.filter_map(|found| Some(found.partition.pages.last()?.planned(found.on))).collect()
 }
 
+/// The manifest pages that must be paged in next to reach a first page with deleted records.
+pub fn pages_to_erase(state: &State, now: Timestamp) -> Vec<PlannedPage> {
+    let last_page = |on: &TopicPartition| {
+        let partition = state.topics.get(on.topic)?.partition(on.partition).ok()?;
+        partition
+            .pages
+            .last()
+            .filter(|_| is_erasing(state, *on, partition, now))
+            .map(|page| page.planned(*on))
+    };
+    state.erasure.trimmed_pages.keys().filter_map(last_page).collect()
+}
+
+/// Whether records below the log start are due for erasure, and there is memory for all slices of the partition.
+fn is_erasing(state: &State, on: TopicPartition, partition: &Partition, now: Timestamp) -> bool {
+    let since = state.erasure.trimmed_pages.get(&on).copied();
+    let since = since.or_else(|| state.segments.partly_dead_since(partition.trimmed_slice()?.segment));
+    let paged: u64 = partition.pages.all().iter().map(|page| u64::from(page.slices)).sum();
+    since.is_some_and(|since| now.since(since) >= state.settings.typed.erase_delay)
+        && state.topics.slice_count + paged < state.slices_allowed() / 2
+}
+
 /// The oldest slices of a partition, as many as fit into a page, if there are at least twice as many: the newer ones may
 /// still be merged. Partitions with key compaction get no pages, and slices from the stable offset on wait.
 pub(super) fn oldest_if_many(state: &State, topic: &Topic, partition: &Partition) -> Option<Vec<Slice>> {
@@ -67,7 +89,9 @@ pub(super) fn slices_to_page(
     PartitionRef { on, topic, partition }: PartitionRef<'_>,
 ) -> Option<Vec<Slice>> {
     let oldest = oldest_if_many(state, topic, partition)?;
-    if !oldest.iter().all(|slice| has_own_object(state, on, slice)) {
+    if is_erasing(state, on, partition, state.log_time)
+        || !oldest.iter().all(|slice| has_own_object(state, on, slice))
+    {
         return None;
     }
     let policy = Policy::of(&topic.typed, &state.settings.typed);

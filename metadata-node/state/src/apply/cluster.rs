@@ -50,7 +50,7 @@ impl Apply for command::SetVoters<'_> {
 
 /// The level is never lowered: older builds could not read what was written at the higher one.
 impl Apply for command::RaiseLevel<'_> {
-    fn apply(&self, state: &mut State, _: Moment) -> Outcome {
+    fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let cluster = state.cluster_mut()?;
         let (from, to) = (cluster.level, *self.to);
         if to < from {
@@ -60,6 +60,9 @@ impl Apply for command::RaiseLevel<'_> {
         cluster.level = to;
         if from < FeatureLevel::FIRST_BATCHES {
             state.kafka_producers.note_deletion(to);
+        }
+        if from < FeatureLevel::V0_4 && to >= FeatureLevel::V0_4 {
+            state.begin_erasure(at);
         }
         state.begin_slice_limit(to);
         Ok(Reply::LevelRaised { from, to })

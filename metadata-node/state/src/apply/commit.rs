@@ -9,7 +9,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{CommitNumber, Incarnation, SegmentId};
 use carnax_core::limits;
 use carnax_core::problem::Problem;
-use carnax_rpc::{CommitSegments, SegmentCommit, SegmentOutcome, SegmentsCommitted};
+use carnax_rpc::{CommitSegments, SegmentCommit, SegmentOutcome, SegmentsCommitted, UnitOutcome};
 
 use super::unit::{PendingSegment, at_most, invalid};
 use crate::cluster::session::CommitStatus;
@@ -36,6 +36,10 @@ impl State {
         commit: &CommitSegments,
     ) -> Result<Arc<SegmentsCommitted>, Problem> {
         let CommitSegments { incarnation, session, number, segments } = commit;
+        // The log contains the records even if they are refused.
+        if self.erases() && segments.iter().any(|segment| segment.content.is_some()) {
+            self.erasure.logged_since.get_or_insert(at.time);
+        }
         let cluster = self.cluster()?;
         if *incarnation != cluster.incarnation {
             return Err(stale_incarnation(*incarnation, cluster.incarnation));
@@ -110,6 +114,9 @@ impl State {
         match &commit.content {
             Some(content) => self.insert_inline(at, segment, content, &outcomes),
             None => self.segments.insert(segment, at),
+        }
+        if self.erases() && outcomes.iter().any(|outcome| !matches!(outcome, UnitOutcome::Accepted { .. })) {
+            self.segments.mark_partly_dead(number, at.time);
         }
         SegmentOutcome::Decided(outcomes)
     }

@@ -33,7 +33,9 @@ impl Apply for ReplaceByPage {
         state.segments.remember(id, at.time, state.settings.typed.commit_deadline);
         let replaced = state.page_of(at, self, size);
         if let Some(page) = replaced {
+            let since = self.sources.first().and_then(|first| state.segments.partly_dead_since(*first));
             state.put_page(self, page);
+            state.note_trimmed(self.on, since.unwrap_or(at.time));
         } else {
             let page = page(self, size, Timestamp::EPOCH, (id, id));
             state.dead_pages.add(&page, self.on, at, false);

@@ -2,6 +2,7 @@
 //!
 //! A replacement covers exactly the offsets of its sources, and the holes between them. It is refused if these have changed
 //! since the worker made its plan, or if an abort could later remove only some of them.
+//! From level 13 on, it may omit offsets below the log start.
 
 use carnax_core::id::{LogIndex, PageId, SegmentNumber};
 use carnax_core::limits;
@@ -34,6 +35,7 @@ impl Apply for ReplaceSlices {
         check_parts(parts, size, at.level)?;
         let number = state.segments.next_number();
         let only = if let [part] = &parts[..] { Some(part.on) } else { None };
+        let trimmed = parts.iter().filter_map(|part| state.keeps_trimmed_since(at, part)).min();
         let mut replaced = Vec::with_capacity(parts.len());
         let mut sources = Vec::new();
         for part in parts {
@@ -44,6 +46,9 @@ impl Apply for ReplaceSlices {
         state.segments.mark_next_rewritten(only);
         let new = Segment { id: *segment, incarnation: *incarnation, append_time: at.time, size, live };
         state.segments.insert(new, at);
+        if state.erases() && (trimmed.is_some() || replaced.contains(&false)) {
+            state.segments.mark_partly_dead(number, trimmed.unwrap_or(at.time));
+        }
         state.topics.slice_count = state.topics.slice_count.saturating_add(u64::from(live));
         state.drop_slices(at, &sources);
         state.jobs.note_write(at);
@@ -107,6 +112,16 @@ impl Apply for ReportJob {
 }
 
 impl State {
+    /// If the new slice of a part begins below the log start: since when it has deleted records.
+    fn keeps_trimmed_since(&self, at: Moment, part: &ReplacedPart) -> Option<Timestamp> {
+        let partition = self.topics.get(part.on.topic)?.partition(part.on.partition).ok()?;
+        (part.base_offset < partition.log_start).then(|| {
+            // A worker that has cut the slice has missed only trims after its plan.
+            let uncut = partition.trimmed_slice().filter(|first| first.base == part.base_offset);
+            uncut.and_then(|first| self.segments.partly_dead_since(first.segment)).unwrap_or(at.time)
+        })
+    }
+
     /// Replaces the slices of a part if they are unchanged; adds their segments to `sources`.
     fn replace_part(
         &mut self,
@@ -148,19 +163,20 @@ fn new_slice(
     let first = found.first()?;
     let last = found.last()?;
     let same_segments = found.iter().map(|slice| slice.segment).eq(sources.iter().copied());
-    if !same_segments || first.base != *base_offset || last.end() != *end_offset {
+    let is_cut = at.level >= FeatureLevel::V0_4 && (first.base..=partition.log_start).contains(base_offset);
+    if !same_segments || (first.base != *base_offset && !is_cut) || last.end() != *end_offset {
         return None;
     }
     if !found.is_sorted_by(|first, second| partition.can_join(first, second)) {
         return None;
     }
     Some(Slice {
-        base: first.base,
+        base: *base_offset,
         segment,
         max_timestamp: new_timestamp(&found, segments, at, *max_timestamp)?,
         start: u32::try_from(bytes.start).ok()?,
         length: u32::try_from(bytes.length).ok()?,
-        records: u32::try_from(last.end().since(first.base)).ok()?,
+        records: u32::try_from(last.end().since(*base_offset)).ok()?,
     })
 }
 

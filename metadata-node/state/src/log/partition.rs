@@ -1,6 +1,7 @@
 //! A partition: its bounds and its slices.
 
 mod open;
+mod released;
 mod slice;
 mod slices;
 
@@ -11,6 +12,7 @@ use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 
 pub(crate) use open::OpenRanges;
+use released::Releases;
 pub(crate) use slice::Slice;
 pub(crate) use slices::{Slices, Summary};
 
@@ -31,6 +33,7 @@ pub(crate) struct Partition {
     pub(crate) pages: Pages,
     pub(crate) slices: Slices,
     pub(crate) open: OpenRanges,
+    pub(crate) releases: Releases,
 }
 
 /// Bytes of a segment to be appended to a partition.
@@ -54,6 +57,7 @@ impl Default for Partition {
             pages: Pages::default(),
             slices: Slices::default(),
             open: OpenRanges::default(),
+            releases: Releases::default(),
         }
     }
 }
@@ -117,6 +121,16 @@ impl Partition {
         self.log_start = self.log_start.max(before);
         self.slices.drop_below(self.log_start, dropped);
         self.pages.drop_below(self.log_start, dropped_pages);
+    }
+
+    /// Whether the first page begins below the log start.
+    pub(crate) fn has_trimmed_page(&self) -> bool {
+        self.pages.all().first().is_some_and(|first| first.base < self.log_start)
+    }
+
+    /// The first slice, if it begins below the log start.
+    pub(crate) fn trimmed_slice(&self) -> Option<Slice> {
+        self.slices.some_from(Offset::ZERO, 1).pop().filter(|first| first.base < self.log_start)
     }
 
     /// The total bytes of all slices, including those in pages.

@@ -92,6 +92,8 @@ struct Chunk {
     /// Bit `n` is set if the segment with the `n`th number is live.
     present: u64,
     segments: Vec<Segment>,
+    /// The segments whose objects contain records that no slice serves, with the time since when, in order of numbers.
+    partly_dead: Vec<(SegmentNumber, Timestamp)>,
 }
 
 impl Segments {
@@ -259,6 +261,10 @@ impl Segments {
         let Some(segment) = chunk.segments.get_mut(index) else { return };
         segment.live = segment.live.saturating_sub(1);
         if segment.live > 0 {
+            // Also after a merge: the copy that it leaves behind would outlast a later deletion of the records.
+            if at.level >= FeatureLevel::V0_4 {
+                chunk.mark_partly_dead(number, at.time);
+            }
             return;
         }
         if let Some(segment) = self.take_live(number)
@@ -275,6 +281,7 @@ impl Segments {
         }
         let segment = chunk.segments.remove(chunk.index_of(number));
         chunk.present &= !bit(number);
+        chunk.partly_dead.retain(|(other, _)| *other != number);
         if chunk.segments.is_empty() {
             self.chunks.remove(&(number.0 / 64));
         }
@@ -296,6 +303,26 @@ impl Segments {
     fn add_dead(&mut self, number: SegmentNumber, segment: &Segment, at: Moment) {
         let Segment { id, incarnation, size, .. } = *segment;
         self.dead.insert((at.index, number), DeadSegment { id, incarnation, size, died: at.time });
+    }
+}
+
+/// Live segments with dead bytes, from feature level 13 on.
+impl Segments {
+    /// In order of numbers, with the time since when they have dead bytes.
+    pub(crate) fn partly_dead(&self) -> impl Iterator<Item = (SegmentNumber, Timestamp)> {
+        self.chunks.values().flat_map(|chunk| chunk.partly_dead.iter().copied())
+    }
+
+    pub(crate) fn partly_dead_since(&self, number: SegmentNumber) -> Option<Timestamp> {
+        let chunk = self.chunks.get(&(number.0 / 64))?;
+        chunk.partly_dead.iter().find(|(other, _)| *other == number).map(|(_, since)| *since)
+    }
+
+    /// Keeps an earlier time, and ignores a segment that is not live.
+    pub(crate) fn mark_partly_dead(&mut self, number: SegmentNumber, since: Timestamp) {
+        if let Some(chunk) = self.chunks.get_mut(&(number.0 / 64)).filter(|chunk| chunk.contains(number)) {
+            Arc::make_mut(chunk).mark_partly_dead(number, since);
+        }
     }
 }
 
@@ -340,6 +367,13 @@ impl Segments {
 }
 
 impl Chunk {
+    fn mark_partly_dead(&mut self, number: SegmentNumber, since: Timestamp) {
+        match self.partly_dead.binary_search_by_key(&number, |(other, _)| *other) {
+            Ok(index) => self.partly_dead[index].1 = self.partly_dead[index].1.min(since),
+            Err(index) => self.partly_dead.insert(index, (number, since)),
+        }
+    }
+
     fn contains(&self, number: SegmentNumber) -> bool {
         self.present & bit(number) != 0
     }

@@ -30,15 +30,16 @@ pub(crate) fn log_start(
     }
     let mut start = partition.log_start;
     let mut left = config.retention_bytes.map_or(0, |_| partition.bytes());
-    let mut is_removable = |latest: Timestamp, written: Timestamp, bytes: u64| {
+    let mut is_removable = |latest: Timestamp, written: Timestamp, end: Offset, bytes: u64| {
+        let readable = partition.releases.last_below(end).map_or(written, |released| released.max(written));
         let is_too_old =
-            config.retention.is_some_and(|retention| has_expired(latest, written, retention, at));
+            config.retention.is_some_and(|retention| has_expired(latest, readable, retention, at));
         left = left.saturating_sub(bytes);
         is_too_old || config.retention_bytes.is_some_and(|kept| left >= kept)
     };
     let end = partition.stable_offset().min(tables.held_from(known));
     for page in partition.pages.all() {
-        if page.end > end || !is_removable(page.latest(at.level), page.written(), page.bytes) {
+        if page.end > end || !is_removable(page.latest(at.level), page.written(), page.end, page.bytes) {
             return (start > partition.log_start).then_some(start);
         }
         start = start.max(page.end);
@@ -48,7 +49,12 @@ pub(crate) fn log_start(
             return ControlFlow::Break(());
         }
         let append_time = segments.get(slice.segment).map_or(at.time, |segment| segment.append_time);
-        if !is_removable(slice.latest(append_time, at.level), append_time, u64::from(slice.length)) {
+        if !is_removable(
+            slice.latest(append_time, at.level),
+            append_time,
+            slice.end(),
+            u64::from(slice.length),
+        ) {
             if deliberate_bugs::makes(DeliberateBug::RetireTooMuch) {
                 start = slice.end();
             }
@@ -60,11 +66,15 @@ pub(crate) fn log_start(
     (start > partition.log_start).then_some(start)
 }
 
-/// Whether records are older than the retention. Those that arrive with old timestamps stay for some minutes, so that
-/// consumers can read them. The state does not keep the append times of rewritten slices, so these minutes count from the
-/// last rewrite.
-fn has_expired(latest: Timestamp, written: Timestamp, retention: Duration, at: Moment) -> bool {
-    let is_new = at.level >= FeatureLevel::V0_3
-        && at.time.since(written) <= retention.min(limits::RETENTION_AFTER_APPEND);
+/// How long records stay after they have become readable, even if they arrived with old timestamps or waited for a
+/// transaction.
+pub(crate) fn stay(retention: Duration) -> Duration {
+    retention.min(limits::RETENTION_AFTER_APPEND)
+}
+
+/// Whether records are older than the retention, and their [`stay`] is over. The state does not keep the append times of
+/// rewritten slices, so the stay starts again with each rewrite.
+fn has_expired(latest: Timestamp, readable: Timestamp, retention: Duration, at: Moment) -> bool {
+    let is_new = at.level >= FeatureLevel::V0_3 && at.time.since(readable) <= stay(retention);
     at.time.since(latest) > retention && !is_new
 }

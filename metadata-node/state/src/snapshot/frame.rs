@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::classic_group::{ClassicGroupRow, ClassicMemberRow};
 use super::compact::CompactionRow;
+use super::erasure::{ErasureRow, ReleaseRow};
 use super::group::{GroupHead, GroupsHead, MemberRow, OffsetRow};
 use super::inline::{InlineRow, InlineWindowRow};
 use super::job::{JobsRow, LeaseRow, SeatRow};
@@ -109,6 +110,8 @@ pub(super) enum Frame {
     Schemas(Vec<SchemaRow>),
     Subjects(Vec<SubjectRow>),
     SchemaVersions(Vec<VersionRow>),
+    Erasure(Vec<ErasureRow>),
+    Releases(Vec<ReleaseRow>),
     End(End),
 }
 

@@ -18,7 +18,9 @@ use super::frame::{
 };
 use super::group::GroupsReader;
 use super::remembered::{add_keys, add_producers};
-use super::{compact, inline, job, kafka, page, queue, registry, table, token, transaction, usage, wakeup};
+use super::{
+    compact, erasure, inline, job, kafka, page, queue, registry, table, token, transaction, usage, wakeup,
+};
 use crate::State;
 use crate::cluster::node::{Cluster, Node};
 use crate::cluster::session::Session;
@@ -292,6 +294,8 @@ impl StateReader {
             Frame::Schemas(rows) => self.add_rows(rows, registry::add_schema),
             Frame::Subjects(rows) => self.add_rows(rows, registry::add_subject),
             Frame::SchemaVersions(rows) => self.add_rows(rows, registry::add_version),
+            Frame::Erasure(rows) => rows.iter().try_for_each(|row| erasure::add(&mut self.state, row)),
+            Frame::Releases(rows) => self.add_rows_after_topics(rows, erasure::add_release),
             Frame::Former(former) => self.add_former(former),
             Frame::Topic(head) => self.begin_topic(head),
             Frame::Partitions(rows) => rows.into_iter().try_for_each(|row| self.add_partition(row)),

@@ -13,8 +13,8 @@ use super::frame::{
     slice_to_row,
 };
 use super::{
-    classic_group, compact, group, inline, job, kafka, page, queue, registry, remembered, token, transaction,
-    usage, wakeup,
+    classic_group, compact, erasure, group, inline, job, kafka, page, queue, registry, remembered, token,
+    transaction, usage, wakeup,
 };
 use crate::State;
 use crate::feature_level::FeatureLevel;
@@ -98,6 +98,8 @@ fn write_frames(state: &State, to: &mut dyn Write) -> io::Result<()> {
     write_queues(&state.groups.queues, &mut frames)?;
     frames.put_rows(state.tables.by_id.clone().into_iter(), Frame::Tables)?;
     write_registry(state, &mut frames)?;
+    frames.put_rows(erasure::rows(state), Frame::Erasure)?;
+    frames.put_rows(erasure::release_rows(state), Frame::Releases)?;
     let end = End { frames: frames.frames, checksum: frames.checksum };
     frames.put(&Frame::End(end))
 }

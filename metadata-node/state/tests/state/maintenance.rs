@@ -2,6 +2,7 @@
 
 pub(crate) mod compaction_lag;
 pub(crate) mod compaction_worker;
+pub(crate) mod erasure;
 pub(crate) mod key_compaction;
 pub(crate) mod manifests;
 pub(crate) mod merging;

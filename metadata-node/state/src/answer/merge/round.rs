@@ -13,11 +13,10 @@ use super::expiry::first_lasting;
 use super::run::{Run, waits_for_compaction};
 use crate::State;
 use crate::answer::partitions::partitions_from;
-use crate::answer::timestamp_type::CommonTimestampType;
 use crate::log::partition::Slice;
 use crate::log::segment::{Segment, SegmentNumber};
 use crate::log::topic::PartitionRef;
-use crate::maintenance::merge::{Policy, final_bytes};
+use crate::maintenance::merge::final_bytes;
 
 /// Segments with a larger mean size of their slices are in no round: they have so few slices that the runs of single
 /// partitions read them efficiently, and a round would rewrite them once more.
@@ -103,7 +102,7 @@ impl<'a> Round<'a> {
                 candidate.partition.slices.last().is_some_and(|last| last.segment >= segments.start());
             if has_new && !waits_for_compaction(state, candidate, now) {
                 let slices = slices_in(state, candidate, segments, claims, now);
-                round.add(state, candidate, &slices);
+                round.runs.extend(Run::divide(state, candidate, &slices));
             }
         }
         round.limit_runs();
@@ -119,27 +118,6 @@ impl<'a> Round<'a> {
             is_enough(&self.runs)
         } else {
             self.runs.chunk_by(|a, b| a.on == b.on).any(is_enough)
-        }
-    }
-
-    /// Divides slices of a partition into runs. None is final, since they share their object.
-    fn add(&mut self, state: &State, candidate: PartitionRef<'a>, slices: &[Slice]) {
-        let settings = &state.settings.typed;
-        let policy = Policy::of(&candidate.topic.typed, settings);
-        for mut rest in slices.chunk_by(|a, b| candidate.partition.can_join(a, b)) {
-            while !rest.is_empty() {
-                let mut types = CommonTimestampType::default();
-                let mut bytes = 0;
-                let fitting = rest[..policy.fitting_retention(rest)].iter().take_while(|slice| {
-                    bytes += u64::from(slice.length);
-                    bytes < final_bytes(settings)
-                        && rest[0].can_reach(slice)
-                        && types.accepts(state, candidate.topic, slice)
-                });
-                let (run, following) = rest.split_at(fitting.count().max(1));
-                self.runs.push(Run::whole(candidate, run.to_vec(), false));
-                rest = following;
-            }
         }
     }
 

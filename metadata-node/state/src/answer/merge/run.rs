@@ -8,9 +8,11 @@ use carnax_rpc::JobKind;
 
 use crate::State;
 use crate::answer::compact::compaction_candidate;
+use crate::answer::timestamp_type::CommonTimestampType;
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
 use crate::log::topic::{PartitionRef, Topic};
+use crate::maintenance::merge::{Policy, final_bytes};
 
 /// Adjacent slices of a partition that should be merged; at least one.
 pub(in crate::answer) struct Run<'a> {
@@ -37,6 +39,30 @@ impl<'a> Run<'a> {
     /// A run that cannot be shortened.
     pub(super) fn whole(of: PartitionRef<'a>, slices: Vec<Slice>, is_last: bool) -> Self {
         Self { on: of.on, topic: of.topic, slices, is_last, prefixes: Vec::new() }
+    }
+
+    /// Divides slices of a partition into runs that may share their object, so none becomes final.
+    pub(super) fn divide(state: &State, of: PartitionRef<'a>, slices: &[Slice]) -> Vec<Self> {
+        let settings = &state.settings.typed;
+        let policy = Policy::of(&of.topic.typed, settings);
+        let mut runs = Vec::new();
+        for mut rest in slices.chunk_by(|a, b| of.partition.can_join(a, b)) {
+            while !rest.is_empty() {
+                let mut types = CommonTimestampType::default();
+                let mut bytes = 0;
+                let fitting = rest.iter().take_while(|slice| {
+                    bytes += u64::from(slice.length);
+                    bytes < final_bytes(settings)
+                        && rest[0].can_reach(slice)
+                        && types.accepts(state, of.topic, slice)
+                });
+                let count = fitting.take(policy.fitting_retention(rest)).count();
+                let (run, following) = rest.split_at(count.max(1));
+                runs.push(Self::whole(of, run.to_vec(), false));
+                rest = following;
+            }
+        }
+        runs
     }
 }
 

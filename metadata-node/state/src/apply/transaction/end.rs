@@ -14,7 +14,9 @@ use carnax_rpc::{
 use super::invalid_state;
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
+use crate::maintenance::retention;
 use crate::producer::transaction::Registration;
 use crate::state::State;
 
@@ -114,13 +116,20 @@ impl State {
         let mut released = Vec::new();
         let mut dropped = Vec::new();
         for (TopicPartition { topic, partition }, starts) in self.transactions.parts.take(producer) {
+            let stay = self.topics.get(topic).and_then(|topic| topic.typed.retention).map(retention::stay);
             let found = self.topics.get_mut(topic).and_then(|topic| topic.partition_mut(partition));
             let found = found.expect("a deleted topic is removed from all transactions");
+            let stable = found.stable_offset();
             for start in starts {
                 let Some(range) = found.open.remove(start).filter(|_| !commit) else { continue };
                 let aborted = &mut self.transactions.aborted_offsets;
                 *aborted = aborted.saturating_add(range.end.since(range.start));
                 found.slices.remove(&range, &mut |slice| dropped.push(slice.segment));
+            }
+            if let Some(stay) =
+                stay.filter(|_| at.level >= FeatureLevel::V0_4 && found.stable_offset() > stable)
+            {
+                found.releases.add(stable, at.time, stay);
             }
             released.push(PartitionNotice { topic, partition, high_watermark: found.end });
         }

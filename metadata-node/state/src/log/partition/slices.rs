@@ -87,8 +87,8 @@ impl Slices {
         self.root.reduce_height();
     }
 
-    /// Replaces the slices in the offset range of the new one, which must begin and end at the bounds of existing
-    /// slices.
+    /// Replaces the slices in the offset range of the new one, which must begin inside an existing slice, and end at the
+    /// end of one.
     pub(crate) fn replace(&mut self, slice: Slice) {
         self.root.replace(&(slice.base..slice.end()), Some(slice), &mut |_| ());
         self.root.reduce_height();
@@ -302,11 +302,11 @@ impl Node {
         }
     }
 
-    /// Removes every slice that begins in a range, and inserts a new one in their place.
+    /// Removes every slice that overlaps a range, and inserts a new one in their place.
     fn replace(&mut self, offsets: &Range<Offset>, new: Option<Slice>, dropped: &mut dyn FnMut(&Slice)) {
         match self {
             Self::Leaf(slices) => {
-                let from = slices.partition_point(|slice| slice.base < offsets.start);
+                let from = slices.partition_point(|slice| slice.end() <= offsets.start);
                 let to = slices.partition_point(|slice| slice.base < offsets.end);
                 slices.splice(from..to, new).for_each(|slice| dropped(&slice));
                 slices.shrink_to_fit();

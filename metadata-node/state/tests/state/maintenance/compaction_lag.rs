@@ -67,3 +67,15 @@ fn the_lag_needs_level_12() {
     let altered = log.writer.cluster.apply(alter("t", MAX_COMPACTION_LAG, Some("1000")));
     assert_eq!(code(altered), ErrorCode::FeatureLevelTooLow);
 }
+
+#[test]
+fn a_rewrite_does_not_extend_the_minimum_lag_beyond_the_maximum() {
+    let lags =
+        [("cleanup.policy", "compact"), ("min.compaction.lag.ms", "120000"), (MAX_COMPACTION_LAG, "150000")];
+    let mut log = Log::new(12, &lags);
+    log.append(&[START; 2]);
+    log.writer.wait(MINUTE);
+    log.merge(0, START);
+    assert_eq!(round_after(&log, 149_999), None);
+    assert!(round_after(&log, 150_000).is_some());
+}

@@ -6,7 +6,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, PageId, SegmentNumber};
 use carnax_core::offset::Offset;
 use carnax_metadata_state::answer::DueWork;
-use carnax_metadata_state::{Command, Outcome, Reply, answer};
+use carnax_metadata_state::{Command, FeatureLevel, Outcome, Reply, answer};
 use carnax_rpc::{
     CompactionRound, FetchFrom, FinishCompaction, JobKind, ListManifests, MergePart, PlanCompaction,
     PlanMerge, PlanPage, PlannedSlice, ReplaceByPage, ReplaceSlices, SegmentCommit, SourceSlice, TakeJob,
@@ -42,6 +42,18 @@ impl Fixture {
         }
         self.end(aborted.end_v2(false)).unwrap();
         open
+    }
+
+    fn raise_to(&mut self, to: FeatureLevel) {
+        self.cluster.apply(Command::RaiseLevel { to }).unwrap();
+        self.cluster.level = to;
+    }
+
+    /// Applies retention after some time; returns the log start of partition 0.
+    fn log_start_after(&mut self, millis: i64) -> u64 {
+        self.cluster.now += millis;
+        self.cluster.apply(Command::Retain { partitions: vec![on(0)] }).unwrap();
+        self.plan(0, FetchFrom::Earliest, false).unwrap().plan.log_start.0
     }
 
     fn plan_merge(&self, lease: Option<LogIndex>) -> Vec<MergePart> {
@@ -242,4 +254,61 @@ fn neither_retention_nor_a_trim_passes_the_stable_offset() {
     fixture.cluster.apply(trim("t", 0, 2)).unwrap();
     fixture.end(producer.end_v2(true)).unwrap();
     assert_eq!(retain(&mut fixture), []);
+}
+
+#[test]
+fn records_that_waited_for_a_transaction_stay_after_they_become_readable() {
+    for (level, commit, kept_from) in [(12, true, 3), (13, true, 1), (13, false, 1)] {
+        let mut fixture = Fixture::with_config(&[("retention.ms", "8000")]);
+        fixture.raise_to(FeatureLevel(level));
+        let producer = fixture.write("pap", false);
+        fixture.cluster.now += 20_000;
+        fixture.end(producer.end_v2(commit)).unwrap();
+        fixture.restart();
+        assert_eq!(fixture.log_start_after(4_000), kept_from, "level {level}");
+        let later = fixture.write("a", false);
+        fixture.end(later.end_v2(true)).unwrap();
+        assert_eq!(fixture.log_start_after(4_000), kept_from, "level {level}");
+        assert_eq!(fixture.log_start_after(1), 3, "a later transaction does not keep them");
+    }
+}
+
+#[test]
+fn aborted_records_are_erased_from_an_object_with_an_open_transaction() {
+    let mut fixture = Fixture::new();
+    fixture.raise_to(FeatureLevel::V0_4);
+    fixture.cluster.apply(alter_settings(&[("erase.delay.ms", Some("1000"))])).unwrap();
+    let [mut open, mut aborted] = ["open", "aborted"].map(|id| fixture.start(id));
+    let record = records(on(0), 1, fixture.cluster.now);
+    fixture.commit(&[open.batch(record.clone(), true), aborted.batch(record.clone(), true), plain(record)]);
+    fixture.end(aborted.end_v2(false)).unwrap();
+    fixture.cluster.now += 1_000;
+    let take = TakeJob { worker: "w".to_owned(), kind: Some(JobKind::Merge) };
+    let Ok(Reply::JobTaken(taken)) = fixture.cluster.apply(Command::TakeJob(take)) else { panic!("no job") };
+    let parts = fixture.plan_merge(taken.job.map(|job| job.lease));
+    assert_eq!(all_spans(&parts), [(0, 1), (2, 3)]);
+    assert!(parts.iter().all(|part| fixture.replace(part)));
+    assert_eq!(answer::status(&fixture.cluster.state).dead_segments, 1);
+}
+
+#[test]
+fn the_log_is_cut_until_no_entry_or_snapshot_has_small_appends() {
+    let mut fixture = Fixture::with_config(&[("append.durability", "quorum")]);
+    fixture.raise_to(FeatureLevel::V0_4);
+    fixture.cluster.apply(alter_settings(&[("erase.delay.ms", Some("1000"))])).unwrap();
+    let is_cut = |fixture: &mut Fixture| {
+        fixture.restart();
+        fixture.cluster.now += 1_000;
+        let is_due = carnax_metadata_state::due(&fixture.cluster.state, fixture.now());
+        fixture.cluster.apply(Command::ExpireSessions).unwrap();
+        assert_eq!(fixture.cluster.state.log_cut().is_some_and(|cut| cut.time == fixture.now()), is_due);
+        is_due
+    };
+    assert!(is_cut(&mut fixture), "for the entries before the upgrade");
+    assert!(!is_cut(&mut fixture));
+    fixture.write("p", true);
+    assert!(is_cut(&mut fixture));
+    fixture.cluster.apply(trim("t", 0, 1)).unwrap();
+    assert!(is_cut(&mut fixture), "the last snapshots contain the record");
+    assert!(!is_cut(&mut fixture));
 }
