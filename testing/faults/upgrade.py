@@ -1,4 +1,4 @@
-"""Upgrades a cluster as docs/upgrades.md describes, under Kafka groups, idempotent Kafka producers and small appends.
+"""Upgrades a cluster as docs/operate/upgrades.md describes, under Kafka groups, idempotent Kafka producers and small appends.
 
 Each metadata node stops while it has small appends that are not in the object store yet. The old version must be 0.2 or later.
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Upgrades clusters of every released version to this build, under load: `testing/released/upgrade.sh [ROUNDS]`, one round by default (docs/upgrades.md).
+# Upgrades clusters of every released version to this build, under load: `testing/released/upgrade.sh [ROUNDS]`, one round by default (docs/operate/upgrades.md).
 # Needs the Python package confluent-kafka.
 #
 #   CARNAX_RELEASED_DIR=../shared/released   one folder for each release, with its servers: carnax-metadata-node.xz and carnax-frontend.xz.
