@@ -1,0 +1,110 @@
+"""Follows tutorials as a reader would: `main.py FOLDER_OF_CARNAX docs/tutorials/*.md`.
+
+Each one runs in an empty folder, which is kept after a failure. Only its ports are replaced, by free ones. page.py describes the steps.
+"""
+
+import contextlib
+import os
+import pathlib
+import re
+import shlex
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import urllib.request
+
+from browser import Browser
+from harness.process import Process
+from harness.waiting import wait_for
+from page import Command, File, Server, View, matches, parse
+
+HTTP, KAFKA, WEB, DRIVER = "8080", "9092", "8000", "9515"
+STEP_SECONDS = 60
+
+
+class Reader:
+    def __init__(self, programs: pathlib.Path, folder: pathlib.Path, cleanup: contextlib.ExitStack) -> None:
+        self.folder, self.cleanup = folder, cleanup
+        self.ports = free_ports([HTTP, KAFKA, WEB, DRIVER])
+        self.browser: Browser | None = None
+        self.environment = {
+            "PATH": f"{programs}:{os.environ['PATH']}",
+            "HOME": str(folder),
+            "CARNAX_LISTEN": f"127.0.0.1:{self.ports[HTTP]}",
+            "CARNAX_KAFKA_LISTEN": f"127.0.0.1:{self.ports[KAFKA]}",
+            "CARNAX_ENDPOINT": f"http://127.0.0.1:{self.ports[HTTP]}",
+        }
+
+    def follow(self, page: str) -> None:
+        for step in parse(re.sub(rf"\b({HTTP}|{KAFKA}|{WEB})\b", lambda port: str(self.ports[port[0]]), page)):
+            match step:
+                case File(name, text):
+                    (self.folder / name).write_text(text)
+                case Server(command):
+                    self.start(command)
+                    wait_for_url(f"{self.environment['CARNAX_ENDPOINT']}/readyz")
+                case Command():
+                    self.run(step)
+                case View():
+                    self.view(step)
+
+    def start(self, command: str) -> None:
+        words = shlex.split(command)
+        server = Process(words[0], pathlib.Path("env"), self.folder)
+        server.arguments, server.settings = [f"--chdir={self.folder}", *words], self.environment
+        self.cleanup.callback(server.kill)
+        server.start()
+
+    def run(self, step: Command) -> None:
+        # Each command has its own shell, so variables are passed on in the environment.
+        if assignment := re.fullmatch(r"(\w+)='([^']*)'", step.command):
+            self.environment[assignment[1]] = assignment[2]
+        shell = ["timeout", str(STEP_SECONDS), "bash", "-o", "pipefail", "-c", f"exec 2>&1; {step.command}"]
+        result = subprocess.run(shell, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
+        failure = f"$ {step.command}\nexpected:\n{step.output}actual, with exit code {result.returncode}:\n{result.stdout}"
+        # The command line reports that it waits for a server that has only just started.
+        output = re.sub(r"^retrying for up to .*\n", "", result.stdout, flags=re.MULTILINE)
+        assert result.returncode == 0 and matches(step.output, output), failure
+
+    def view(self, step: View) -> None:
+        if self.browser is None:
+            self.start(f"chromedriver --port={self.ports[DRIVER]}")
+            self.browser = Browser(self.ports[DRIVER], self.folder / "profile")
+            self.cleanup.callback(self.browser.close)
+        browser = self.browser
+        if step.url:
+            wait_for_url(step.url)
+            browser.open(step.url)
+        try:
+            wait_for(f"the text {step.text!r}", lambda: matches(step.text, browser.text()), STEP_SECONDS)
+        except AssertionError as error:
+            error.add_note(f"the page shows {browser.text()!r}")
+            raise
+
+
+def free_ports(names: list[str]) -> dict[str, int]:
+    with contextlib.ExitStack() as sockets:
+        return {name: sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in names}
+
+
+def wait_for_url(url: str) -> None:
+    wait_for(url, lambda: urllib.request.urlopen(url, timeout=STEP_SECONDS), STEP_SECONDS).close()
+
+
+def main() -> None:
+    if len(sys.argv) < 3:
+        sys.exit(__doc__)
+    programs, *pages = map(pathlib.Path, sys.argv[1:])
+    for page in pages:
+        folder = pathlib.Path(tempfile.mkdtemp(prefix="carnax-tutorial-"))
+        print(f"{page}: running in {folder}", flush=True)
+        with contextlib.ExitStack() as cleanup:
+            Reader(programs.resolve(), folder, cleanup).follow(page.read_text())
+        shutil.rmtree(folder, ignore_errors=True)
+        print(f"{page}: passed")
+
+
+if __name__ == "__main__":
+    main()
