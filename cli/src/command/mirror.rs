@@ -10,6 +10,7 @@ mod destination;
 mod groups;
 mod meter;
 mod offset_map;
+mod omissions;
 mod open;
 mod origins;
 mod partition;
@@ -25,7 +26,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use carnax::{TopicName, TopicPattern};
+use carnax::{QueueResponse, TopicName, TopicPattern};
 use carnax_core::time::Backoff;
 use clap::Args;
 use serde::Serialize;
@@ -107,6 +108,8 @@ struct Summary {
     bytes: u64,
     seconds: f64,
     groups: Vec<TranslatedGroup>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    omitted_queues: Vec<QueueResponse>,
 }
 
 impl Mirror {
@@ -145,7 +148,7 @@ impl Mirror {
         result?;
         suspensions.check()?;
         out.document(&summary, Summary::text)?;
-        Ok(())
+        omissions::check_finished(&summary.omitted_queues)
     }
 
     /// Opens sessions until one succeeds.
@@ -161,6 +164,9 @@ impl Mirror {
         let selected = selection::topics(&clusters.source, &self.topics).await?;
         selection::check_topics(&selected, &self.topics)?;
         progress::check_access(&clusters.destination).await?;
+        if self.follow {
+            omissions::report_queues(&clusters.source, patterns, &selected, meter).await?;
+        }
         let mut groups = GroupTranslator { clusters, patterns, meter, reported: BTreeSet::new() };
         let opener = Opener { clusters, meter, into_existing: self.into_existing };
         let mut failures = 0;
@@ -205,7 +211,12 @@ impl Mirror {
         }
         (summary.topics, summary.partitions) = (session.topic_count(), session.partition_count());
         summary.groups = groups.translate(&session).await?;
-        Ok(())
+        let (source, meter) = (&opener.clusters.source, opener.meter);
+        if summary.groups.is_empty() && !self.groups.is_empty() {
+            meter.message("warning: no group of --groups has offsets in the copied topics");
+        }
+        summary.omitted_queues = omissions::report_queues(source, &self.groups, selected, meter).await?;
+        omissions::report_transactions(source, selected, meter).await
     }
 
     /// A session that ends with an error, or when all topics are suspended.
@@ -252,7 +263,7 @@ impl Mirror {
 
 impl Summary {
     fn text(&self) -> String {
-        let Self { topics, partitions, records, bytes, seconds, groups } = self;
+        let Self { topics, partitions, records, bytes, seconds, groups, .. } = self;
         let rate = *records as f64 / seconds.max(0.001);
         let mut text = format!(
             "{records} records, {bytes} bytes, {rate:.0} records/s from {partitions} partitions of {topics} topics\n"

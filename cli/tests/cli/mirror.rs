@@ -179,3 +179,20 @@ fn every_record_is_copied_once_although_mirrors_are_killed_and_responses_lost() 
     expected.sort_unstable();
     assert_eq!(values, expected, "the group continues without gaps and repetitions");
 }
+
+#[test]
+fn a_selected_queue_is_named_and_its_backlog_fails_the_command() {
+    let (source, destination) = (Server::start(), Server::start());
+    source.succeed(&["topic", "create", "jobs"], b"");
+    source.succeed(&["queue", "create", "workers", "--topic", "jobs"], b"");
+    let mirror =
+        |groups: &'static str| ["mirror", "jobs", "--to", destination.endpoint.as_str(), "--groups", groups];
+    let idle = source.run(&mirror("*"), b"");
+    assert!(idle.status.success() && text(&idle.stderr).contains("queue workers is not copied"), "{idle:?}");
+    source.succeed(&["produce", "jobs"], b"a\nb\n");
+    let error = source.fail(&mirror("*"), b"");
+    assert!(error.contains("queue workers is not copied; it has 2 unfinished messages"), "{error}");
+    assert_eq!(destination.succeed(&["consume", "jobs"], b""), "a\nb\n");
+    assert!(source.fail(&mirror("workers"), b"").contains("workers is a queue"));
+    source.succeed(&mirror("billing*"), b"");
+}

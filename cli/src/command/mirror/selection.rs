@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
-use carnax::{Client, GroupName, GroupSummary, TopicName, TopicPattern};
+use carnax::{Client, ErrorCode, GroupName, GroupSummary, QueueResponse, TopicName, TopicPattern};
 use carnax_core::name::pattern_matches;
 
 use super::progress::PROGRESS_TOPIC;
@@ -41,6 +41,8 @@ pub(super) fn check_topics(selected: &BTreeSet<TopicName>, patterns: &[TopicPatt
 pub(super) async fn check_groups(source: &Client, patterns: &[GroupPattern]) -> anyhow::Result<()> {
     for pattern in patterns.iter().filter(|pattern| !pattern.0.contains(['*', '?'])) {
         let found = groups(source, std::slice::from_ref(pattern)).await?;
+        let is_queue = found.is_empty() && !queues(source, std::slice::from_ref(pattern)).await?.is_empty();
+        ensure!(!is_queue, "{} is a queue, and queues are not copied", pattern.0);
         ensure!(!found.is_empty(), "group {} not found in the source", pattern.0);
     }
     Ok(())
@@ -58,6 +60,22 @@ pub(super) async fn groups(
         selected.extend(matching.map(|group| (group.group.clone(), group)));
     }
     Ok(selected)
+}
+
+/// Returns the matching queues, which include share groups.
+pub(super) async fn queues(client: &Client, patterns: &[GroupPattern]) -> anyhow::Result<Vec<QueueResponse>> {
+    if patterns.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut queues = match client.admin().list_queues("").await {
+        // The cluster is too old to have any.
+        Err(error) if error.is(ErrorCode::RouteNotFound) || error.is(ErrorCode::FeatureLevelTooLow) => {
+            Vec::new()
+        }
+        listed => listed?,
+    };
+    queues.retain(|queue| patterns.iter().any(|pattern| pattern.matches(queue.name.as_str())));
+    Ok(queues)
 }
 
 /// The name of a group, or a pattern. Unlike names of topics, it can contain any text.

@@ -1,0 +1,63 @@
+//! Names what the selection includes but a mirror does not copy.
+
+use std::collections::BTreeSet;
+
+use anyhow::ensure;
+use carnax::{Client, ErrorCode, QueueResponse, TopicName};
+
+use super::meter::Meter;
+use super::selection::{self, GroupPattern};
+
+/// Warns of the selected queues on these topics, and returns them.
+pub(super) async fn report_queues(
+    source: &Client,
+    patterns: &[GroupPattern],
+    topics: &BTreeSet<TopicName>,
+    meter: &Meter,
+) -> anyhow::Result<Vec<QueueResponse>> {
+    let mut queues = selection::queues(source, patterns).await?;
+    queues.retain(|queue| queue.topics.iter().any(|topic| topics.contains(topic)));
+    for queue in &queues {
+        meter.message(&format!(
+            "warning: queue {} is not copied; it has {} unfinished messages",
+            queue.name,
+            unfinished(queue)
+        ));
+    }
+    Ok(queues)
+}
+
+/// # Errors
+/// A queue has messages that no worker of the destination would get.
+pub(super) fn check_finished(queues: &[QueueResponse]) -> anyhow::Result<()> {
+    let names: Vec<&str> =
+        queues.iter().filter(|queue| unfinished(queue) > 0).map(|queue| queue.name.as_str()).collect();
+    ensure!(
+        names.is_empty(),
+        "queues with unfinished messages are not copied: {}; let their workers finish in the source, or leave them out of --groups",
+        names.join(", ")
+    );
+    Ok(())
+}
+
+/// Warns of records that cannot be read yet.
+pub(super) async fn report_transactions(
+    source: &Client,
+    topics: &BTreeSet<TopicName>,
+    meter: &Meter,
+) -> anyhow::Result<()> {
+    for topic in topics {
+        let partitions = match source.admin().topic_details(topic.as_str()).await {
+            Err(error) if error.is(ErrorCode::TopicNotFound) => continue,
+            described => described?.partition_offsets,
+        };
+        if partitions.iter().any(|partition| partition.end_offset > Some(partition.bounds.high_watermark)) {
+            meter.message(&format!("warning: records of {topic} behind an open transaction are not copied; run the command again after it"));
+        }
+    }
+    Ok(())
+}
+
+fn unfinished(queue: &QueueResponse) -> u64 {
+    queue.backlog + queue.leased + queue.waiting + queue.dead
+}
