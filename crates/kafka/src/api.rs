@@ -141,6 +141,8 @@ apis! {
     AlterUserScramCredentials = 51, 0..=0, flexible from 0;
     /// Describes the Raft cluster.
     DescribeQuorum = 55, 0..=2, flexible from 0;
+    /// Changes the versions of features; always refused.
+    UpdateFeatures = 57, 0..=2, flexible from 0;
     /// Describes the brokers.
     DescribeCluster = 60, 0..=2, flexible from 0;
     /// Lists the idempotent producers of partitions.

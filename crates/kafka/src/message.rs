@@ -142,6 +142,7 @@ pub fn measure(api: ApiKey, mut body: Reader) -> Result<DecodedSize, DecodeError
         | ApiKey::AlterClientQuotas
         | ApiKey::DescribeUserScramCredentials
         | ApiKey::AlterUserScramCredentials
+        | ApiKey::UpdateFeatures
         | ApiKey::UnregisterBroker
         | ApiKey::AddRaftVoter
         | ApiKey::RemoveRaftVoter => {

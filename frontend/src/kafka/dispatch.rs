@@ -252,6 +252,7 @@ pub(crate) fn route(api: ApiKey) -> Route {
         ApiKey::AlterPartitionReassignments => {
             absent(Reason::Policy("every frontend serves every partition"))
         }
+        ApiKey::UpdateFeatures => absent(Reason::Policy("use `carnax cluster upgrade`")),
         ApiKey::UnregisterBroker => {
             absent(Reason::Policy("a frontend leaves the list of brokers when it stops"))
         }

@@ -60,7 +60,7 @@ DIFFERENCES: dict[str, list[list[Difference]]] = {
     "The leader epoch of an offset is not stored: Java clients would ignore all metadata with a lower epoch.": [
         value("offsets/*", "*/committed_leader_epoch", -1, "fetch *"),
     ],
-    "There are no replicas or disks. Replication factors, broker ids and replica ids are ignored, and nothing can be moved.": [
+    "There are no replicas or disks. Replication factors, broker ids and replica ids have no effect, and nothing can be moved.": [
         success("topics/creation", "1 partitions, 3 replicas"),
         success("topics/assignments", "unknown broker"),
         success("topics/more_partitions", "assignments: unknown broker"),
@@ -77,8 +77,8 @@ DIFFERENCES: dict[str, list[list[Difference]]] = {
     "The records of aborted transactions are removed, so that a fetch has none to list.": [
         value("fetch/elements", "*/aborted_transactions", None, "read committed"),
     ],
-    "WriteTxnMarkers (27), UpdateFeatures (57), the state of share groups (83 to 87) and Streams groups are not offered.": [
-        value("cluster/api_versions", f"/{key}", ABSENT, "newest versions") for key in [27, 57, *range(83, 90)]
+    "WriteTxnMarkers (27), the state of share groups (83 to 87) and Streams groups are not offered.": [
+        value("cluster/api_versions", f"/{key}", ABSENT, "newest versions") for key in [27, *range(83, 90)]
     ],
     # Odd requests
     "Kafka fails with UNKNOWN_SERVER_ERROR. Carnax names the fault, or serves the request.": [

@@ -77,6 +77,8 @@ pub struct WithConfigs<F> {
     pub response: CreateTopicsResponse,
     /// Returns the entries of the topic with an index, in place of its `configs`.
     pub configs: F,
+    /// In the order of the topics.
+    pub replication_factors: Vec<i16>,
 }
 
 /// A created topic, or the reason why it was not created.
@@ -134,20 +136,25 @@ impl Response for CreateTopicsResponse {
             read_only: false,
             config_type: ConfigType::String,
         };
-        self.encode_with(writer, &|index| self.topics[index].configs.iter().map(described).collect());
+        self.encode_with(writer, &[], &|index| self.topics[index].configs.iter().map(described).collect());
     }
 }
 
 impl<F: Fn(usize) -> Vec<DescribedConfig>> Response for WithConfigs<F> {
     fn encode(&self, writer: &mut Writer) {
-        self.response.encode_with(writer, &self.configs);
+        self.response.encode_with(writer, &self.replication_factors, &self.configs);
     }
 }
 
 impl CreateTopicsResponse {
-    fn encode_with(&self, writer: &mut Writer, configs: &dyn Fn(usize) -> Vec<DescribedConfig>) {
+    fn encode_with(
+        &self,
+        writer: &mut Writer,
+        replication_factors: &[i16],
+        configs: &dyn Fn(usize) -> Vec<DescribedConfig>,
+    ) {
         writer.since(2, |writer| writer.i32(0));
-        let mut index = 0;
+        let mut index: usize = 0;
         writer.structs(&self.topics, |writer, topic| {
             writer.string(&topic.name);
             writer.since(7, |writer| writer.uuid(&topic.topic_id));
@@ -155,8 +162,8 @@ impl CreateTopicsResponse {
             writer.since(1, |writer| writer.nullable_string(topic.error_message.as_deref()));
             writer.since(5, |writer| {
                 writer.i32(topic.num_partitions);
-                // The replication factor.
-                writer.i16(if topic.num_partitions < 0 { -1 } else { 1 });
+                let factor = replication_factors.get(index).copied().unwrap_or(1);
+                writer.i16(if topic.num_partitions < 0 { -1 } else { factor });
                 writer.structs(&configs(index), |writer, entry| {
                     writer.string(&entry.name);
                     writer.string(&entry.value);

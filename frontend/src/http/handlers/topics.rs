@@ -16,7 +16,8 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::nearest_entries;
 use carnax_rpc::{
-    AlterTopic, CreateTopic, DeleteTopic, ListTopics, TopicConfig, TopicDescription, TopicRef, TrimPartition,
+    AlterTopic, CreateTopic, DeleteTopic, KAFKA_NOTES, ListTopics, TopicConfig, TopicDescription, TopicRef,
+    TrimPartition,
 };
 use http::{HeaderMap, StatusCode, Uri};
 use serde::Deserialize;
@@ -230,6 +231,7 @@ fn response(topic: TopicDescription) -> TopicResponse {
     let mut config = TopicConfig::default().to_entries();
     config.retain(|name, _| TopicConfig::level_of(name) < Some(12));
     config.extend(nearest_entries(&topic.config));
+    config.retain(|name, _| !KAFKA_NOTES.contains(&name.as_str()));
     TopicResponse {
         name: topic.name,
         topic_id: topic.topic_id,

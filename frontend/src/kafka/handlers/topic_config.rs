@@ -12,7 +12,7 @@ use carnax_core::topic::{
 };
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::configs::{ConfigType, DescribedConfig};
-use carnax_rpc::{Call, TopicConfig, TopicDescription};
+use carnax_rpc::{Call, KAFKA_NOTES, REPLICATION_FACTOR, TIMESTAMP_LIMIT_SET, TopicConfig, TopicDescription};
 
 use crate::kafka::error::Refusal;
 use crate::kafka::server::KafkaServer;
@@ -28,7 +28,7 @@ const NO_LIMIT: &str = "9223372036854775807";
 pub(crate) static DEFAULTS: LazyLock<ConfigEntries> = LazyLock::new(|| {
     let config =
         TopicConfig { timestamp_after_max: Some(limits::TIMESTAMP_AFTER_MAX), ..TopicConfig::default() };
-    let typed = config.to_entries();
+    let typed = without_notes(config.to_entries());
     let ignored = IgnoredEntry::ALL.iter().map(|entry| (entry.name.to_owned(), entry.default.to_owned()));
     typed.into_iter().map(|(name, value)| (name.clone(), spell(&name, value))).chain(ignored).collect()
 });
@@ -50,6 +50,10 @@ pub(crate) fn translate(given: impl IntoIterator<Item = (String, Option<String>)
             let own = changes.entry(name.to_owned()).or_default();
             *own = own.take().or_else(|| both.clone());
         }
+    }
+    if let Some(value) = changes.get(TIMESTAMP_AFTER_MAX) {
+        let is_default = value.as_ref() == DEFAULTS.get(TIMESTAMP_AFTER_MAX);
+        changes.insert(TIMESTAMP_LIMIT_SET.to_owned(), is_default.then(|| true.to_string()));
     }
     // Below feature level 12, a reset would remove the limit.
     if let Some(reset @ None) = changes.get_mut(TIMESTAMP_AFTER_MAX) {
@@ -78,20 +82,26 @@ pub(crate) fn values(changes: &Changes) -> ConfigEntries {
     changes.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect()
 }
 
-/// Sends a command with checked changes. If the cluster refuses it, it is sent again with what a cluster below feature level
-/// 12 can store, so that tools keep working during an upgrade.
+/// Sends a command with checked changes. If the cluster refuses it, it is sent again with what clusters of lower feature
+/// levels can store, so that tools keep working during an upgrade.
 pub(crate) async fn send<C: Call<Reply = TopicDescription> + Clone>(
     server: &KafkaServer,
     changes: Changes,
     command: impl Fn(Changes) -> C,
 ) -> Result<TopicDescription, Problem> {
-    let reduced = Some(below_level_12(&changes)).filter(|reduced| *reduced != changes);
+    let below_level_13 = without_notes(changes.clone());
+    let oldest = below_level_12(&below_level_13);
+    let mut forms = vec![changes.clone(), below_level_13, oldest];
+    forms.dedup();
     let client = &server.services.client;
     let mut result = client.command(command(changes)).await.map_err(CommandError::into_problem);
     // Nodes of an earlier version know neither the names nor the values.
     let is_too_old =
         |problem: &Problem| matches!(problem.code, ErrorCode::FeatureLevelTooLow | ErrorCode::InvalidValue);
-    if let Some(reduced) = reduced.filter(|_| result.as_ref().is_err_and(is_too_old)) {
+    for reduced in forms.into_iter().skip(1) {
+        if !result.as_ref().is_err_and(is_too_old) {
+            break;
+        }
         result = client.command(command(reduced)).await.map_err(CommandError::into_problem);
     }
     let topic = result?;
@@ -101,10 +111,12 @@ pub(crate) async fn send<C: Call<Reply = TopicDescription> + Clone>(
 
 /// All entries of a topic, including defaults, in order of names.
 pub(crate) fn describe(stored: &ConfigEntries) -> Vec<DescribedConfig> {
-    let mut set = stored.clone();
+    let mut set = without_notes(stored.clone());
     // This default is stored with each topic, and its absence means no limit.
     let after_max = set.remove(TIMESTAMP_AFTER_MAX).unwrap_or_else(|| NO_LIMIT.to_owned());
-    if DEFAULTS.get(TIMESTAMP_AFTER_MAX) != Some(&after_max) {
+    if DEFAULTS.get(TIMESTAMP_AFTER_MAX) != Some(&after_max)
+        || stored.get(TIMESTAMP_LIMIT_SET).is_some_and(|is_set| is_set == "true")
+    {
         set.insert(TIMESTAMP_AFTER_MAX.to_owned(), after_max);
     }
     let all: BTreeMap<&String, &String> = DEFAULTS.iter().chain(&set).collect();
@@ -117,6 +129,16 @@ pub(crate) fn describe(stored: &ConfigEntries) -> Vec<DescribedConfig> {
         config_type: value_type(name),
     };
     all.into_iter().map(entry).collect()
+}
+
+/// The replication factor with which a topic was created.
+pub(crate) fn replication_factor(stored: &ConfigEntries) -> u8 {
+    stored.get(REPLICATION_FACTOR).and_then(|factor| factor.parse::<u8>().ok()).unwrap_or(1).max(1)
+}
+
+fn without_notes<V>(mut entries: BTreeMap<String, V>) -> BTreeMap<String, V> {
+    entries.retain(|name, _| !KAFKA_NOTES.contains(&name.as_str()));
+    entries
 }
 
 /// The type of the values of an entry.
@@ -189,7 +211,7 @@ mod tests {
             ("retention.ms", None),
             (TIMESTAMP_AFTER_MAX, Some("3600000")),
         ]);
-        assert_eq!(below_level_12(&given), expected);
+        assert_eq!(below_level_12(&without_notes(given)), expected);
         let limit = changes(&[(MAX_COMPACTION_LAG, Some("5"))]);
         assert_eq!(below_level_12(&limit), limit, "a limit is refused, not dropped");
     }

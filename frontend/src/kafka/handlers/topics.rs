@@ -8,13 +8,14 @@ use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::topic::{APPEND_DURABILITY, ConfigEntries, TIMESTAMP_AFTER_MAX, TopicName};
 use carnax_kafka::message::Response;
-use carnax_kafka::message::quorum::METADATA_TOPIC;
 use carnax_kafka::message::replicas::{Replicas, WithReplicas};
 use carnax_kafka::message::topics::{
     self, CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, TopicConfigEntry, WithConfigs,
 };
 use carnax_kafka::{KafkaError, Uuid};
-use carnax_rpc::{ClusterSettings, CreateTopic, DescribeSettings};
+use carnax_rpc::{
+    ClusterSettings, CreateTopic, DescribeSettings, REPLICATION_FACTOR, REPLICATION_FACTOR_MAX,
+};
 use futures::StreamExt;
 
 use super::metadata::RESERVED_NAMES;
@@ -29,6 +30,10 @@ use crate::kafka::server::{KafkaServer, report};
 pub(crate) const CONFIGURATIONS_MAX: usize = 15_000;
 /// Concurrent commands or queries per request.
 pub(crate) const CONCURRENT_TOPICS: usize = 16;
+
+/// Kafka's internal topics. Tools would take an ordinary topic with such a name for the state of the cluster.
+pub(crate) const RESERVED_NAMES: [&str; 4] =
+    [METADATA_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 /// A topic that was created or validated.
 #[derive(Debug)]
@@ -61,8 +66,12 @@ pub(crate) async fn create(
     });
     let topics = futures::stream::iter(topics).buffered(CONCURRENT_TOPICS).boxed();
     let (topics, configs): (Vec<_>, Vec<_>) = topics.unzip().await;
+    let factor = |config: &Option<ConfigEntries>| {
+        i16::from(config.as_ref().map_or(1, topic_config::replication_factor))
+    };
+    let replication_factors = configs.iter().map(factor).collect();
     let configs = move |index: usize| configs[index].as_ref().map_or_else(Vec::new, topic_config::describe);
-    WithConfigs { response: CreateTopicsResponse { topics }, configs }
+    WithConfigs { response: CreateTopicsResponse { topics }, configs, replication_factors }
 }
 
 /// Checks the number of topics in a request whose response has their configurations.
@@ -107,10 +116,10 @@ async fn create_one(
     validate_only: bool,
 ) -> Result<NewTopic, Refusal> {
     let refused = |problem: Problem| refused(server, "CreateTopics", problem);
-    if topic.name == METADATA_TOPIC {
+    if RESERVED_NAMES.contains(&topic.name.as_str()) {
         return Err(Refusal::new(
             KafkaError::InvalidRequest,
-            &format!("the name {METADATA_TOPIC} is reserved"),
+            &format!("the name {} is reserved", topic.name),
         ));
     }
     caller.check(Operation::Create, Resource::Topic(&topic.name)).map_err(refused)?;
@@ -122,7 +131,15 @@ async fn create_one(
         Err(problem) if problem.code == ErrorCode::TopicNotFound => {}
         Err(problem) => return Err(refused(problem)),
     }
-    let changes = changes(&topic.configs)?;
+    let mut changes = changes(&topic.configs)?;
+    let assigned = replicas.assigned.iter().flatten().next();
+    let factor = assigned.map_or(usize::try_from(replicas.factor).unwrap_or(1), Vec::len);
+    if factor > 1 {
+        changes.insert(
+            REPLICATION_FACTOR.to_owned(),
+            Some(factor.min(usize::from(REPLICATION_FACTOR_MAX)).to_string()),
+        );
+    }
     let mut config = topic_config::apply(&ConfigEntries::new(), &changes)?;
     let partitions = partition_count(server, &topic, replicas)?;
     if validate_only {

@@ -92,6 +92,7 @@ async fn partitions_and_nodes_are_not_moved() {
     let folder = alter_replica_log_dirs_request::AlterReplicaLogDir::default().with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![folder]);
     check(kafka, &request, POLICY_VIOLATION, |response| response.results[0].partitions[0].error_code).await;
+    check(kafka, &UpdateFeaturesRequest::default(), POLICY_VIOLATION, |response| response.error_code).await;
     check(kafka, &UnregisterBrokerRequest::default(), POLICY_VIOLATION, |response| response.error_code).await;
     check(kafka, &AddRaftVoterRequest::default(), POLICY_VIOLATION, |response| response.error_code).await;
     check(kafka, &RemoveRaftVoterRequest::default(), POLICY_VIOLATION, |response| response.error_code).await;

@@ -6,7 +6,7 @@ use carnax_core::record::Compression;
 use kafka_protocol::messages::{
     AlterConfigsRequest, CreateTopicsRequest, DeleteRecordsRequest, DescribeConfigsRequest,
     IncrementalAlterConfigsRequest, MetadataRequest, alter_configs_request, create_topics_request,
-    delete_records_request, describe_configs_request, incremental_alter_configs_request,
+    delete_records_request, describe_configs_request, incremental_alter_configs_request, metadata_request,
 };
 
 use super::client::{KafkaClient, name, produce, text};
@@ -270,6 +270,48 @@ async fn records_of_a_topic_that_is_only_compacted_cannot_be_deleted() {
             frontend.get("/v1/topics/t").await.ok()["partition_offsets"][0]["log_start_offset"],
             start
         );
+    }
+    frontend.stop().await;
+}
+
+#[tokio::test]
+async fn tools_read_back_the_replication_factor_and_a_default_that_they_have_set() {
+    let frontend = start().await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    let mut request = creation("t", &[(AFTER_MAX, "3600000")]);
+    request.topics[0].replication_factor = 3;
+    assert_eq!(kafka.call(7, &request).await.topics[0].replication_factor, 3);
+    let set = |described: Described| -> Vec<String> {
+        described.0.into_iter().filter(|(_, (_, is_set))| *is_set).map(|(name, _)| name).collect()
+    };
+    assert_eq!(set(describe(&mut kafka, TOPIC, "t").await), [AFTER_MAX]);
+    let same = frontend.call("PUT", "/v1/topics/t", &[], r#"{"partitions":1}"#).await.ok();
+    assert!(!same["config"].to_string().contains("kafka."), "{same}");
+
+    let resource = alter_configs_request::AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("t"));
+    kafka.call(2, &AlterConfigsRequest::default().with_resources(vec![resource])).await;
+    assert!(set(describe(&mut kafka, TOPIC, "t").await).is_empty());
+    assert_eq!(alter(&mut kafka, &[(AFTER_MAX, Some("3600000"))]).await, 0);
+    assert_eq!(set(describe(&mut kafka, TOPIC, "t").await), [AFTER_MAX]);
+    let metadata = kafka.call(9, &MetadataRequest::default().with_topics(None)).await;
+    let partition = &metadata.topics[0].partitions[0];
+    assert_eq!(partition.replica_nodes, [partition.leader_id; 3]);
+    assert_eq!(partition.isr_nodes, partition.replica_nodes);
+    frontend.stop().await;
+}
+
+#[tokio::test]
+async fn kafkas_internal_topics_are_not_created() {
+    let frontend = start().await;
+    let mut kafka = KafkaClient::connect(&frontend).await;
+    for internal in ["__consumer_offsets", "__transaction_state", "__cluster_metadata"] {
+        assert_eq!(create(&mut kafka, internal, &[]).await, INVALID_REQUEST);
+        let topic = metadata_request::MetadataRequestTopic::default().with_name(Some(name(internal)));
+        let request =
+            MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(true);
+        assert_eq!(kafka.call(9, &request).await.topics[0].error_code, UNKNOWN_TOPIC);
     }
     frontend.stop().await;
 }

@@ -140,6 +140,9 @@ impl Topics {
                 // The default of the cluster may have changed since then.
                 config.typed.append_durability = known.typed.append_durability;
             }
+            // These have no effect, and HTTP clients do not see them.
+            config.typed.replication_factor = known.typed.replication_factor;
+            config.typed.is_timestamp_limit_set = known.typed.is_timestamp_limit_set;
             if known.partitions.len() as u64 == u64::from(*partitions) && known.typed == config.typed {
                 return Ok(known.describe(known_id));
             }

@@ -93,6 +93,11 @@ impl Response for AbsentResponse {
                 writer.string(user);
                 self.error_with_message(writer);
             }),
+            // As in Kafka, an error of the request has no results for its features.
+            ApiKey::UpdateFeatures if writer.version() < 2 => {
+                self.error_with_message(writer);
+                writer.empty_array();
+            }
             _ => self.error_with_message(writer),
         }
     }

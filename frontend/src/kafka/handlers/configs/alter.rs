@@ -9,7 +9,7 @@ use carnax_kafka::message::configs::{
     AlterConfigsRequest, AlterConfigsResponse, ConfigChange, ConfigResource, ConfigType,
     IncrementalAlterConfigsRequest,
 };
-use carnax_rpc::{AlterTopic, TopicRef};
+use carnax_rpc::{AlterTopic, REPLICATION_FACTOR, TopicRef};
 
 use super::{authorize, config_result, find, key, refused, server_config};
 use crate::access::Caller;
@@ -108,7 +108,10 @@ async fn alter(
         found => found,
     };
     let current = topic.as_ref().map(|topic| topic.config.clone()).unwrap_or_default();
-    let resets = current.keys().filter(|_| others == OtherEntries::Reset).map(|name| (name.clone(), None));
+    let resets = current
+        .keys()
+        .filter(|name| others == OtherEntries::Reset && *name != REPLICATION_FACTOR)
+        .map(|name| (name.clone(), None));
     let changes = topic_config::translate(resets.chain(combine(&current, given)?));
     let entries = topic_config::apply(&current, &changes)?;
     let topic = topic?;

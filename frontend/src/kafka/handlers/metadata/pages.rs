@@ -8,7 +8,7 @@ use carnax_kafka::message::topic_partitions::{
 use carnax_kafka::{KafkaError, Uuid};
 use futures::StreamExt;
 
-use super::{CONCURRENT_TOPICS, all_topics, followers, named_topic};
+use super::{CONCURRENT_TOPICS, Factors, all_topics, followers, named_topic};
 use crate::access::Caller;
 use crate::kafka::brokers::leaders::{Lanes, Leaders};
 use crate::kafka::client;
@@ -27,13 +27,14 @@ pub(crate) async fn describe(
     let brokers = server.brokers.get().await;
     let zone = client::id::zone(client_id);
     let leaders = Leaders::new(&brokers, zone, Lanes::NONE);
-    let (topics, next_cursor) = page(server, caller, request, leaders).await;
+    let mut factors = Factors::new();
+    let (topics, next_cursor) = page(server, caller, request, leaders, &mut factors).await;
     let authorized_operations = authorized::of_topics(caller, &topics);
     DescribeTopicPartitionsResponse {
         topics,
         authorized_operations,
         next_cursor,
-        followers: followers(brokers, zone.map(str::to_owned)),
+        followers: followers(brokers, zone.map(str::to_owned), factors),
     }
 }
 
@@ -42,6 +43,7 @@ async fn page(
     caller: &Caller,
     request: DescribeTopicPartitionsRequest,
     leaders: Leaders<'_>,
+    factors: &mut Factors,
 ) -> (Vec<TopicMetadata>, Option<Cursor>) {
     let DescribeTopicPartitionsRequest { topics: mut names, response_partition_limit, cursor } = request;
     let is_valid = |cursor: &Cursor| {
@@ -74,7 +76,8 @@ async fn page(
     let mut described = futures::stream::iter(names).map(describe).buffered(CONCURRENT_TOPICS).boxed();
     let mut left = usize::try_from(response_partition_limit).unwrap_or(0).clamp(1, PARTITIONS_MAX);
     let mut topics = Vec::new();
-    while let Some(mut topic) = described.next().await {
+    while let Some((mut topic, factor)) = described.next().await {
+        factors.insert(topic.topic_id, factor);
         let topic_name = topic.name.clone().unwrap_or_default();
         if topic_name == start.topic_name {
             topic.partitions.retain(|partition| partition.partition_index >= start.partition_index);
