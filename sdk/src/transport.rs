@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carnax_core::access::Token;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{HeaderValue, Request};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client;
@@ -71,6 +71,7 @@ impl Transport {
 
     async fn exchange(&self, endpoint: &Endpoint, request: &ApiRequest) -> Result<ApiResponse, RequestError> {
         let mut builder = Request::builder().method(&request.method).uri(endpoint.uri(&request.path));
+        builder = builder.header(USER_AGENT, concat!("carnax-rust/", env!("CARGO_PKG_VERSION")));
         for (name, value) in &request.headers {
             builder = builder.header(name, value);
         }

@@ -4,6 +4,7 @@
 
 mod classic;
 pub(crate) mod offsets;
+mod released;
 pub(crate) mod reset;
 
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use crate::access::Caller;
 use crate::http::parameters;
 use crate::http::problem::Failure;
 use crate::services::Services;
+use released::ReadableNames;
 
 const PAGE_GROUPS_MAX: u32 = 1_000;
 /// Minimum page size of queries to the metadata node: few of the groups may be visible to the caller.
@@ -147,10 +149,12 @@ pub(crate) async fn list(
     State(services): State<Arc<Services>>,
     caller: Caller,
     uri: Uri,
+    headers: HeaderMap,
 ) -> Result<Json<GroupsResponse>, Failure> {
     let ListQuery { prefix, after, limit, contains, topic } = parameters::query(&uri)?;
-    let after = match after {
-        Some(after) => Some(group_name(&services, &after).await?),
+    let (names, cursor) = released::readable_names(&uri, &headers, after.as_deref());
+    let after = match cursor {
+        Some(after) => Some(group_name(&services, after).await?),
         None => None,
     };
     let limit = parameters::limit(limit, PAGE_GROUPS_MAX, PAGE_GROUPS_MAX)?;
@@ -164,9 +168,21 @@ pub(crate) async fn list(
     let shows_lag = topic.is_some() || caller.may(Operation::Describe, Resource::Topic(""));
     let topic = topic.map(|name| TopicRef { name, id: None });
     let query = ListGroups { prefix, after, limit: page_limit, topic };
-    let mut groups = visible(&services, &caller, query, &contains, limit).await?;
+    let mut groups = visible(&services, &caller, query, &contains, names, limit).await?;
     let more = groups.len() > limit as usize;
     groups.truncate(limit as usize);
+    if names == ReadableNames::Unknown
+        && groups.iter().any(|group| !group.group.is_plain())
+        && let Some(probe) = released::probe(cursor)
+    {
+        return Ok(Json(probe));
+    }
+    if names == ReadableNames::Plain {
+        carnax_platform::log_repeated!(
+            warn,
+            "omitted groups whose names a client before version 0.3 cannot read"
+        );
+    }
     if !shows_lag {
         groups.iter_mut().for_each(|group| group.lag = None);
     }
@@ -184,6 +200,7 @@ async fn visible(
     caller: &Caller,
     mut query: ListGroups,
     contains: &str,
+    names: ReadableNames,
     limit: u32,
 ) -> Result<Vec<GroupSummary>, Problem> {
     let mut visible = Vec::new();
@@ -197,7 +214,9 @@ async fn visible(
         query.after = page.groups.last().map(|group| group.group.clone());
         let is_visible = |group: &GroupSummary| {
             let name = group.group.as_str();
-            name.contains(contains) && caller.may(Operation::Describe, Resource::Group(name))
+            name.contains(contains)
+                && (names != ReadableNames::Plain || group.group.is_plain())
+                && caller.may(Operation::Describe, Resource::Group(name))
         };
         visible.extend(page.groups.into_iter().filter(is_visible));
         if !page.more || visible.len() > limit as usize {
