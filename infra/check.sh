@@ -60,7 +60,19 @@ check_cluster_name() {
   done
 }
 
+# Hosts get the settings of Azure and Google, and no secrets of other services.
+check_other_clouds() {
+  local host=$scratch/clouds/host
+  CARNAX_OBJECT_STORE=az://carnax AZURE_STORAGE_CONNECTION_STRING='AccountName=a;AccountKey=k==' AZURE_OTHER_KEY=x \
+    scripts/configure-cluster.sh "$scratch/clouds" host host >/dev/null
+  [[ $(cat "$host"/*.env | grep -cx 'AZURE_STORAGE_CONNECTION_STRING=AccountName=a;AccountKey=k==\|AZURE_OTHER_KEY=x') -eq 2 ]]
+  echo '{}' >"$scratch/key.json"
+  CARNAX_OBJECT_STORE=gs://carnax GOOGLE_APPLICATION_CREDENTIALS=$scratch/key.json scripts/configure-cluster.sh "$scratch/clouds" host host >/dev/null
+  cmp "$scratch/key.json" "$host/$(sed -n 's|^GOOGLE_APPLICATION_CREDENTIALS=/etc/carnax/||p' "$host/frontend.env")"
+}
+
 python3 lint_policies.py
+check_other_clouds
 check_cluster_name
 check_low_latency
 

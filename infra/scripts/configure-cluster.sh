@@ -9,6 +9,8 @@
 #   export AWS_REGION=us-east-1 AWS_ACCESS_KEY_ID=… AWS_SECRET_ACCESS_KEY=…
 #   carnax-configure-cluster prod node-1,node-2,node-3 frontend-1,frontend-2
 #
+# For gs:// and az://, the GOOGLE_… and AZURE_… variables of the store are copied instead.
+#
 # Hosts are names or IPv4 addresses, as all machines and clients see them. A host may be in both lists. Repeat the command to add hosts or to
 # renew the certificates, which are valid for a year: the CA, the administrator's token and the name of the cluster stay the same. The name
 # in the certificates is that of the folder, or CARNAX_TLS_CLUSTER.
@@ -18,7 +20,14 @@
 set -euo pipefail
 umask 077
 
-OBJECT_STORE_SETTINGS=(CARNAX_OBJECT_STORE CARNAX_S3_PATH_STYLE AWS_ENDPOINT_URL_S3 AWS_REGION AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY)
+OBJECT_STORE_SETTINGS=(CARNAX_OBJECT_STORE CARNAX_S3_PATH_STYLE AWS_ENDPOINT_URL_S3 AWS_REGION AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY
+  AWS_ENDPOINT_URL AWS_DEFAULT_REGION AWS_SESSION_TOKEN)
+# Other variables with these prefixes can be the secrets of other services.
+case ${CARNAX_OBJECT_STORE:-} in
+  az://*) OBJECT_STORE_SETTINGS+=("${!AZURE_STORAGE_@}" "${!AZURE_MSI_@}"
+    AZURE_{CLIENT_ID,CLIENT_SECRET,TENANT_ID,OBJECT_ID,AUTHORITY_HOST,ENDPOINT,FEDERATED_TOKEN_FILE,USE_AZURE_CLI}) ;;
+  gs://*) OBJECT_STORE_SETTINGS+=(GOOGLE_{BASE_URL,BEARER_TOKEN,APPLICATION_CREDENTIALS} "${!GOOGLE_SERVICE_ACCOUNT@}") ;;
+esac
 CA_DAYS=3650
 CERTIFICATE_DAYS=365
 
@@ -27,11 +36,15 @@ fail() {
   exit 1
 }
 
-# Prints the settings for the object store that are set here.
+# Prints the settings for the object store that are set here. Files with keys are copied to the folder of the host.
 object_store() {
-  local name value
+  local target=$1 name value
   for name in "${OBJECT_STORE_SETTINGS[@]}"; do
     value=${!name:-}
+    if [[ -n $value && $name =~ ^GOOGLE_(APPLICATION_CREDENTIALS|SERVICE_ACCOUNT|SERVICE_ACCOUNT_PATH)$ ]]; then
+      install -m 0600 "$value" "$target/$name.json" || fail "invalid $name: cannot read $value"
+      value=/etc/carnax/$name.json
+    fi
     [[ $value != *[[:space:]\"\'\\]* ]] || fail "invalid $name: spaces, quotes and backslashes are not supported"
     [[ -z $value ]] || echo "$name=$value"
   done
@@ -93,7 +106,7 @@ CARNAX_NODE_ADVERTISE=$host:7001
 CARNAX_NODE_DIR=/var/lib/carnax/metadata
 CARNAX_BOOTSTRAP=$addresses
 CARNAX_ADMIN_TOKEN_FILE=/etc/carnax/admin-token
-$(object_store)
+$(object_store "$target")
 $(tls node)
 SETTINGS
   [[ $low_latency == false ]] || echo CARNAX_TOPIC_DEFAULT_DURABILITY=quorum >>"$target/metadata-node.env"
@@ -113,7 +126,7 @@ CARNAX_HTTPS_KEY=/etc/carnax/site.key
 CARNAX_KAFKA_LISTEN=0.0.0.0:9092
 CARNAX_KAFKA_ADVERTISE=$host:9092
 CARNAX_METADATA=$addresses
-$(object_store)
+$(object_store "$target")
 $(tls frontend)
 MALLOC_MMAP_THRESHOLD_=1048576
 SETTINGS
@@ -121,7 +134,7 @@ SETTINGS
 }
 
 if [[ $# -ne 3 ]]; then
-  sed -n '2,17s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
+  sed -n '2,19s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
   exit 2
 fi
 [[ -n ${CARNAX_OBJECT_STORE:-} ]] || fail "CARNAX_OBJECT_STORE is not set: expected a URL such as s3://carnax/prod"
@@ -135,10 +148,13 @@ read_hosts "$2"
 nodes=("${hosts[@]}")
 addresses=$(printf ',%s:7001' "${nodes[@]}")
 addresses=${addresses:1}
-object_store >/dev/null
+for name in AWS_SESSION_TOKEN GOOGLE_BEARER_TOKEN; do
+  [[ -z ${!name:-} ]] || echo "carnax-configure-cluster: warning: $name expires; servers need lasting credentials" >&2
+done
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
+object_store "$scratch" >/dev/null
 mkdir -p "$folder"
 [[ -e $folder/ca.key ]] || request -x509 -days "$CA_DAYS" -subj "/CN=carnax $cluster" -keyout "$folder/ca.key" -out "$folder/ca.pem"
 [[ -e $folder/admin-token ]] || echo "carnax_ops_$(openssl rand -hex 32)" >"$folder/admin-token"
