@@ -8,6 +8,7 @@
 
 pub(crate) mod feed;
 mod level;
+mod limit;
 mod released;
 pub(crate) mod schemas;
 pub(crate) mod topics;
@@ -27,6 +28,7 @@ use futures::stream::{FuturesUnordered, Stream};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(crate) use self::limit::{described, is_at_limit};
 use crate::config::CallSettings;
 use crate::health::{Health, Status};
 
@@ -243,7 +245,7 @@ impl MetadataClient {
             Ok(_) => {}
         }
         match result {
-            Err(CallError::Refused(problem)) => Err(CallError::Refused(problem.described())),
+            Err(CallError::Refused(problem)) => Err(CallError::Refused(described(problem))),
             result => result,
         }
     }
@@ -390,7 +392,7 @@ impl Retries {
 
 /// Whether every node would refuse the call.
 fn is_final(problem: &Problem) -> bool {
-    !is_node_error(problem.code) || waits_for_table(problem)
+    !is_node_error(problem.code) || waits_for_table(problem) || is_at_limit(problem)
 }
 
 /// Whether a trim was refused because its records are not exported yet. An overloaded node uses the same code.

@@ -68,7 +68,8 @@ async fn main() -> Result<()> {
 }
 
 async fn fill(channel: &Channel, commits: u64) -> Result<()> {
-    let create = CreateTopic { name: "t".parse()?, partitions: PARTITIONS, config: Default::default() };
+    let create =
+        CreateTopic { name: "t".parse()?, partitions: PARTITIONS, config: Default::default(), token: None };
     let topic = ask(channel, create).await?.topic_id;
     let session = ask(channel, OpenSession { frontend: "example".to_owned() }).await?;
     let mut number = CommitNumber::FIRST;

@@ -56,8 +56,8 @@ pub struct Settings {
     #[arg(long, env = "CARNAX_DISK_FREE_MIN", value_name = "BYTES")]
     pub disk_free_min: Option<u64>,
 
-    /// File with the token of the first administrator, in the form `carnax_<id>_<secret>`. The token is created while
-    /// the cluster has no other valid administrator token. Alternatively, set CARNAX_ADMIN_TOKEN to the token itself.
+    /// File with the token of the first administrator, in the form `carnax_<id>_<secret>`. A new secret replaces the
+    /// previous one when this node leads. Alternatively, set CARNAX_ADMIN_TOKEN to the token itself.
     #[arg(long, env = "CARNAX_ADMIN_TOKEN_FILE", value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
 

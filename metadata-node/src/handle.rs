@@ -189,6 +189,9 @@ impl Handle {
         if leads {
             command.drop_newer_hints(level.unwrap_or(FeatureLevel::CURRENT));
             self.counted(check_time(&command, log_time))?;
+        } else {
+            // This node may lead by the time the command is queued, and nodes of version 0.3 stop at an unknown field.
+            command.drop_newer_hints(FeatureLevel::V0_3);
         }
         let command = command.stored_at(level.unwrap_or(FeatureLevel::V0_3));
         if let Some(level) = level.filter(|_| leads) {

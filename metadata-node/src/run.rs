@@ -226,6 +226,7 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
             disk,
             advertised: advertised.to_owned(),
             admin_token: settings.admin_token.clone(),
+            token_checked_at: 0.into(),
             topic_default_durability: settings.topic_default_durability.clone(),
         },
         address_reporter: AddressReporter {

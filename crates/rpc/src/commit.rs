@@ -85,20 +85,6 @@ pub struct AppendFound {
     pub outcome: Option<UnitOutcome>,
 }
 
-/// Returns the stored response of a unit, if it is a retry (linearizable read). Nodes of version 0.3 lack this call.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FindAppend {
-    /// Only its stamps and its transaction are read, and the partition and record count of a Kafka batch.
-    pub unit: UnitCommit,
-}
-
-/// The reply to [`FindAppend`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AppendFound {
-    /// `None` unless a segment commit would answer the unit as a duplicate.
-    pub outcome: Option<UnitOutcome>,
-}
-
 calls! {
     made by Frontends:
     CommitSegments => SegmentsCommitted;

@@ -79,7 +79,7 @@ settings! {
     "kafka.producer.window.ms" => kafka_producer_window: Duration = hours(24), level 8, 1_000..=366 * DAY;
     "kafka.transaction.id.window.ms" => transactional_id_window: Duration = hours(7 * 24), level 12, 1_000..=366 * DAY;
     "kafka.transaction.ids.max" => transactional_ids_max: u64 = 1_000_000, level 12, 0..=100_000_000;
-    "kafka.transaction.ranges.max" => transaction_ranges_max: u64 = 20_000, level 13, 1..=100_000_000;
+    "kafka.transaction.ranges.max" => transaction_ranges_max: u64 = 100_000, level 13, 1..=100_000_000;
     "kafka.transaction.timeout.max.ms" => transaction_timeout_max: Duration = hours(1), level 12, 1_000..=366 * DAY;
     "merge.bytes" => merge_bytes: u64 = limits::MERGED_BYTES_TARGET, level 5, 256..=limits::MERGED_BYTES_TARGET;
     "merge.slices" => merge_slices: u64 = limits::MERGE_SLICES, level 5, 2..=1_000;

@@ -170,7 +170,10 @@ impl OpenSegment {
         self.has_quorum &= content.has_quorum();
         self.subjects.add(&content);
         let (position, ranges) = match content {
-            Content::Unit(unit) => self.push_unit(*unit),
+            Content::Unit(mut unit) => {
+                unit.commit.token.clone_from(&token);
+                self.push_unit(*unit)
+            }
             Content::Shared(records) => self.push_shared(records),
         };
         let request =

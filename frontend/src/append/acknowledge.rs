@@ -12,6 +12,8 @@ use carnax_platform::requests::Cause;
 use carnax_rpc::{AppendedSlice, ProducerStamp, UnitOutcome, UnitSlice};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use crate::metadata_client::described;
+
 /// The committed records of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Appended {
@@ -67,6 +69,9 @@ impl UnitAck {
         match outcome {
             UnitOutcome::Accepted { slices, append_time } => self.accepted(slices, append_time, false),
             UnitOutcome::Duplicate { slices, append_time } => self.accepted(slices, append_time, true),
+            UnitOutcome::Refused(problem) if problem.facts.limit.is_some() => {
+                self.failed(&described(problem))
+            }
             UnitOutcome::Refused(problem) => self.failed(&problem),
         }
     }

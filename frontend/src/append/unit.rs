@@ -11,6 +11,8 @@ use super::acknowledge::RecordRange;
 pub(crate) const UNIT_COMMIT_BYTES: usize = 160;
 /// Upper bound of the size of a slice in the commit command.
 pub(crate) const SLICE_COMMIT_BYTES: usize = 136;
+/// Reserved in each unit, which gets its token when it joins a segment.
+const TOKEN_COMMIT_BYTES: usize = 8 + limits::TOKEN_ID_BYTES_MAX;
 // Upper bounds of the other parts, without their strings.
 const ROUTING_COMMIT_BYTES: usize = 64;
 const PRODUCER_COMMIT_BYTES: usize = 128;
@@ -88,7 +90,15 @@ fn commit_bytes_without_slices(commit: &UnitCommit) -> usize {
         GROUP_COMMIT_BYTES + names + GROUP_OFFSET_COMMIT_BYTES * group.offsets.len()
     });
     let routing = ROUTING_COMMIT_BYTES * commit.routing.len().saturating_sub(1);
-    UNIT_COMMIT_BYTES + routing + producer + idempotency + batch + conditions + group + effect_bytes(commit)
+    UNIT_COMMIT_BYTES
+        + TOKEN_COMMIT_BYTES
+        + routing
+        + producer
+        + idempotency
+        + batch
+        + conditions
+        + group
+        + effect_bytes(commit)
 }
 
 /// Upper bound of the size of the transaction and the settlement, also in the form of feature level 12.
@@ -134,6 +144,7 @@ mod tests {
         let token = "t".repeat(limits::FENCING_TOKEN_BYTES_MAX).parse().unwrap();
         UnitCommit {
             slices: vec![slice; count],
+            token: Some("t".repeat(limits::TOKEN_ID_BYTES_MAX).parse().unwrap()),
             routing: vec![Routing { topic: on.topic, partition_count: u32::MAX }; count],
             producer: Some(ProducerStamp {
                 producer: "p".repeat(limits::PRODUCER_ID_BYTES_MAX).parse().unwrap(),

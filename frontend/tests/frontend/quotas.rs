@@ -148,3 +148,34 @@ async fn appends_are_rejected_while_the_cluster_has_too_many_slices() {
     append(1_000..1_001).await.ok();
     frontend.stop().await;
 }
+
+#[tokio::test]
+async fn a_token_that_has_used_up_its_share_does_not_stop_another_one() {
+    let frontend = start().await;
+    frontend.create_topic("t", 1).await;
+    let limit = json!({"settings": {"idempotency.max": "10"}}).to_string();
+    frontend.call("PATCH", "/v1/cluster/settings", &[], limit).await.ok();
+    let tokens = Tokens::new(&frontend).await;
+    let greedy = tokens.create(vec![on_topics(&[Write], "t")]).await;
+    let append = async |token: &str, key: u32| {
+        let (bearer, key) = (format!("Bearer {token}"), key.to_string());
+        frontend
+            .call(
+                "POST",
+                "/v1/topics/t/records",
+                &[("authorization", bearer.as_str()), ("idempotency-key", key.as_str())],
+                ONE,
+            )
+            .await
+    };
+    for key in 0..8 {
+        append(&greedy, key).await.ok();
+    }
+    let response = append(&greedy, 8).await;
+    assert_eq!(retry_after(&response), 10);
+    assert!(
+        response.json()["detail"].as_str().unwrap().starts_with("share of idempotency.max used up"),
+        "{response:?}"
+    );
+    append(&tokens.admin, 8).await.ok();
+}

@@ -3,10 +3,12 @@
 //! completes what a failed one has begun.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use carnax_core::access::scram::ScramKeys;
 use carnax_core::access::{Grant, Token};
+use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
@@ -15,7 +17,7 @@ use carnax_metadata_raft::RaftStatus;
 use carnax_metadata_state::{Command, FeatureLevel, answer, due, is_time_known};
 use carnax_platform::clock::Clock;
 use carnax_platform::log_repeated;
-use carnax_rpc::{AddNode, AlterSettings, ClusterSettings, CreateToken};
+use carnax_rpc::{AddNode, AlterSettings, ClusterSettings, CreateToken, FindToken};
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
@@ -43,6 +45,8 @@ pub(crate) struct Duties {
     pub(crate) advertised: String,
     /// The token of the first administrator.
     pub(crate) admin_token: Option<Token>,
+    /// The feature level at which this process has compared that token with the state; 0 before.
+    pub(crate) token_checked_at: AtomicU32,
     pub(crate) topic_default_durability: Option<String>,
 }
 
@@ -89,15 +93,9 @@ impl Duties {
         }
         if let Err(problem) = self.create_admin_token().await {
             log_repeated!(info, %problem, "failed to create the configured administrator token, retrying");
-            // The node serves requests all the same if the token can never be created.
-            if !problem.code.retryable() {
-                self.handle.finish_admin_token();
-            }
         }
         // Membership changes may have to wait for other nodes, so they come last.
-        if due(&view.state, self.stamper.stamp()) {
-            self.handle.propose(Command::ExpireSessions).await?;
-        }
+        self.clean_up().await?;
         self.handle.raft().finish_change(membership::CHANGE_TIMEOUT).await?;
         self.update_own_address(&status).await?;
         membership::record_voters(&self.handle).await?;
@@ -116,6 +114,19 @@ impl Duties {
         self.handle.raft().promote(learner, PROMOTION_TIMEOUT).await?;
         tracing::info!(node = %learner, "node promoted to voter");
         membership::record_voters(&self.handle).await
+    }
+
+    /// Removes expired and deleted state in steps, for at most one period.
+    async fn clean_up(&self) -> Result<(), Problem> {
+        let started = tokio::time::Instant::now();
+        let mut is_due = due(&self.handle.raft().state().state, self.stamper.stamp());
+        while is_due && started.elapsed() < PERIOD {
+            self.handle.propose(Command::ExpireSessions).await?;
+            // What has expired since that entry waits for the next period.
+            let view = self.handle.raft().state();
+            is_due = due(&view.state, view.state.log_time());
+        }
+        Ok(())
     }
 
     async fn finish_bootstrap(&self) -> Result<(), Problem> {
@@ -149,31 +160,56 @@ impl Duties {
         Ok(())
     }
 
-    /// Creates the configured administrator token while the cluster has no other valid one.
+    /// Adopts the configured administrator token. Below feature level 13, it is created whenever the cluster has no other
+    /// valid one.
     async fn create_admin_token(&self) -> Result<(), Problem> {
         let Some(token) = &self.admin_token else { return Ok(()) };
         let view = self.handle.raft().state();
         if !is_time_known(view.state.log_time()) {
             return Ok(());
         }
-        let supports_tokens = view.state.feature_level().is_some_and(|level| level >= FeatureLevel::TOKENS);
-        if !supports_tokens || answer::has_admin(&view.state, self.handle.log_time()) {
-            self.handle.finish_admin_token();
-            return Ok(());
-        }
-        let request = CreateToken {
-            id: token.id().clone(),
-            hash: token.hash(),
-            description: "administrator token from the settings of a metadata node".to_owned(),
-            grants: vec![Grant::admin()],
-            expires: None,
-            quotas: Quotas::default(),
-            only_without_admin: true,
-            keys: Some(ScramKeys::of(token)),
+        let level = view.state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
+        let is_checked = self.token_checked_at.load(Ordering::Relaxed) == level.0;
+        let command = if level >= FeatureLevel::V0_4 {
+            let is_new = !is_checked && !answer::was_configured(&view.state, token.hash());
+            is_new.then(|| Command::ConfigureToken { token: admin_request(token, false) })
+        } else {
+            let is_needed =
+                level >= FeatureLevel::TOKENS && !answer::has_admin(&view.state, self.handle.log_time());
+            is_needed.then(|| Command::CreateToken(admin_request(token, true)))
         };
-        self.handle.propose(Command::CreateToken(request)).await?;
+        if let Some(command) = command
+            && let Err(problem) = self.handle.propose(command).await
+        {
+            if !matches!(problem.code, ErrorCode::Conflict | ErrorCode::InvalidValue | ErrorCode::TooLarge) {
+                return Err(problem);
+            }
+            let problem = problem.described();
+            log_repeated!(warn, %problem, "configured administrator token refused");
+        }
+        if !is_checked {
+            self.log_admin_token(token).await?;
+            self.token_checked_at.store(level.0, Ordering::Relaxed);
+        }
         self.handle.finish_admin_token();
-        tracing::info!(token = %token.id(), "configured administrator token created");
+        Ok(())
+    }
+
+    async fn log_admin_token(&self, token: &Token) -> Result<(), Problem> {
+        let view = self.handle.linearizable().await?;
+        let found = answer::find_token(&view.state, &FindToken { id: Some(token.id().clone()) });
+        let known = found.token.filter(|known| known.hash.is_of(token));
+        if known
+            .is_some_and(|known| known.description.expires.is_none_or(|time| time > self.handle.log_time()))
+        {
+            tracing::info!(token = %token.id(), "configured administrator token is valid");
+        } else {
+            tracing::warn!(
+                token = %token.id(),
+                "configured administrator token ignored: it was revoked or replaced, has expired, or the cluster already had an \
+                 administrator; from feature level 13 on, a new secret takes effect"
+            );
+        }
         Ok(())
     }
 
@@ -217,6 +253,19 @@ impl Duties {
             );
         }
         is_off
+    }
+}
+
+fn admin_request(token: &Token, only_without_admin: bool) -> CreateToken {
+    CreateToken {
+        id: token.id().clone(),
+        hash: token.hash(),
+        description: "administrator token from the settings of a metadata node".to_owned(),
+        grants: vec![Grant::admin()],
+        expires: None,
+        quotas: Quotas::default(),
+        only_without_admin,
+        keys: Some(ScramKeys::of(token)),
     }
 }
 

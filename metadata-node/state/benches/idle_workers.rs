@@ -77,7 +77,8 @@ fn state() -> State {
     let mut number = 0;
     for topic in 0..PARTITIONS / PARTITIONS_PER_TOPIC {
         let name = format!("topic-{topic}").parse().expect("a topic name");
-        let request = CreateTopic { name, partitions: PARTITIONS_PER_TOPIC, config: BTreeMap::new() };
+        let request =
+            CreateTopic { name, partitions: PARTITIONS_PER_TOPIC, config: BTreeMap::new(), token: None };
         apply(now, Command::CreateTopic { id: topic_id(topic), request });
         for _ in 0..SLICES_PER_PARTITION {
             number += 1;

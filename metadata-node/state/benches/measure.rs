@@ -101,7 +101,8 @@ fn begin(partitions: u32) -> Log {
     for topic in 0..partitions.div_ceil(PARTITIONS_PER_TOPIC) {
         let name = topic_name(topic).name;
         let count = PARTITIONS_PER_TOPIC.min(partitions);
-        let request = CreateTopic { name, partitions: count, config: std::collections::BTreeMap::new() };
+        let request =
+            CreateTopic { name, partitions: count, config: std::collections::BTreeMap::new(), token: None };
         log.apply(vec![Command::CreateTopic { id: topic_id(topic), request }]);
     }
     log

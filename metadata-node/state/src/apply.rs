@@ -3,6 +3,7 @@
 //! Every command is checked completely before it changes anything, so a refused command has no effect. The result
 //! depends only on the state and the entry.
 
+mod cleanup;
 mod cluster;
 mod commit;
 mod erasure;
@@ -14,6 +15,7 @@ mod producer;
 mod queue;
 mod registry;
 mod replace;
+mod share;
 mod slice_limit;
 mod table;
 mod token;
@@ -27,6 +29,7 @@ use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 
+use crate::budget::Budget;
 use crate::command::{Command, Outcome};
 use crate::entry::Entry;
 use crate::feature_level::FeatureLevel;
@@ -48,6 +51,7 @@ pub fn is_time_known(log_time: Timestamp) -> bool {
 pub fn due(state: &State, now: Timestamp) -> bool {
     let settings = &state.settings.typed;
     (is_time_known(now) && !is_time_known(state.log_time))
+        || !state.backlog.is_empty()
         || state.sessions.due(now)
         || state.erasure.is_cut_due(settings.erase_delay, now)
         || state.producers.due(settings.producer_window, now)
@@ -68,13 +72,14 @@ impl State {
         self.applied = self.applied.max(index);
         let time_was_known = is_time_known(self.log_time);
         self.log_time = self.log_time.max(entry.log_time);
-        self.forget_expired();
+        self.forget_expired(Budget::of(entry.level));
         let at = Moment { index: self.applied, time: self.log_time, level: entry.level };
         if is_time_known(at.time) && !time_was_known {
             self.jobs.time_became_known(at);
         }
         self.cut_log_if_due(at);
         let outcomes = entry.commands.iter().map(|command| self.decide(at, command)).collect();
+        self.work_off_backlog(at, Budget::of(at.level));
         #[cfg(feature = "deliberate-bugs")]
         invariant::after(before, self);
         outcomes
@@ -85,18 +90,11 @@ impl State {
         if !matches!(command, Command::Bootstrap { .. }) {
             self.cluster()?;
         }
-        command.dispatch(self, at)
-    }
-
-    /// Drops expired producers, transactional ids and idempotency keys. This runs before each entry, so that they expire on
-    /// time even if no [`Command::ExpireSessions`] is proposed.
-    fn forget_expired(&mut self) {
-        let settings = &self.settings.typed;
-        self.producers.expire(settings.producer_window, self.log_time);
-        self.keys.expire(settings.idempotency_window, self.log_time);
-        self.kafka_producers.expire(settings.kafka_producer_window, self.log_time);
-        let forget = |producer| self.kafka_producers.remove(producer);
-        self.transactions.expire(settings.transactional_id_window, self.log_time, forget);
+        let outcome = self.dispatch_within_shares(at, command);
+        if at.level < FeatureLevel::V0_4 {
+            self.work_off_backlog(at, Budget::UNLIMITED);
+        }
+        outcome
     }
 }
 

@@ -16,6 +16,7 @@
 #[macro_use]
 mod table;
 mod fields;
+mod hints;
 mod level;
 mod released;
 
@@ -51,7 +52,8 @@ commands! {
         id: TopicId,
         /// The request.
         request: rpc::CreateTopic,
-    } -> TopicCreated(rpc::TopicDescription), level(level::of_config(request.config.keys())), internal;
+    } -> TopicCreated(rpc::TopicDescription),
+        level(level::of_config(request.config.keys()), when(request.token.is_some(), 13)), internal;
 
     /// Changes a topic.
     AlterTopic(AlterTopic { topic, partitions, config })
@@ -122,17 +124,18 @@ commands! {
     }, level(1), internal;
 
     /// Fences the epoch of a producer.
-    RaiseProducerEpoch(RaiseProducerEpoch { producer, from })
-        -> ProducerEpochRaised(rpc::ProducerDescription), level(2), rpc;
+    RaiseProducerEpoch(RaiseProducerEpoch { producer, from, token })
+        -> ProducerEpochRaised(rpc::ProducerDescription), level(2, when(token.is_some(), 13)), rpc;
 
     /// Sets or removes the fencing token of a partition.
     SetFencingToken(SetFencingToken { topic, partition, token, from })
         -> FencingTokenSet(rpc::PartitionFence), level(2), rpc;
 
     /// Joins a group.
-    JoinGroup(JoinGroup { group, member, client, topics, patterns, assignor, session_timeout_millis, kafka })
+    JoinGroup(JoinGroup { group, member, client, topics, patterns, assignor, session_timeout_millis, kafka, token })
         -> GroupJoined(rpc::MemberAssignment),
-        level(2, when(kafka.is_some(), 9), level::of_group(group), level::of_patterns(patterns)), handled;
+        level(2, when(token.is_some(), 13), when(kafka.is_some(), 9), level::of_group(group), level::of_patterns(patterns)),
+        handled;
 
     /// Confirms that a member has adopted its assignment, which frees the partitions that it released. Proposed by the
     /// leader from a heartbeat, only if there is something to free.
@@ -165,9 +168,9 @@ commands! {
     }, level(9), internal;
 
     /// Commits offsets.
-    CommitOffsets(CommitOffsets { group, member, instance, number, only_if_empty, past_end, offsets })
+    CommitOffsets(CommitOffsets { group, member, instance, number, only_if_empty, past_end, offsets, token })
         -> OffsetsCommitted(rpc::OffsetsCommitted),
-        level(2, when(instance.is_some() || *past_end, 8), level::of_group(group)), rpc;
+        level(2, when(token.is_some(), 13), when(instance.is_some() || *past_end, 8), level::of_group(group)), rpc;
 
     /// Deletes a group without members.
     DeleteGroup(DeleteGroup { group })
@@ -176,8 +179,8 @@ commands! {
     /// Joins a classic group.
     JoinClassicGroup(JoinClassicGroup {
         group, member, is_new, instance, attempt, client, host, session_timeout_millis,
-        rebalance_timeout_millis, protocol_type, protocols
-    }) -> ClassicGroupJoined(rpc::ClassicJoin), level(8, level::of_group(group)), handled;
+        rebalance_timeout_millis, protocol_type, protocols, token
+    }) -> ClassicGroupJoined(rpc::ClassicJoin), level(8, when(token.is_some(), 13), level::of_group(group)), handled;
 
     /// Stores the assignments of a classic group. Proposed if the member leads the group and it waits for them.
     AssignClassicGroup(SyncClassicGroup { group, member, instance, generation, assignments })
@@ -317,8 +320,8 @@ commands! {
         }, level(12, level::of_segments(&commit.segments)), internal;
 
     /// Gives a transactional id to a producer.
-    OpenTransactionalProducer(OpenTransactionalProducer { id, timeout_millis, pair, attempt })
-        -> TransactionalProducerOpened(rpc::TransactionalProducerOpened), level(12), rpc;
+    OpenTransactionalProducer(OpenTransactionalProducer { id, timeout_millis, pair, attempt, token })
+        -> TransactionalProducerOpened(rpc::TransactionalProducerOpened), level(12, when(token.is_some(), 13)), rpc;
 
     /// Adds partitions and a group to a transaction.
     AddToTransaction(AddToTransaction { id, pair, partitions, group })
@@ -399,15 +402,15 @@ commands! {
         -> [WakeupPut], level(12, Command::PutWakeup(wakeup.clone()).level().0), internal;
 
     /// Adds a version to a subject of the schema registry.
-    RegisterSchema(RegisterSchema { subject, revision, schema, id, version })
-        -> SchemaRegistered(rpc::SchemaVersion), level(12), rpc;
+    RegisterSchema(RegisterSchema { subject, revision, schema, id, version, token })
+        -> SchemaRegistered(rpc::SchemaVersion), level(12, when(token.is_some(), 13)), rpc;
 
     /// Deletes versions of a subject.
     DeleteSchemas(DeleteSchemas { subject, revision, versions, permanent })
         -> SubjectChanged(rpc::SubjectChanged), level(12), rpc;
 
     /// Replaces the configuration of a subject, or the defaults.
-    ConfigureSubject(ConfigureSubject { subject, revision, config }) -> [SubjectChanged], level(12), rpc;
+    ConfigureSubject(ConfigureSubject { subject, revision, config, token }) -> [SubjectChanged], level(12, when(token.is_some(), 13)), rpc;
 
     /// Makes an uploaded version of a table the current one.
     CommitTable(CommitTable { incarnation, table, version, oldest_file, offsets, restart, complete_at, schedule })
@@ -431,6 +434,12 @@ commands! {
 
     /// Ends a sweep of a table.
     MarkTable(MarkTable { incarnation, table, swept }) -> [TableChanged], level(12), rpc;
+
+    /// Adopts the administrator token in the settings of the leader, once for each secret.
+    ConfigureToken {
+        /// The token.
+        token: rpc::CreateToken,
+    } -> TokenConfigured, level(13), internal;
 }
 
 /// The result of a command: its reply, or the reason for refusing it without side effects.
@@ -457,24 +466,4 @@ pub trait RequestVisitor {
     /// Visits one type of request.
     #[must_use]
     fn visit<R: CommandRequest>(self) -> Self;
-}
-
-impl Command {
-    /// Removes optional fields that an entry of this level may not contain. Frontends always send them, since they do
-    /// not know the level of the cluster.
-    pub fn drop_newer_hints(&mut self, level: FeatureLevel) {
-        if let Self::CreateToken(request) = self
-            && level < FeatureLevel::V0_3
-        {
-            request.keys = None;
-        }
-        let Self::CommitSegments(request) = self else { return };
-        if level >= FeatureLevel::ARRIVALS {
-            return;
-        }
-        let units = request.segments.iter_mut().flat_map(|segment| &mut segment.units);
-        for stamp in units.filter_map(|unit| unit.idempotency.as_mut()) {
-            stamp.arrived = None;
-        }
-    }
 }

@@ -26,17 +26,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
+use carnax_core::id::{TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_core::topic::TopicName;
 use carnax_rpc::{Assignor, ClassicPhase, DeletedGroup, GroupPhase};
 use imbl::{OrdMap, OrdSet};
 
-use crate::feature_level::FeatureLevel;
-use crate::log::topic::Topics;
+use crate::budget::Budget;
 use check::at_most;
 use queue::{Queues, name_in_use};
 
@@ -51,6 +49,7 @@ mod offsets;
 mod pending;
 pub(crate) mod queue;
 mod rebalance;
+mod topic_change;
 mod unread;
 
 pub(crate) use check::unknown_member;
@@ -61,6 +60,7 @@ pub(crate) use member::{KafkaMember, Member, Subscription, by_topic};
 pub(crate) use members::must_confirm;
 pub(crate) use offsets::{Committed, Offsets};
 pub(crate) use pending::{PendingOffset, PendingOffsets};
+pub(crate) use topic_change::TopicChange;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
@@ -102,10 +102,10 @@ pub(crate) struct Groups {
     pub(crate) rebalancing: OrdSet<GroupName>,
     /// Bytes of the protocols and assignments of all classic members.
     pub(crate) classic_bytes: u64,
-    /// When to check each group without members for expiry: one entry per group, at or before its `last_active`.
-    /// Updated only when it is due, so that offset commits stay cheap.
-    pub(crate) watch: OrdMap<GroupName, Timestamp>,
-    pub(crate) watch_order: OrdSet<(Timestamp, GroupName)>,
+    /// The groups without members, in the order of their `last_active`.
+    pub(crate) empty: OrdSet<(Timestamp, GroupName)>,
+    /// The groups whose size the current command may have changed.
+    pub(crate) changed: BTreeSet<GroupName>,
     /// The highest epoch of deleted groups. New groups continue from it, so that former members have no valid epoch in
     /// a group of the same name.
     pub(crate) retired_epoch: u32,
@@ -113,6 +113,8 @@ pub(crate) struct Groups {
     pub(crate) member_count: u64,
     /// Over all groups.
     pub(crate) offset_count: u64,
+    /// Of all committed offsets.
+    pub(crate) metadata_bytes: u64,
     /// The offsets that open transactions will commit.
     pub(crate) pending: PendingOffsets,
     /// The queues, whose names no group can have.
@@ -136,6 +138,16 @@ impl Group {
     /// The number of members of either kind.
     pub(crate) fn member_count(&self) -> usize {
         self.classic.as_ref().map_or(self.members.len(), |classic| classic.members.len())
+    }
+
+    pub(crate) fn classic_bytes(&self) -> u64 {
+        self.classic.as_ref().map_or(0, |classic| classic.total_bytes())
+    }
+
+    /// The rows of a [`Budget`] that a change of the whole group takes. Offsets are cheap, because they are in lists.
+    fn rows(&self) -> usize {
+        let offsets = usize::try_from(self.offsets.len() / 64).unwrap_or(0);
+        4 + self.member_count() + self.owners.len() + self.offsets.topics().count() + offsets
     }
 
     pub(crate) fn has_members(&self) -> bool {
@@ -189,32 +201,29 @@ impl Groups {
 
     /// Stores a group and updates counters and indexes.
     fn put(&mut self, name: &GroupName, group: Group) {
-        let before = self.by_name.get(name).cloned();
-        let bytes = |group: &Group| group.classic.as_ref().map_or(0, |classic| classic.total_bytes());
-        self.classic_bytes =
-            self.classic_bytes.saturating_sub(before.as_ref().map_or(0, |group| bytes(group)));
-        self.classic_bytes = self.classic_bytes.saturating_add(bytes(&group));
-        let (members, offsets) = before.map_or((0, 0), |group| (group.member_count(), group.offsets.len()));
-        self.member_count = self.member_count.saturating_sub(members as u64);
-        self.member_count = self.member_count.saturating_add(group.member_count() as u64);
-        self.offset_count = self.offset_count.saturating_sub(offsets);
-        self.offset_count = self.offset_count.saturating_add(group.offsets.len());
-        match self.watch.get(name) {
-            Some(at) if group.has_members() => {
-                self.watch_order.remove(&(*at, name.clone()));
-                self.watch.remove(name);
-            }
-            None if !group.has_members() => self.set_watch(name, group.last_active),
-            _ => {}
+        if let Some(before) = self.by_name.get(name).cloned() {
+            self.subtract(name, &before);
         }
+        self.classic_bytes += group.classic_bytes();
+        self.member_count += group.member_count() as u64;
+        self.offset_count += group.offsets.len();
+        self.metadata_bytes += group.offsets.metadata_bytes();
+        if !group.has_members() {
+            self.empty.insert((group.last_active, name.clone()));
+        }
+        self.changed.insert(name.clone());
         set_contains(&mut self.moving, name, group.is_moving());
         set_contains(&mut self.rebalancing, name, group.is_classic_rebalancing());
         self.by_name.insert(name.clone(), Arc::new(group));
     }
 
-    fn set_watch(&mut self, name: &GroupName, at: Timestamp) {
-        self.watch.insert(name.clone(), at);
-        self.watch_order.insert((at, name.clone()));
+    /// Removes a stored group from the counters and from the empty groups.
+    fn subtract(&mut self, name: &GroupName, group: &Group) {
+        self.classic_bytes = self.classic_bytes.saturating_sub(group.classic_bytes());
+        self.member_count = self.member_count.saturating_sub(group.member_count() as u64);
+        self.offset_count = self.offset_count.saturating_sub(group.offsets.len());
+        self.metadata_bytes = self.metadata_bytes.saturating_sub(group.offsets.metadata_bytes());
+        self.empty.remove(&(group.last_active, name.clone()));
     }
 
     /// Adds a group from a snapshot.
@@ -243,101 +252,32 @@ impl Groups {
     fn remove(&mut self, name: &GroupName) {
         let Some(group) = self.by_name.remove(name) else { return };
         self.retired_epoch = self.retired_epoch.max(group.epoch);
-        self.offset_count = self.offset_count.saturating_sub(group.offsets.len());
+        self.subtract(name, &group);
         for topic in group.offsets.topics() {
             self.with_offsets.remove(&(topic, name.clone()));
         }
-        if let Some(at) = self.watch.remove(name) {
-            self.watch_order.remove(&(at, name.clone()));
-        }
+        self.changed.insert(name.clone());
     }
 
     /// Removes the groups that have had no members and offset commits for the retention time. Pending offsets renew
     /// that time.
-    pub(crate) fn expire(&mut self, now: Timestamp, retention: Duration) {
-        while let Some((at, name)) = self.watch_order.get_min().cloned() {
-            if now.since(at) < retention {
-                return;
-            }
-            if self.pending.has_group(&name)
-                && let Some(group) =
-                    self.by_name.get_mut(&name).filter(|group| now.since(group.last_active) >= retention)
-            {
-                Arc::make_mut(group).last_active = now;
-            }
-            match self.by_name.get(&name).map(|group| group.last_active) {
-                Some(active) if now.since(active) < retention => {
-                    self.watch_order.remove(&(at, name.clone()));
-                    self.set_watch(&name, active);
-                }
-                _ => self.remove(&name),
+    pub(crate) fn expire(&mut self, now: Timestamp, retention: Duration, mut budget: Budget) {
+        while self.due(now, retention)
+            && let Some((_, name)) = self.empty.get_min().cloned()
+            && let Some(group) = self.by_name.get(&name).cloned()
+            && budget.spend(group.rows())
+        {
+            if self.pending.has_group(&name) {
+                self.put(&name, Group { last_active: now, ..(*group).clone() });
+            } else {
+                self.remove(&name);
             }
         }
     }
 
-    /// Whether [`expire`](Self::expire) has something to check.
+    /// Whether [`expire`](Self::expire) has something to do.
     pub(crate) fn due(&self, now: Timestamp, retention: Duration) -> bool {
-        self.watch_order.get_min().is_some_and(|(at, _)| now.since(*at) >= retention)
-    }
-
-    /// Assigns the partitions of a new topic, or the new partitions of a topic, to its subscribers.
-    pub(crate) fn topic_grew(&mut self, topics: &Topics, level: FeatureLevel, name: &TopicName) {
-        self.queues.topic_grew(topics, name);
-        self.rebalance_all(topics, level, &self.interest.groups_of(name));
-    }
-
-    /// Removes the offsets and assignments of a deleted topic.
-    pub(crate) fn topic_deleted(
-        &mut self,
-        topics: &Topics,
-        level: FeatureLevel,
-        id: TopicId,
-        name: &TopicName,
-    ) {
-        self.pending.topic_deleted(id);
-        self.queues.topic_deleted(name);
-        for group in self.groups_with_offsets(id) {
-            self.with_offsets.remove(&(id, group.clone()));
-            if let Some(found) = self.by_name.get(&group) {
-                let mut changed = (**found).clone();
-                changed.offsets.remove_topic(id);
-                self.put(&group, changed);
-            }
-        }
-        let mut affected = self.interest.groups_of(name);
-        let releasing = self.moving.iter().filter(|group| self.has_owners(group, id));
-        affected.extend(releasing.cloned());
-        self.rebalance_all(topics, level, &affected);
-    }
-
-    fn has_owners(&self, group: &GroupName, topic: TopicId) -> bool {
-        let first = TopicPartition { topic, partition: PartitionIndex(0) };
-        let group = self.by_name.get(group);
-        let owned = group.and_then(|group| group.owners.range(first..).next());
-        owned.is_some_and(|(on, _)| on.topic == topic)
-    }
-
-    /// The groups that subscribe to a topic or have committed offsets for it.
-    pub(crate) fn readers(&self, id: TopicId, name: &TopicName) -> BTreeSet<GroupName> {
-        let mut readers = self.interest.groups_of(name);
-        readers.extend(self.groups_with_offsets(id));
-        readers
-    }
-
-    fn groups_with_offsets(&self, id: TopicId) -> Vec<GroupName> {
-        let first = " ".parse().expect("the lowest character of group names is a valid name");
-        let from = self.with_offsets.range((id, first)..);
-        from.take_while(|(topic, _)| *topic == id).map(|(_, group)| group.clone()).collect()
-    }
-
-    fn rebalance_all(&mut self, topics: &Topics, level: FeatureLevel, groups: &BTreeSet<GroupName>) {
-        for name in groups {
-            if let Some(found) = self.by_name.get(name) {
-                let mut group = (**found).clone();
-                group.rebalance(topics, level);
-                self.put(name, group);
-            }
-        }
+        self.empty.get_min().is_some_and(|(at, _)| now.since(*at) >= retention)
     }
 }
 

@@ -81,6 +81,8 @@ pub fn check(state: &State) -> Vec<String> {
         trimmed_records_await_erasure,
         tokens_are_valid,
         usage_is_valid,
+        shares_are_counted,
+        backlog_is_valid,
     );
     broken.extend(names.into_iter().map(str::to_owned));
     broken.extend(group::check(state));
@@ -166,8 +168,8 @@ fn slice_tree_is_valid(partition: &Partition) -> bool {
 /// segment moves to the dead segments, which no slice refers to.
 fn live_counts_match_slices(state: &State) -> bool {
     let mut counts: BTreeMap<SegmentNumber, u32> = BTreeMap::new();
-    for (_, partition) in partitions(state) {
-        partition.slices.visit(&mut |slice| *counts.entry(slice.segment).or_default() += 1);
+    for slices in partitions(state).map(|(_, partition)| &partition.slices).chain(&state.backlog.slices) {
+        slices.visit(&mut |slice| *counts.entry(slice.segment).or_default() += 1);
     }
     let dead: BTreeSet<SegmentNumber> = state.segments.dead().keys().map(|(_, number)| *number).collect();
     let ids: BTreeSet<SegmentId> = state.segments.iter().map(|(_, segment)| segment.id).collect();
@@ -225,13 +227,13 @@ fn counters_match(state: &State) -> bool {
         && state.segments.iter().count() as u64 == state.segments.live_count()
 }
 
-/// A session and its watch entry are added and removed together, and the entry is never later than `last_seen`.
+/// A session and its watch entry are added and removed together, and the entry has the time `last_seen`.
 fn sessions_are_watched(state: &State) -> bool {
     let sessions = &state.sessions;
     let seen: BTreeMap<_, _> = sessions.iter().map(|(id, session)| (id, session.last_seen)).collect();
     sessions.len() <= limits::SESSIONS_MAX
         && sessions.watch().len() == seen.len()
-        && sessions.watch().iter().all(|(at, id)| seen.get(id).is_some_and(|last_seen| at <= last_seen))
+        && sessions.watch().iter().all(|(at, id)| seen.get(id) == Some(at))
         && seen.values().all(|last_seen| *last_seen <= state.log_time)
 }
 
@@ -275,10 +277,21 @@ fn jobs_are_valid(state: &State) -> bool {
 /// Grants are checked before they are stored, and times are log time.
 fn tokens_are_valid(state: &State) -> bool {
     let is_past = |time| time <= state.log_time;
-    state.tokens.len() <= limits::TOKENS_MAX
+    state.tokens.len().max(state.tokens.configured.len()) <= limits::TOKENS_MAX
         && state.tokens.iter().all(|(_, token)| {
             token.is_valid() && is_past(token.created) && token.last_used.is_none_or(is_past)
         })
+}
+
+/// Each change of a holding is noted, and counted at the end of its command or unit.
+fn shares_are_counted(state: &State) -> bool {
+    state.recounted_shares() == state.shares
+}
+
+/// Empty trees are not added, and earlier levels finish the work after each command.
+fn backlog_is_valid(state: &State) -> bool {
+    state.backlog.slices.iter().all(|slices| slices.last().is_some())
+        && (state.removes_in_steps() || state.backlog.is_empty())
 }
 
 /// Rows belong to existing topics and tokens, the sum over topics is at most the total, and reports are from the past.
@@ -375,7 +388,7 @@ fn recent_segments_are_complete(state: &State) -> bool {
 }
 
 /// Expired producers are removed before each entry, and a change sets `last_seen` to log time. A producer and its watch
-/// entry are added and removed together, and the entry is never later than `last_seen`. The slices of stored replies
+/// entry are added and removed together, and the entry has the time `last_seen`. The slices of stored replies
 /// are counted and limited.
 fn producers_are_valid(state: &State) -> bool {
     let producers = &state.producers;
@@ -383,8 +396,8 @@ fn producers_are_valid(state: &State) -> bool {
     let window = state.settings.typed.producer_window;
     let slices: u64 = producers.iter().map(|(_, producer)| producer.slices()).sum();
     producers.watch().len() == seen.len()
-        && producers.watch().iter().all(|(at, id)| seen.get(id).is_some_and(|last_seen| at <= last_seen))
-        && seen.values().all(|seen| *seen <= state.log_time && state.log_time.since(*seen) < window)
+        && producers.watch().iter().all(|(at, id)| seen.get(id) == Some(at))
+        && seen.values().all(|seen| state.may_keep(*seen, window))
         && producers.iter().all(|(_, producer)| producer.is_valid())
         && slices == producers.slices()
         && slices.saturating_add(state.keys.slices()) <= limits::REMEMBERED_SLICES_MAX
@@ -400,7 +413,7 @@ fn idempotency_keys_are_valid(state: &State) -> bool {
     keys.len() == state.keys.len()
         && times.len() == keys.len()
         && times.is_sorted()
-        && times.first().is_none_or(|oldest| state.log_time.since(*oldest) < window)
+        && times.first().is_none_or(|oldest| state.may_keep(*oldest, window))
         && times.last().is_none_or(|newest| *newest <= state.log_time)
         && slices == state.keys.slices()
 }
@@ -411,12 +424,14 @@ fn kafka_producers_are_valid(state: &State) -> bool {
     let producers = &state.kafka_producers;
     let known: BTreeMap<_, _> = producers.producers().collect();
     let window = state.settings.typed.kafka_producer_window;
-    let is_current = |seen| seen <= state.log_time && state.log_time.since(seen) < window;
+    let is_current = |seen| state.may_keep(seen, window);
     let by_topic: BTreeSet<_> = producers.partitions().map(|((id, on), _)| (on.topic, *id)).collect();
     let used: BTreeSet<_> = by_topic.iter().map(|(_, id)| *id).collect();
-    let is_watched = |(at, id): &(Timestamp, _)| known.get(id).is_some_and(|known| *at <= known.last_seen);
+    let is_watched = |(at, id): &(Timestamp, _)| known.get(id).is_some_and(|known| *at == known.last_seen);
     known.values().all(|producer| producer.opened <= producer.last_seen && is_current(producer.last_seen))
         && producers.watch().len() == known.len()
+        && known.keys().map(|id| producers.partitions_of(*id)).sum::<u64>()
+            == producers.partition_count() as u64
         && producers.watch().iter().all(is_watched)
         && by_topic.iter().eq(producers.by_topic())
         && known.keys().filter(|id| !used.contains(*id)).eq(producers.unused())
@@ -425,7 +440,8 @@ fn kafka_producers_are_valid(state: &State) -> bool {
             let newest = sequences.batches.last().map(|batch| batch.base_offset);
             known.contains_key(id)
                 && sequences.is_valid()
-                && partition.is_some_and(|partition| newest < Some(partition.end.0))
+                && state.may_refer_to(*on)
+                && partition.is_none_or(|partition| newest < Some(partition.end.0))
         })
 }
 

@@ -19,6 +19,8 @@
 pub mod answer;
 mod apply;
 pub mod archive;
+mod backlog;
+mod budget;
 mod cluster;
 mod command;
 pub mod deliberate_bugs;
@@ -31,6 +33,7 @@ mod maintenance;
 mod producer;
 mod registry;
 pub mod restore;
+mod share;
 pub mod snapshot;
 mod state;
 mod token;

@@ -33,6 +33,7 @@ use carnax_rpc::UnitSlice;
 use imbl::OrdMap;
 
 use crate::State;
+use crate::budget::Budget;
 use crate::cluster::node::{Cluster, Node};
 use crate::cluster::session::Sessions;
 use crate::deliberate_bugs::{self, DeliberateBug};
@@ -189,10 +190,11 @@ pub fn begin(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
     state.cluster = Some(cluster);
     state.applied = applied;
     state.forget_transactions(at);
+    state.work_off_backlog(at, Budget::UNLIMITED);
     let last_session = state.sessions.last_id();
     state.sessions = Sessions::default();
     state.sessions.restore_last_id(last_session);
-    state.kafka_producers.cluster_restored();
+    state.kafka_producers.cluster_restored(at.level);
     let queues = state.groups.queues.restored(&state.topics, state.log_time);
     state.groups = Groups { queues, ..without_members(&state.groups, state.log_time) };
     state.jobs.cluster_restored(state.log_time);
@@ -201,6 +203,8 @@ pub fn begin(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
     state.erasure.cluster_restored(has_small_appends, state.log_time);
     // The new cluster has its own archive.
     state.inline_window = InlineWindow::default();
+    state.count_shares(None);
+    state.shares = state.recounted_shares();
     Ok(node)
 }
 
@@ -212,7 +216,10 @@ pub fn grow_topic(state: &mut State, last: TopicPartition) -> Option<u32> {
     if wanted > known {
         state.topics.grow(last.topic, wanted)?;
         let name = state.topics.get(last.topic)?.name.clone();
-        state.groups.topic_grew(&state.topics, FeatureLevel::CURRENT, &name);
+        state.groups.queues.topic_grew(&state.topics, &name);
+        state.topic_changed(last.topic, &name);
+        let at = Moment { index: state.applied, time: state.log_time, level: FeatureLevel::CURRENT };
+        state.work_off_backlog(at, Budget::UNLIMITED);
     }
     Some(wanted.max(known))
 }

@@ -25,6 +25,7 @@
 //! | `segments`, `dead` | 1 |
 //! | `rewritten` | 5 |
 //! | `recent`, `former` | 1 |
+//! | `discarded_slices`, `topic_changes` | 13 |
 //! | for each topic: `topic`, `partitions`, with the remaining slices of a large partition in `slices` | 1 |
 //! | … and fencing `tokens` | 2 |
 //! | … and manifest `pages` | 5 |
@@ -49,6 +50,7 @@
 //! | `workers_of` in `wakeups` | 12 |
 //! | `registry`, `schemas`, `subjects`, `schema_versions` | 12 |
 //! | `erasure`, `releases` | 13 |
+//! | `configured_tokens`, `idle_transactional_ids`, `owners` | 13 |
 //! | `end` | 1 |
 //!
 //! `end` contains the number of frames before it and a CRC32C over all their contents, to detect missing or reordered
@@ -59,6 +61,7 @@
 //! deletion, idempotency keys in the order of their acceptance. Reading and writing need memory for one frame besides
 //! the state.
 
+mod backlog;
 mod check;
 mod classic_group;
 mod compact;

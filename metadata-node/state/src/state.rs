@@ -1,10 +1,13 @@
 //! The tables of the metadata core.
 
+use std::time::Duration;
+
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{LogIndex, NodeId};
+use carnax_core::id::{LogIndex, NodeId, TopicPartition};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 
+use crate::backlog::Backlog;
 use crate::cluster::node::Cluster;
 use crate::cluster::session::Sessions;
 use crate::cluster::settings::Settings;
@@ -23,6 +26,7 @@ use crate::producer::idempotency::IdempotencyKeys;
 use crate::producer::kafka::KafkaProducers;
 use crate::producer::transaction::Transactions;
 use crate::registry::Registry;
+use crate::share::Shares;
 use crate::token::Tokens;
 use crate::usage::Usage;
 use crate::wakeup::Wakeups;
@@ -52,6 +56,8 @@ pub struct State {
     pub(crate) tokens: Tokens,
     pub(crate) usage: Usage,
     pub(crate) registry: Registry,
+    pub(crate) shares: Shares,
+    pub(crate) backlog: Backlog,
 }
 
 impl Default for State {
@@ -79,6 +85,8 @@ impl Default for State {
             tokens: Tokens::default(),
             usage: Usage::default(),
             registry: Registry::default(),
+            shares: Shares::default(),
+            backlog: Backlog::default(),
         }
     }
 }
@@ -107,6 +115,31 @@ impl State {
     /// The node with a disk, if it is registered.
     pub fn node_of_disk(&self, disk: u128) -> Option<NodeId> {
         self.cluster.as_ref()?.node_of_disk(disk)
+    }
+
+    /// Whether expired and deleted rows may remain for some entries.
+    pub(crate) fn removes_in_steps(&self) -> bool {
+        self.feature_level() >= Some(FeatureLevel::V0_4)
+    }
+
+    /// Whether the state may contain a row that expires one `window` after its last use.
+    pub(crate) fn may_keep(&self, last_used: Timestamp, window: Duration) -> bool {
+        last_used <= self.log_time && (self.removes_in_steps() || self.log_time.since(last_used) < window)
+    }
+
+    /// Whether groups and producers may refer to a partition: it exists, or the deletion of its topic is not complete.
+    pub(crate) fn may_refer_to(&self, on: TopicPartition) -> bool {
+        match self.topics.get(on.topic) {
+            Some(topic) => on.partition.0 < topic.partition_count(),
+            None => self.backlog.topics.iter().any(|change| change.deleted == Some(on.topic)),
+        }
+    }
+
+    /// Whether a transaction may include a partition. It keeps those of deleted topics until it ends.
+    pub(crate) fn may_include(&self, on: TopicPartition) -> bool {
+        self.topics
+            .get(on.topic)
+            .map_or(self.removes_in_steps(), |topic| on.partition.0 < topic.partition_count())
     }
 
     pub(crate) fn cluster(&self) -> Result<&Cluster, Problem> {

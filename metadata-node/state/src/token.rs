@@ -13,7 +13,7 @@ use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
 use carnax_rpc::{AlterToken, CreateToken, KnownToken, TokenDescription, Validity};
-use imbl::OrdMap;
+use imbl::{OrdMap, Vector};
 
 /// A token without its secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +33,8 @@ pub(crate) struct Token {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tokens {
     by_id: OrdMap<TokenId, Token>,
+    /// The tokens that were ever in the settings of a leader, oldest first. None of them is created again.
+    pub(crate) configured: Vector<(TokenId, TokenHash)>,
 }
 
 impl Token {
@@ -140,6 +142,42 @@ impl Tokens {
         let description = token.describe(&request.id);
         self.by_id.insert(request.id.clone(), token);
         Ok(description)
+    }
+
+    /// Replaces the last configured token by a new one; a token that was configured before changes nothing.
+    ///
+    /// The first one is only recorded if there is an administrator: it may have been revoked before feature level 13.
+    pub(crate) fn configure(&mut self, request: &CreateToken, now: Timestamp) -> Result<(), Problem> {
+        if self.was_configured(request.hash) {
+            return Ok(());
+        }
+        if self.configured.len() >= limits::TOKENS_MAX {
+            return Err(
+                Problem::of(ErrorCode::TooLarge).with(|facts| facts.limit = Some(limits::TOKENS_MAX as u64))
+            );
+        }
+        let mut tokens = self.clone();
+        if !self.configured.is_empty() || !self.has_admin_at(now) {
+            if let Some((id, hash)) = self.configured.last()
+                && self.by_id.get(id).is_some_and(|former| former.hash == *hash)
+            {
+                tokens.by_id.remove(id);
+            }
+            // The token of an application keeps its id, and the creation fails.
+            let is_replaced =
+                |known: &Token| known.hash != request.hash && known.grants.iter().any(Grant::is_admin);
+            if self.by_id.get(&request.id).is_some_and(is_replaced) {
+                tokens.by_id.remove(&request.id);
+            }
+            tokens.create(request, request.keys.as_ref(), now)?;
+        }
+        tokens.configured.push_back((request.id.clone(), request.hash));
+        *self = tokens;
+        Ok(())
+    }
+
+    pub(crate) fn was_configured(&self, hash: TokenHash) -> bool {
+        self.configured.iter().any(|(_, known)| *known == hash)
     }
 
     /// Changes the fields that the request contains.

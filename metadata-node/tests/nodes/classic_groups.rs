@@ -37,6 +37,7 @@ impl<'a> Client<'a> {
             rebalance_timeout_millis: 30_000,
             protocol_type: "consumer".to_owned(),
             protocols: vec![ClassicProtocol { name: "range".to_owned(), metadata: Bytes::new() }],
+            token: None,
         };
         Self { cluster, request }
     }

@@ -41,7 +41,7 @@ struct InlineWriter {
 impl InlineWriter {
     async fn open(cluster: &TestCluster) -> Self {
         let config = [("append.durability".to_owned(), "quorum".to_owned())].into();
-        let create = CreateTopic { name: "t".parse().unwrap(), partitions: PARTITIONS, config };
+        let create = CreateTopic { name: "t".parse().unwrap(), partitions: PARTITIONS, config, token: None };
         let topic = cluster.call(create).await.unwrap().topic_id;
         let session = cluster.call(OpenSession { frontend: "test".to_owned() }).await.unwrap();
         Self { session, topic, number: CommitNumber::FIRST, segments: 0 }
@@ -215,7 +215,8 @@ async fn the_configured_default_durability_applies_to_new_topics() {
         assert!(started.elapsed() < TIMEOUT, "the setting was not stored");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let create = CreateTopic { name: "t".parse().unwrap(), partitions: 1, config: BTreeMap::new() };
+    let create =
+        CreateTopic { name: "t".parse().unwrap(), partitions: 1, config: BTreeMap::new(), token: None };
     assert_eq!(cluster.call(create).await.unwrap().config["append.durability"], "quorum");
 }
 

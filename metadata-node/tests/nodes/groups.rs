@@ -41,6 +41,7 @@ impl Member {
             assignor: None,
             session_timeout_millis: session.as_millis().try_into().unwrap(),
             kafka: None,
+            token: None,
         };
         let assignment = cluster.call(request).await.unwrap();
         Self {
@@ -129,7 +130,8 @@ async fn describe(cluster: &TestCluster) -> GroupDescription {
 /// A cluster with a topic of twelve partitions.
 async fn start(nodes: usize) -> TestCluster {
     let cluster = TestCluster::start(nodes).await;
-    let create = CreateTopic { name: "t".parse().unwrap(), partitions: 12, config: Default::default() };
+    let create =
+        CreateTopic { name: "t".parse().unwrap(), partitions: 12, config: Default::default(), token: None };
     cluster.call(create).await.unwrap();
     cluster
 }
@@ -203,6 +205,7 @@ async fn a_silent_member_is_removed_and_its_partitions_are_reassigned() {
         only_if_empty: false,
         past_end: false,
         offsets: vec![offset],
+        token: None,
     };
     assert_eq!(cluster.call(late).await.unwrap_err().code, ErrorCode::UnknownMember);
     assert_eq!(silent.send_heartbeat().await.unwrap_err().code, ErrorCode::UnknownMember);

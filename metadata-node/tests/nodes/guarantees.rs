@@ -57,7 +57,7 @@ async fn retries_are_recognized_and_old_epochs_fenced_after_a_change_of_leadersh
     assert_duplicate(&second, &writer.commit_unit(&cluster, by_producer(0, 1)).await);
     assert_eq!(refused(&writer.commit_unit(&cluster, by_producer(0, 3)).await), ErrorCode::SequenceGap);
 
-    let raise = RaiseProducerEpoch { producer: "p".parse().unwrap(), from: Some(0) };
+    let raise = RaiseProducerEpoch { producer: "p".parse().unwrap(), from: Some(0), token: None };
     let raised = cluster.call(raise.clone()).await.unwrap();
     assert_eq!(raised.epoch, 1);
     assert_eq!(raised.before.as_ref().and_then(|before| before.last_sequence), Some(1));

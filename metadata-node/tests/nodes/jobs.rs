@@ -82,7 +82,10 @@ async fn a_due_table_is_announced_and_its_lease_outlasts_the_leader() {
     let mut cluster = TestCluster::start(3).await;
     let queue = cluster.queues.get(MAINTENANCE_QUEUE);
     let config = [("table.mode".to_owned(), "raw".to_owned())].into();
-    cluster.call(CreateTopic { name: "t".parse().unwrap(), partitions: 2, config }).await.unwrap();
+    cluster
+        .call(CreateTopic { name: "t".parse().unwrap(), partitions: 2, config, token: None })
+        .await
+        .unwrap();
     let JobAnnouncement { job, .. } = serde_json::from_str(&queue.next_body().await).unwrap();
     assert_eq!(job, JobKind::CollectDead);
     assert_eq!(cluster.call(take("of version 0.2")).await.unwrap().job, None);

@@ -22,7 +22,7 @@ fn name() -> GroupName {
 async fn fill(cluster: &TestCluster, config: &[(&str, &str)]) -> ReceiveMessages {
     Writer::open(cluster, "t").await.commit(cluster).await;
     cluster
-        .call(CreateTopic { name: "dead".parse().unwrap(), partitions: 1, config: [].into() })
+        .call(CreateTopic { name: "dead".parse().unwrap(), partitions: 1, config: [].into(), token: None })
         .await
         .unwrap();
     let config = config.iter().map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))).collect();

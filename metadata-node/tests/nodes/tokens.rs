@@ -69,7 +69,7 @@ async fn a_new_cluster_is_ready_when_the_configured_token_exists() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_configured_token_is_created_only_while_there_is_no_administrator() {
+async fn a_changed_configured_token_replaces_the_previous_one() {
     let mut cluster = TestCluster::new(3);
     let first = token(1);
     let second = token(2);
@@ -89,7 +89,6 @@ async fn the_configured_token_is_created_only_while_there_is_no_administrator() 
 
     cluster.call(create(&created)).await.unwrap();
     cluster.call(TouchToken { id: created.id().clone() }).await.unwrap();
-    cluster.call(RevokeToken { id: first.id().clone() }).await.unwrap();
     // Restart all nodes with another configured token.
     cluster.admin_token = Some(second.clone());
     for node in 0..3 {
@@ -97,10 +96,11 @@ async fn the_configured_token_is_created_only_while_there_is_no_administrator() 
         cluster.start_node(node);
         cluster.wait_for_voters(3).await;
     }
-    cluster.call(TouchToken { id: created.id().clone() }).await.unwrap();
+    until_valid(&cluster, &second).await;
+    cluster.call(RevokeToken { id: second.id().clone() }).await.unwrap();
     let page = cluster.call(ListTokens { after: None, limit: 10 }).await.unwrap();
     let ids: Vec<_> = page.tokens.iter().map(|token| &token.id).collect();
-    assert_eq!(ids, [created.id()], "the cluster already has an administrator");
+    assert_eq!(ids, [created.id()], "the first token was replaced");
     assert!(page.tokens[0].last_used.is_some());
     let last = cluster.call(RevokeToken { id: created.id().clone() }).await.unwrap_err();
     assert_eq!(last.code, ErrorCode::Conflict);

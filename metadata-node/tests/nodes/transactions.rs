@@ -26,7 +26,8 @@ async fn an_overdue_transaction_is_committed_at_the_next_leader() {
     let mut cluster = TestCluster::start(3).await;
     let mut writer = Writer::open(&cluster, "t").await;
     let id: TransactionalId = "sink".parse().unwrap();
-    let open = OpenTransactionalProducer { id: id.clone(), timeout_millis: 1, pair: None, attempt: 1 };
+    let open =
+        OpenTransactionalProducer { id: id.clone(), timeout_millis: 1, pair: None, attempt: 1, token: None };
     let pair = cluster.call(open).await.unwrap().status.pair;
     let mut commit = writer.next_commit();
     commit.segments[0].units[0].batch =

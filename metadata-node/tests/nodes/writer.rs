@@ -21,7 +21,12 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(crate) async fn open(cluster: &TestCluster, topic: &str) -> Self {
-        let create = CreateTopic { name: topic.parse().unwrap(), partitions: 1, config: Default::default() };
+        let create = CreateTopic {
+            name: topic.parse().unwrap(),
+            partitions: 1,
+            config: Default::default(),
+            token: None,
+        };
         let topic = cluster.call(create).await.unwrap().topic_id;
         let session = cluster.call(OpenSession { frontend: "test".to_owned() }).await.unwrap();
         Self { session, number: CommitNumber::FIRST, topic, segments: 0, last: None }

@@ -106,8 +106,12 @@ impl Cluster {
             address: "127.0.0.1:7001".to_owned(),
             disk: 1,
         });
-        let request =
-            CreateTopic { name: "t".parse().expect("a valid name"), partitions, config: BTreeMap::new() };
+        let request = CreateTopic {
+            name: "t".parse().expect("a valid name"),
+            partitions,
+            config: BTreeMap::new(),
+            token: None,
+        };
         cluster.apply(Command::CreateTopic { id: cluster.topic, request });
         for number in 0..frontends {
             let session =

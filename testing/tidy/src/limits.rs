@@ -62,6 +62,10 @@ fn groups() -> Vec<Limit> {
         ("members of all groups", count(limits::MEMBERS_MAX)),
         ("partitions that one group can assign", count(limits::GROUP_PARTITIONS_MAX)),
         ("committed offsets of all groups", count(limits::GROUP_OFFSETS_MAX)),
+        (
+            "their metadata, including that in open transactions",
+            size(carnax_rpc::ALL_OFFSET_METADATA_BYTES_MAX),
+        ),
         ("topics and patterns in a subscription over HTTP", count(limits::SUBSCRIPTION_TOPICS_MAX)),
         ("the same with `group.protocol=consumer`", count(limits::KAFKA_SUBSCRIPTION_TOPICS_MAX)),
         ("topics and patterns in all subscriptions", count(limits::SUBSCRIBED_TOPICS_MAX)),

@@ -88,6 +88,7 @@ pub(crate) async fn join(
         assignor: request.assignor,
         session_timeout_millis,
         kafka: None,
+        token: caller.token().cloned(),
     };
     let joined = services.client.idempotent_command(command).await?;
     Ok(Json(assignment(member, joined)))

@@ -11,6 +11,7 @@ use carnax_core::http::{
 use carnax_rpc::{DescribeProducer, FencedEpoch, KeptReply, ProducerDescription, RaiseProducerEpoch};
 use http::HeaderMap;
 
+use crate::access::Caller;
 use crate::http::parameters;
 use crate::http::problem::Failure;
 use crate::services::Services;
@@ -40,12 +41,13 @@ pub(crate) async fn describe(
 pub(crate) async fn raise_epoch(
     State(services): State<Arc<Services>>,
     Path(producer): Path<String>,
+    caller: Caller,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<ProducerResponse>, Failure> {
     let producer = parameters::producer(&producer)?;
     let RaiseEpochRequest { from } = services.document(body, &headers).await?;
-    let command = RaiseProducerEpoch { producer, from };
+    let command = RaiseProducerEpoch { producer, from, token: caller.token().cloned() };
     // Without `from`, a retry could raise the epoch again, and its response would replace that of the first attempt.
     let raised = match from {
         Some(_) => services.client.idempotent_command(command).await,

@@ -112,6 +112,7 @@ async fn visible(
 pub(crate) async fn create(
     State(services): State<Arc<Services>>,
     Path(topic): Path<String>,
+    caller: Caller,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Failure> {
@@ -119,7 +120,7 @@ pub(crate) async fn create(
     let CreateTopicRequest { partitions, config } = services.document(body, &headers).await?;
     let config = units::entries(config);
     check_config(&config)?;
-    let command = CreateTopic { name, partitions, config };
+    let command = CreateTopic { name, partitions, config, token: caller.token().cloned() };
     let created = services.client.command(command).await?;
     services.topics.insert(&created);
     let status = if created.newly_created { StatusCode::CREATED } else { StatusCode::OK };

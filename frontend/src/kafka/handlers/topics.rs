@@ -31,10 +31,6 @@ pub(crate) const CONFIGURATIONS_MAX: usize = 15_000;
 /// Concurrent commands or queries per request.
 pub(crate) const CONCURRENT_TOPICS: usize = 16;
 
-/// Kafka's internal topics. Tools would take an ordinary topic with such a name for the state of the cluster.
-pub(crate) const RESERVED_NAMES: [&str; 4] =
-    [METADATA_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
-
 /// A topic that was created or validated.
 #[derive(Debug)]
 struct NewTopic {
@@ -153,6 +149,7 @@ async fn create_one(
     }
     let command = |changes: Changes| CreateTopic {
         name: name.clone(),
+        token: caller.token().cloned(),
         partitions,
         config: topic_config::values(&changes),
     };

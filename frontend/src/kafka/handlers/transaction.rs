@@ -17,6 +17,7 @@ use carnax_kafka::message::transaction::{
     TransactionalProducer,
 };
 use carnax_kafka::{ApiKey, KafkaError};
+use carnax_platform::log_repeated;
 use carnax_rpc::{AddToTransaction, Call, EndTransaction, OpenTransactionalProducer, ProducerPair};
 
 use super::topic_lookup::TopicKey;
@@ -25,7 +26,7 @@ use crate::access::Caller;
 use crate::kafka::error;
 use crate::kafka::server::{KafkaServer, report};
 use crate::kafka::transaction_numbers::TransactionNumbers;
-use crate::metadata_client::CommandError;
+use crate::metadata_client::{CommandError, is_at_limit};
 
 /// The first version of EndTxn that raises the epoch of its producer.
 const NEW_EPOCH_VERSION: i16 = 5;
@@ -94,7 +95,9 @@ impl ProducerRequest<'_> {
         producer_id::charge(self.server, self.caller).await.map_err(|problem| self.failure(&problem))?;
         let timeout_millis = u64::try_from(request.transaction_timeout_ms).unwrap_or(0);
         let attempt = self.server.services.entropy.next_u64();
-        let opened = self.command(OpenTransactionalProducer { id, timeout_millis, pair, attempt }).await?;
+        let token = self.caller.token().cloned();
+        let opened =
+            self.command(OpenTransactionalProducer { id, timeout_millis, pair, attempt, token }).await?;
         self.numbers.learn(opened.status);
         Ok(opened.status.pair)
     }
@@ -170,6 +173,12 @@ impl ProducerRequest<'_> {
 
     async fn command<C: Call + Clone>(self, command: C) -> Result<C::Reply, KafkaError> {
         self.server.services.client.idempotent_command(command).await.map_err(|error| match error {
+            // Ids expire after days, and only this error makes all clients stop at once.
+            CommandError::NotDone(problem) if self.api == ApiKey::InitProducerId && is_at_limit(&problem) => {
+                log_repeated!(warn, %problem, "transactional id refused: see kafka.transaction.ids.max");
+                report(self.server, self.api.name(), &problem);
+                KafkaError::TransactionalIdAuthorizationFailed
+            }
             CommandError::NotDone(problem) => self.failure(&problem),
             CommandError::RefusedRetry(problem) | CommandError::Unknown(problem) => {
                 report(self.server, self.api.name(), &problem);

@@ -87,7 +87,7 @@ async fn create_topic(
 ) -> Result<TopicId, Failure> {
     let id = TopicId::from_parts(SystemClock::new().wall(), SystemEntropy.next_u128());
     let config = config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    let request = CreateTopic { name: name.parse()?, partitions, config };
+    let request = CreateTopic { name: name.parse()?, partitions, config, token: None };
     leader.propose(Command::CreateTopic { id, request }, DEADLINE).await?.outcome?;
     Ok(id)
 }

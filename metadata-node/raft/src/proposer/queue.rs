@@ -126,6 +126,9 @@ pub(super) fn estimated_bytes(command: &Command) -> usize {
         }
         Command::ResetQueue(ResetQueue { to: QueueReset::Offsets(offsets), .. }) => 512 + offsets.len() * 64,
         Command::AddToTransaction(add) => 1_024 + add.partitions.len() * 64,
+        Command::CommitOffsets(commit) => {
+            512 + commit.offsets.iter().map(|offset| 96 + offset.metadata.len()).sum::<usize>()
+        }
         Command::StageOffsets(stage) => {
             1_536 + stage.offsets.iter().map(|staged| 96 + staged.metadata.len()).sum::<usize>()
         }

@@ -209,9 +209,8 @@ fn part(state: &State, run: &Run<'_>) -> MergePart {
 pub fn due_retention(state: &State, now: Timestamp, limit: usize) -> Vec<TopicPartition> {
     let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
     let at = Moment { index: state.applied, time: now, level };
-    let due = state
-        .topics
-        .partition_refs()
-        .filter(|partition| retention::log_start(*partition, &state.segments, &state.tables, at).is_some());
+    let due = state.topics.partition_refs().filter(|partition| {
+        retention::log_start(*partition, &state.segments, &state.tables, at, &mut 1).is_some()
+    });
     due.map(|partition| partition.on).take(limit).collect()
 }

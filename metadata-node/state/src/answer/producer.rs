@@ -45,7 +45,7 @@ pub fn list_kafka_producers(
         }
         for mut row in state.kafka_producers.describe(*id, topic) {
             let on = TopicPartition { topic, partition: row.partition };
-            row.transaction_start = state.transactions.parts.ranges_in(*id, on).next();
+            row.transaction_start = state.transactions.parts.first_offset(*id, on);
             producers.push(row);
         }
     }

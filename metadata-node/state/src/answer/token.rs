@@ -1,5 +1,6 @@
 //! Access tokens.
 
+use carnax_core::access::TokenHash;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -22,6 +23,11 @@ pub fn list_tokens(state: &State, request: &ListTokens) -> Result<TokenPage, Pro
 /// Whether a valid administrator token exists at a time.
 pub fn has_admin(state: &State, now: Timestamp) -> bool {
     state.tokens.has_admin_at(now)
+}
+
+/// Whether a token was ever adopted from the settings of a leader.
+pub fn was_configured(state: &State, hash: TokenHash) -> bool {
+    state.tokens.was_configured(hash)
 }
 
 /// Returns what is needed to verify a SCRAM login with a token.

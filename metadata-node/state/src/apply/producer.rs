@@ -2,8 +2,10 @@
 
 use carnax_rpc::{KafkaProducerOpened, OpenKafkaProducer, OpenSession, RaiseProducerEpoch, SessionOpened};
 
+use crate::budget::Budget;
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::log::segment::Moment;
+use crate::share::Holding;
 use crate::state::State;
 
 impl Apply for OpenSession {
@@ -18,21 +20,23 @@ impl Apply for OpenSession {
 impl Apply for command::ExpireSessions {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         state.segments.forget_old(at.time, state.settings.typed.commit_deadline);
-        state.groups.expire(at.time, state.settings.typed.group_retention);
-        Ok(Reply::SessionsExpired { count: state.sessions.expire(at.time) })
+        state.groups.expire(at.time, state.settings.typed.group_retention, Budget::of(at.level));
+        Ok(Reply::SessionsExpired { count: state.sessions.expire(at) })
     }
 }
 
 impl Apply for RaiseProducerEpoch {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        state.producers.raise(self, &state.settings.typed, at.time).map(Reply::ProducerEpochRaised)
+        let raised = state.producers.raise(self, &state.settings.typed, at.time)?;
+        state.shares.changed.insert(Holding::Producer(self.producer.clone()));
+        Ok(Reply::ProducerEpochRaised(raised))
     }
 }
 
 impl Apply for OpenKafkaProducer {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        let incarnation = state.cluster()?.incarnation;
-        let producer = state.kafka_producers.open(incarnation, &state.settings.typed, at)?;
+        let cluster = state.cluster()?.clone();
+        let producer = state.kafka_producers.open(&cluster, &state.settings.typed, at)?;
         Ok(Reply::KafkaProducerOpened(KafkaProducerOpened { producer }))
     }
 }

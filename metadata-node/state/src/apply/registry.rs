@@ -1,5 +1,7 @@
 //! Changes of the schema registry. Frontends check compatibility and modes; the revision keeps their checks valid.
 
+use std::collections::BTreeSet;
+
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, SchemaId};
 use carnax_core::limits;
@@ -13,6 +15,7 @@ use carnax_rpc::{
 use crate::command::{Apply, Outcome, Reply};
 use crate::log::segment::Moment;
 use crate::registry::{Registry, Subject};
+use crate::share::Holding;
 use crate::state::State;
 
 impl Apply for RegisterSchema {
@@ -34,6 +37,7 @@ impl Apply for RegisterSchema {
         registry.add_schema(id, schema);
         registry.add_version(subject, added);
         registry.put_subject(subject, registry.config(subject), at.index);
+        state.shares.changed.insert(Holding::Subject(subject.clone()));
         Ok(Reply::SchemaRegistered(added))
     }
 }
@@ -45,9 +49,10 @@ impl Apply for DeleteSchemas {
         check_revision(registry, Some(subject), *revision)?;
         let keys =
             versions.iter().map(|version| SubjectVersion { subject: subject.clone(), version: *version });
+        let deleted: BTreeSet<_> = versions.iter().collect();
         // The records of a version that is only marked as deleted must stay readable.
         let remains = |referrer: &SubjectVersion| {
-            !(referrer.subject == *subject && versions.contains(&referrer.version))
+            !(referrer.subject == *subject && deleted.contains(&referrer.version))
                 && registry.versions().get(referrer).is_some_and(|known| *permanent || !known.deleted)
         };
         if let Some(key) = keys.clone().find(|key| registry.referrers(key).any(remains)) {
@@ -70,6 +75,7 @@ impl Apply for DeleteSchemas {
             config = SubjectConfig { mode, ..SubjectConfig::default() };
         }
         registry.put_subject(subject, config, at.index);
+        state.shares.changed.insert(Holding::Subject(subject.clone()));
         Ok(Reply::SubjectChanged(SubjectChanged {}))
     }
 }
@@ -82,6 +88,7 @@ impl Apply for ConfigureSubject {
             Some(subject) => {
                 check_room_for_subject(registry, subject)?;
                 registry.put_subject(subject, self.config, at.index);
+                state.shares.changed.insert(Holding::Subject(subject.clone()));
             }
             None => registry.head.defaults = Subject { config: self.config, changed: at.index },
         }

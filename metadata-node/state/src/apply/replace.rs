@@ -23,6 +23,9 @@ use crate::log::topic::PartitionRef;
 use crate::maintenance::retention;
 use crate::state::State;
 
+/// Slices that one `Retain` removes. The leader proposes another one for the rest.
+const RETAIN_SLICES_MAX: usize = 50_000;
+
 impl Apply for ReplaceSlices {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let ReplaceSlices { incarnation, segment, size, parts } = self;
@@ -60,11 +63,12 @@ impl Apply for command::Retain<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         at_most("partitions", self.partitions.len(), limits::RETAIN_PARTITIONS_MAX)?;
         let mut moved = 0;
+        let mut slices_left = if at.level >= FeatureLevel::V0_4 { RETAIN_SLICES_MAX } else { usize::MAX };
         for on in self.partitions {
             let Some(topic) = state.topics.get(on.topic) else { continue };
             let Ok(partition) = topic.partition(on.partition) else { continue };
             let known = PartitionRef { on: *on, topic, partition };
-            let start = retention::log_start(known, &state.segments, &state.tables, at);
+            let start = retention::log_start(known, &state.segments, &state.tables, at, &mut slices_left);
             let Some(start) = start else { continue };
             moved += 1;
             state.move_log_start(at, *on, start);

@@ -4,12 +4,15 @@
 //! A cluster that exceeds the limit when it is enabled or lowered keeps accepting appends: its ceiling is set to a
 //! quarter above the current number of slices and follows that number down until the limit applies.
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
+use carnax_rpc::UnitCommit;
 
 use super::State;
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::producer::remembered::full;
+use crate::share;
 
 impl State {
     /// The number of slices above which appends are refused.
@@ -23,14 +26,32 @@ impl State {
     }
 
     /// Checks that there is room for the slices of one more unit.
-    pub(super) fn check_slice_room(&self, at: Moment, new: usize) -> Result<(), Problem> {
-        let kept = self.topics.slice_count;
+    pub(super) fn check_slice_room(&self, at: Moment, unit: &UnitCommit) -> Result<(), Problem> {
+        let used = self.topics.slice_count.saturating_add(unit.slices.len() as u64);
         let allowed = self.slices_allowed();
-        if at.level < FeatureLevel::SLICE_LIMIT || kept.saturating_add(new as u64) <= allowed {
-            return Ok(());
+        if at.level < FeatureLevel::SLICE_LIMIT || used <= allowed {
+            let has_shares = at.level >= FeatureLevel::V0_4 && self.topics.slice_ceiling == 0;
+            return if has_shares { self.check_slice_share(unit, used, allowed) } else { Ok(()) };
         }
         let detail = "too many unmerged slices in the metadata nodes: appends wait until merges have caught up (slices.max)";
         Err(full(detail, allowed, Some(std::time::Duration::from_secs(10))))
+    }
+
+    /// Slices have no token, so topics share them, and each partition has an equal part of the share of its topic.
+    /// Transactions leave the last 5% to other appends, because their slices may not be mergeable until they end.
+    fn check_slice_share(&self, unit: &UnitCommit, used: u64, allowed: u64) -> Result<(), Problem> {
+        // One topic gets 94% instead of 80%, at which operators are warned.
+        let has_room = |own: u64| share::fits(own.min(used) / 4, used, allowed);
+        if has_room(used) {
+            return Ok(());
+        }
+        let mut fits = unit.transaction.is_none() || used <= allowed - allowed / 20;
+        for slice in &unit.slices {
+            let topic = self.topics.of_unit(slice.topic)?;
+            let own = topic.partition(slice.partition)?.slices.summary().slices;
+            fits &= has_room(own.saturating_mul(topic.partition_count().into()));
+        }
+        if fits { Ok(()) } else { Err(share::refusal(ErrorCode::TooManyRequests, "slices.max", allowed)) }
     }
 
     /// Sets the ceiling when the limit is enabled or changed.

@@ -2,13 +2,24 @@
 
 use carnax_rpc::{AlterToken, CreateToken, ReportUsage, RevokeToken, RevokedToken, TokenTouched, TouchToken};
 
-use crate::command::{Apply, Outcome, Reply};
+use crate::command::{self, Apply, Outcome, Reply};
 use crate::log::segment::Moment;
 use crate::state::State;
 
 impl Apply for CreateToken {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         state.tokens.create(self, self.keys.as_ref(), at.time).map(Reply::TokenCreated)
+    }
+}
+
+impl Apply for command::ConfigureToken<'_> {
+    fn apply(&self, state: &mut State, at: Moment) -> Outcome {
+        let former = state.tokens.configured.last().map(|(id, _)| id.clone());
+        state.tokens.configure(self.token, at.time)?;
+        if let Some(id) = former.filter(|id| !state.tokens.contains(id)) {
+            state.usage.token_revoked(&id);
+        }
+        Ok(Reply::TokenConfigured)
     }
 }
 

@@ -16,15 +16,15 @@ use carnax_core::limits;
 use carnax_core::name::TransactionalId;
 use carnax_core::problem::Problem;
 use carnax_rpc::{
-    AddToTransaction, OpenTransactionalProducer, ProducerPair, StageOffsets, TransactionNumber,
-    TransactionState, TransactionStatus, TransactionalProducerOpened,
+    AddToTransaction, OpenTransactionalProducer, PartitionNotice, ProducerPair, StageOffsets,
+    TransactionNumber, TransactionState, TransactionStatus, TransactionalProducerOpened,
 };
 
 pub(super) use unit::TransactionalBatch;
 
 use crate::command::{Apply, Outcome, Reply};
 use crate::log::segment::Moment;
-use crate::producer::kafka::is_from_earlier_incarnation;
+use crate::producer::kafka::is_foreign;
 use crate::producer::transaction::{Part, Registration};
 use crate::state::State;
 
@@ -33,11 +33,11 @@ const EPOCH_MAX: i16 = i16::MAX - 1;
 
 impl Apply for OpenTransactionalProducer {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        let Self { ref id, timeout_millis, pair, attempt } = *self;
+        let Self { ref id, timeout_millis, pair, attempt, .. } = *self;
         check_timeout(timeout_millis, state.settings.typed.transaction_timeout_max)?;
         let mut released = Vec::new();
         let registration = match state.transactions.get(id).copied() {
-            Some(known) if known.attempt == attempt => known,
+            Some(known) if known.attempt == attempt => return Ok(opened(&known, released)),
             Some(known) if pair.is_some() && pair == known.previous => {
                 Registration { attempt, timeout_millis, last_used: at.time, ..known }
             }
@@ -50,9 +50,8 @@ impl Apply for OpenTransactionalProducer {
             }
             None => Registration::started(self, state.first_pair(at, pair)?, TransactionNumber(0), at),
         };
-        state.transactions.put(id, registration, at.time);
-        let status = registration.status();
-        Ok(Reply::TransactionalProducerOpened(TransactionalProducerOpened { status, released }))
+        state.transactions.put(id, registration);
+        Ok(opened(&registration, released))
     }
 }
 
@@ -106,7 +105,7 @@ impl State {
             [Some(known.pair), known.previous].into_iter().flatten().any(|own| own.producer == pair.producer)
         };
         let Some(known) = self.transactions.get(id).filter(has_producer) else {
-            self.check_incarnation_of(pair)?;
+            self.check_origin_of(pair)?;
             return Err(Problem::of(ErrorCode::TransactionNotFound));
         };
         if known.pair == pair {
@@ -118,10 +117,9 @@ impl State {
         }))
     }
 
-    /// Refuses a producer from before a restore: transactions that it has committed may be lost.
-    fn check_incarnation_of(&self, pair: ProducerPair) -> Result<(), Problem> {
-        let is_earlier = is_from_earlier_incarnation(pair.producer, self.cluster()?.incarnation);
-        if is_earlier { Err(Problem::of(ErrorCode::Fenced)) } else { Ok(()) }
+    /// Refuses a producer of another cluster or from before a restore: transactions that it has committed may be lost.
+    fn check_origin_of(&self, pair: ProducerPair) -> Result<(), Problem> {
+        if is_foreign(self.cluster()?, pair.producer) { Err(Problem::of(ErrorCode::Fenced)) } else { Ok(()) }
     }
 
     /// Checks that a part is in the open transaction of a producer, or can be added to it if the request `adds` it.
@@ -155,7 +153,7 @@ impl State {
             let number = TransactionNumber(known.number.0.saturating_add(1));
             let state = TransactionState::Ongoing;
             known = Registration { previous: None, last_used: at.time, number, state, ..known };
-            self.transactions.put(id, known, at.time);
+            self.transactions.put(id, known);
         }
         for part in parts {
             self.transactions.parts.add(known.pair.producer, part);
@@ -165,21 +163,20 @@ impl State {
 
     /// Assigns the pair of a new id. A producer whose id has expired may have `sent` its last pair.
     fn first_pair(&mut self, at: Moment, sent: Option<ProducerPair>) -> Result<ProducerPair, Problem> {
-        sent.map_or(Ok(()), |sent| self.check_incarnation_of(sent))?;
+        sent.map_or(Ok(()), |sent| self.check_origin_of(sent))?;
         let max = self.settings.typed.transactional_ids_max;
         if self.transactions.len() as u64 >= max {
             return Err(beyond(ErrorCode::TooManyRequests, max));
         }
-        let incarnation = self.cluster()?.incarnation;
-        let producer = self.kafka_producers.open(incarnation, &self.settings.typed, at)?;
+        let cluster = self.cluster()?.clone();
+        let producer = self.kafka_producers.open(&cluster, &self.settings.typed, at)?;
         Ok(ProducerPair { producer, epoch: 0 })
     }
 
     /// Returns the pair that follows one, and lets its batches start at sequence 0. Needs no room.
     fn next_pair(&mut self, at: Moment, pair: ProducerPair) -> ProducerPair {
-        let incarnation = self.cluster.as_ref().map(|cluster| cluster.incarnation);
-        let exhausted = incarnation.filter(|_| pair.epoch >= EPOCH_MAX);
-        let next = match exhausted.and_then(|incarnation| self.kafka_producers.assign_id(incarnation).ok()) {
+        let exhausted = self.cluster.as_ref().filter(|_| pair.epoch >= EPOCH_MAX);
+        let next = match exhausted.and_then(|cluster| self.kafka_producers.assign_id(cluster)) {
             Some(producer) => ProducerPair { producer, epoch: 0 },
             None => ProducerPair { epoch: pair.epoch.saturating_add(1), ..pair },
         };
@@ -187,6 +184,10 @@ impl State {
         self.kafka_producers.start(next.producer, &self.settings.typed, at);
         next
     }
+}
+
+fn opened(known: &Registration, released: Vec<PartitionNotice>) -> Reply {
+    Reply::TransactionalProducerOpened(TransactionalProducerOpened { status: known.status(), released })
 }
 
 fn check_timeout(millis: u64, max: Duration) -> Result<(), Problem> {

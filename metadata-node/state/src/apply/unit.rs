@@ -10,6 +10,7 @@
 //! 5. conditions
 //! 6. group: member, ownership, committed offsets
 //! 7. queue: the leases of the acknowledged messages
+//! 8. the shares of the token
 //!
 //! Nothing changes before all checks have passed; only accepted units are recorded.
 //!
@@ -33,6 +34,7 @@ use crate::feature_level::FeatureLevel;
 use crate::log::partition::NewSlice;
 use crate::log::segment::{Moment, SegmentNumber};
 use crate::producer::remembered::{self, Remembered};
+use crate::share::Holding;
 
 /// A segment whose units are being decided.
 pub(super) struct PendingSegment {
@@ -92,7 +94,7 @@ impl State {
         self.check_arrival(at, unit)?;
         self.check_slices(pending, unit)?;
         if let Some(batch) = &batch {
-            self.check_included(batch)?;
+            self.check_included(at, batch, unit.token.as_ref())?;
         }
         self.check_sequence(at, unit)?;
         self.check_conditions(unit)?;
@@ -105,6 +107,7 @@ impl State {
             Some(settlement) => self.groups.queues.check_unit(settlement)?,
             None => {}
         }
+        self.check_unit_shares(unit)?;
         Ok(Decision::Accept(batch))
     }
 
@@ -122,6 +125,7 @@ impl State {
             self.groups.move_with_unit(at, group);
         }
         self.remember(at, unit, &slices);
+        self.count_shares(unit.token.as_ref());
         UnitOutcome::Accepted { slices, append_time: at.time }
     }
 
@@ -183,7 +187,7 @@ impl State {
         if let Some((stamp, slice)) = batch_of(unit) {
             let created = self.topics.of_unit(slice.topic)?.created;
             self.kafka_producers.check_sequence(stamp, slice, created, at.level, settings)?;
-            return self.check_slice_room(at, unit.slices.len());
+            return self.check_slice_room(at, unit);
         }
         let freed = match (&unit.producer, &unit.idempotency) {
             (Some(stamp), _) => {
@@ -194,9 +198,9 @@ impl State {
                 self.keys.check_room(settings, at.time)?;
                 0
             }
-            (None, None) => return self.check_slice_room(at, unit.slices.len()),
+            (None, None) => return self.check_slice_room(at, unit),
         };
-        self.check_slice_room(at, unit.slices.len())?;
+        self.check_slice_room(at, unit)?;
         let kept = self.producers.slices().saturating_add(self.keys.slices());
         remembered::check_room(kept, freed, unit.slices.len() as u64)
     }
@@ -236,8 +240,14 @@ impl State {
         }
         let reply = |body_hash| Remembered { body_hash, append_time: at.time, slices: slices.into() };
         match (&unit.producer, &unit.idempotency) {
-            (Some(stamp), _) => self.producers.record(stamp, reply(stamp.body_hash), at.time),
-            (None, Some(stamp)) => self.keys.record(stamp, reply(stamp.body_hash)),
+            (Some(stamp), _) => {
+                self.producers.record(stamp, reply(stamp.body_hash), at.time);
+                self.shares.changed.insert(Holding::Producer(stamp.producer.clone()));
+            }
+            (None, Some(stamp)) => {
+                self.keys.record(stamp, reply(stamp.body_hash));
+                self.shares.changed.insert(Holding::Keys(stamp.principal.as_str().into()));
+            }
             (None, None) => {}
         }
     }

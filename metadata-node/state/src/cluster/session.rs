@@ -11,6 +11,7 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::SegmentsCommitted;
 use imbl::{OrdMap, OrdSet};
 
+use crate::budget::Budget;
 use crate::log::segment::Moment;
 
 #[derive(Debug, Clone)]
@@ -35,8 +36,7 @@ pub(crate) enum CommitStatus {
 #[derive(Debug, Clone)]
 pub(crate) struct Sessions {
     by_id: OrdMap<SessionId, Session>,
-    /// When to check each session for expiry: one entry per session, at or before its `last_seen`. Updated only when it
-    /// is due, so that segment commits stay cheap.
+    /// The sessions in the order of their `last_seen`.
     watch: OrdSet<(Timestamp, SessionId)>,
     /// The highest id that was ever assigned.
     last_id: SessionId,
@@ -77,7 +77,7 @@ impl Sessions {
             let problem = Problem::new(ErrorCode::TooLarge, detail);
             return Err(problem.with(|facts| facts.limit = Some(limits::ADDRESS_BYTES_MAX as u64)));
         }
-        self.expire(at.time);
+        self.expire(at);
         if self.by_id.len() >= limits::SESSIONS_MAX {
             let detail = format_args!("too many open sessions: limit {}", limits::SESSIONS_MAX);
             let problem = Problem::new(ErrorCode::TooManyRequests, detail);
@@ -125,30 +125,27 @@ impl Sessions {
         now: Timestamp,
     ) {
         if let Some(session) = self.by_id.get_mut(&id) {
+            self.watch.remove(&(session.last_seen, id));
+            self.watch.insert((now, id));
             session.last_seen = now;
             session.last = Some((number, Arc::clone(reply)));
         }
     }
 
     /// Removes expired sessions; returns their number.
-    pub(crate) fn expire(&mut self, now: Timestamp) -> u64 {
-        let mut count = 0;
-        while let Some((seen, id)) = self.watch.get_min().copied().filter(|(seen, _)| idle(*seen, now)) {
-            self.watch.remove(&(seen, id));
-            match self.by_id.get(&id) {
-                Some(session) if !session.expired(now) => {
-                    self.watch.insert((session.last_seen, id));
-                }
-                _ => {
-                    self.by_id.remove(&id);
-                    count += 1;
-                }
-            }
+    pub(crate) fn expire(&mut self, at: Moment) -> u64 {
+        let (mut count, mut budget) = (0, Budget::of(at.level));
+        while self.due(at.time)
+            && budget.spend(1)
+            && let Some((_, id)) = self.watch.remove_min()
+        {
+            self.by_id.remove(&id);
+            count += 1;
         }
         count
     }
 
-    /// Whether [`expire`](Self::expire) has something to check.
+    /// Whether [`expire`](Self::expire) has something to remove.
     pub(crate) fn due(&self, now: Timestamp) -> bool {
         self.watch.get_min().is_some_and(|(seen, _)| idle(*seen, now))
     }

@@ -13,7 +13,7 @@ fields! {
     BatchStamp { producer, epoch, sequence }
     ClassicProtocol { name, metadata }
     Condition { on, kind }
-    CreateTopic { name, partitions, config }
+    CreateTopic { name, partitions, config, token }
     GroupOffset { on, from, to }
     GroupOffsets { group, member, offsets }
     HeldLeases { holder, partitions }
@@ -38,7 +38,7 @@ fields! {
     TableVersion { number, file }
     TakeDeadLetters { lease, max_messages, max_bytes }
     TopicRef { name, id }
-    UnitCommit { slices, routing, producer, idempotency, batch, conditions, group, transaction, settlement }
+    UnitCommit { slices, routing, producer, idempotency, batch, conditions, group, transaction, settlement, token }
     UnitExtension { segment, unit, transaction, settlement }
     UnitSettlement { queue, acknowledged }
     UnitSlice { topic, partition, bytes, records, max_timestamp }

@@ -1,6 +1,7 @@
 //! Finds the groups that subscribe to a topic, so that a change of a topic does not visit all groups.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 use carnax_core::name::{GroupName, TopicPattern};
 use carnax_core::topic::TopicName;
@@ -42,12 +43,19 @@ impl Interest {
         }
     }
 
-    /// The groups that subscribe to a topic. Tests each distinct pattern once.
-    pub(crate) fn groups_of(&self, topic: &TopicName) -> BTreeSet<GroupName> {
+    /// At least the first `count` groups from a bound on that subscribe to a topic. Tests each distinct pattern once.
+    pub(crate) fn groups_of(
+        &self,
+        topic: &TopicName,
+        from: Bound<&GroupName>,
+        count: usize,
+    ) -> BTreeSet<GroupName> {
         let by_name = self.topics.get(topic).into_iter();
         let matching = self.patterns.iter().filter(|(pattern, _)| pattern.matches(topic.as_str()));
         let subscribers = by_name.chain(matching.map(|(_, subscribers)| subscribers));
-        subscribers.flat_map(|subscribers| subscribers.keys().cloned()).collect()
+        let first =
+            subscribers.flat_map(|groups| groups.range::<_, GroupName>((from, Bound::Unbounded)).take(count));
+        first.map(|(group, _)| group.clone()).collect()
     }
 }
 

@@ -38,16 +38,27 @@ pub(crate) struct Committed {
     pub(crate) metadata: Option<Arc<str>>,
 }
 
+impl Committed {
+    pub(crate) fn metadata_bytes(&self) -> u64 {
+        self.metadata.as_deref().map_or(0, |text| text.len() as u64)
+    }
+}
+
 /// The committed offsets of a group, in one sorted list per topic, since groups usually read whole topics.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Offsets {
     by_topic: OrdMap<TopicId, Arc<Vec<(PartitionIndex, Committed)>>>,
     count: u64,
+    metadata_bytes: u64,
 }
 
 impl Offsets {
     pub(crate) fn len(&self) -> u64 {
         self.count
+    }
+
+    pub(crate) fn metadata_bytes(&self) -> u64 {
+        self.metadata_bytes
     }
 
     pub(crate) fn topics(&self) -> impl Iterator<Item = TopicId> {
@@ -78,9 +89,12 @@ impl Offsets {
     }
 
     pub(crate) fn set(&mut self, on: TopicPartition, committed: Committed) {
+        self.metadata_bytes += committed.metadata_bytes();
         let list = Arc::make_mut(self.by_topic.entry(on.topic).or_default());
         match list.binary_search_by_key(&on.partition, |(partition, _)| *partition) {
-            Ok(index) => list[index].1 = committed,
+            Ok(index) => {
+                self.metadata_bytes -= std::mem::replace(&mut list[index].1, committed).metadata_bytes()
+            }
             Err(index) => {
                 list.insert(index, (on.partition, committed));
                 self.count = self.count.saturating_add(1);
@@ -91,7 +105,7 @@ impl Offsets {
     fn remove(&mut self, on: TopicPartition) {
         let Some(of_topic) = self.by_topic.get_mut(&on.topic) else { return };
         if let Ok(index) = of_topic.binary_search_by_key(&on.partition, |(partition, _)| *partition) {
-            Arc::make_mut(of_topic).remove(index);
+            self.metadata_bytes -= Arc::make_mut(of_topic).remove(index).1.metadata_bytes();
             self.count = self.count.saturating_sub(1);
         }
         if of_topic.is_empty() {
@@ -102,6 +116,8 @@ impl Offsets {
     pub(super) fn remove_topic(&mut self, topic: TopicId) {
         if let Some(of_topic) = self.by_topic.remove(&topic) {
             self.count = self.count.saturating_sub(of_topic.len() as u64);
+            self.metadata_bytes -=
+                of_topic.iter().map(|(_, committed)| committed.metadata_bytes()).sum::<u64>();
         }
     }
 }
@@ -114,7 +130,7 @@ impl Groups {
         retention: Duration,
         request: &CommitOffsets,
     ) -> Result<OffsetsCommitted, Problem> {
-        let CommitOffsets { group: name, member, instance, number, only_if_empty, past_end, offsets } =
+        let CommitOffsets { group: name, member, instance, number, only_if_empty, past_end, offsets, .. } =
             request;
         check_shape(offsets)?;
         let group = self.by_name.get(name).map(|group| &**group);
@@ -228,7 +244,7 @@ impl Groups {
         }
         // Changed in place: a clone of the group would force each commit to copy the lists that it changes.
         let Some(group) = self.by_name.get_mut(name).map(Arc::make_mut) else { return };
-        let before = group.offsets.len();
+        let (before, bytes_before) = (group.offsets.len(), group.offsets.metadata_bytes);
         for OffsetCommit { on, offset, metadata, .. } in offsets {
             let metadata = (!metadata.is_empty()).then(|| metadata.as_str().into());
             match offset {
@@ -246,7 +262,15 @@ impl Groups {
                 }
             }
         }
+        if !group.has_members() && group.last_active != at.time {
+            self.empty.remove(&(group.last_active, name.clone()));
+            self.empty.insert((at.time, name.clone()));
+        }
+        if (before, bytes_before) != (group.offsets.len(), group.offsets.metadata_bytes) {
+            self.changed.insert(name.clone());
+        }
         group.last_active = at.time;
+        self.metadata_bytes = self.metadata_bytes - bytes_before + group.offsets.metadata_bytes;
         self.offset_count = self.offset_count.saturating_sub(before).saturating_add(group.offsets.len());
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! Room for the group and for each offset is reserved when it is staged, so that the commit of the transaction needs none.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
@@ -25,6 +26,18 @@ pub(crate) struct PendingOffset {
     pub(crate) metadata: Option<Arc<str>>,
 }
 
+impl PendingOffset {
+    fn metadata_bytes(&self) -> u64 {
+        self.metadata.as_deref().map_or(0, |text| text.len() as u64)
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Counts {
+    offsets: usize,
+    metadata_bytes: u64,
+}
+
 /// A group, a partition, and the position in the order of staging.
 type Place = (GroupName, TopicPartition, u64);
 
@@ -33,8 +46,11 @@ pub(crate) struct PendingOffsets {
     by_place: OrdMap<Place, Arc<PendingOffset>>,
     /// The position of each offset of a producer. The group of a stored key is never `None`, which begins a range.
     by_producer: OrdMap<(KafkaProducerId, TopicPartition, Option<GroupName>), u64>,
-    /// The number of offsets of each producer that has any.
-    counts: OrdMap<KafkaProducerId, usize>,
+    /// For each producer that has offsets.
+    counts: OrdMap<KafkaProducerId, Counts>,
+    metadata_bytes: u64,
+    /// The producers whose counts the current command has changed.
+    pub(crate) changed: BTreeSet<KafkaProducerId>,
     /// The last position. Positions depend on when a node has read a snapshot: only their order may influence replies.
     last: u64,
 }
@@ -45,7 +61,15 @@ impl PendingOffsets {
     }
 
     pub(crate) fn count(&self, producer: KafkaProducerId) -> usize {
-        self.counts.get(&producer).copied().unwrap_or(0)
+        self.counts.get(&producer).map_or(0, |counts| counts.offsets)
+    }
+
+    pub(crate) fn metadata_bytes(&self) -> u64 {
+        self.metadata_bytes
+    }
+
+    pub(crate) fn metadata_bytes_of(&self, producer: KafkaProducerId) -> u64 {
+        self.counts.get(&producer).map_or(0, |counts| counts.metadata_bytes)
     }
 
     /// All offsets, by group and partition, and then in the order of staging.
@@ -94,12 +118,17 @@ impl PendingOffsets {
     pub(crate) fn add(&mut self, pending: PendingOffset) {
         let PendingOffset { producer, on, .. } = pending;
         let group = pending.group.clone();
-        self.last += 1;
-        if let Some(former) = self.by_producer.insert((producer, on, Some(group.clone())), self.last) {
-            self.by_place.remove(&(group.clone(), on, former));
-        } else {
-            self.counts.insert(producer, self.count(producer) + 1);
+        let key = (producer, on, Some(group.clone()));
+        if let Some(&former) = self.by_producer.get(&key) {
+            self.remove(&(group.clone(), on, former));
         }
+        let counts = self.counts.entry(producer).or_default();
+        counts.offsets += 1;
+        counts.metadata_bytes += pending.metadata_bytes();
+        self.metadata_bytes += pending.metadata_bytes();
+        self.changed.insert(producer);
+        self.last += 1;
+        self.by_producer.insert(key, self.last);
         self.by_place.insert((group, on, self.last), Arc::new(pending));
     }
 
@@ -126,7 +155,7 @@ impl PendingOffsets {
     }
 
     /// Removes the offsets of a deleted topic. The time depends on the number of transactions with offsets.
-    pub(super) fn topic_deleted(&mut self, topic: TopicId) {
+    pub(crate) fn topic_deleted(&mut self, topic: TopicId) {
         let of_topic = |producer: &KafkaProducerId| {
             self.places_from(*producer, first_of(topic)).take_while(move |(_, on, _)| on.topic == topic)
         };
@@ -142,13 +171,12 @@ impl PendingOffsets {
             (group, on) == (&pending.group, &pending.on)
                 && self.by_producer.get(&(pending.producer, *on, Some(group.clone()))) == Some(position)
         };
-        let is_counted = |(producer, count): (&KafkaProducerId, &usize)| {
-            *count > 0 && self.places_from(*producer, lowest()).count() == *count
-        };
+        let mut expected = Self::default();
+        self.iter().for_each(|pending| expected.add(pending.clone()));
         self.by_place.iter().all(is_listed)
-            && self.counts.iter().all(is_counted)
+            && self.counts == expected.counts
             && self.by_producer.len() == self.len()
-            && self.counts.values().sum::<usize>() == self.len()
+            && self.metadata_bytes == expected.metadata_bytes
     }
 
     /// The offsets of a partition before a position.
@@ -173,10 +201,14 @@ impl PendingOffsets {
         let pending = self.by_place.remove(place)?;
         let producer = pending.producer;
         self.by_producer.remove(&(producer, pending.on, Some(pending.group.clone())));
-        match self.count(producer).saturating_sub(1) {
-            0 => self.counts.remove(&producer),
-            left => self.counts.insert(producer, left),
-        };
+        let counts = self.counts.get_mut(&producer)?;
+        counts.offsets -= 1;
+        counts.metadata_bytes -= pending.metadata_bytes();
+        if counts.offsets == 0 {
+            self.counts.remove(&producer);
+        }
+        self.metadata_bytes -= pending.metadata_bytes();
+        self.changed.insert(producer);
         Some(pending)
     }
 }

@@ -211,7 +211,7 @@ impl Queues {
     }
 
     /// Adds the partitions of a new topic, or the new partitions of a topic, which are empty.
-    pub(super) fn topic_grew(&mut self, topics: &Topics, topic: &TopicName) {
+    pub(crate) fn topic_grew(&mut self, topics: &Topics, topic: &TopicName) {
         for name in self.by_topic.get(topic).cloned().iter().flatten() {
             if self.change_known(name, |queue| queue.add_partitions(topics, topic)) {
                 self.raise_version(name);
@@ -220,7 +220,7 @@ impl Queues {
     }
 
     /// Removes the messages of a deleted topic. The queues keep its name.
-    pub(super) fn topic_deleted(&mut self, topic: &TopicName) {
+    pub(crate) fn topic_deleted(&mut self, topic: &TopicName) {
         for name in self.by_topic.get(topic).cloned().iter().flatten() {
             self.change_known(name, |queue| queue.remove_partitions(topic));
             self.raise_version(name);

@@ -63,7 +63,9 @@ impl Groups {
         let unread = group.unread_topics(topics, old.iter().map(|on| on.topic));
         let removal =
             |on| OffsetCommit { on, offset: None, from: CommittedNow::Any, metadata: String::new() };
-        let expired: Vec<_> = old.into_iter().filter(|on| unread.contains(&on.topic)).map(removal).collect();
+        // From the end, so that no removal moves the rest of a list.
+        let expired: Vec<_> =
+            old.into_iter().rev().filter(|on| unread.contains(&on.topic)).map(removal).collect();
         self.move_offsets(at, name, &expired);
     }
 }

@@ -19,7 +19,8 @@ pub(super) fn check(state: &State) -> Vec<String> {
     let mut broken = Vec::new();
     for (name, group) in &state.groups.by_name {
         let partitions_exist = |group: &Group| partitions_exist(group, state);
-        let targets_are_complete = |group: &Group| targets_are_complete(group, &state.topics);
+        let targets_are_complete =
+            |group: &Group| !state.backlog.topics.is_empty() || targets_are_complete(group, &state.topics);
         let violated = violated!(
             group,
             partitions_have_one_owner,
@@ -168,17 +169,15 @@ fn epochs_were_assigned(group: &Group) -> bool {
 /// Deleting a topic removes its partitions from all groups. Partition counts never decrease. Offsets may be above the
 /// high watermark, since Kafka clients may commit them.
 fn partitions_exist(group: &Group, state: &State) -> bool {
-    let exists =
-        |on: &TopicPartition| state.topics.get(on.topic).and_then(|topic| topic.partition(on.partition).ok());
     let lists = |member: &Member| {
         [&member.kept, &member.releasing, &member.promised]
             .into_iter()
             .flatten()
-            .all(|on| exists(on).is_some())
+            .all(|on| state.may_refer_to(*on))
     };
     group.members.values().all(|member| lists(member))
         && group.offsets.after(None).all(|(on, committed)| {
-            committed.at <= state.log_time && committed.offset <= Offset::MAX && exists(&on).is_some()
+            committed.at <= state.log_time && committed.offset <= Offset::MAX && state.may_refer_to(on)
         })
 }
 
@@ -211,7 +210,9 @@ fn group_counters_match(state: &State) -> bool {
     let counted = groups.by_name.values().map(|group| group.offsets.len()).sum::<u64>();
     let bytes = groups.by_name.values().filter_map(|group| group.classic.as_ref());
     let bytes: u64 = bytes.map(|classic| classic.total_bytes()).sum();
+    let committed = groups.by_name.values().flat_map(|group| group.offsets.after(None));
     members as u64 == groups.member_count
+        && committed.map(|(_, offset)| offset.metadata_bytes()).sum::<u64>() == groups.metadata_bytes
         && bytes == groups.classic_bytes
         && offsets as u64 == groups.offset_count
         && counted == groups.offset_count
@@ -238,17 +239,11 @@ fn group_indexes_match(state: &State) -> bool {
         && with_offsets.iter().eq(&state.groups.with_offsets)
 }
 
-/// A group is watched while it has no members, and the entry is never later than `last_active`.
+/// A group is watched while it has no members, and the entry has the time `last_active`.
 fn groups_without_members_are_watched(state: &State) -> bool {
     let groups = &state.groups;
     let empty = groups.by_name.iter().filter(|(_, group)| !group.has_members());
-    let ordered: BTreeMap<_, _> = groups.watch_order.iter().map(|(at, name)| (name, at)).collect();
-    empty.map(|(name, _)| name).eq(groups.watch.keys())
-        && ordered.len() == groups.watch_order.len()
-        && groups.watch.iter().eq(ordered)
-        && groups
-            .watch
-            .iter()
-            .all(|(name, at)| groups.by_name.get(name).is_some_and(|group| *at <= group.last_active))
+    let ordered: BTreeSet<_> = empty.map(|(name, group)| (group.last_active, name.clone())).collect();
+    ordered.iter().eq(&groups.empty)
         && groups.by_name.values().all(|group| group.last_active <= state.log_time)
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 
 use super::{partitions, violated};
@@ -28,11 +27,13 @@ fn transactional_ids_are_valid(state: &State) -> bool {
     let window = state.settings.typed.transactional_id_window;
     let last_id = state.kafka_producers.last_id();
     let mut all = state.transactions.ids_from(Bound::Unbounded);
-    state.transactions.is_indexed(state.log_time)
-        && all.all(|(_, known)| known.is_valid(last_id, window, state.log_time))
+    state.transactions.is_indexed()
+        && all.all(|(_, known)| {
+            known.is_valid(last_id) && state.may_keep(known.last_used, known.lifetime(window))
+        })
 }
 
-/// Adding a part begins a transaction, and its end removes all parts. A deleted topic removes its partitions.
+/// Adding a part begins a transaction, and its end removes all parts.
 fn parts_belong_to_open_transactions(state: &State) -> bool {
     let parts = &state.transactions.parts;
     parts.is_counted()
@@ -40,7 +41,7 @@ fn parts_belong_to_open_transactions(state: &State) -> bool {
         && parts.all().all(|(producer, part)| {
             state.transactions.of_producer(*producer).is_some_and(|(_, known)| known.is_open())
                 && parts.count(*producer) <= limits::TRANSACTION_PARTITIONS_MAX
-                && !matches!(part, Part::Partition(on) if !exists(state, *on))
+                && !matches!(part, Part::Partition(on) if !state.may_include( *on))
         })
 }
 
@@ -48,11 +49,11 @@ fn parts_belong_to_open_transactions(state: &State) -> bool {
 fn open_ranges_belong_to_their_transactions(state: &State) -> bool {
     let parts = &state.transactions.parts;
     let mut owned: Vec<_> = parts.all_ranges().map(|(_, on, start)| (on, start)).collect();
+    owned.retain(|(on, _)| state.topics.get(on.topic).is_some());
     owned.sort_unstable();
     let open =
         partitions(state).flat_map(|(on, known)| known.open.iter().map(move |range| (on, range.start)));
     open.eq(owned)
-        && parts.all_ranges().all(|(producer, on, _)| parts.contains(producer, &Part::Partition(on)))
 }
 
 /// Neither an append nor a replacement joins slices across the bounds of a range, and neither a trim nor a page passes the
@@ -76,10 +77,6 @@ fn pending_offsets_have_room(state: &State) -> bool {
         && pending.iter().all(|offset| {
             state.transactions.parts.contains(offset.producer, &Part::Group(offset.group.clone()))
                 && groups.by_name.contains_key(&offset.group)
-                && exists(state, offset.on)
+                && state.may_include(offset.on)
         })
-}
-
-fn exists(state: &State, on: TopicPartition) -> bool {
-    state.topics.get(on.topic).is_some_and(|topic| topic.partition(on.partition).is_ok())
 }

@@ -112,15 +112,10 @@ impl Partition {
     /// Moves the log start forward to `before` and removes the slices and pages that end at or below it.
     ///
     /// The caller has checked that `before` is not above the stable offset.
-    pub(crate) fn trim(
-        &mut self,
-        before: Offset,
-        dropped: &mut dyn FnMut(&Slice),
-        dropped_pages: &mut dyn FnMut(&Page),
-    ) {
+    pub(crate) fn trim(&mut self, before: Offset, dropped_pages: &mut dyn FnMut(&Page)) -> Vec<Slices> {
         self.log_start = self.log_start.max(before);
-        self.slices.drop_below(self.log_start, dropped);
         self.pages.drop_below(self.log_start, dropped_pages);
+        self.slices.take_below(self.log_start)
     }
 
     /// Whether the first page begins below the log start.

@@ -128,7 +128,7 @@ impl Topics {
         at: Moment,
         default_durability: Option<&str>,
     ) -> Result<TopicDescription, Problem> {
-        let CreateTopic { name, partitions, config: entries } = request;
+        let CreateTopic { name, partitions, config: entries, .. } = request;
         let mut config = Config::read(entries, at.level)?;
         check_partition_count(*partitions)?;
         if let Some((known_id, known)) = self.by_name.get(name).and_then(|id| Some((*id, self.get(*id)?))) {

@@ -14,7 +14,7 @@ use crate::log::segment::{Moment, Segments};
 use crate::log::topic::PartitionRef;
 use crate::maintenance::table::Tables;
 
-/// The log start that retention requires, if it is above the current one.
+/// The log start that retention requires, if it is above the current one. It passes at most `slices_left` slices.
 ///
 /// A slice is removed if it has expired, or if the slices after it contain at least `retention.bytes`, and only if all
 /// slices before it are removed. The log start never passes the stable offset, or the offset that a table has exported.
@@ -23,6 +23,7 @@ pub(crate) fn log_start(
     segments: &Segments,
     tables: &Tables,
     at: Moment,
+    slices_left: &mut usize,
 ) -> Option<Offset> {
     let (partition, config) = (known.partition, &known.topic.typed);
     if !config.cleanup_delete || (config.retention.is_none() && config.retention_bytes.is_none()) {
@@ -45,7 +46,7 @@ pub(crate) fn log_start(
         start = start.max(page.end);
     }
     partition.slices.visit_from(start, &mut |slice| {
-        if slice.end() > end {
+        if slice.end() > end || *slices_left == 0 {
             return ControlFlow::Break(());
         }
         let append_time = segments.get(slice.segment).map_or(at.time, |segment| segment.append_time);
@@ -60,6 +61,7 @@ pub(crate) fn log_start(
             }
             return ControlFlow::Break(());
         }
+        *slices_left -= 1;
         start = slice.end();
         ControlFlow::Continue(())
     });

@@ -10,8 +10,7 @@
 //!   last 9  ── raise ──▶ epoch 5, last none, before: epoch 4 ── unit accepted ──▶ epoch 5, last 0
 //! ```
 //!
-//! A producer expires one window of log time after its last change. Expired producers are removed before each log entry
-//! is applied, so the other functions never see them.
+//! A producer expires one window of log time after its last change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,9 +50,7 @@ pub(crate) struct Epoch {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Producers {
     by_id: OrdMap<ProducerId, Arc<Producer>>,
-    /// When to check each producer for expiry: one entry per producer, at or before its `last_seen`. Updated only when
-    /// it is due, so that appends stay cheap. Its content therefore depends on when a node has read a snapshot, and
-    /// must not influence replies.
+    /// The producers in the order of their `last_seen`.
     watch: OrdSet<(Timestamp, ProducerId)>,
     /// Number of slices in all stored replies.
     slices: u64,
@@ -147,7 +144,11 @@ impl Producers {
             producer.now = Epoch::new(stamp.epoch);
         }
         producer.before = None;
-        producer.last_seen = now;
+        if producer.last_seen != now {
+            self.watch.remove(&(producer.last_seen, stamp.producer.clone()));
+            self.watch.insert((now, stamp.producer.clone()));
+            producer.last_seen = now;
+        }
         producer.now.push(stamp.sequence, reply);
     }
 
@@ -158,7 +159,7 @@ impl Producers {
         settings: &ClusterSettings,
         now: Timestamp,
     ) -> Result<ProducerDescription, Problem> {
-        let RaiseProducerEpoch { producer: id, from } = request;
+        let RaiseProducerEpoch { producer: id, from, .. } = request;
         let known = self.by_id.get(id).map(|producer| producer.now.number);
         if let (Some(epoch), Some(from), Some(producer)) = (known, *from, self.by_id.get(id))
             && from < epoch
@@ -175,9 +176,12 @@ impl Producers {
         };
         if known.is_none() {
             self.check_room(settings)?;
-            self.watch.insert((now, id.clone()));
         }
         let old = self.by_id.remove(id).map(Arc::unwrap_or_clone);
+        if let Some(old) = &old {
+            self.watch.remove(&(old.last_seen, id.clone()));
+        }
+        self.watch.insert((now, id.clone()));
         self.slices = self.slices.saturating_sub(old.as_ref().map_or(0, Producer::slices));
         let fenced = fenced.map(|fenced| {
             let last = old.map(|old| old.now).filter(|last| last.number == fenced);
@@ -190,21 +194,17 @@ impl Producers {
         Ok(description)
     }
 
-    /// Removes expired producers.
-    pub(crate) fn expire(&mut self, window: Duration, now: Timestamp) {
-        while self.due(window, now) {
-            let Some((_, id)) = self.watch.remove_min() else { return };
-            let Some(producer) = self.by_id.get(&id) else { continue };
-            if now.since(producer.last_seen) < window {
-                self.watch.insert((producer.last_seen, id));
-            } else {
-                self.slices = self.slices.saturating_sub(producer.slices());
-                self.by_id.remove(&id);
-            }
+    /// Removes the oldest producer if it has expired.
+    pub(crate) fn expire_next(&mut self, window: Duration, now: Timestamp) -> Option<ProducerId> {
+        if !self.due(window, now) {
+            return None;
         }
+        let (_, id) = self.watch.remove_min()?;
+        self.slices = self.slices.saturating_sub(self.by_id.remove(&id)?.slices());
+        Some(id)
     }
 
-    /// Whether [`expire`](Self::expire) has something to check.
+    /// Whether a producer has expired.
     pub(crate) fn due(&self, window: Duration, now: Timestamp) -> bool {
         self.watch.get_min().is_some_and(|(seen, _)| now.since(*seen) >= window)
     }
@@ -220,8 +220,6 @@ impl Producers {
         true
     }
 
-    /// The retry time is the whole window, not the next entry of `watch`: `watch` differs between nodes, and the answer
-    /// is stored with its session.
     fn check_room(&self, settings: &ClusterSettings) -> Result<(), Problem> {
         if (self.by_id.len() as u64) < settings.producers_max {
             return Ok(());

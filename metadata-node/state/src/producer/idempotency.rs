@@ -1,7 +1,6 @@
 //! Idempotency keys: stored replies for clients that identify a request by a key alone.
 //!
-//! A key belongs to its principal. It expires one window of log time after its unit was accepted. Expired keys are
-//! removed before each log entry is applied, so the other functions never see them.
+//! A key belongs to its principal. It expires one window of log time after its unit was accepted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +27,14 @@ pub(crate) struct IdempotencyKeys {
     order: Vector<OwnedKey>,
     /// Number of slices in all stored replies.
     slices: u64,
+    by_principal: OrdMap<Arc<str>, KeyCounts>,
+}
+
+/// The keys of a principal, and the slices in their replies.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct KeyCounts {
+    pub(crate) keys: u64,
+    pub(crate) slices: u64,
 }
 
 impl IdempotencyKeys {
@@ -37,6 +44,10 @@ impl IdempotencyKeys {
 
     pub(crate) fn slices(&self) -> u64 {
         self.slices
+    }
+
+    pub(crate) fn of_principal(&self, principal: &Arc<str>) -> Option<KeyCounts> {
+        self.by_principal.get(principal).copied()
     }
 
     /// All keys in the order of acceptance.
@@ -62,26 +73,34 @@ impl IdempotencyKeys {
     /// Stores the reply to an accepted unit.
     pub(crate) fn record(&mut self, stamp: &IdempotencyStamp, reply: Remembered) {
         let mut key = OwnedKey::of(stamp);
-        // Keys of the same principal are adjacent and share its text.
-        let neighbor = self.by_key.get_prev(&key).or_else(|| self.by_key.get_next(&key));
-        if let Some((neighbor, _)) = neighbor.filter(|(known, _)| known.principal == key.principal) {
-            key.principal = Arc::clone(&neighbor.principal);
+        // Keys of the same principal share its text.
+        if let Some((principal, _)) = self.by_principal.get_key_value(&key.principal) {
+            key.principal = Arc::clone(principal);
         }
+        let own = self.by_principal.entry(Arc::clone(&key.principal)).or_default();
+        *own = KeyCounts { keys: own.keys + 1, slices: own.slices + reply.slice_count() };
         self.slices = self.slices.saturating_add(reply.slice_count());
         self.order.push_back(key.clone());
         self.by_key.insert(key, reply);
     }
 
-    /// Removes expired keys.
-    pub(crate) fn expire(&mut self, window: Duration, now: Timestamp) {
-        while self.due(window, now) {
-            let Some(key) = self.order.pop_front() else { return };
-            let removed = self.by_key.remove(&key).map_or(0, |reply| reply.slice_count());
-            self.slices = self.slices.saturating_sub(removed);
+    /// Removes the oldest key if it has expired, and returns its principal.
+    pub(crate) fn expire_next(&mut self, window: Duration, now: Timestamp) -> Option<Arc<str>> {
+        if !self.due(window, now) {
+            return None;
         }
+        let key = self.order.pop_front()?;
+        let slices = self.by_key.remove(&key)?.slice_count();
+        self.slices = self.slices.saturating_sub(slices);
+        let own = self.by_principal.get_mut(&key.principal)?;
+        *own = KeyCounts { keys: own.keys - 1, slices: own.slices - slices };
+        if own.keys == 0 {
+            self.by_principal.remove(&key.principal);
+        }
+        Some(key.principal)
     }
 
-    /// Whether [`expire`](Self::expire) has something to remove.
+    /// Whether a key has expired.
     pub(crate) fn due(&self, window: Duration, now: Timestamp) -> bool {
         self.oldest().is_some_and(|at| now.since(at) >= window)
     }

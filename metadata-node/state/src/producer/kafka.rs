@@ -12,8 +12,7 @@
 //! A gap must never be reported for a stored batch: clients send it again under a new epoch, which stores it twice.
 //!
 //! A producer expires with all its partitions, one window of log time after its last batch. The next batch of an unknown
-//! producer is accepted with any sequence, so an idle client notices nothing. Expired producers are removed before each
-//! log entry is applied, so the other functions never see them.
+//! producer is accepted with any sequence, so an idle client notices nothing.
 //!
 //! The first batch of a known producer in a partition has the sequence 0. Otherwise, a later batch could be stored before
 //! it, and the first one would be a gap. Only producers that are older than the last deletion of a topic may begin with
@@ -22,12 +21,13 @@
 //! In a full table, a new producer takes the place of the oldest one without batches, which is unknown from then on.
 
 mod ids;
+mod sequences;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicId, TopicPartition};
-use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -36,16 +36,16 @@ use carnax_rpc::{
 };
 use imbl::{OrdMap, OrdSet};
 
-pub(crate) use ids::is_from_earlier_incarnation;
+pub(crate) use ids::is_foreign;
+use sequences::{Position, SEQUENCES};
+pub(crate) use sequences::{Sequences, StoredBatch};
 
+use crate::budget::Budget;
+use crate::cluster::node::Cluster;
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
+use crate::log::segment::Moment;
 use crate::producer::remembered::full;
-
-/// Sequence numbers run from 0 to 2³¹ − 1, and then start again.
-const SEQUENCES: u32 = 1 << 31;
-/// Half of the sequence numbers: those before the next one are the past, the others the future.
-const PAST_MAX: u32 = SEQUENCES / 2;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KafkaProducer {
@@ -53,43 +53,14 @@ pub(crate) struct KafkaProducer {
     pub(crate) opened: Timestamp,
     /// Log time of its last accepted batch.
     pub(crate) last_seen: Timestamp,
-    /// The time of its entry in `watch`.
-    watched: Timestamp,
+    /// The number of partitions with its batches.
+    partitions: u64,
 }
 
 impl KafkaProducer {
     pub(crate) fn new(opened: Timestamp, last_seen: Timestamp) -> Self {
-        Self { opened, last_seen, watched: last_seen }
+        Self { opened, last_seen, partitions: 0 }
     }
-}
-
-/// The batches of a producer in a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Sequences {
-    pub(crate) epoch: i16,
-    /// Records accepted in this epoch; at most [`PAST_MAX`].
-    pub(crate) accepted: u32,
-    /// The last batches, the newest at the end. Unused places are at the beginning and have no records.
-    pub(crate) batches: [StoredBatch; limits::KAFKA_BATCHES],
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct StoredBatch {
-    /// The sequence number of the first record.
-    pub(crate) first: u32,
-    pub(crate) records: u32,
-    pub(crate) base_offset: u64,
-}
-
-/// A batch compared with the accepted ones of the same epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Position {
-    Next,
-    /// One of the last batches, with its offset.
-    Stored(Offset),
-    /// Accepted before; the offset is unknown.
-    Past,
-    Gap,
 }
 
 type PartitionKey = (KafkaProducerId, TopicPartition);
@@ -102,8 +73,9 @@ pub(crate) struct KafkaProducers {
     by_topic: OrdSet<(TopicId, KafkaProducerId)>,
     /// The producers without batches in any topic.
     unused: OrdSet<KafkaProducerId>,
-    /// When to check each producer for expiry: one entry per producer, at or before its `last_seen`. Its content depends
-    /// on when a node has read a snapshot, and must not influence replies.
+    /// The producers whose number of partitions the current command has changed.
+    pub(crate) changed: BTreeSet<KafkaProducerId>,
+    /// The producers in the order of their `last_seen`.
     watch: OrdSet<(Timestamp, KafkaProducerId)>,
     /// The highest id that was ever assigned.
     last_id: KafkaProducerId,
@@ -118,6 +90,7 @@ impl Default for KafkaProducers {
             partitions: OrdMap::new(),
             by_topic: OrdSet::new(),
             unused: OrdSet::new(),
+            changed: BTreeSet::new(),
             watch: OrdSet::new(),
             last_id: KafkaProducerId(0),
             last_id_at_deletion: KafkaProducerId(0),
@@ -136,6 +109,14 @@ impl KafkaProducers {
 
     pub(crate) fn partition_count(&self) -> usize {
         self.partitions.len()
+    }
+
+    pub(crate) fn partitions_of(&self, id: KafkaProducerId) -> u64 {
+        self.by_id.get(&id).map_or(0, |producer| producer.partitions)
+    }
+
+    pub(crate) fn has_partition(&self, stamp: &BatchStamp, slice: &UnitSlice) -> bool {
+        self.partitions.contains_key(&key(stamp, slice))
     }
 
     pub(crate) fn by_topic(&self) -> &OrdSet<(TopicId, KafkaProducerId)> {
@@ -171,6 +152,36 @@ impl KafkaProducers {
             transaction_start: None,
         };
         self.partitions.range(key(0)..=key(u32::MAX)).map(describe).collect()
+    }
+
+    /// Assigns an id to a new producer, and stores it.
+    pub(crate) fn open(
+        &mut self,
+        cluster: &Cluster,
+        settings: &ClusterSettings,
+        at: Moment,
+    ) -> Result<KafkaProducerId, Problem> {
+        self.check_room_for_producer(settings, at.level)?;
+        let id = self.assign_id(cluster).ok_or_else(|| {
+            Problem::new(ErrorCode::Conflict, "this incarnation of the cluster has no more producer ids")
+        })?;
+        self.start(id, settings, at);
+        Ok(id)
+    }
+
+    pub(crate) fn assign_id(&mut self, cluster: &Cluster) -> Option<KafkaProducerId> {
+        self.last_id = ids::next(cluster, self.last_id)?;
+        Some(self.last_id)
+    }
+
+    /// Stores a producer that has sent no batch under its id or epoch. If there is no room, it stays unknown.
+    pub(crate) fn start(&mut self, id: KafkaProducerId, settings: &ClusterSettings, at: Moment) {
+        // A client may have used the id before it was assigned.
+        self.remove(id);
+        if self.check_room_for_producer(settings, at.level).is_ok() {
+            self.make_room(settings);
+            self.insert(id, KafkaProducer::new(at.time, at.time));
+        }
     }
 
     /// Refuses a batch of an earlier epoch; returns the offset of a batch that was accepted before.
@@ -259,13 +270,17 @@ impl KafkaProducers {
     ) {
         let id = stamp.producer;
         match self.by_id.get_mut(&id) {
-            Some(producer) => producer.last_seen = now,
+            Some(producer) if producer.last_seen == now => {}
+            Some(producer) => {
+                self.watch.remove(&(producer.last_seen, id));
+                self.watch.insert((now, id));
+                producer.last_seen = now;
+            }
             None => {
                 self.make_room(settings);
                 self.insert(id, KafkaProducer::new(Timestamp::MIN, now));
             }
         }
-        self.unused.remove(&id);
         let batch = StoredBatch {
             first: stamp.sequence.unsigned_abs(),
             records: slice.records,
@@ -275,28 +290,19 @@ impl KafkaProducers {
             Some(known) if known.epoch == stamp.epoch => known.push(batch),
             Some(known) => *known = Sequences::new(stamp.epoch, batch),
             None => {
-                self.by_topic.insert((slice.topic, id));
-                self.partitions.insert(key(stamp, slice), Sequences::new(stamp.epoch, batch));
+                self.changed.insert(id);
+                self.add_partition(key(stamp, slice), Sequences::new(stamp.epoch, batch));
             }
         }
     }
 
     /// Removes the batches of a deleted topic.
-    pub(crate) fn topic_deleted(&mut self, topic: TopicId, level: FeatureLevel) {
-        self.note_deletion(level);
-        let from = self.by_topic.range((topic, KafkaProducerId(i64::MIN))..);
-        let producers: Vec<_> = from.take_while(|(of, _)| *of == topic).map(|(_, id)| *id).collect();
-        for producer in producers {
-            self.by_topic.remove(&(topic, producer));
-            let first = TopicPartition { topic, partition: PartitionIndex(0) };
-            let from = self.partitions.range((producer, first)..).map(|(key, _)| *key);
-            let keys: Vec<_> = from.take_while(|(id, on)| *id == producer && on.topic == topic).collect();
-            for key in keys {
-                self.partitions.remove(&key);
-            }
-            if self.keys_of(producer).next().is_none() {
-                self.unused.insert(producer);
-            }
+    pub(crate) fn remove_topic(&mut self, topic: TopicId, budget: &mut Budget) {
+        while budget.left() > 0
+            && let Some(&(next, id)) = self.by_topic.get_next(&(topic, KafkaProducerId(i64::MIN)))
+            && next == topic
+        {
+            budget.spend(self.remove_partitions(id, topic));
         }
     }
 
@@ -307,28 +313,34 @@ impl KafkaProducers {
         }
     }
 
-    /// Removes expired producers.
-    pub(crate) fn expire(&mut self, window: Duration, now: Timestamp) {
-        while self.due(window, now) {
-            let Some((_, id)) = self.watch.remove_min() else { return };
-            let Some(producer) = self.by_id.get_mut(&id) else { continue };
-            if now.since(producer.last_seen) < window {
-                producer.watched = producer.last_seen;
-                self.watch.insert((producer.watched, id));
-            } else {
+    /// Removes expired producers, one topic at a time.
+    pub(crate) fn expire(&mut self, window: Duration, now: Timestamp, mut budget: Budget) {
+        while self.due(window, now)
+            && budget.spend(1)
+            && let Some(&(_, id)) = self.watch.get_min()
+        {
+            let Some(topic) = self.first_topic(id) else {
                 self.remove(id);
+                continue;
+            };
+            budget.spend(self.remove_partitions(id, topic));
+            // If it returns before the last step, it continues these partitions with any sequence.
+            if let Some(producer) = self.by_id.get_mut(&id) {
+                producer.opened = Timestamp::MIN;
             }
         }
     }
 
-    /// Whether [`expire`](Self::expire) has something to check.
+    /// Whether a producer has expired.
     pub(crate) fn due(&self, window: Duration, now: Timestamp) -> bool {
         self.watch.get_min().is_some_and(|(seen, _)| now.since(*seen) >= window)
     }
 
     /// Removes all producers after a restore. The lost tail would look like gaps.
-    pub(crate) fn cluster_restored(&mut self) {
-        *self = Self { last_id: self.last_id, ..Self::default() };
+    pub(crate) fn cluster_restored(&mut self, level: FeatureLevel) {
+        // The new prefix may be lower than the former one.
+        let last_id = if level >= FeatureLevel::V0_4 { KafkaProducerId(0) } else { self.last_id };
+        *self = Self { last_id, ..Self::default() };
     }
 
     pub(crate) fn restore_last_id(&mut self, id: KafkaProducerId) {
@@ -353,32 +365,61 @@ impl KafkaProducers {
         let in_order = self.partitions.get_max().is_none_or(|(last, _)| *last < key);
         let is_valid = in_order && self.by_id.contains_key(&key.0) && sequences.is_valid();
         if is_valid {
-            self.unused.remove(&key.0);
-            self.by_topic.insert((key.1.topic, key.0));
-            self.partitions.insert(key, sequences);
+            self.add_partition(key, sequences);
         }
         is_valid
     }
 
     fn insert(&mut self, id: KafkaProducerId, producer: KafkaProducer) {
-        self.watch.insert((producer.watched, id));
+        self.watch.insert((producer.last_seen, id));
         self.unused.insert(id);
         self.by_id.insert(id, producer);
     }
 
-    pub(crate) fn remove(&mut self, id: KafkaProducerId) {
-        let Some(producer) = self.by_id.remove(&id) else { return };
-        self.watch.remove(&(producer.watched, id));
+    /// Returns the number of its partitions.
+    pub(crate) fn remove(&mut self, id: KafkaProducerId) -> usize {
+        let mut partitions = 0;
+        while let Some(topic) = self.first_topic(id) {
+            partitions += self.remove_partitions(id, topic);
+        }
+        if let Some(producer) = self.by_id.remove(&id) {
+            self.watch.remove(&(producer.last_seen, id));
+            self.unused.remove(&id);
+        }
+        partitions
+    }
+
+    fn add_partition(&mut self, (id, on): PartitionKey, sequences: Sequences) {
         self.unused.remove(&id);
-        for key in self.keys_of(id).collect::<Vec<_>>() {
-            self.by_topic.remove(&(key.1.topic, id));
-            self.partitions.remove(&key);
+        self.by_topic.insert((on.topic, id));
+        self.partitions.insert((id, on), sequences);
+        if let Some(producer) = self.by_id.get_mut(&id) {
+            producer.partitions += 1;
         }
     }
 
-    fn keys_of(&self, id: KafkaProducerId) -> impl Iterator<Item = PartitionKey> {
+    /// Removes the partitions of a producer in a topic, and returns their number.
+    fn remove_partitions(&mut self, id: KafkaProducerId, topic: TopicId) -> usize {
+        let key = |partition| (id, TopicPartition { topic, partition: PartitionIndex(partition) });
+        let keys: Vec<_> = self.partitions.range(key(0)..=key(u32::MAX)).map(|(key, _)| *key).collect();
+        for key in &keys {
+            self.partitions.remove(key);
+        }
+        self.by_topic.remove(&(topic, id));
+        self.changed.insert(id);
+        if let Some(producer) = self.by_id.get_mut(&id) {
+            producer.partitions -= keys.len() as u64;
+            if producer.partitions == 0 {
+                self.unused.insert(id);
+            }
+        }
+        keys.len()
+    }
+
+    fn first_topic(&self, id: KafkaProducerId) -> Option<TopicId> {
         let first = TopicPartition { topic: TopicId::from_bytes([0; 16]), partition: PartitionIndex(0) };
-        self.partitions.range((id, first)..).map(|(key, _)| *key).take_while(move |(of, _)| *of == id)
+        let ((producer, on), _) = self.partitions.get_next(&(id, first))?;
+        (*producer == id).then_some(on.topic)
     }
 
     /// Removes the oldest producer without batches from a full table, after a check that allowed it.
@@ -400,60 +441,6 @@ impl KafkaProducers {
             return Ok(());
         }
         Err(full("too many Kafka producers are stored", max, Some(settings.kafka_producer_window)))
-    }
-}
-
-impl Sequences {
-    fn new(epoch: i16, batch: StoredBatch) -> Self {
-        let mut sequences =
-            Self { epoch, accepted: 0, batches: [StoredBatch::default(); limits::KAFKA_BATCHES] };
-        sequences.push(batch);
-        sequences
-    }
-
-    fn push(&mut self, batch: StoredBatch) {
-        self.accepted = self.accepted.saturating_add(batch.records).min(PAST_MAX);
-        self.batches.rotate_left(1);
-        self.batches[limits::KAFKA_BATCHES - 1] = batch;
-    }
-
-    fn newest(&self) -> &StoredBatch {
-        &self.batches[limits::KAFKA_BATCHES - 1]
-    }
-
-    /// The sequence number of the next record.
-    fn next(&self) -> u32 {
-        let StoredBatch { first, records, .. } = *self.newest();
-        first.wrapping_add(records) % SEQUENCES
-    }
-
-    fn position(&self, first: u32, records: u32) -> Position {
-        let same = |batch: &&StoredBatch| (batch.first, batch.records) == (first, records);
-        if let Some(batch) = self.batches.iter().rfind(same) {
-            return Position::Stored(Offset(batch.base_offset));
-        }
-        let behind = self.next().wrapping_sub(first) % SEQUENCES;
-        match behind {
-            0 => Position::Next,
-            behind if records <= behind && behind <= self.accepted => Position::Past,
-            _ => Position::Gap,
-        }
-    }
-
-    /// Checks that the batches follow each other.
-    pub(crate) fn is_valid(&self) -> bool {
-        let used = self.batches.iter().skip_while(|batch| batch.records == 0);
-        let used: Vec<_> = used.collect();
-        let follows = |pair: &[&StoredBatch]| {
-            (pair[0].first.wrapping_add(pair[0].records)) % SEQUENCES == pair[1].first
-                && pair[0].base_offset < pair[1].base_offset
-        };
-        let records = used.iter().fold(0_u32, |sum, batch| sum.saturating_add(batch.records));
-        self.epoch >= 0
-            && !used.is_empty()
-            && used.iter().all(|batch| batch.records > 0 && batch.first < SEQUENCES)
-            && used.windows(2).all(follows)
-            && (records.min(PAST_MAX)..=PAST_MAX).contains(&self.accepted)
     }
 }
 

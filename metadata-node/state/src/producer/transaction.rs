@@ -13,6 +13,7 @@
 
 mod parts;
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ use carnax_rpc::{ProducerPair, TransactionNumber, TransactionState, TransactionS
 use imbl::{OrdMap, OrdSet};
 
 pub(crate) use parts::{Part, Parts};
+
+use crate::budget::Budget;
 
 /// A transactional id with its latest transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,12 +53,14 @@ impl Registration {
         TransactionStatus { pair: self.pair, transaction: self.number }
     }
 
-    /// Whether it can be stored at the log time `now`, if producer ids were assigned up to `last_id` and idle ids are kept
-    /// for `window`.
-    pub(crate) fn is_valid(&self, last_id: KafkaProducerId, window: Duration, now: Timestamp) -> bool {
-        let is_current =
-            if self.is_open() { self.previous.is_none() } else { now.since(self.last_used) < window };
-        is_current && self.last_used <= now && self.pair.producer <= last_id && self.pair.epoch >= 0
+    /// Whether it can be stored, if producer ids were assigned up to `last_id`.
+    pub(crate) fn is_valid(&self, last_id: KafkaProducerId) -> bool {
+        (!self.is_open() || self.previous.is_none()) && self.pair.producer <= last_id && self.pair.epoch >= 0
+    }
+
+    /// How long it is kept after its last use, if idle ids are kept for `window`.
+    pub(crate) fn lifetime(&self, window: Duration) -> Duration {
+        if self.is_open() { Duration::MAX } else { window }
     }
 
     /// When the open transaction times out.
@@ -74,9 +79,11 @@ pub(crate) struct Transactions {
     pub(crate) parts: Parts,
     /// Number of offsets that aborts have ever turned into holes.
     pub(crate) aborted_offsets: u64,
+    /// The ids that the current command has changed.
+    pub(crate) changed: BTreeSet<TransactionalId>,
 }
 
-/// Follows from the registrations and log time.
+/// Follows from the registrations and the number of idle ids.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Indexes {
     by_producer: OrdMap<KafkaProducerId, TransactionalId>,
@@ -134,30 +141,37 @@ impl Transactions {
         passed.filter_map(|(_, producer)| self.of_producer(*producer))
     }
 
-    /// Adds or replaces a registration at the log time `now`.
-    pub(crate) fn put(&mut self, id: &TransactionalId, registration: Registration, now: Timestamp) {
+    /// Adds or replaces a registration, which is then open or recent.
+    pub(crate) fn put(&mut self, id: &TransactionalId, registration: Registration) {
         // All tables share the text of the stored id.
         let id = self.remove(id).unwrap_or_else(|| id.clone());
-        self.indexes.add(&id, &registration, now);
+        self.indexes.add(&id, &registration);
+        self.changed.insert(id.clone());
         self.by_id.insert(id, registration);
     }
 
-    /// Removes expired ids. Calls `forget` for each producer whose sequence numbers are no longer needed.
+    /// Removes expired ids. Calls `forget` for each producer whose sequence numbers are no longer needed, which returns
+    /// the number of removed rows.
     pub(crate) fn expire(
         &mut self,
         window: Duration,
         now: Timestamp,
-        mut forget: impl FnMut(KafkaProducerId),
+        mut budget: Budget,
+        mut forget: impl FnMut(KafkaProducerId) -> usize,
     ) {
-        while let Some(entry) = first_older(&self.indexes.recent, recent_time(window), now) {
-            self.indexes.recent.remove(&entry);
-            self.indexes.idle.insert(entry);
-            forget(entry.1);
+        while let Some((_, producer)) = first_older(&self.indexes.recent, recent_time(window), now)
+            && budget.spend(1)
+        {
+            self.indexes.set_idle(1);
+            budget.spend(forget(producer));
         }
-        while let Some(entry) = first_older(&self.indexes.idle, window, now) {
+        while let Some(entry) = first_older(&self.indexes.idle, window, now)
+            && budget.spend(1)
+        {
             self.indexes.idle.remove(&entry);
             if let Some(id) = self.indexes.by_producer.remove(&entry.1) {
                 self.by_id.remove(&id);
+                self.changed.insert(id);
             }
         }
     }
@@ -173,12 +187,23 @@ impl Transactions {
         *self = Self { aborted_offsets: self.aborted_offsets, ..Self::default() };
     }
 
-    /// Whether the indexes match the registrations at the log time `now`.
-    pub(crate) fn is_indexed(&self, now: Timestamp) -> bool {
+    pub(crate) fn idle_count(&self) -> usize {
+        self.indexes.idle.len()
+    }
+
+    /// Marks the oldest ids of a snapshot as idle; returns whether there are that many.
+    pub(crate) fn restore_idle(&mut self, count: usize) -> bool {
+        self.indexes.set_idle(count);
+        self.idle_count() == count
+    }
+
+    /// Whether the indexes match the registrations.
+    pub(crate) fn is_indexed(&self) -> bool {
         let mut expected = Indexes::default();
         for (id, registration) in &self.by_id {
-            expected.add(id, registration, now);
+            expected.add(id, registration);
         }
+        expected.set_idle(self.idle_count());
         expected == self.indexes && self.by_id.len() == self.indexes.by_producer.len()
     }
 
@@ -200,17 +225,22 @@ impl Transactions {
 }
 
 impl Indexes {
-    fn add(&mut self, id: &TransactionalId, registration: &Registration, now: Timestamp) {
+    fn add(&mut self, id: &TransactionalId, registration: &Registration) {
         let Registration { pair: ProducerPair { producer, .. }, last_used, .. } = *registration;
         self.by_producer.insert(producer, id.clone());
         if registration.is_open() {
             self.open.insert(id.clone());
             self.starts.insert((last_used, producer));
             self.deadlines.insert((registration.deadline(), producer));
-        } else if now.since(last_used) < limits::TRANSACTION_SEQUENCES_EXPIRY {
-            self.recent.insert((last_used, producer));
         } else {
-            self.idle.insert((last_used, producer));
+            self.recent.insert((last_used, producer));
+        }
+    }
+
+    /// Moves the oldest recent ids to the idle ones.
+    fn set_idle(&mut self, count: usize) {
+        for entry in std::iter::from_fn(|| self.recent.remove_min()).take(count) {
+            self.idle.insert(entry);
         }
     }
 }

@@ -25,12 +25,13 @@ use super::queue::{PositionRow, QueueHead, RunRow};
 use super::registry::{SchemaRow, SubjectRow, VersionRow};
 use super::remembered::{KeyRow, ProducerRow};
 use super::table::TableRow;
-use super::token::TokenRow;
+use super::token::{ConfiguredRow, OwnerRow, TokenRow};
 use super::transaction::{OpenRangeRow, PartRow, PendingOffsetRow, TransactionRow};
 use super::usage::{self, UsageRow};
 use super::wakeup::WakeupRow;
 use crate::cluster::node::Node;
 use crate::feature_level::FeatureLevel;
+use crate::group::TopicChange;
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
 use crate::registry::RegistryHead;
@@ -112,6 +113,12 @@ pub(super) enum Frame {
     SchemaVersions(Vec<VersionRow>),
     Erasure(Vec<ErasureRow>),
     Releases(Vec<ReleaseRow>),
+    ConfiguredTokens(Vec<ConfiguredRow>),
+    DiscardedSlices(Vec<SliceRow>),
+    TopicChanges(Vec<TopicChange>),
+    /// How many of the oldest transactional ids have no sequence numbers any more.
+    IdleTransactionalIds(usize),
+    Owners(Vec<OwnerRow>),
     End(End),
 }
 

@@ -18,7 +18,6 @@ use super::check::{Checked, require};
 use super::classic_group::{self, ClassicGroupRow, ClassicMemberRow};
 use crate::State;
 use crate::group::{Committed, Group, Groups, KafkaMember, Member, Offsets, Owner, Subscription};
-use crate::log::topic::Topics;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct GroupsHead {
@@ -181,9 +180,9 @@ impl GroupsReader {
         )?;
         require(group.members.get_max().is_none_or(|(last, _)| *last < row.id), "members out of order")?;
         require(row.epoch <= group.epoch, "a member epoch that was not assigned")?;
-        let kept = from_rows(&state.topics, row.kept)?;
-        let releasing = from_rows(&state.topics, row.releasing)?;
-        let promised = from_rows(&state.topics, row.promised)?;
+        let kept = from_rows(state, row.kept)?;
+        let releasing = from_rows(state, row.releasing)?;
+        let promised = from_rows(state, row.promised)?;
         let mut received =
             row.kafka.as_ref().map(|kafka| kafka.received.clone()).unwrap_or_default().into_iter();
         for on in kept.iter().chain(&releasing) {
@@ -243,9 +242,8 @@ impl GroupsReader {
             let on = TopicPartition { topic, partition: PartitionIndex(partition) };
             let offset = Offset(offset);
             let at = Timestamp::from_millis(at);
-            let found = state.topics.get(topic).and_then(|topic| topic.partition(on.partition).ok());
             // Kafka clients may commit offsets above the high watermark.
-            require(found.is_some() && offset <= Offset::MAX, "a committed offset out of range")?;
+            require(state.may_refer_to(on) && offset <= Offset::MAX, "a committed offset out of range")?;
             require(group.offsets.get(on).is_none(), "a committed offset twice")?;
             require(
                 metadata.as_ref().is_none_or(|text| text.len() <= limits::OFFSET_METADATA_BYTES_MAX),
@@ -269,13 +267,12 @@ impl GroupsReader {
     }
 }
 
-fn from_rows(topics: &Topics, rows: Vec<TopicRow>) -> Result<Vec<TopicPartition>, &'static str> {
+fn from_rows(state: &State, rows: Vec<TopicRow>) -> Result<Vec<TopicPartition>, &'static str> {
     let mut partitions: Vec<TopicPartition> = Vec::new();
     for (topic, numbers) in rows {
-        let count = topics.get(topic).ok_or("a member has partitions of an unknown topic")?.partition_count();
         for number in numbers {
             let on = TopicPartition { topic, partition: PartitionIndex(number) };
-            require(number < count, "a member has partitions that do not exist")?;
+            require(state.may_refer_to(on), "a member has partitions that do not exist")?;
             require(partitions.last().is_none_or(|last| *last < on), "partitions of a member out of order")?;
             partitions.push(on);
         }

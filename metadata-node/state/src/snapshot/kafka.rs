@@ -38,8 +38,7 @@ pub(super) fn add_last_id_at_deletion(state: &mut State, id: KafkaProducerId) ->
 pub(super) fn add_producer(state: &mut State, row: KafkaProducerRow) -> Checked {
     let (id, opened, last_seen) = row;
     let window = state.settings.typed.kafka_producer_window;
-    let is_current = last_seen <= state.log_time && state.log_time.since(last_seen) < window;
-    require(is_current && opened <= last_seen, "a Kafka producer outside its window")?;
+    require(state.may_keep(last_seen, window) && opened <= last_seen, "a Kafka producer outside its window")?;
     let added = state.kafka_producers.restore(id, KafkaProducer::new(opened, last_seen));
     require(added, "Kafka producers out of order")
 }
@@ -47,8 +46,7 @@ pub(super) fn add_producer(state: &mut State, row: KafkaProducerRow) -> Checked 
 pub(super) fn add_batches(state: &mut State, row: KafkaBatchesRow) -> Checked {
     let (producer, topic, partition, epoch, accepted, rows) = row;
     let on = TopicPartition { topic, partition: PartitionIndex(partition) };
-    let found = state.topics.get(topic).and_then(|topic| topic.partition(on.partition).ok());
-    require(found.is_some(), "batches of a partition that does not exist")?;
+    require(state.may_refer_to(on), "batches of a partition that does not exist")?;
     let free = limits::KAFKA_BATCHES.checked_sub(rows.len()).ok_or("too many batches of a Kafka producer")?;
     let mut batches = [StoredBatch::default(); limits::KAFKA_BATCHES];
     for (place, (first, records, base_offset)) in batches[free..].iter_mut().zip(rows) {

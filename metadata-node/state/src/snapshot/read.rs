@@ -19,7 +19,8 @@ use super::frame::{
 use super::group::GroupsReader;
 use super::remembered::{add_keys, add_producers};
 use super::{
-    compact, erasure, inline, job, kafka, page, queue, registry, table, token, transaction, usage, wakeup,
+    backlog, compact, erasure, inline, job, kafka, page, queue, registry, table, token, transaction, usage,
+    wakeup,
 };
 use crate::State;
 use crate::cluster::node::{Cluster, Node};
@@ -130,6 +131,8 @@ fn read_frames(from: &mut dyn Read, limits: Limits) -> Result<State, ReadError> 
                     reader.state.producers = Producers::default();
                     reader.state.keys = IdempotencyKeys::default();
                 }
+                transaction::end(&mut reader.state);
+                reader.state.count_shares(None);
                 return Ok(reader.state);
             }
             frame => reader.add(frame).map_err(|what| frames.contradiction(what))?,
@@ -254,6 +257,7 @@ impl StateReader {
                 Ok(())
             }
             Frame::AccessTokens(rows) => self.add_rows(rows, token::add),
+            Frame::ConfiguredTokens(rows) => self.add_rows(rows, token::add_configured),
             Frame::Usage(row) => {
                 self.end_topic()?;
                 usage::add_totals(&mut self.state, &row)
@@ -296,6 +300,18 @@ impl StateReader {
             Frame::SchemaVersions(rows) => self.add_rows(rows, registry::add_version),
             Frame::Erasure(rows) => rows.iter().try_for_each(|row| erasure::add(&mut self.state, row)),
             Frame::Releases(rows) => self.add_rows_after_topics(rows, erasure::add_release),
+            Frame::DiscardedSlices(rows) => self.add_rows(rows, backlog::add_slice),
+            Frame::TopicChanges(rows) => {
+                self.state.backlog.topics.extend(rows);
+                Ok(())
+            }
+            Frame::IdleTransactionalIds(count) => {
+                require(self.state.transactions.restore_idle(count), "too many idle transactional ids")
+            }
+            Frame::Owners(rows) => {
+                self.groups.end(&mut self.state)?;
+                self.add_rows_after_topics(rows, token::add_owner)
+            }
             Frame::Former(former) => self.add_former(former),
             Frame::Topic(head) => self.begin_topic(head),
             Frame::Partitions(rows) => rows.into_iter().try_for_each(|row| self.add_partition(row)),

@@ -1,7 +1,5 @@
 //! Producers and idempotency keys in a snapshot, with their stored replies.
 
-use std::time::Duration;
-
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::limits;
 use carnax_core::name::{IdempotencyKey, ProducerId};
@@ -46,7 +44,7 @@ pub(super) fn add_producers(state: &mut State, rows: Vec<ProducerRow>) -> Checke
     for row in rows {
         let (id, producer) = producer_from_row(row);
         require(producer.is_valid(), "an invalid producer")?;
-        require(is_current(state, producer.last_seen, window), "a producer outside its window")?;
+        require(state.may_keep(producer.last_seen, window), "a producer outside its window")?;
         require(state.producers.restore(id, producer), "producers out of order")?;
     }
     check_slices(state)
@@ -57,15 +55,11 @@ pub(super) fn add_keys(state: &mut State, rows: Vec<KeyRow>) -> Checked {
     for (principal, key, row) in rows {
         let reply = reply_from_row(&row);
         require(principal.len() <= limits::PRINCIPAL_BYTES_MAX, "a principal that is too long")?;
-        require(is_current(state, reply.append_time, window), "an idempotency key outside its window")?;
+        require(state.may_keep(reply.append_time, window), "an idempotency key outside its window")?;
         let stamp = IdempotencyStamp { principal, key, body_hash: reply.body_hash, arrived: None };
         require(state.keys.restore(&stamp, reply), "idempotency keys out of order or repeated")?;
     }
     check_slices(state)
-}
-
-fn is_current(state: &State, since: Timestamp, window: Duration) -> bool {
-    since <= state.log_time && state.log_time.since(since) < window
 }
 
 fn check_slices(state: &State) -> Checked {

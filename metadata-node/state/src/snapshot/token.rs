@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use carnax_core::access::scram::ScramKeys;
 use carnax_core::access::{Grant, TokenHash, TokenId};
+use carnax_core::limits;
 use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::check::{Checked, require};
 use crate::State;
+use crate::share::Holding;
 use crate::token::{Token, Tokens};
 
 #[derive(Serialize, Deserialize)]
@@ -25,6 +27,9 @@ pub(super) struct TokenRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     scram: Option<ScramKeys>,
 }
+
+pub(super) type OwnerRow = (Holding, TokenId);
+pub(super) type ConfiguredRow = (TokenId, TokenHash);
 
 pub(super) fn rows(tokens: &Tokens) -> impl Iterator<Item = TokenRow> {
     tokens.iter().map(|(id, token)| {
@@ -58,4 +63,19 @@ pub(super) fn add(state: &mut State, row: TokenRow) -> Checked {
         quotas,
     };
     require(state.tokens.restore(id, token), "access tokens out of order, invalid, or too many")
+}
+
+pub(super) fn add_configured(state: &mut State, row: ConfiguredRow) -> Checked {
+    state.tokens.configured.push_back(row);
+    require(state.tokens.configured.len() <= limits::TOKENS_MAX, "too many configured tokens")
+}
+
+pub(super) fn add_owner(state: &mut State, (holding, owner): OwnerRow) -> Checked {
+    let amounts = state.amounts(&holding);
+    require(
+        !amounts.is_empty() && state.shares.owner(&holding).is_none(),
+        "a holding that does not exist or has two owners",
+    )?;
+    state.shares.set(holding, &owner, amounts);
+    Ok(())
 }

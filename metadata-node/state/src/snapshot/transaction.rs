@@ -12,6 +12,7 @@ use carnax_rpc::{ProducerPair, TransactionNumber, TransactionState};
 
 use super::check::{Checked, require};
 use crate::State;
+use crate::budget::Budget;
 use crate::group::PendingOffset;
 use crate::producer::transaction::{Part, Registration};
 
@@ -24,7 +25,7 @@ type PairRow = (KafkaProducerId, i16);
 
 pub(super) type PartRow = (KafkaProducerId, Part);
 
-/// Producer, topic, partition, first offset, one past the last offset.
+/// Producer, topic, partition, first offset, one past the last offset. The range of a deleted topic is empty.
 pub(super) type OpenRangeRow = (KafkaProducerId, TopicId, u32, Offset, Offset);
 
 /// Producer, group, topic, partition, offset, metadata. Those of one group and partition are in the order of staging.
@@ -39,9 +40,10 @@ pub(super) fn rows(state: &State) -> impl Iterator<Item = TransactionRow> {
 }
 
 pub(super) fn range_rows(state: &State) -> impl Iterator<Item = OpenRangeRow> {
-    state.transactions.parts.all_ranges().filter_map(|(producer, on, start)| {
-        let range = state.topics.get(on.topic)?.partition(on.partition).ok()?.open.at(start)?;
-        Some((producer, on.topic, on.partition.0, range.start, range.end))
+    state.transactions.parts.all_ranges().map(|(producer, on, start)| {
+        let range =
+            state.topics.get(on.topic).and_then(|topic| topic.partition(on.partition).ok()?.open.at(start));
+        (producer, on.topic, on.partition.0, start, range.map_or(start, |range| range.end))
     })
 }
 
@@ -62,10 +64,11 @@ pub(super) fn add(state: &mut State, row: TransactionRow) -> Checked {
     let known = Registration { pair, previous, attempt, timeout_millis, last_used, number, state: latest };
     let window = state.settings.typed.transactional_id_window;
     require(
-        known.is_valid(state.kafka_producers.last_id(), window, state.log_time),
+        known.is_valid(state.kafka_producers.last_id()) && state.may_keep(last_used, known.lifetime(window)),
         "an invalid transactional id",
     )?;
-    state.transactions.put(&id, known, state.log_time);
+    state.transactions.put(&id, known);
+    state.transactions.changed.clear();
     Ok(())
 }
 
@@ -73,7 +76,7 @@ pub(super) fn add_part(state: &mut State, (producer, part): PartRow) -> Checked 
     let is_open = state.transactions.of_producer(producer).is_some_and(|(_, known)| known.is_open());
     require(is_open, "a part of a transaction that is not open")?;
     if let Part::Partition(on) = part {
-        require(exists(state, on), "a transaction with a partition that does not exist")?;
+        require(state.may_include(on), "a transaction with a partition that does not exist")?;
     }
     let parts = &mut state.transactions.parts;
     parts.add(producer, part);
@@ -88,9 +91,10 @@ pub(super) fn add_range(
     let on = TopicPartition { topic, partition: PartitionIndex(partition) };
     let parts = &mut state.transactions.parts;
     require(parts.contains(producer, &Part::Partition(on)), "an open range outside its transaction")?;
+    require(parts.last_range(producer, on) < Some(start), "open ranges out of order")?;
     parts.add_range(producer, on, start);
     let found = state.topics.get_mut(topic).and_then(|topic| topic.partition_mut(on.partition));
-    let found = found.ok_or("an open range of a partition that does not exist")?;
+    let Some(found) = found else { return Ok(()) };
     require(found.has_whole_slices(&(start..end)), "an open range without whole slices")?;
     require(!found.open.overlaps(&(start..end)), "overlapping open ranges")?;
     found.open.set(start..end);
@@ -103,7 +107,7 @@ pub(super) fn add_offset(state: &mut State, row: PendingOffsetRow) -> Checked {
     let is_included = state.transactions.parts.contains(producer, &Part::Group(group.clone()));
     require(is_included && state.groups.by_name.contains_key(&group), "a pending offset without its group")?;
     let is_valid = offset <= Offset::MAX && metadata.len() <= limits::OFFSET_METADATA_BYTES_MAX;
-    require(is_valid && exists(state, on), "an invalid pending offset")?;
+    require(is_valid && state.may_include(on), "an invalid pending offset")?;
     let metadata = (!metadata.is_empty()).then(|| Arc::from(metadata));
     let pending = &mut state.groups.pending;
     pending.add(PendingOffset { producer, group, on, offset, metadata });
@@ -111,6 +115,14 @@ pub(super) fn add_offset(state: &mut State, row: PendingOffsetRow) -> Checked {
     require(fits && pending.len() <= limits::PENDING_OFFSETS_MAX, "too many pending offsets")
 }
 
-fn exists(state: &State, on: TopicPartition) -> bool {
-    state.topics.get(on.topic).is_some_and(|topic| topic.partition(on.partition).is_ok())
+/// Below feature level 13, the idle ids follow from log time.
+pub(super) fn end(state: &mut State) {
+    if !state.removes_in_steps() {
+        state.transactions.expire(
+            state.settings.typed.transactional_id_window,
+            state.log_time,
+            Budget::UNLIMITED,
+            |_| 0,
+        );
+    }
 }

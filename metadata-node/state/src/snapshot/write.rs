@@ -13,8 +13,8 @@ use super::frame::{
     slice_to_row,
 };
 use super::{
-    classic_group, compact, erasure, group, inline, job, kafka, page, queue, registry, remembered, token,
-    transaction, usage, wakeup,
+    backlog, classic_group, compact, erasure, group, inline, job, kafka, page, queue, registry, remembered,
+    token, transaction, usage, wakeup,
 };
 use crate::State;
 use crate::feature_level::FeatureLevel;
@@ -66,6 +66,8 @@ fn write_frames(state: &State, to: &mut dyn Write) -> io::Result<()> {
     frames.put_rows(segments.recent().iter().copied(), Frame::Recent)?;
     let former = topics.former_order.iter().filter_map(|id| Some((*id, topics.former.get(id)?.clone())));
     frames.put_rows(former, Frame::Former)?;
+    frames.put_rows(backlog::slice_rows(state), Frame::DiscardedSlices)?;
+    frames.put_rows(state.backlog.topics.iter().cloned(), Frame::TopicChanges)?;
     for (id, topic) in &topics.by_id {
         write_topic(*id, topic, &mut frames)?;
     }
@@ -100,6 +102,11 @@ fn write_frames(state: &State, to: &mut dyn Write) -> io::Result<()> {
     write_registry(state, &mut frames)?;
     frames.put_rows(erasure::rows(state), Frame::Erasure)?;
     frames.put_rows(erasure::release_rows(state), Frame::Releases)?;
+    frames.put_rows(state.tokens.configured.iter().cloned(), Frame::ConfiguredTokens)?;
+    if state.removes_in_steps() && state.transactions.idle_count() > 0 {
+        frames.put(&Frame::IdleTransactionalIds(state.transactions.idle_count()))?;
+    }
+    frames.put_rows(state.shares.owners(), Frame::Owners)?;
     let end = End { frames: frames.frames, checksum: frames.checksum };
     frames.put(&Frame::End(end))
 }

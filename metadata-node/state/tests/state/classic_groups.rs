@@ -37,6 +37,7 @@ pub(crate) fn join(member: &str, attempt: u64) -> JoinClassicGroup {
         rebalance_timeout_millis: 300_000,
         protocol_type: "consumer".to_owned(),
         protocols: vec![protocol("range", member)],
+        token: None,
     }
 }
 
@@ -77,6 +78,7 @@ fn commit(member: Option<(&str, u32)>, offset: u64) -> CommitOffsets {
             from: CommittedNow::Any,
             metadata: "metadata".to_owned(),
         }],
+        token: None,
     }
 }
 
@@ -351,6 +353,7 @@ fn a_group_has_members_of_one_kind_at_a_time() {
         assignor: None,
         session_timeout_millis: 45_000,
         kafka: None,
+        token: None,
     });
     let delete = Command::DeleteGroup(DeleteGroup { group: GROUP.parse().unwrap() });
     cluster.stable_group(&["a"]);

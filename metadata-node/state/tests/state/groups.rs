@@ -43,7 +43,7 @@ pub(crate) fn commands_of_groups() -> Vec<Command> {
     ]
 }
 
-fn join(member: &str, topics: &[&str], patterns: &[&str]) -> JoinGroup {
+pub(crate) fn join(member: &str, topics: &[&str], patterns: &[&str]) -> JoinGroup {
     JoinGroup {
         group: GROUP.parse().unwrap(),
         member: member.parse().unwrap(),
@@ -53,6 +53,7 @@ fn join(member: &str, topics: &[&str], patterns: &[&str]) -> JoinGroup {
         assignor: None,
         session_timeout_millis: 45_000,
         kafka: None,
+        token: None,
     }
 }
 
@@ -66,15 +67,15 @@ fn heartbeat(member: &str, assignment: &MemberAssignment) -> Heartbeat {
     }
 }
 
-fn on(topic: TopicId, partition: u32) -> TopicPartition {
+pub(crate) fn on(topic: TopicId, partition: u32) -> TopicPartition {
     TopicPartition { topic, partition: PartitionIndex(partition) }
 }
 
-fn offset_commit(on: TopicPartition, offset: u64) -> OffsetCommit {
+pub(crate) fn offset_commit(on: TopicPartition, offset: u64) -> OffsetCommit {
     OffsetCommit { on, offset: Some(Offset(offset)), from: CommittedNow::Any, metadata: String::new() }
 }
 
-fn commit_request(member: Option<(&str, u32)>, offsets: Vec<OffsetCommit>) -> CommitOffsets {
+pub(crate) fn commit_request(member: Option<(&str, u32)>, offsets: Vec<OffsetCommit>) -> CommitOffsets {
     CommitOffsets {
         group: GROUP.parse().unwrap(),
         member: member.map(|(member, epoch)| (member.parse().unwrap(), epoch)),
@@ -83,6 +84,7 @@ fn commit_request(member: Option<(&str, u32)>, offsets: Vec<OffsetCommit>) -> Co
         only_if_empty: false,
         past_end: false,
         offsets,
+        token: None,
     }
 }
 

@@ -191,7 +191,8 @@ fn only_a_unit_with_one_slice_and_no_other_stamp_has_a_batch() {
 
 #[test]
 fn ids_are_unique_across_incarnations_and_a_new_producer_has_no_batches() {
-    let mut writer = writer();
+    let mut writer = Writer::of(Cluster::of_level(FeatureLevel::V0_3));
+    writer.cluster.create("t", 1, 2);
     let first = writer.open_kafka_producer().unwrap();
     assert_eq!(first, KafkaProducerId(1 << 40));
     let next = KafkaProducerId(first.0 + 1);

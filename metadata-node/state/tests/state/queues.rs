@@ -91,7 +91,8 @@ impl Workers {
     fn append_open(&mut self, partition: u32, records: u32) {
         let (pair, mut sequences) = self.transaction.take().unwrap_or_else(|| {
             let (id, attempt) = ("tx".parse().unwrap(), self.writer.cluster.index);
-            let open = OpenTransactionalProducer { id, timeout_millis: 60_000, pair: None, attempt };
+            let open =
+                OpenTransactionalProducer { id, timeout_millis: 60_000, pair: None, attempt, token: None };
             match self.apply(Command::OpenTransactionalProducer(open)) {
                 Ok(Reply::TransactionalProducerOpened(opened)) => (opened.status.pair, [0; 3]),
                 other => panic!("{other:?}"),

@@ -19,7 +19,7 @@ use carnax_rpc::{
 
 use crate::support::{Cluster, START, code};
 
-fn schema(number: u128) -> StoredSchema {
+pub(crate) fn schema(number: u128) -> StoredSchema {
     let text = format!("schema {number}");
     StoredSchema { guid: SchemaGuid(number), format: SchemaFormat::Avro, text, references: Vec::new() }
 }
@@ -35,7 +35,7 @@ fn describe(cluster: &Cluster, subject: Option<&str>) -> SubjectDescription {
     )
 }
 
-fn registration(cluster: &Cluster, subject: &str, schema: StoredSchema) -> RegisterSchema {
+pub(crate) fn registration(cluster: &Cluster, subject: &str, schema: StoredSchema) -> RegisterSchema {
     let revision = describe(cluster, Some(subject)).revision;
     RegisterSchema {
         subject: subject.parse().unwrap(),
@@ -43,6 +43,7 @@ fn registration(cluster: &Cluster, subject: &str, schema: StoredSchema) -> Regis
         schema: Arc::new(schema),
         id: None,
         version: None,
+        token: None,
     }
 }
 
@@ -65,6 +66,7 @@ fn configuration(cluster: &Cluster, subject: Option<&str>) -> Command {
         subject: subject.map(|name| name.parse().unwrap()),
         revision: describe(cluster, subject).revision,
         config: SubjectConfig { compatibility, normalize: Some(true), mode: Some(SubjectMode::Import) },
+        token: None,
     })
 }
 

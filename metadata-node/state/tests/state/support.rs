@@ -80,6 +80,14 @@ impl Cluster {
         self.apply_all(vec![command]).remove(0)
     }
 
+    /// For states that are too large to check after each entry.
+    pub(crate) fn apply_unchecked(&mut self, command: Command) -> Outcome {
+        self.index += 1;
+        let entry =
+            Entry { level: self.level, log_time: Timestamp::from_millis(self.now), commands: vec![command] };
+        self.state.apply(LogIndex(self.index), &entry).remove(0)
+    }
+
     pub(crate) fn incarnation(&self) -> Incarnation {
         answer::status(&self.state).incarnation.unwrap()
     }
@@ -153,7 +161,10 @@ pub(crate) fn topic_ref(name: &str) -> TopicRef {
 
 pub(crate) fn create(name: &str, id: TopicId, partitions: u32, config: &[(&str, &str)]) -> Command {
     let config = config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    Command::CreateTopic { id, request: CreateTopic { name: name.parse().unwrap(), partitions, config } }
+    Command::CreateTopic {
+        id,
+        request: CreateTopic { name: name.parse().unwrap(), partitions, config, token: None },
+    }
 }
 
 pub(crate) fn delete(name: &str) -> Command {

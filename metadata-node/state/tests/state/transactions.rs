@@ -6,6 +6,7 @@ mod limits;
 mod maintenance;
 mod model;
 mod offsets;
+mod ranges;
 mod readers;
 
 use std::collections::BTreeMap;
@@ -159,6 +160,7 @@ impl Fixture {
             timeout_millis,
             pair,
             attempt: self.cluster.index,
+            token: None,
         }
     }
 

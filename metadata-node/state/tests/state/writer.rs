@@ -22,7 +22,10 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(crate) fn new() -> Self {
-        let mut cluster = Cluster::new();
+        Self::of(Cluster::new())
+    }
+
+    pub(crate) fn of(mut cluster: Cluster) -> Self {
         let session = cluster.open_session();
         Self { cluster, session, number: 0 }
     }
@@ -35,7 +38,8 @@ impl Writer {
         self.number += 1;
         // Different from the ids that a test may choose itself.
         let segment = self.cluster.segment(u128::from(self.cluster.index) << 32);
-        let segments = vec![SegmentCommit { segment, size: 1_000_000, units, content: None }];
+        let segments =
+            vec![SegmentCommit { segment, size: units.len().max(100) as u64 * 10_000, units, content: None }];
         let reply = self.cluster.commit(self.session, self.number, segments).unwrap();
         match &reply.outcomes[0] {
             SegmentOutcome::Decided(outcomes) => outcomes.clone(),
@@ -102,7 +106,7 @@ pub(crate) fn offsets(slices: &[AppendedSlice]) -> Vec<u64> {
 }
 
 pub(crate) fn raise_epoch(producer: &str, from: Option<u32>) -> Command {
-    Command::RaiseProducerEpoch(RaiseProducerEpoch { producer: producer.parse().unwrap(), from })
+    Command::RaiseProducerEpoch(RaiseProducerEpoch { producer: producer.parse().unwrap(), from, token: None })
 }
 
 pub(crate) fn alter_settings(entries: &[(&str, Option<&str>)]) -> Command {

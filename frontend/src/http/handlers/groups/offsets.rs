@@ -108,6 +108,7 @@ pub(crate) async fn commit(
         only_if_empty: false,
         past_end: false,
         offsets: Vec::new(),
+        token: caller.token().cloned(),
     };
     command.offsets = resolve(&services, &entries, false).await?;
     let committed = match send_any(&services, command.clone(), arrived).await {

@@ -64,7 +64,7 @@ pub(crate) async fn reset(
     committed.iter().try_for_each(|offset| check_read(&offset.topic))?;
     let changes = plan(&services, request.to, committed).await?;
     if !request.dry_run {
-        execute(&services, &group, &changes).await?;
+        execute(&services, &caller, &group, &changes).await?;
     }
     let offsets = changes.into_iter().map(|Change { committed, to }| ResetOffset {
         topic: committed.topic,
@@ -212,7 +212,12 @@ async fn plan_by_time(
     Ok(changes)
 }
 
-async fn execute(services: &Services, group: &GroupName, changes: &[Change]) -> Result<(), Problem> {
+async fn execute(
+    services: &Services,
+    caller: &Caller,
+    group: &GroupName,
+    changes: &[Change],
+) -> Result<(), Problem> {
     let mut done = 0;
     for part in changes.chunks(limits::GROUP_COMMIT_OFFSETS_MAX) {
         let offsets = part.iter().map(|Change { committed, to }| OffsetCommit {
@@ -229,6 +234,7 @@ async fn execute(services: &Services, group: &GroupName, changes: &[Change]) -> 
             only_if_empty: true,
             past_end: false,
             offsets: offsets.collect(),
+            token: caller.token().cloned(),
         };
         if let Err(problem) = send(services, command).await {
             if done == 0 {

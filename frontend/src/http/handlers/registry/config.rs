@@ -138,7 +138,12 @@ async fn change(
     for _ in 0..ATTEMPTS_MAX {
         let subject = request.subject_name()?;
         let state = request.describe(subject.as_ref()).await?;
-        let command = ConfigureSubject { subject, revision: state.revision, config: new(&state)? };
+        let command = ConfigureSubject {
+            subject,
+            revision: state.revision,
+            config: new(&state)?,
+            token: request.caller.token().cloned(),
+        };
         if command.config == state.config
             || applied(request.services.client.command(command).await, Error::from)?.is_some()
         {

@@ -69,6 +69,7 @@ async fn try_register(request: &Request, body: &SchemaBody) -> Result<Option<Sch
         schema: Arc::clone(&candidate.stored),
         id: chosen(body.id).map(SchemaId),
         version: chosen(body.version),
+        token: request.caller.token().cloned(),
     };
     if let Some(known) = subject.state.versions.iter().rfind(|known| is_result_of(known, &command)) {
         return Ok(Some(*known));

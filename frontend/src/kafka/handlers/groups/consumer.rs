@@ -294,6 +294,7 @@ async fn join_command(
         assignor,
         session_timeout_millis: server.session_timeout_millis(),
         kafka: Some(kafka),
+        token: caller.token().cloned(),
     })
 }
 

@@ -146,6 +146,7 @@ async fn join_command(
         host: client.address.to_string(),
         session_timeout_millis,
         rebalance_timeout_millis: timeout(request.rebalance_timeout_ms),
+        token: caller.token().cloned(),
         protocol_type: request.protocol_type,
         protocols: protocols
             .map(|protocol| ClassicProtocol { name: protocol.name, metadata: protocol.metadata })

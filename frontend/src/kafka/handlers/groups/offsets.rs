@@ -125,15 +125,15 @@ pub(crate) async fn commit_command(
         && (sender.member_id.is_empty() && sender.group_instance_id.is_none()
             || summary(server, &group).await?.is_none_or(|group| group.members == 0))
     {
-        return Ok((CommitOffsets { only_if_empty: true, ..without_member(group) }, None));
+        return Ok((CommitOffsets { only_if_empty: true, ..without_member(caller, group) }, None));
     }
     let (member, other) = possible_members(server, &sender.member_id).await?;
     let member = Some((member, generation.unwrap_or(NO_GENERATION)));
     let instance = instance(sender.group_instance_id.as_deref())?;
-    Ok((CommitOffsets { member, instance, ..without_member(group) }, other))
+    Ok((CommitOffsets { member, instance, ..without_member(caller, group) }, other))
 }
 
-fn without_member(group: GroupName) -> CommitOffsets {
+fn without_member(caller: &Caller, group: GroupName) -> CommitOffsets {
     CommitOffsets {
         group,
         member: None,
@@ -142,6 +142,7 @@ fn without_member(group: GroupName) -> CommitOffsets {
         only_if_empty: false,
         past_end: true,
         offsets: Vec::new(),
+        token: caller.token().cloned(),
     }
 }
 

@@ -220,3 +220,22 @@ async fn below_their_feature_level_transactions_get_errors_that_clients_do_not_r
     assert_eq!(kafka.call(3, &find("x")).await.error_code, 0);
     assert!(!kafka.call(4, &ApiVersionsRequest::default()).await.finalized_features.is_empty());
 }
+
+#[tokio::test]
+async fn a_producer_at_a_limit_gets_an_error_instead_of_a_timeout() {
+    for (protocol, abortable) in [(V1, INVALID_TXN_STATE), (V2, 120)] {
+        let frontend = start_with_topics().await;
+        let limits =
+            r#"{"settings": {"kafka.transaction.ids.max": "1", "kafka.transaction.ranges.max": "1"}}"#;
+        frontend.call("PATCH", "/v1/cluster/settings", &[], limits).await.ok();
+        let mut producer = Producer::open(&frontend, "x", protocol).await;
+        let mut second = Producer::new(KafkaClient::connect(&frontend).await, "y", protocol);
+        assert_eq!(second.init(4, TIMEOUT_MS).await, 53, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED");
+
+        producer.send("a", "first").await;
+        assert_eq!(producer.add("b").await, 0);
+        let records = producer.batch("b", "second");
+        assert_eq!(producer.produce("b", records).await.0, abortable);
+        assert_eq!(producer.end(ABORT).await, 0);
+    }
+}

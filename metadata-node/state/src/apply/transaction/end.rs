@@ -12,6 +12,7 @@ use carnax_rpc::{
 };
 
 use super::invalid_state;
+use crate::budget::Budget;
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
@@ -49,7 +50,11 @@ impl Apply for AbortTransaction {
         let known = state.transactions.get(&self.id).copied();
         let known = known.ok_or_else(|| Problem::of(ErrorCode::TransactionNotFound))?;
         let aborted = known.is_open() && self.transaction.is_none_or(|number| number == known.number);
-        let released = if aborted { state.fence_transaction(at, &self.id, known) } else { Vec::new() };
+        let released = if aborted {
+            state.end_transaction(at, &self.id, known, false, true).released
+        } else {
+            Vec::new()
+        };
         Ok(Reply::TransactionAborted(TransactionAborted { aborted, released }))
     }
 }
@@ -57,10 +62,17 @@ impl Apply for AbortTransaction {
 impl Apply for command::ExpireTransactions {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let overdue = state.transactions.overdue(at.time).take(limits::EXPIRE_TRANSACTIONS_MAX);
+        let mut budget = Budget::of(at.level);
+        let overdue = overdue.take_while(|(_, known)| {
+            let (producer, parts) = (known.pair.producer, &state.transactions.parts);
+            budget.spend(
+                parts.count(producer) + parts.ranges_of(producer) + state.groups.pending.count(producer),
+            )
+        });
         let overdue: Vec<_> = overdue.map(|(id, known)| (id.clone(), *known)).collect();
         let mut released = Vec::new();
         for (id, known) in &overdue {
-            released.extend(state.fence_transaction(at, id, *known));
+            released.extend(state.end_transaction(at, id, *known, false, true).released);
         }
         Ok(Reply::TransactionsExpired { ids: overdue.into_iter().map(|(id, _)| id).collect(), released })
     }
@@ -77,17 +89,8 @@ impl State {
         self.transactions.cluster_restored();
     }
 
-    /// Aborts an open transaction without its producer, which must not be able to commit the rest of it.
-    fn fence_transaction(
-        &mut self,
-        at: Moment,
-        id: &TransactionalId,
-        known: Registration,
-    ) -> Vec<PartitionNotice> {
-        self.end_transaction(at, id, known, false, true).released
-    }
-
-    /// Ends the open transaction of an id, if there is one, and records the outcome.
+    /// Ends the open transaction of an id, if there is one, and records the outcome. An abort without the producer
+    /// must raise the epoch, so that it cannot commit the rest.
     fn end_transaction(
         &mut self,
         at: Moment,
@@ -102,7 +105,7 @@ impl State {
             ended.previous = Some(known.pair);
             ended.pair = self.next_pair(at, known.pair);
         }
-        self.transactions.put(id, ended, at.time);
+        self.transactions.put(id, ended);
         TransactionEnded { status: ended.status(), must_repeat: false, released }
     }
 
@@ -118,13 +121,16 @@ impl State {
         for (TopicPartition { topic, partition }, starts) in self.transactions.parts.take(producer) {
             let stay = self.topics.get(topic).and_then(|topic| topic.typed.retention).map(retention::stay);
             let found = self.topics.get_mut(topic).and_then(|topic| topic.partition_mut(partition));
-            let found = found.expect("a deleted topic is removed from all transactions");
+            let Some(found) = found else { continue };
             let stable = found.stable_offset();
-            for start in starts {
-                let Some(range) = found.open.remove(start).filter(|_| !commit) else { continue };
-                let aborted = &mut self.transactions.aborted_offsets;
-                *aborted = aborted.saturating_add(range.end.since(range.start));
-                found.slices.remove(&range, &mut |slice| dropped.push(slice.segment));
+            let ranges: Vec<_> = starts.iter().filter_map(|start| found.open.remove(*start)).collect();
+            if !commit {
+                found.slices.remove(&ranges, &mut dropped);
+                for range in ranges {
+                    let aborted = &mut self.transactions.aborted_offsets;
+                    *aborted = aborted.saturating_add(range.end.since(range.start));
+                    self.groups.queues.holes.add(at.level, TopicPartition { topic, partition }, range);
+                }
             }
             if let Some(stay) =
                 stay.filter(|_| at.level >= FeatureLevel::V0_4 && found.stable_offset() > stable)
@@ -133,9 +139,9 @@ impl State {
             }
             released.push(PartitionNotice { topic, partition, high_watermark: found.end });
         }
-        self.drop_slices(at, &dropped);
+        self.discard_slices(dropped);
         if commit {
-            self.groups.commit_pending(at, producer);
+            self.groups.commit_pending(&self.topics, at, producer);
         } else {
             self.groups.pending.abort(producer);
         }

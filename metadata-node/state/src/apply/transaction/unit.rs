@@ -2,13 +2,17 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
+use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_rpc::{ProducerPair, UnitCommit, UnitTransaction};
 
 use super::invalid_state;
+use crate::feature_level::FeatureLevel;
+use crate::log::partition::Partition;
 use crate::log::segment::Moment;
 use crate::producer::transaction::{Part, Registration};
+use crate::share::{self, Holding, Limit};
 use crate::state::State;
 
 /// The batch of a transactional producer with its current pair.
@@ -40,23 +44,55 @@ impl State {
         Ok(Some(TransactionalBatch { transaction, known, on }))
     }
 
-    /// Checks that the partition of a batch is in the open transaction, or can be added to it.
-    pub(in crate::apply) fn check_included(&self, batch: &TransactionalBatch<'_>) -> Result<(), Problem> {
-        self.check_part(batch.known.pair.producer, &Part::Partition(batch.on), batch.transaction.adds)
+    /// Checks that the partition of a batch is in the open transaction, or can be added to it, and that there is room for
+    /// its range.
+    pub(in crate::apply) fn check_included(
+        &self,
+        at: Moment,
+        batch: &TransactionalBatch<'_>,
+        token: Option<&TokenId>,
+    ) -> Result<(), Problem> {
+        let (producer, part, parts) =
+            (batch.known.pair.producer, Part::Partition(batch.on), &self.transactions.parts);
+        self.check_part(producer, &part, batch.transaction.adds)?;
+        if at.level < FeatureLevel::V0_4 || self.continued_range(batch).is_some() {
+            return Ok(());
+        }
+        let (own, max) = (parts.ranges_of(producer) as u64, self.settings.typed.transaction_ranges_max);
+        if own >= max {
+            return Err(share::refusal(ErrorCode::TransactionTooLarge, "kafka.transaction.ranges.max", max));
+        }
+        self.check_growth(Limit::OpenRanges, own, 1)?;
+        let holding = Holding::Transaction(batch.transaction.id.clone());
+        self.check_share(&holding, token, Limit::OpenRanges, 1)?;
+        self.check_share(
+            &holding,
+            token,
+            Limit::TransactionParts,
+            u64::from(!parts.contains(producer, &part)),
+        )
     }
 
     /// Adds a checked batch to its transaction before it is appended. Returns the start of its open range.
     pub(in crate::apply) fn include_batch(&mut self, at: Moment, batch: &TransactionalBatch<'_>) -> Offset {
         let TransactionalBatch { transaction, known, on } = *batch;
         self.include_parts(at, &transaction.id, known, [Part::Partition(on)]);
-        let partition = self.topics.get(on.topic).and_then(|topic| topic.partition(on.partition).ok());
-        let partition = partition.expect("the partition was checked");
-        let (producer, parts) = (known.pair.producer, &mut self.transactions.parts);
-        let last = partition.open.last_ending_at(partition.end);
-        if let Some(own) = last.filter(|start| parts.has_range(producer, on, *start)) {
-            return own;
-        }
-        parts.add_range(producer, on, partition.end);
-        partition.end
+        self.continued_range(batch).unwrap_or_else(|| {
+            let start = self.partition_of_batch(batch).end;
+            self.transactions.parts.add_range(known.pair.producer, on, start);
+            start
+        })
+    }
+
+    /// The start of the range at the end of the partition, if it belongs to the transaction of a batch.
+    fn continued_range(&self, batch: &TransactionalBatch<'_>) -> Option<Offset> {
+        let partition = self.partition_of_batch(batch);
+        let own = self.transactions.parts.last_range(batch.known.pair.producer, batch.on);
+        partition.open.last_ending_at(partition.end).filter(|start| own == Some(*start))
+    }
+
+    fn partition_of_batch(&self, batch: &TransactionalBatch<'_>) -> &Partition {
+        let topic = self.topics.get(batch.on.topic);
+        topic.and_then(|topic| topic.partition(batch.on.partition).ok()).expect("the partition was checked")
     }
 }

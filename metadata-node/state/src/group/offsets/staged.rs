@@ -35,6 +35,7 @@ impl Groups {
     /// Stores the offsets of a checked request, and creates its group.
     pub(crate) fn stage(&mut self, at: Moment, request: &StageOffsets) {
         self.create_for_offsets(at, &request.group);
+        self.changed.insert(request.group.clone());
         for StagedOffset { on, offset, metadata } in &request.offsets {
             self.pending.add(PendingOffset {
                 producer: request.pair.producer,
@@ -46,9 +47,11 @@ impl Groups {
         }
     }
 
-    /// Commits the pending offsets of a transaction.
-    pub(crate) fn commit_pending(&mut self, at: Moment, producer: KafkaProducerId) {
-        for pending in self.pending.commit(producer) {
+    /// Commits the pending offsets of a transaction, apart from those of deleted topics.
+    pub(crate) fn commit_pending(&mut self, topics: &Topics, at: Moment, producer: KafkaProducerId) {
+        for pending in
+            self.pending.commit(producer).into_iter().filter(|pending| topics.get(pending.on.topic).is_some())
+        {
             let PendingOffset { group, on, offset, metadata, .. } = &*pending;
             let metadata = metadata.as_deref().unwrap_or_default().to_owned();
             let commit = OffsetCommit { on: *on, offset: Some(*offset), from: CommittedNow::Any, metadata };

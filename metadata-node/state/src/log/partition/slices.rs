@@ -83,20 +83,27 @@ impl Slices {
 
     /// Removes the slices that end at or below an offset and calls `dropped` for each.
     pub(crate) fn drop_below(&mut self, offset: Offset, dropped: &mut dyn FnMut(&Slice)) {
-        self.root.drop_below(offset, dropped);
-        self.root.reduce_height();
+        self.take_below(offset).iter().for_each(|taken| taken.visit(dropped));
+    }
+
+    /// Removes the slices that end at or below an offset. Returns them as whole subtrees, in order.
+    pub(crate) fn take_below(&mut self, offset: Offset) -> Vec<Self> {
+        let mut taken = Vec::new();
+        let kept = self.some_from(offset, 1).first().map_or(offset, |first| first.base);
+        self.remove(std::slice::from_ref(&(Offset::ZERO..kept)), &mut taken);
+        taken
     }
 
     /// Replaces the slices in the offset range of the new one, which must begin inside an existing slice, and end at the
     /// end of one.
     pub(crate) fn replace(&mut self, slice: Slice) {
-        self.root.replace(&(slice.base..slice.end()), Some(slice), &mut |_| ());
+        self.root.replace(&(slice.base..slice.end()), Some(slice));
         self.root.reduce_height();
     }
 
-    /// Removes the slices in a range, which must begin and end at their bounds, and calls `dropped` for each.
-    pub(crate) fn remove(&mut self, offsets: &Range<Offset>, dropped: &mut dyn FnMut(&Slice)) {
-        self.root.replace(offsets, None, dropped);
+    /// Removes the slices that overlap ascending ranges, and adds them to `taken`, in order.
+    pub(crate) fn remove(&mut self, ranges: &[Range<Offset>], taken: &mut Vec<Self>) {
+        self.root.remove(Offset::ZERO, ranges, taken);
         self.root.reduce_height();
     }
 
@@ -283,32 +290,50 @@ impl Node {
         }
     }
 
-    fn drop_below(&mut self, offset: Offset, dropped: &mut dyn FnMut(&Slice)) {
+    /// No slice of this node begins before `start`.
+    fn remove(&mut self, mut start: Offset, ranges: &[Range<Offset>], taken: &mut Vec<Slices>) {
+        let first_in = |from: Offset, to: Offset| {
+            ranges.get(ranges.partition_point(|range| range.end <= from)).filter(|range| range.start < to)
+        };
         match self {
             Self::Leaf(slices) => {
-                let kept_from = slices.partition_point(|slice| slice.end() <= offset);
-                slices.drain(..kept_from).for_each(|slice| dropped(&slice));
+                let removed =
+                    slices.extract_if(.., |slice| first_in(slice.base, slice.end()).is_some()).collect();
+                taken.push(Slices { root: Self::Leaf(removed) });
                 slices.shrink_to_fit();
             }
             Self::Inner(branches) => {
-                let kept_from = branches.partition_point(|branch| branch.summary.end <= offset);
-                branches.drain(..kept_from).for_each(|branch| branch.node.visit(dropped));
-                if let Some(first) = branches.first_mut().filter(|first| first.node.begins_below(offset)) {
-                    let node = Arc::make_mut(&mut first.node);
-                    node.drop_below(offset, dropped);
-                    first.summary = node.summary();
+                for branch in &mut *branches {
+                    let end = branch.summary.end;
+                    match first_in(start, end) {
+                        Some(range) if range.start <= start && end <= range.end => {
+                            taken.push(Slices { root: Self::Inner(vec![branch.clone()]) });
+                            branch.summary = Summary::EMPTY;
+                        }
+                        Some(_) => {
+                            let node = Arc::make_mut(&mut branch.node);
+                            node.remove(start, ranges, taken);
+                            branch.summary = node.summary();
+                        }
+                        None => {}
+                    }
+                    start = end;
+                }
+                branches.retain(|branch| branch.summary.slices > 0);
+                for index in 0..branches.len() {
+                    join_small_nodes(branches, index);
                 }
             }
         }
     }
 
     /// Removes every slice that overlaps a range, and inserts a new one in their place.
-    fn replace(&mut self, offsets: &Range<Offset>, new: Option<Slice>, dropped: &mut dyn FnMut(&Slice)) {
+    fn replace(&mut self, offsets: &Range<Offset>, new: Option<Slice>) {
         match self {
             Self::Leaf(slices) => {
                 let from = slices.partition_point(|slice| slice.end() <= offsets.start);
                 let to = slices.partition_point(|slice| slice.base < offsets.end);
-                slices.splice(from..to, new).for_each(|slice| dropped(&slice));
+                slices.splice(from..to, new);
                 slices.shrink_to_fit();
             }
             Self::Inner(branches) => {
@@ -317,7 +342,7 @@ impl Node {
                 let to = to.min(branches.len());
                 for (index, branch) in (from..).zip(&mut branches[from..to]) {
                     let node = Arc::make_mut(&mut branch.node);
-                    node.replace(offsets, new.filter(|_| index == from), dropped);
+                    node.replace(offsets, new.filter(|_| index == from));
                     branch.summary = node.summary();
                 }
                 branches.retain(|branch| branch.summary.slices > 0);
@@ -340,14 +365,6 @@ impl Node {
             (Self::Leaf(own), Self::Leaf(others)) => own.extend_from_slice(others),
             (Self::Inner(own), Self::Inner(others)) => own.extend_from_slice(others),
             _ => unreachable!("the branches of a node have the same depth"),
-        }
-    }
-
-    /// Whether the first slice ends at or below an offset.
-    fn begins_below(&self, offset: Offset) -> bool {
-        match self {
-            Self::Leaf(slices) => slices.first().is_some_and(|slice| slice.end() <= offset),
-            Self::Inner(branches) => branches.first().is_some_and(|branch| branch.node.begins_below(offset)),
         }
     }
 

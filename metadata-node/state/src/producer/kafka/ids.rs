@@ -1,52 +1,49 @@
-//! The ids of Kafka producers. Each incarnation has its own ids, so that a restored cluster reuses none of a lost tail.
+//! The ids of Kafka producers.
+//!
+//! | bits | content | reason |
+//! |---|---|---|
+//! | 15 | a random prefix; 0 before feature level 13 | a producer whose address leads to another cluster keeps its id |
+//! | 8 | the incarnation | a restored cluster reuses no id of a lost tail |
+//! | 40 | a counter, with a random start from level 13 on | two clusters may have the same prefix |
+//!
+//! The random bits are those of the cluster id, which each restore draws again.
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{Incarnation, KafkaProducerId};
-use carnax_core::problem::Problem;
-use carnax_rpc::ClusterSettings;
+use std::ops::RangeInclusive;
 
-use super::{KafkaProducer, KafkaProducers};
-use crate::log::segment::Moment;
+use carnax_core::id::KafkaProducerId;
 
-/// The number of ids of one incarnation.
-const IDS: i64 = 1 << 40;
+use crate::cluster::node::Cluster;
+use crate::feature_level::FeatureLevel;
 
-impl KafkaProducers {
-    /// Assigns an id to a new producer, and stores it.
-    pub(crate) fn open(
-        &mut self,
-        incarnation: Incarnation,
-        settings: &ClusterSettings,
-        at: Moment,
-    ) -> Result<KafkaProducerId, Problem> {
-        self.check_room_for_producer(settings, at.level)?;
-        let id = self.assign_id(incarnation)?;
-        self.start(id, settings, at);
-        Ok(id)
-    }
+const COUNTER_BITS: u32 = 40;
+const COUNTER_MAX: i64 = (1 << COUNTER_BITS) - 1;
+const INCARNATIONS: i64 = 1 << 8;
+const PREFIX_MAX: i64 = (1 << 15) - 1;
 
-    pub(crate) fn assign_id(&mut self, incarnation: Incarnation) -> Result<KafkaProducerId, Problem> {
-        let first = i64::try_from(incarnation.0).ok().and_then(|incarnation| incarnation.checked_mul(IDS));
-        let id = first.map(|first| first.max(self.last_id.0.saturating_add(1)));
-        let id = id.filter(|id| first.is_some_and(|first| id - first < IDS));
-        self.last_id = id.map(KafkaProducerId).ok_or_else(|| {
-            Problem::new(ErrorCode::Conflict, "this incarnation of the cluster has no more producer ids")
-        })?;
-        Ok(self.last_id)
-    }
-
-    /// Stores a producer that has sent no batch under its id or epoch. If there is no room, it stays unknown.
-    pub(crate) fn start(&mut self, id: KafkaProducerId, settings: &ClusterSettings, at: Moment) {
-        // A client may have used the id before it was assigned.
-        self.remove(id);
-        if self.check_room_for_producer(settings, at.level).is_ok() {
-            self.make_room(settings);
-            self.insert(id, KafkaProducer::new(at.time, at.time));
-        }
-    }
+/// The id that a cluster assigns after `last`; none if it has no more.
+pub(super) fn next(cluster: &Cluster, last: KafkaProducerId) -> Option<KafkaProducerId> {
+    let ids = range(cluster)?;
+    let id = last.0.checked_add(1)?.max(*ids.start());
+    ids.contains(&id).then_some(KafkaProducerId(id))
 }
 
-/// Whether an id was assigned before the restore that began an incarnation.
-pub(crate) fn is_from_earlier_incarnation(id: KafkaProducerId, incarnation: Incarnation) -> bool {
-    u64::try_from(id.0 / IDS).is_ok_and(|own| (1..incarnation.0).contains(&own))
+/// Whether an id was assigned before a restore, or by another cluster.
+pub(crate) fn is_foreign(cluster: &Cluster, id: KafkaProducerId) -> bool {
+    let origin = id.0 >> COUNTER_BITS;
+    if cluster.level >= FeatureLevel::V0_4 && origin >= INCARNATIONS {
+        return range(cluster).is_none_or(|ids| !ids.contains(&id.0));
+    }
+    u64::try_from(origin).is_ok_and(|incarnation| (1..cluster.incarnation.0).contains(&incarnation))
+}
+
+fn range(cluster: &Cluster) -> Option<RangeInclusive<i64>> {
+    let incarnation = i64::try_from(cluster.incarnation.0).ok()?;
+    let first = if cluster.level < FeatureLevel::V0_4 {
+        incarnation.checked_mul(1 << COUNTER_BITS)?
+    } else {
+        let random = i64::from_be_bytes(*cluster.id.to_bytes().last_chunk()?) & i64::MAX;
+        let (prefix, start) = (1 + random % PREFIX_MAX, random / PREFIX_MAX % (COUNTER_MAX / 2));
+        ((prefix * INCARNATIONS + incarnation % INCARNATIONS) << COUNTER_BITS) + start
+    };
+    Some(first..=(first | COUNTER_MAX))
 }

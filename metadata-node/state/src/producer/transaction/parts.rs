@@ -1,9 +1,11 @@
 //! The partitions, groups and open ranges of all open transactions, by producer id.
 
+use std::collections::BTreeSet;
+
 use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
-use imbl::{OrdMap, OrdSet};
+use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 /// What a producer adds to its transaction before it writes to it.
@@ -14,13 +16,27 @@ pub(crate) enum Part {
     Group(GroupName),
 }
 
+impl Part {
+    pub(crate) fn partition(&self) -> Option<TopicPartition> {
+        if let Self::Partition(on) = self { Some(*on) } else { None }
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Parts {
-    parts: OrdSet<(KafkaProducerId, Part)>,
-    /// The number of parts of each producer that has any.
-    counts: OrdMap<KafkaProducerId, usize>,
-    /// The starts of the open ranges.
-    ranges: OrdSet<(KafkaProducerId, TopicPartition, Offset)>,
+    /// With the starts of their open ranges, in order.
+    parts: OrdMap<(KafkaProducerId, Part), Vector<Offset>>,
+    /// For each producer that has parts.
+    counts: OrdMap<KafkaProducerId, Counts>,
+    range_count: usize,
+    /// The producers whose counts the current command has changed.
+    pub(crate) changed: BTreeSet<KafkaProducerId>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Counts {
+    parts: usize,
+    ranges: usize,
 }
 
 impl Parts {
@@ -30,19 +46,30 @@ impl Parts {
     }
 
     pub(crate) fn count(&self, producer: KafkaProducerId) -> usize {
-        self.counts.get(&producer).copied().unwrap_or(0)
+        self.counts.get(&producer).map_or(0, |counts| counts.parts)
+    }
+
+    /// The number of open ranges of all transactions.
+    pub(crate) fn range_count(&self) -> usize {
+        self.range_count
+    }
+
+    pub(crate) fn ranges_of(&self, producer: KafkaProducerId) -> usize {
+        self.counts.get(&producer).map_or(0, |counts| counts.ranges)
     }
 
     pub(crate) fn contains(&self, producer: KafkaProducerId, part: &Part) -> bool {
-        self.parts.contains(&(producer, part.clone()))
+        self.parts.contains_key(&(producer, part.clone()))
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &(KafkaProducerId, Part)> {
-        self.parts.iter()
+        self.parts.keys()
     }
 
     pub(crate) fn all_ranges(&self) -> impl Iterator<Item = (KafkaProducerId, TopicPartition, Offset)> {
-        self.ranges.iter().copied()
+        self.parts.iter().flat_map(|((producer, part), starts)| {
+            starts.iter().filter_map(move |start| Some((*producer, part.partition()?, *start)))
+        })
     }
 
     /// The partitions of a transaction and then its groups, in order.
@@ -56,86 +83,90 @@ impl Parts {
         producer: KafkaProducerId,
         topic: TopicId,
     ) -> impl Iterator<Item = TopicPartition> {
-        self.parts_from(producer, topic).map_while(move |part| match part {
-            Part::Partition(on) if on.topic == topic => Some(*on),
-            Part::Partition(_) | Part::Group(_) => None,
-        })
+        self.parts_from(producer, topic)
+            .map_while(move |part| part.partition().filter(|on| on.topic == topic))
     }
 
-    /// The starts of the open ranges of a transaction in a partition, in order.
-    pub(crate) fn ranges_in(
-        &self,
-        producer: KafkaProducerId,
-        on: TopicPartition,
-    ) -> impl Iterator<Item = Offset> {
-        let ranges = self.ranges.range((producer, on, Offset::ZERO)..=(producer, on, Offset::MAX));
-        ranges.map(|(_, _, start)| *start)
+    /// The first offset of a transaction in a partition.
+    pub(crate) fn first_offset(&self, producer: KafkaProducerId, on: TopicPartition) -> Option<Offset> {
+        self.parts.get(&(producer, Part::Partition(on)))?.front().copied()
     }
 
-    pub(crate) fn has_range(&self, producer: KafkaProducerId, on: TopicPartition, start: Offset) -> bool {
-        self.ranges.contains(&(producer, on, start))
+    /// The start of the last open range of a transaction in a partition.
+    pub(crate) fn last_range(&self, producer: KafkaProducerId, on: TopicPartition) -> Option<Offset> {
+        self.parts.get(&(producer, Part::Partition(on)))?.back().copied()
     }
 
     pub(crate) fn add(&mut self, producer: KafkaProducerId, part: Part) {
         let key = (producer, part);
-        // An insertion would copy the nodes that are shared with readers.
-        if !self.parts.contains(&key) {
-            self.parts.insert(key);
-            self.counts.insert(producer, self.count(producer) + 1);
+        if !self.parts.contains_key(&key) {
+            self.parts.insert(key, Vector::new());
+            self.counts_mut(producer).parts += 1;
         }
     }
 
+    /// Adds a range after all others of an included partition.
     pub(crate) fn add_range(&mut self, producer: KafkaProducerId, on: TopicPartition, start: Offset) {
-        self.ranges.insert((producer, on, start));
+        if let Some(starts) = self.parts.get_mut(&(producer, Part::Partition(on))) {
+            starts.push_back(start);
+            self.range_count += 1;
+            self.counts_mut(producer).ranges += 1;
+        }
     }
 
     /// Removes all parts of a transaction. Returns the starts of its open ranges in each partition that has any.
-    pub(crate) fn take(&mut self, producer: KafkaProducerId) -> Vec<(TopicPartition, Vec<Offset>)> {
+    pub(crate) fn take(&mut self, producer: KafkaProducerId) -> Vec<(TopicPartition, Vector<Offset>)> {
         let parts: Vec<Part> = self.of(producer).cloned().collect();
-        self.counts.remove(&producer);
-        let mut ranges = Vec::new();
-        for part in parts {
-            if let Part::Partition(on) = part {
-                ranges.push((on, self.take_ranges(producer, on)));
-            }
-            self.parts.remove(&(producer, part));
-        }
-        ranges.retain(|(_, starts)| !starts.is_empty());
-        ranges
+        self.remove(producer, parts)
     }
 
     /// Removes the partitions of a deleted topic. The time depends on the number of open transactions.
     pub(crate) fn topic_deleted(&mut self, topic: TopicId) {
-        for (producer, count) in self.counts.clone() {
-            let partitions: Vec<TopicPartition> = self.in_topic(producer, topic).collect();
-            if partitions.len() == count {
-                self.counts.remove(&producer);
-            } else if !partitions.is_empty() {
-                self.counts.insert(producer, count - partitions.len());
-            }
-            for on in partitions {
-                self.take_ranges(producer, on);
-                self.parts.remove(&(producer, Part::Partition(on)));
-            }
+        for (producer, _) in self.counts.clone() {
+            let parts = self.in_topic(producer, topic).map(Part::Partition).collect();
+            self.remove(producer, parts);
         }
     }
 
-    /// Whether the counts match the parts.
+    /// Whether the counts match the parts and ranges.
     pub(crate) fn is_counted(&self) -> bool {
-        self.counts.values().sum::<usize>() == self.parts.len()
-            && self.counts.iter().all(|(producer, count)| *count > 0 && self.of(*producer).count() == *count)
+        let mut expected = Self::default();
+        self.all().for_each(|(producer, _)| expected.counts_mut(*producer).parts += 1);
+        self.all_ranges().for_each(|(producer, ..)| expected.counts_mut(producer).ranges += 1);
+        expected.counts == self.counts && self.all_ranges().count() == self.range_count
+    }
+
+    fn counts_mut(&mut self, producer: KafkaProducerId) -> &mut Counts {
+        self.changed.insert(producer);
+        self.counts.entry(producer).or_default()
     }
 
     fn parts_from(&self, producer: KafkaProducerId, topic: TopicId) -> impl Iterator<Item = &Part> {
         let first = Part::Partition(TopicPartition { topic, partition: PartitionIndex(0) });
-        self.parts.range((producer, first)..).take_while(move |(of, _)| *of == producer).map(|(_, part)| part)
+        self.parts
+            .range((producer, first)..)
+            .map_while(move |((of, part), _)| (*of == producer).then_some(part))
     }
 
-    fn take_ranges(&mut self, producer: KafkaProducerId, on: TopicPartition) -> Vec<Offset> {
-        let starts: Vec<Offset> = self.ranges_in(producer, on).collect();
-        for start in &starts {
-            self.ranges.remove(&(producer, on, *start));
+    /// Removes parts of a transaction with their ranges.
+    fn remove(
+        &mut self,
+        producer: KafkaProducerId,
+        parts: Vec<Part>,
+    ) -> Vec<(TopicPartition, Vector<Offset>)> {
+        let mut left = Counts { parts: self.count(producer) - parts.len(), ranges: self.ranges_of(producer) };
+        let mut ranges = Vec::new();
+        for part in parts {
+            let on = part.partition();
+            let starts = self.parts.remove(&(producer, part)).unwrap_or_default();
+            left.ranges -= starts.len();
+            self.range_count -= starts.len();
+            ranges.extend(on.filter(|_| !starts.is_empty()).map(|on| (on, starts)));
         }
-        starts
+        *self.counts_mut(producer) = left;
+        if left.parts == 0 {
+            self.counts.remove(&producer);
+        }
+        ranges
     }
 }

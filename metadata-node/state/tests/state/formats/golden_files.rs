@@ -12,7 +12,9 @@ use carnax_metadata_state::{Command, Entry, FeatureLevel, invariant};
 
 pub(crate) use self::levels_1_to_4::{cluster_with_jobs, cluster_with_producers, log_entry};
 pub(crate) use self::maintenance::cluster_with_maintenance;
-use crate::levels::{feature_level_7, feature_level_8, feature_level_9, feature_level_10, feature_level_11};
+use crate::levels::{
+    feature_level_7, feature_level_8, feature_level_9, feature_level_10, feature_level_11, shares,
+};
 use crate::maintenance::tables;
 use crate::support::{Cluster, START, read_snapshot, snapshot_bytes};
 use crate::{queues, registry, tokens, transactions, usage};
@@ -95,6 +97,12 @@ fn examples() -> Vec<Example> {
             registry::golden_entry(),
             registry::golden_cluster(),
             &["registry", "schemas", "subjects", "schema_versions"],
+        ),
+        example(
+            "-shares",
+            shares::golden_entry(),
+            shares::golden_cluster(),
+            &["configured_tokens", "idle_transactional_ids", "owners"],
         ),
         example("-tables", tables::golden::entry(), tables::golden::cluster(), &["tables"]),
     ]

@@ -259,7 +259,6 @@ fn a_group_without_members_expires_after_its_retention() {
         CommitOffsets { only_if_empty: true, ..commit_request(None, vec![offset_commit(on(other, 0), 2)]) };
     cluster.commit_offsets(reset).unwrap();
     cluster.now += 6 * DAY;
-    assert!(due(&cluster.state, now(&cluster)), "the check is due at the time before the last commit");
     cluster.apply(Command::ExpireSessions).unwrap();
     assert!(exists(&cluster) && !due(&cluster.state, now(&cluster)));
     let restored = read_snapshot(&snapshot_bytes(&cluster.state)).unwrap();

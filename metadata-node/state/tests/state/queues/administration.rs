@@ -131,6 +131,7 @@ fn queues_and_groups_share_their_names() {
             only_if_empty: false,
             past_end: false,
             offsets: vec![offset],
+            token: None,
         })
     };
     assert_eq!(code(workers.apply(commit("q"))), ErrorCode::Conflict);

@@ -28,6 +28,7 @@ fn plain_commit(partition: u32, offset: u64) -> CommitOffsets {
             from: CommittedNow::Any,
             metadata: String::new(),
         }],
+        token: None,
     }
 }
 
@@ -202,6 +203,7 @@ fn only_the_partitions_of_kafka_members_accept_offsets_without_a_member() {
             session_timeout_millis: 45_000,
             kafka: is_kafka
                 .then(|| KafkaJoin { rebalance_timeout_millis: Some(60_000), ..KafkaJoin::default() }),
+            token: None,
         };
         let Ok(Reply::GroupJoined(joined)) = fixture.cluster.apply(Command::JoinGroup(request)) else {
             panic!("not joined")

@@ -49,7 +49,7 @@ pub(crate) async fn delete(
         topic,
         partitions: partitions.into_iter().map(removed).collect(),
     });
-    let (command, requested) = (without_member(group), requested.collect::<Vec<_>>());
+    let (command, requested) = (without_member(caller, group), requested.collect::<Vec<_>>());
     let mut topics =
         commit_all(server, caller, client, &command, &requested, |name| subscribed.contains(name)).await;
     // A member has subscribed in the meantime, or the feature level is too low for groups with classic members.

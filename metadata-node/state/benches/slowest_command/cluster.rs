@@ -1,0 +1,170 @@
+//! A state, and the measurement of its entries.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use carnax_core::id::{
+    ClusterId, CommitNumber, Incarnation, LogIndex, PartitionIndex, SegmentId, SessionId, TopicId,
+    TopicPartition,
+};
+use carnax_core::offset::ByteRange;
+use carnax_core::time::Timestamp;
+use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, State, due};
+use carnax_rpc::{
+    CommitSegments, CreateTopic, DeleteTopic, OpenSession, SegmentCommit, SegmentOutcome, TopicRef,
+    UnitCommit, UnitOutcome, UnitSlice,
+};
+
+thread_local! {
+    /// The slowest entry so far, with the name of its case.
+    pub(crate) static SLOWEST: RefCell<(Duration, String)> = RefCell::default();
+}
+
+#[derive(Clone)]
+pub(crate) struct Cluster {
+    pub(crate) state: State,
+    pub(crate) now: Timestamp,
+    first_level: FeatureLevel,
+    session: SessionId,
+    commits: u64,
+}
+
+impl Cluster {
+    pub(crate) fn new() -> Self {
+        Self::of_level(FeatureLevel::CURRENT)
+    }
+
+    pub(crate) fn of_level(level: FeatureLevel) -> Self {
+        let now = Timestamp::from_millis(1_700_000_000_000);
+        let mut cluster =
+            Self { state: State::default(), now, first_level: level, session: SessionId(0), commits: 0 };
+        cluster.apply(Command::Bootstrap {
+            cluster: ClusterId::from_parts(now, 1),
+            incarnation: Incarnation(1),
+            voters_wanted: 1,
+            address: "node:1".to_owned(),
+            disk: 1,
+        });
+        cluster.open_session();
+        cluster
+    }
+
+    pub(crate) fn open_session(&mut self) {
+        let reply = self.apply(Command::OpenSession(OpenSession { frontend: "frontend".to_owned() }));
+        let Reply::SessionOpened(opened) = reply else { panic!("{reply:?}") };
+        (self.session, self.commits) = (opened.session, 0);
+    }
+
+    /// A copy at a time at which everything has expired.
+    pub(crate) fn month_later(&self) -> Self {
+        Self { now: self.now.saturating_add(Duration::from_secs(30 * 24 * 3_600)), ..self.clone() }
+    }
+
+    /// Applies a command that must be accepted, with all its units.
+    pub(crate) fn apply(&mut self, command: Command) -> Reply {
+        let level = self.state.feature_level().unwrap_or(self.first_level);
+        let entry = Entry { level, log_time: self.now, commands: vec![command] };
+        let reply = self.state.apply(LogIndex(self.state.applied().0 + 1), &entry).remove(0).unwrap();
+        if let Reply::SegmentsCommitted(committed) = &reply {
+            for segment in &committed.outcomes {
+                let SegmentOutcome::Decided(units) = segment else { panic!("{segment:?}") };
+                assert_eq!(units.iter().find(|unit| !matches!(unit, UnitOutcome::Accepted { .. })), None);
+            }
+        }
+        reply
+    }
+
+    /// Applies a command and the entries that finish its work, and prints the time of the slowest one.
+    pub(crate) fn measure(&mut self, name: &str, command: Command) {
+        let (mut slowest, mut entries) = (self.time(command), 1);
+        while due(&self.state, self.now) {
+            slowest = slowest.max(self.time(Command::ExpireSessions));
+            entries += 1;
+        }
+        println!("{:>7.1} ms {entries:>8}  {name}", slowest.as_secs_f64() * 1e3);
+        SLOWEST.set(SLOWEST.take().max((slowest, name.to_owned())));
+    }
+
+    pub(crate) fn create(&mut self, name: &str, partitions: u32) -> TopicId {
+        let reply = self.apply(self.creation(name, partitions));
+        let Reply::TopicCreated(created) = reply else { panic!("{reply:?}") };
+        created.topic_id
+    }
+
+    pub(crate) fn creation(&self, name: &str, partitions: u32) -> Command {
+        let request = CreateTopic { name: name.parse().unwrap(), partitions, config: [].into(), token: None };
+        Command::CreateTopic { id: TopicId::from_parts(self.now, self.state.applied().0.into()), request }
+    }
+
+    pub(crate) fn append(&mut self, units: impl IntoIterator<Item = UnitCommit>) {
+        let command = self.commit(units);
+        self.apply(command);
+    }
+
+    /// The next commit, with up to 1,000 units per segment. Their slices are not adjacent, so none are joined.
+    pub(crate) fn commit(&mut self, units: impl IntoIterator<Item = UnitCommit>) -> Command {
+        self.commits += 1;
+        let mut rest = units.into_iter().peekable();
+        let mut segments = Vec::new();
+        while rest.peek().is_some() {
+            let mut units: Vec<_> = rest.by_ref().take(1_000).collect();
+            for (index, slice) in (0_u64..).zip(units.iter_mut().flat_map(|unit| &mut unit.slices)) {
+                slice.bytes.start = 200 * index;
+            }
+            let random = u128::from(self.state.applied().0) * 64 + segments.len() as u128;
+            segments.push(SegmentCommit {
+                segment: SegmentId::from_parts(self.now, random),
+                size: 1 << 27,
+                units,
+                content: None,
+            });
+        }
+        Command::CommitSegments(CommitSegments {
+            incarnation: Incarnation(1),
+            session: self.session,
+            number: CommitNumber(self.commits),
+            segments,
+        })
+    }
+
+    /// As in a node, readers share the former state, so each change copies its part.
+    fn time(&mut self, command: Command) -> Duration {
+        let started = cpu_time();
+        let former = self.state.clone();
+        self.apply(command);
+        drop(former);
+        cpu_time() - started
+    }
+}
+
+/// A unit with one record in each partition.
+pub(crate) fn unit(topic: TopicId, partitions: impl IntoIterator<Item = u32>) -> UnitCommit {
+    let bytes = ByteRange { start: 0, length: 100 };
+    let slice = |index| UnitSlice {
+        topic,
+        partition: PartitionIndex(index),
+        bytes,
+        records: 1,
+        max_timestamp: Timestamp::EPOCH,
+    };
+    UnitCommit { slices: partitions.into_iter().map(slice).collect(), ..UnitCommit::default() }
+}
+
+pub(crate) fn partition(topic: TopicId, index: u32) -> TopicPartition {
+    TopicPartition { topic, partition: PartitionIndex(index) }
+}
+
+pub(crate) fn topic_ref(name: &str) -> TopicRef {
+    TopicRef { name: name.parse().unwrap(), id: None }
+}
+
+pub(crate) fn deletion(name: &str) -> Command {
+    Command::DeleteTopic(DeleteTopic { topic: topic_ref(name) })
+}
+
+fn cpu_time() -> Duration {
+    // The kernel updates the number when it schedules the thread.
+    std::thread::yield_now();
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
+    Duration::from_nanos(text.split(' ').next().unwrap().parse().unwrap())
+}

@@ -1,0 +1,43 @@
+//! The slowest log entry at the limits of the state. No other command is applied during that time.
+//!
+//! `cargo bench -p carnax-metadata-state --bench slowest_command` (Linux: reads the CPU time of its thread from `/proc`).
+//! `-- groups` runs one set of cases. The exit code is 1 if an entry takes more than 50 ms.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a measurement needs clocks and files"
+)]
+#![allow(clippy::print_stdout, reason = "prints its results")]
+#![allow(clippy::unwrap_used, reason = "a failed case ends the measurement")]
+
+mod cluster;
+mod groups;
+mod log;
+mod producers;
+mod queues;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+const TARGET: Duration = Duration::from_millis(50);
+const SETS: &[(&str, fn())] = &[
+    ("log", log::cases),
+    ("producers", producers::cases),
+    ("groups", groups::cases),
+    ("queue-messages", queues::messages),
+    ("queue-partitions", queues::partitions),
+];
+
+fn main() -> ExitCode {
+    let wanted: Vec<String> =
+        std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
+    println!("{:>10} {:>8}  command", "slowest", "entries");
+    for (name, cases) in SETS {
+        if wanted.is_empty() || wanted.iter().any(|set| set == name) {
+            cases();
+        }
+    }
+    let (time, name) = cluster::SLOWEST.take();
+    println!("slowest command: {time:.1?}, {name}");
+    if time <= TARGET { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}

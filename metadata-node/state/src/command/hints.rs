@@ -1,0 +1,54 @@
+//! Fields that a cluster of a lower feature level works without.
+
+use carnax_rpc as rpc;
+
+use super::Command;
+use crate::feature_level::FeatureLevel;
+
+impl Command {
+    /// Removes optional fields that an entry of this level may not contain. Frontends always send them, since they do
+    /// not know the level of the cluster.
+    pub fn drop_newer_hints(&mut self, level: FeatureLevel) {
+        if level < FeatureLevel::V0_4 {
+            self.drop_tokens();
+        }
+        if let Self::CreateToken(request) = self
+            && level < FeatureLevel::V0_3
+        {
+            request.keys = None;
+        }
+        let Self::CommitSegments(request) = self else { return };
+        if level >= FeatureLevel::ARRIVALS {
+            return;
+        }
+        let units = request.segments.iter_mut().flat_map(|segment| &mut segment.units);
+        for stamp in units.filter_map(|unit| unit.idempotency.as_mut()) {
+            stamp.arrived = None;
+        }
+    }
+
+    fn drop_tokens(&mut self) {
+        match self {
+            Self::CommitOffsets(rpc::CommitOffsets { token, .. })
+            | Self::PutQueue(rpc::PutQueue { token, .. })
+            | Self::ResetQueue(rpc::ResetQueue { token, .. })
+            | Self::JoinQueue(rpc::JoinQueue { token, .. })
+            | Self::JoinGroup(rpc::JoinGroup { token, .. })
+            | Self::JoinClassicGroup(rpc::JoinClassicGroup { token, .. })
+            | Self::RaiseProducerEpoch(rpc::RaiseProducerEpoch { token, .. })
+            | Self::OpenTransactionalProducer(rpc::OpenTransactionalProducer { token, .. })
+            | Self::RegisterSchema(rpc::RegisterSchema { token, .. })
+            | Self::ConfigureSubject(rpc::ConfigureSubject { token, .. })
+            | Self::CreateTopic { request: rpc::CreateTopic { token, .. }, .. } => *token = None,
+            Self::CommitSegments(commit)
+            | Self::CommitExtendedSegments(rpc::CommitExtendedSegments { commit, .. }) => {
+                commit
+                    .segments
+                    .iter_mut()
+                    .flat_map(|segment| &mut segment.units)
+                    .for_each(|unit| unit.token = None);
+            }
+            _ => {}
+        }
+    }
+}
