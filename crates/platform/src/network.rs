@@ -11,8 +11,6 @@ use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::tls::Roles;
-
 /// Opens and accepts connections. A trait, so that simulations can drop, delay and cut them.
 ///
 /// Addresses have the form `host:port`. Host names are resolved for each connection.
@@ -46,6 +44,15 @@ pub enum Peer {
     Anyone,
     /// A member of the cluster, authenticated by its certificate.
     Member(Roles),
+}
+
+/// The roles in a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Roles {
+    /// Metadata node.
+    pub node: bool,
+    /// Frontend, worker or command-line tool.
+    pub frontend: bool,
 }
 
 /// A connection of any [`Network`].

@@ -7,19 +7,12 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, DnsName, ServerName};
 use rustls::server::ParsedCertificate;
 
+pub use crate::network::Roles;
+
 /// The domain of all clusters; not registered in DNS.
 const DOMAIN: &str = "carnax.internal";
 /// Maximum length of a DNS label.
 const LABEL_MAX: usize = 63;
-
-/// The roles in a certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Roles {
-    /// Metadata node.
-    pub node: bool,
-    /// Frontend, worker or command-line tool.
-    pub frontend: bool,
-}
 
 impl Roles {
     /// The roles that a certificate has in a cluster. Does not verify the signature.
