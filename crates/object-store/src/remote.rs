@@ -25,10 +25,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::error::ObjectStoreError;
-use crate::key::check_key;
 use crate::payload::Payload;
 use crate::requests::RequestCounter;
-use crate::store::{GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, StoreFuture, check_limit};
+use crate::store::{GetRange, HedgeCounts, ListPage, ObjectHead, ObjectStore, StoreFuture};
 use crate::verb::Verb;
 use crate::version::Version;
 use attempt::FailedAttempt;
@@ -142,11 +141,7 @@ impl<T> RetryResult<T> {
 
 impl ObjectStore for RemoteStore {
     fn put_if_absent<'a>(&'a self, key: &'a str, payload: Payload) -> StoreFuture<'a, ()> {
-        async move {
-            check_key(key)?;
-            self.create(key, payload).await
-        }
-        .boxed()
+        self.create(key, payload).boxed()
     }
 
     fn compare_and_swap<'a>(
@@ -155,20 +150,11 @@ impl ObjectStore for RemoteStore {
         expected: Option<Version>,
         bytes: Bytes,
     ) -> StoreFuture<'a, Version> {
-        async move {
-            check_key(key)?;
-            self.swap(key, expected, Payload::from(bytes)).await
-        }
-        .boxed()
+        self.swap(key, expected, Payload::from(bytes)).boxed()
     }
 
     fn get<'a>(&'a self, key: &'a str, range: GetRange) -> StoreFuture<'a, (Bytes, Version)> {
-        async move {
-            check_key(key)?;
-            range.check(key)?;
-            self.read(key, range).await
-        }
-        .boxed()
+        self.read(key, range).boxed()
     }
 
     fn get_buffers<'a>(
@@ -177,29 +163,15 @@ impl ObjectStore for RemoteStore {
         range: ByteRange,
         buffer_bytes: usize,
     ) -> StoreFuture<'a, Vec<Bytes>> {
-        async move {
-            check_key(key)?;
-            let range = GetRange::Bytes(range);
-            range.check(key)?;
-            Ok(self.read_buffers(key, range, buffer_bytes).await?.0)
-        }
-        .boxed()
+        async move { Ok(self.read_buffers(key, GetRange::Bytes(range), buffer_bytes).await?.0) }.boxed()
     }
 
     fn head<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ObjectHead> {
-        async move {
-            check_key(key)?;
-            self.describe(key).await
-        }
-        .boxed()
+        self.describe(key).boxed()
     }
 
     fn list<'a>(&'a self, prefix: &'a str, start_after: &'a str, limit: usize) -> StoreFuture<'a, ListPage> {
-        async move {
-            check_limit(prefix, limit)?;
-            self.page(prefix, start_after, limit).await
-        }
-        .boxed()
+        self.page(prefix, start_after, limit).boxed()
     }
 
     fn delete_many<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Vec<Result<(), ObjectStoreError>>> {

@@ -3,26 +3,19 @@
 mod bucket;
 mod connect;
 mod errors;
-mod read;
+mod put;
+mod service;
 #[cfg(test)]
 mod tests;
 mod versions;
-mod write;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-
 use crate::error::ObjectStoreError;
-use crate::payload::Payload;
-use crate::remote::attempt::FailedAttempt;
-use crate::remote::service::{ListRequest, Listed, Service};
 use crate::remote::{RemoteStore, RequestLimits};
 use crate::requests::RequestCounter;
-use crate::store::{DELETE_BATCH_KEYS_MAX, GetRange, ObjectHead};
 use crate::verb::Verb;
-use crate::version::{NoncurrentVersions, Version};
+use crate::version::NoncurrentVersions;
 use bucket::Bucket;
 pub use connect::S3Settings;
 
@@ -59,42 +52,5 @@ impl S3Store {
 
     pub(crate) fn remote(&self) -> &RemoteStore {
         &self.remote
-    }
-}
-
-#[async_trait]
-impl Service for Bucket {
-    async fn put(
-        &self,
-        key: &str,
-        payload: &Payload,
-        expected: Option<&Version>,
-    ) -> Result<Version, FailedAttempt> {
-        self.put_object(key, payload, expected).await
-    }
-
-    async fn get(
-        &self,
-        key: &str,
-        range: GetRange,
-        buffer_bytes: usize,
-    ) -> Result<(Vec<Bytes>, Version), FailedAttempt> {
-        self.get_object(key, range, buffer_bytes).await
-    }
-
-    async fn head(&self, key: &str) -> Result<ObjectHead, FailedAttempt> {
-        self.head_object(key).await
-    }
-
-    async fn list(&self, request: ListRequest<'_>) -> Result<Listed, FailedAttempt> {
-        self.list_objects(request).await
-    }
-
-    fn delete_keys_max(&self) -> usize {
-        DELETE_BATCH_KEYS_MAX
-    }
-
-    async fn delete<'k>(&self, keys: &[&'k str]) -> Result<Vec<(&'k str, FailedAttempt)>, FailedAttempt> {
-        self.delete_objects(keys).await
     }
 }

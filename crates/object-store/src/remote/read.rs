@@ -6,7 +6,8 @@ use super::RemoteStore;
 use super::attempt::{Cause, FailedAttempt};
 use super::service::{ListRequest, Listed};
 use crate::error::ObjectStoreError;
-use crate::store::{GetRange, ListPage, ObjectHead};
+use crate::key::check_key;
+use crate::store::{GetRange, ListPage, ObjectHead, check_limit};
 use crate::verb::Verb;
 use crate::version::Version;
 
@@ -27,6 +28,8 @@ impl RemoteStore {
         range: GetRange,
         buffer_bytes: usize,
     ) -> Result<(Vec<Bytes>, Version), ObjectStoreError> {
+        check_key(key)?;
+        range.check(key)?;
         let expected = match range {
             GetRange::Bytes(range) => range.length,
             GetRange::WholeUpTo(limit) => limit,
@@ -43,6 +46,7 @@ impl RemoteStore {
     }
 
     pub(super) async fn describe(&self, key: &str) -> Result<ObjectHead, ObjectStoreError> {
+        check_key(key)?;
         self.with_retries(0, || self.service.head(key)).await.into_result(Verb::Head, key)
     }
 
@@ -52,6 +56,7 @@ impl RemoteStore {
         start_after: &str,
         limit: usize,
     ) -> Result<ListPage, ObjectStoreError> {
+        check_limit(prefix, limit)?;
         let mut token = None;
         loop {
             let request = ListRequest { prefix, start_after, token: token.as_deref(), limit };

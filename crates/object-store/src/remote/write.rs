@@ -16,6 +16,7 @@ use crate::version::Version;
 
 impl RemoteStore {
     pub(super) async fn create(&self, key: &str, payload: Payload) -> Result<(), ObjectStoreError> {
+        check_key(key)?;
         let length = payload.length();
         let put = || self.hedged_puts.send(length, || self.service.put(key, &payload, None));
         let outcome = self.with_retries(length, put).await;
@@ -59,6 +60,7 @@ impl RemoteStore {
         expected: Option<Version>,
         payload: Payload,
     ) -> Result<Version, ObjectStoreError> {
+        check_key(key)?;
         let outcome =
             self.with_retries(payload.length(), || self.service.put(key, &payload, expected.as_ref())).await;
         match &outcome.result {

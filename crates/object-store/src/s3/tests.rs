@@ -10,7 +10,8 @@ use futures::future::join_all;
 
 use super::*;
 use crate::contract::{self, Extent};
-use crate::store::ObjectStore;
+use crate::payload::Payload;
+use crate::store::{GetRange, ObjectStore};
 
 /// Enough for a response on loopback; an attempt without a response takes this long.
 const TRY_TIME: Duration = Duration::from_secs(5);

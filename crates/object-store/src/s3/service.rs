@@ -1,20 +1,45 @@
-//! The requests that read.
+//! The requests for objects, in the forms that servers other than Amazon S3 need.
 
+use async_trait::async_trait;
 use aws_sdk_s3::operation::get_object::GetObjectOutput;
-use aws_sdk_s3::types::ChecksumMode;
+use aws_sdk_s3::types::{ChecksumMode, Delete, Error as KeyError, ObjectIdentifier};
+use aws_smithy_runtime_api::http::Request;
+use aws_smithy_types::base64;
 use bytes::Bytes;
 use carnax_core::offset::ByteRange;
+use md5::{Digest, Md5};
 
 use super::bucket::Bucket;
-use crate::payload::CRC32C_METADATA;
-use crate::remote::attempt::FailedAttempt;
+use crate::error::ErrorMessage;
+use crate::payload::{CRC32C_METADATA, Payload};
+use crate::remote::attempt::{Cause, FailedAttempt};
 use crate::remote::body;
-use crate::remote::service::{ListRequest, Listed};
-use crate::store::{GetRange, ListedObject, ObjectHead};
+use crate::remote::service::{ListRequest, Listed, Service};
+use crate::store::{DELETE_BATCH_KEYS_MAX, GetRange, ListedObject, ObjectHead};
 use crate::version::Version;
 
-impl Bucket {
-    pub(super) async fn get_object(
+#[async_trait]
+impl Service for Bucket {
+    async fn put(
+        &self,
+        key: &str,
+        payload: &Payload,
+        expected: Option<&Version>,
+    ) -> Result<Version, FailedAttempt> {
+        let result = self.put_with_any_checksum(key, payload, expected.map(Version::as_str)).await;
+        let (Err(FailedAttempt { cause: Cause::ConditionFailed, .. }), Some(expected)) = (&result, expected)
+        else {
+            return result;
+        };
+        // DigitalOcean Spaces and some versions of Ceph do not remove the quotes before they compare. Other servers could ignore a tag
+        // without quotes, so only those get one that have refused the current version.
+        match self.head(key).await?.version == *expected {
+            true => self.put_with_any_checksum(key, payload, Some(expected.as_str().trim_matches('"'))).await,
+            false => result,
+        }
+    }
+
+    async fn get(
         &self,
         key: &str,
         range: GetRange,
@@ -32,7 +57,7 @@ impl Bucket {
         Ok((body::collect(chunks, received.length, buffer_bytes).await?, version))
     }
 
-    pub(super) async fn head_object(&self, key: &str) -> Result<ObjectHead, FailedAttempt> {
+    async fn head(&self, key: &str) -> Result<ObjectHead, FailedAttempt> {
         let head = self.client.head_object().bucket(&self.name).key(self.prefix.join(key));
         let response = head.checksum_mode(ChecksumMode::Enabled).send().await?;
         let size = response.content_length.and_then(|length| u64::try_from(length).ok());
@@ -44,7 +69,7 @@ impl Bucket {
         Ok(ObjectHead { size, version: Version::new(tag), crc32c })
     }
 
-    pub(super) async fn list_objects(&self, request: ListRequest<'_>) -> Result<Listed, FailedAttempt> {
+    async fn list(&self, request: ListRequest<'_>) -> Result<Listed, FailedAttempt> {
         let ListRequest { prefix, start_after, token, limit } = request;
         let list = self.client.list_objects_v2().bucket(&self.name).prefix(self.prefix.join(prefix));
         let list = list.max_keys(i32::try_from(limit).unwrap_or(i32::MAX));
@@ -61,6 +86,25 @@ impl Bucket {
             more: response.is_truncated().unwrap_or(false),
             next: response.next_continuation_token,
         })
+    }
+
+    fn delete_keys_max(&self) -> usize {
+        DELETE_BATCH_KEYS_MAX
+    }
+
+    async fn delete<'k>(&self, keys: &[&'k str]) -> Result<Vec<(&'k str, FailedAttempt)>, FailedAttempt> {
+        let identify = |key: &&str| ObjectIdentifier::builder().key(self.prefix.join(key)).build();
+        let objects: Result<Vec<_>, _> = keys.iter().map(identify).collect();
+        let delete =
+            objects.and_then(|objects| Delete::builder().set_objects(Some(objects)).quiet(true).build());
+        let delete = delete.map_err(|error| FailedAttempt::unavailable(error.to_string()))?;
+        let request = self.client.delete_objects().bucket(&self.name).delete(delete).customize();
+        let response = request.mutate_request(use_content_md5).send().await?;
+        let failures = response.errors().iter().filter_map(|error| {
+            let named = self.prefix.strip(error.key()?)?;
+            Some((*keys.iter().find(|key| **key == named)?, key_failure(error)?))
+        });
+        Ok(failures.collect())
     }
 }
 
@@ -85,6 +129,28 @@ fn parse_content_range(text: &str) -> Option<(u64, u64)> {
 
 /// Decodes the checksum of a whole object. Checksums of multipart uploads contain a hyphen and are ignored.
 fn decode_checksum(text: &str) -> Option<u32> {
-    let bytes = aws_smithy_types::base64::decode(text).ok()?;
+    let bytes = base64::decode(text).ok()?;
     Some(u32::from_be_bytes(bytes.try_into().ok()?))
+}
+
+/// Replaces the checksum of the SDK by `Content-MD5`. Some servers require that header for `DeleteObjects`, and others refuse two checksums.
+fn use_content_md5(request: &mut Request) {
+    if let Some(body) = request.body().bytes() {
+        let digest = base64::encode(Md5::digest(body));
+        let headers = request.headers_mut();
+        headers.insert("content-md5", digest);
+        headers.remove("x-amz-checksum-crc32");
+        headers.remove("x-amz-sdk-checksum-algorithm");
+    }
+}
+
+fn key_failure(error: &KeyError) -> Option<FailedAttempt> {
+    let code = error.code().unwrap_or("no code");
+    let cause = match code {
+        "NoSuchKey" => return None,
+        "InternalError" | "SlowDown" | "ServiceUnavailable" => Cause::Throttled,
+        _ => Cause::Denied,
+    };
+    let message = format!("{code}: {}", error.message().unwrap_or("no message"));
+    Some(FailedAttempt::new(cause, false, ErrorMessage::shared(message)))
 }
