@@ -284,13 +284,5 @@ fn check_id(topic: &Topic, expected: Option<TopicId>) -> Result<(), Problem> {
         let problem = Problem::new(ErrorCode::TopicNotFound, format!("topic {} not found", topic.name));
         return Err(problem.with(|facts| facts.topic = Some(topic.name.to_string())));
     }
-    let Some(expected) = expected.filter(|id| *id != topic.id) else { return Ok(()) };
-    let detail = format!(
-        "topic {} was deleted and created again: expected id {expected}, actual {}",
-        topic.name, topic.id
-    );
-    Err(Problem::new(ErrorCode::TopicRecreated, detail).with(|facts| {
-        facts.topic = Some(topic.name.to_string());
-        facts.topic_id = Some(topic.id);
-    }))
+    topic.check_id(expected)
 }

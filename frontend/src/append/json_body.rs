@@ -103,7 +103,7 @@ fn malformed(detail: impl std::fmt::Display) -> Problem {
 }
 
 /// Adds the number of the line or the record to the detail.
-fn located(unit: &str, number: usize, problem: Problem) -> Problem {
+pub(crate) fn located(unit: &str, number: usize, problem: Problem) -> Problem {
     Problem { detail: format!("{unit} {number}: {}", problem.detail), ..problem }
 }
 

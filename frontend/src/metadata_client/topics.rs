@@ -199,6 +199,20 @@ impl Topic {
         }))
     }
 
+    /// # Errors
+    /// `topic_recreated` if the client expects another id.
+    pub(crate) fn check_id(&self, expected: Option<TopicId>) -> Result<(), Problem> {
+        let Some(expected) = expected.filter(|id| *id != self.id) else { return Ok(()) };
+        let detail = format!(
+            "topic {} was deleted and created again: expected id {expected}, actual {}",
+            self.name, self.id
+        );
+        Err(Problem::new(ErrorCode::TopicRecreated, detail).with(|facts| {
+            facts.topic = Some(self.name.to_string());
+            facts.topic_id = Some(self.id);
+        }))
+    }
+
     pub(crate) fn is_missing(&self) -> bool {
         self.id == TopicId::from_bytes([0; 16])
     }

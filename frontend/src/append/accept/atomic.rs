@@ -24,8 +24,8 @@ use super::timestamp::{RequestTime, check_timestamp};
 use super::values::Values;
 use crate::access::Caller;
 use crate::access::memory::PARSED_RECORD_BYTES;
-use crate::append::json_body::ValueKind;
 use crate::append::json_body::atomic::AtomicRecord;
+use crate::append::json_body::{ValueKind, located};
 use crate::append::topic_batch_builder::{RoutedRecord, TopicBatchBuilder};
 use crate::append::unit::Unit;
 use crate::metadata_client::topics::{Topic, TopicsByName, resolved_topic};
@@ -85,12 +85,7 @@ impl AtomicAppend {
         let mut seen = BTreeSet::new();
         let mut read = Vec::with_capacity(parts.len());
         for ((part, _), result) in parts.into_iter().zip(results) {
-            let at_part = |problem: Problem| {
-                problem.with(|facts| {
-                    facts.topic = Some(part.topic.to_string());
-                    facts.partition = Some(part.partition);
-                })
-            };
+            let at_part = |problem| in_partition(problem, &part.topic, part.partition);
             let valid = result.map_err(at_part)?;
             if valid.batches.is_empty() {
                 return Err(at_part(invalid("part without batches")));
@@ -299,8 +294,7 @@ fn route_records(
     let mut values = Values::default();
     let mut routed = Vec::with_capacity(records.len());
     for (index, AtomicRecord { topic, topic_id, record }) in records.iter().enumerate() {
-        let at_record =
-            |problem: Problem| Problem { detail: format!("record {index}: {}", problem.detail), ..problem };
+        let at_record = |problem| located("record", index, problem);
         let topic = resolved_topic(topics, topic)?;
         if let Some(timestamp) = record.timestamp {
             check_timestamp(topic, format_args!("record {index}"), timestamp, now.log_time)?;
@@ -401,10 +395,7 @@ fn check_conditions(conditions: &[AppendCondition]) -> Result<(), Problem> {
                 continue;
             }
         };
-        return Err(problem.with(|facts| {
-            facts.topic = Some(topic.to_string());
-            facts.partition = Some(*partition);
-        }));
+        return Err(in_partition(problem, topic, *partition));
     }
     check_count("conditions", count, limits::UNIT_CONDITIONS_MAX)
 }
@@ -416,12 +407,7 @@ fn check_group(group: &AppendGroupOffsets) -> Result<(), Problem> {
     check_count("group offsets", group.offsets.len(), limits::GROUP_COMMIT_OFFSETS_MAX)?;
     let mut seen = BTreeSet::new();
     for offset in &group.offsets {
-        let at_partition = |problem: Problem| {
-            problem.with(|facts| {
-                facts.topic = Some(offset.topic.to_string());
-                facts.partition = Some(offset.partition);
-            })
-        };
+        let at_partition = |problem| in_partition(problem, &offset.topic, offset.partition);
         if let Some(from) = offset.from.filter(|from| *from > Offset::MAX) {
             return Err(at_partition(offset_too_large("from", from)));
         }
@@ -450,6 +436,13 @@ fn check_count(items: &str, count: usize, max: usize) -> Result<(), Problem> {
 fn offset_too_large(name: &str, offset: Offset) -> Problem {
     invalid(&format!("{name} too large: {offset}, maximum {}", Offset::MAX))
         .with(|facts| facts.limit = Some(Offset::MAX.0))
+}
+
+fn in_partition(problem: Problem, topic: &TopicName, partition: PartitionIndex) -> Problem {
+    problem.with(|facts| {
+        facts.topic = Some(topic.to_string());
+        facts.partition = Some(partition);
+    })
 }
 
 fn invalid(detail: &str) -> Problem {

@@ -9,7 +9,7 @@ use carnax_core::record::{Batch, BatchError, BatchHeader, Compression};
 use carnax_core::segment::CHUNK_BYTES_MIN;
 use carnax_core::time::Timestamp;
 
-use super::timestamp::check_batch_timestamps;
+use super::timestamp::check_range;
 use super::values::check_batches;
 use crate::cpu_bound::{INLINE_BYTES_MAX, run_blocking};
 use crate::metadata_client::topics::Topic;
@@ -97,7 +97,7 @@ impl ValidBatches {
         let partition = self.partition;
         for (index, (batch, min_timestamp)) in self.batches.iter().zip(&self.min_timestamps).enumerate() {
             let subject = format_args!("batch {index} of partition {partition}");
-            check_batch_timestamps(topic, subject, batch, *min_timestamp, log_time)?;
+            check_range(topic, subject, *min_timestamp, batch.max_timestamp(), log_time)?;
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ pub(crate) struct SubmittedAppend {
 }
 
 /// The offsets of a committed append.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct AppendedPartition {
     /// The offset of the first record. `None` if there were no records, or if they were stored before and their offset
     /// is no longer known.
@@ -312,14 +312,7 @@ fn batch_stamp(batches: &[Batch]) -> Result<Option<BatchStamp>, Problem> {
 impl SubmittedAppend {
     /// Waits until the append is committed or has failed.
     pub(crate) async fn result(self) -> Result<AppendedPartition, Problem> {
-        let Some(result) = self.result else {
-            return Ok(AppendedPartition {
-                base_offset: None,
-                is_duplicate: false,
-                log_append_time: None,
-                budget_wait: Duration::ZERO,
-            });
-        };
+        let Some(result) = self.result else { return Ok(AppendedPartition::default()) };
         let appended = result.await.unwrap_or_else(|_| Err(no_result()))?;
         self.metrics.observe_append(self.submitted.elapsed(), appended.budget_wait);
         Ok(AppendedPartition {

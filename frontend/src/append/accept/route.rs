@@ -22,7 +22,7 @@ use super::deduplication::Deduplication;
 use super::timestamp::{RequestTime, check_timestamp};
 use super::values::Values;
 use crate::access::memory::{PARSED_RECORD_BYTES, reserve};
-use crate::append::json_body::{RequestRecord, parse_json, parse_ndjson};
+use crate::append::json_body::{RequestRecord, located, parse_json, parse_ndjson};
 use crate::append::submission::{Content, SharedRecords};
 use crate::append::topic_batch_builder::{RoutedRecord, TopicBatchBuilder};
 use crate::append::unit::Unit;
@@ -147,10 +147,7 @@ impl TopicAppend {
         let mut values = Values::default();
         let mut routed = Vec::with_capacity(records.len());
         for (index, record) in records.into_iter().enumerate() {
-            let at_record = |problem: Problem| Problem {
-                detail: format!("record {index}: {}", problem.detail),
-                ..problem
-            };
+            let at_record = |problem| located("record", index, problem);
             if let Some(timestamp) = record.timestamp {
                 check_timestamp(topic, format_args!("record {index}"), timestamp, now.log_time)?;
             }

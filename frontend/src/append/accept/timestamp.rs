@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_core::record::Batch;
 use carnax_core::time::{Timestamp, Utc};
 use carnax_core::topic::{TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX};
 
@@ -43,47 +42,31 @@ pub(super) fn check_timestamp(
         );
         return Err(Problem::new(ErrorCode::InvalidValue, detail));
     }
-    check_not_ahead(topic, subject, timestamp, log_time)?;
-    check_not_behind(topic, subject, timestamp, log_time)
+    check_range(topic, subject, Some(timestamp), timestamp, log_time)
 }
 
-/// Checks the timestamps of a batch that a client has encoded. Batches may be copies of another topic, so only the limits of
-/// the topic apply.
-pub(super) fn check_batch_timestamps(
+/// Checks the smallest and the largest timestamp against the limits of the topic. Nothing else applies to a batch that a
+/// client has encoded, because it may be a copy of another topic.
+pub(super) fn check_range(
     topic: &Topic,
     subject: fmt::Arguments<'_>,
-    batch: &Batch,
-    min_timestamp: Option<Timestamp>,
+    smallest: Option<Timestamp>,
+    largest: Timestamp,
     log_time: Timestamp,
 ) -> Result<(), Problem> {
-    check_not_ahead(topic, subject, batch.max_timestamp(), log_time)?;
-    min_timestamp.map_or(Ok(()), |timestamp| check_not_behind(topic, subject, timestamp, log_time))
-}
-
-fn check_not_ahead(
-    topic: &Topic,
-    subject: fmt::Arguments<'_>,
-    timestamp: Timestamp,
-    log_time: Timestamp,
-) -> Result<(), Problem> {
-    let ahead = timestamp.since(log_time);
-    let Some(max) = topic.timestamp_after_max.filter(|max| ahead > *max) else { return Ok(()) };
-    let what = format!("{subject} too far in the future: {}, {} ahead", Utc(timestamp), Distance(ahead));
-    Err(out_of_range(topic, &what, TIMESTAMP_AFTER_MAX, max))
-}
-
-/// As in Kafka, a record without a timestamp passes.
-fn check_not_behind(
-    topic: &Topic,
-    subject: fmt::Arguments<'_>,
-    timestamp: Timestamp,
-    log_time: Timestamp,
-) -> Result<(), Problem> {
-    let behind = log_time.since(timestamp);
-    let exceeded = topic.timestamp_before_max.filter(|max| behind > *max && timestamp != NO_TIMESTAMP);
-    let Some(max) = exceeded else { return Ok(()) };
-    let what = format!("{subject} too far in the past: {}, {} ago", Utc(timestamp), Distance(behind));
-    Err(out_of_range(topic, &what, TIMESTAMP_BEFORE_MAX, max))
+    let ahead = largest.since(log_time);
+    if let Some(max) = topic.timestamp_after_max.filter(|max| ahead > *max) {
+        let what = format!("{subject} too far in the future: {}, {} ahead", Utc(largest), Distance(ahead));
+        return Err(out_of_range(topic, &what, TIMESTAMP_AFTER_MAX, max));
+    }
+    // As in Kafka, a record without a timestamp passes.
+    let Some(smallest) = smallest.filter(|smallest| *smallest != NO_TIMESTAMP) else { return Ok(()) };
+    let behind = log_time.since(smallest);
+    if let Some(max) = topic.timestamp_before_max.filter(|max| behind > *max) {
+        let what = format!("{subject} too far in the past: {}, {} ago", Utc(smallest), Distance(behind));
+        return Err(out_of_range(topic, &what, TIMESTAMP_BEFORE_MAX, max));
+    }
+    Ok(())
 }
 
 fn out_of_range(topic: &Topic, what: &str, entry: &str, max: Duration) -> Problem {

@@ -317,15 +317,6 @@ async fn resolve(
 }
 
 fn check_entry(topic: &Topic, entry: &OffsetEntry) -> Result<(), Problem> {
-    if let Some(expected) = entry.topic_id.filter(|expected| *expected != topic.id) {
-        let detail = format!(
-            "topic {} was deleted and created again: expected id {expected}, actual {}",
-            topic.name, topic.id
-        );
-        return Err(Problem::new(ErrorCode::TopicRecreated, detail).with(|facts| {
-            facts.topic = Some(topic.name.to_string());
-            facts.topic_id = Some(topic.id);
-        }));
-    }
+    topic.check_id(entry.topic_id)?;
     topic.check_partition(entry.partition)
 }
