@@ -310,6 +310,27 @@ impl Fetched {
 }
 
 impl FetchRequest {
+    /// A request for the first committed record from a position, without a wait and without a token.
+    pub(crate) fn new(
+        topic: TopicName,
+        topic_id: Option<TopicId>,
+        partition: PartitionIndex,
+        from: FetchFrom,
+    ) -> Self {
+        Self {
+            topic,
+            topic_id,
+            partition,
+            key: None,
+            from,
+            visibility: Visibility::Committed,
+            max_bytes: 1,
+            max_records: 1,
+            wait: Duration::ZERO,
+            token: None,
+        }
+    }
+
     fn filter(&self) -> Option<KeyFilter> {
         self.key.clone().map(|key| KeyFilter { partition: self.partition, key })
     }

@@ -26,7 +26,7 @@ use carnax_rpc::{DescribeTopic, FetchFrom, TopicRef};
 use futures::stream::{BoxStream, StreamExt};
 use tokio::time::Instant;
 
-use super::{Fetch, FetchRequest, Visibility};
+use super::{Fetch, FetchRequest};
 use crate::metadata_client::feed::{Changed, Registration};
 use crate::metadata_client::schemas::RecordEncoding;
 
@@ -159,17 +159,12 @@ impl TopicFollower {
 
     async fn next_chunk(&mut self, partition: PartitionIndex) -> Result<Chunk, Problem> {
         let position = partition.0 as usize;
+        let from = FetchFrom::Offset(self.cursor.next[position]);
         let request = FetchRequest {
-            topic: self.topic.clone(),
-            topic_id: Some(self.cursor.topic_id),
-            partition,
-            key: None,
-            from: FetchFrom::Offset(self.cursor.next[position]),
-            visibility: Visibility::Committed,
             max_bytes: CHUNK_BYTES,
             max_records: carnax_core::limits::FETCH_RECORDS_MAX,
-            wait: Duration::ZERO,
             token: self.token.clone(),
+            ..FetchRequest::new(self.topic.clone(), Some(self.cursor.topic_id), partition, from)
         };
         let fetched = self.fetch.fetch(request).await?;
         let writer = fetched.writer(self.encoding, &self.fetch.schemas).await?;

@@ -94,14 +94,16 @@ impl Fetch {
     pub(super) async fn plan_all(&self, mut targets: Vec<&mut Target>) -> Result<(), Problem> {
         let per_query = targets.len().clamp(1, limits::FETCH_PARTITIONS_MAX);
         let max_slices = (QUERY_SLICES_MAX / per_query).min(limits::PLAN_SLICES_MAX);
-        let visibility = targets.first().map_or(Visibility::Committed, |target| target.request.visibility);
+        let uncommitted =
+            targets.first().is_some_and(|target| target.request.visibility == Visibility::Uncommitted);
         for is_last_attempt in [false, true] {
             let planned_at = Instant::now();
             let queries: Vec<PlanFetch> =
                 targets.iter().map(|target| self.query(target, max_slices, per_query == 1)).collect();
             let mut answers = Vec::with_capacity(queries.len());
             for fetches in queries.chunks(per_query) {
-                answers.extend(self.query_plans(fetches, visibility).await?);
+                self.metrics.planned_partitions.inc_by(fetches.len() as u64);
+                answers.extend(self.client.plan_fetches(fetches, uncommitted).await?);
             }
             let mut completions = Vec::with_capacity(answers.len());
             for ((target, query), answer) in targets.into_iter().zip(&queries).zip(answers) {
@@ -139,16 +141,6 @@ impl Fetch {
             max_slices: u32::try_from(max_slices).expect("the limit fits into 32 bits"),
             takes_inline: true,
         }
-    }
-
-    /// Returns one answer for each of the fetches.
-    async fn query_plans(
-        &self,
-        fetches: &[PlanFetch],
-        visibility: Visibility,
-    ) -> Result<Vec<Result<IsolatedPlan, Problem>>, Problem> {
-        self.metrics.planned_partitions.inc_by(fetches.len() as u64);
-        self.client.plan_fetches(fetches, visibility == Visibility::Uncommitted).await
     }
 
     /// Adds the slices of a manifest page to a plan, and lets further queries refer to the same topic and offset.

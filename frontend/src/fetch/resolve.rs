@@ -1,7 +1,6 @@
 //! The first step of a fetch: looks up the topic and converts a timestamp to an offset.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
@@ -18,7 +17,7 @@ use super::failure::ReadFailure;
 use super::read::{SliceSource, append_time, damaged_records, may_reach};
 use super::read_ahead::Reader;
 use super::target::Target;
-use super::{CONCURRENT_PARTITIONS, Fetch, FetchRequest, Visibility};
+use super::{CONCURRENT_PARTITIONS, Fetch, FetchRequest};
 use crate::cpu_bound::with_records;
 use crate::metadata_client::topics::Topic;
 use crate::read_cache::ReaderKind;
@@ -97,18 +96,9 @@ impl Fetch {
         partitions: Vec<PartitionIndex>,
         from: FetchFrom,
     ) -> Result<Vec<Position>, Problem> {
-        let requests = partitions.into_iter().map(|partition| FetchRequest {
-            topic: topic.clone(),
-            topic_id: Some(topic_id),
-            partition,
-            key: None,
-            from,
-            visibility: Visibility::Committed,
-            max_bytes: 1,
-            max_records: 1,
-            wait: Duration::ZERO,
-            token: None,
-        });
+        let requests = partitions
+            .into_iter()
+            .map(|partition| FetchRequest::new(topic.clone(), Some(topic_id), partition, from));
         let positions = futures::stream::iter(requests).map(|request| self.position(request));
         positions.buffered(CONCURRENT_PARTITIONS).try_collect().await
     }

@@ -230,7 +230,7 @@ impl Fetched {
     /// # Errors
     /// `too_large`
     pub(crate) fn check_size(&self, limit: Option<ResponseLimit>) -> Result<(), Problem> {
-        let bytes: u64 = self.batches.iter().map(|fetched| fetched.batch.bytes().len() as u64).sum();
+        let bytes = self.bytes();
         match (limit, self.batches.first()) {
             (Some(ResponseLimit { batch_bytes, .. }), Some(first)) if bytes > batch_bytes => {
                 Err(too_large(first.base_offset.max(self.start), bytes, batch_bytes))

@@ -22,8 +22,8 @@ use carnax_rpc::{FetchFrom, TopicDescription};
 use tokio::time::Instant;
 
 use crate::access::Caller;
+use crate::fetch::FetchRequest;
 use crate::fetch::respond::Written;
-use crate::fetch::{FetchRequest, Visibility};
 use crate::metadata_client::schemas::RecordEncoding;
 use crate::services::Services;
 
@@ -140,17 +140,12 @@ impl Download {
     async fn read(&self, partition: PartitionIndex, range: &Range<Offset>) -> Result<Written, Problem> {
         let caller = self.services.access.reauthenticate(&self.caller).await?;
         caller.check(Operation::Read, Resource::Topic(self.topic.as_str()))?;
+        let from = FetchFrom::Offset(range.start);
         let request = FetchRequest {
-            topic: self.topic.clone(),
-            topic_id: Some(self.topic_id),
-            partition,
-            key: None,
-            visibility: Visibility::Committed,
-            from: FetchFrom::Offset(range.start),
             max_bytes: CHUNK_BYTES,
             max_records: limits::FETCH_RECORDS_MAX,
-            wait: Duration::ZERO,
             token: caller.token().cloned(),
+            ..FetchRequest::new(self.topic.clone(), Some(self.topic_id), partition, from)
         };
         let fetch = &self.services.fetch;
         let fetched = fetch.fetch(request).await?;

@@ -22,6 +22,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use serde::Deserialize;
 use tokio::time::Instant;
 
+use super::topics::topic_ref;
 use crate::access::Caller;
 use crate::fetch::follow::{EventStream, PartitionFollower};
 use crate::fetch::keyed::KeyFilter;
@@ -146,18 +147,8 @@ pub(crate) async fn offsets(
     headers: HeaderMap,
 ) -> Result<Json<OffsetResponse>, Failure> {
     let OffsetsQuery { at } = parameters::query(&uri)?;
-    let request = FetchRequest {
-        topic: parameters::topic(&topic)?,
-        topic_id: parameters::topic_id(&headers)?,
-        partition: parameters::partition(&partition)?,
-        key: None,
-        from: at_position(&at)?,
-        visibility: Visibility::Committed,
-        max_bytes: 1,
-        max_records: 1,
-        wait: Duration::ZERO,
-        token: None,
-    };
+    let TopicRef { name, id } = topic_ref(&topic, &headers)?;
+    let request = FetchRequest::new(name, id, parameters::partition(&partition)?, at_position(&at)?);
     let position = services.fetch.position(request).await?;
     Ok(Json(OffsetResponse { offset: position.offset, timestamp: position.timestamp }))
 }
@@ -178,12 +169,11 @@ pub(crate) async fn topic_offsets(
 ) -> Result<Json<TopicOffsetsResponse>, Failure> {
     let OffsetsQuery { at } = parameters::query(&uri)?;
     let from = at_position(&at)?;
-    let name = parameters::topic(&topic)?;
-    let topic = TopicRef { name: name.clone(), id: parameters::topic_id(&headers)? };
+    let topic = topic_ref(&topic, &headers)?;
     let topic = services.client.query(DescribeTopic { topic, with_offsets: false }).await?;
     services.topics.insert(&topic);
     let partitions: Vec<_> = (0..topic.partition_count).map(PartitionIndex).collect();
-    let positions = services.fetch.positions(&name, topic.topic_id, partitions.clone(), from).await?;
+    let positions = services.fetch.positions(&topic.name, topic.topic_id, partitions.clone(), from).await?;
     let offset = |(partition, position): (PartitionIndex, Position)| PartitionOffsetResponse {
         partition,
         offset: position.offset,
