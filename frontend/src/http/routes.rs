@@ -17,7 +17,7 @@ use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::content_type;
 use carnax_core::problem::Problem;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderMap, Uri};
@@ -231,7 +231,8 @@ async fn respond(
     next: Next,
 ) -> Response {
     let path = params.ok().as_ref().map(Path::of);
-    problem::render(&services, request, |request| guard(&services, permission, path, request, next)).await
+    let handle = |request| guard(&services, permission, path, request, next).map(IntoResponse::into_response);
+    problem::render(&services, request, handle).await
 }
 
 /// Rejects requests without the required permission. `path` is `None` if a parameter is not UTF-8.
@@ -241,22 +242,14 @@ async fn guard(
     path: Option<Path>,
     mut request: Request,
     next: Next,
-) -> Response {
-    let Some(path) = path else {
-        return Failure(Problem::new(ErrorCode::Malformed, "path is not valid UTF-8")).into_response();
-    };
+) -> Result<Response, Failure> {
+    let path = path.ok_or_else(|| Problem::new(ErrorCode::Malformed, "path is not valid UTF-8"))?;
     if permission == Public {
-        return next.run(request).await;
+        return Ok(next.run(request).await);
     }
     let arrived = ArrivalTime(services.accept.context.log_time());
-    let permit = match services.requests.acquire() {
-        Ok(permit) => permit,
-        Err(problem) => return Failure(problem).into_response(),
-    };
-    let caller = match admit(services, request.uri(), request.headers(), permission, &path).await {
-        Ok(caller) => caller,
-        Err(problem) => return Failure(problem).into_response(),
-    };
+    let permit = services.requests.acquire()?;
+    let caller = admit(services, request.uri(), request.headers(), permission, &path).await?;
     // Handlers do not need the secret; without it, they cannot log it.
     request.headers_mut().remove(AUTHORIZATION);
     request.extensions_mut().insert(caller.clone());
@@ -265,19 +258,15 @@ async fn guard(
     let started = Instant::now();
     let response = next.run(request).await;
     // The token may have been revoked during a long poll. Errors contain no records and need no second check.
-    if is_read
-        && started.elapsed() >= CACHE_TTL
-        && response.extensions().get::<Problem>().is_none()
-        && let Err(problem) = still_allowed(&services.access, &caller, permission, &path).await
-    {
-        return Failure(problem).into_response();
+    if is_read && started.elapsed() >= CACHE_TTL && response.extensions().get::<Problem>().is_none() {
+        still_allowed(&services.access, &caller, permission, &path).await?;
     }
     if !is_stream(&response) {
-        return response;
+        return Ok(response);
     }
     match services.health.get(Status::cut_off) {
-        Some(problem) => Failure(problem).into_response(),
-        None => keep_checking(response, Arc::clone(services), caller, permit, permission, path),
+        Some(problem) => Err(Failure(problem)),
+        None => Ok(keep_checking(response, Arc::clone(services), caller, permit, permission, path)),
     }
 }
 

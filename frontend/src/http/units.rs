@@ -91,24 +91,22 @@ pub(super) fn parse_document<T: DeserializeOwned>(document: &[u8]) -> Result<T, 
 
 /// Returns whether anything was converted. The parser limits the depth.
 fn convert(value: &mut Value) -> bool {
-    let converted = match value {
-        Value::Array(items) => items.iter_mut().map(convert).map(usize::from).sum(),
+    let mut is_converted = false;
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| is_converted |= convert(item)),
         Value::Object(fields) => {
-            let convert_field = |(name, value): (&String, &mut Value)| match value
-                .as_str()
-                .and_then(|text| number(name, text))
-            {
-                Some(number) => {
+            for (name, value) in fields {
+                if let Some(number) = value.as_str().and_then(|text| number(name, text)) {
                     *value = number;
-                    true
+                    is_converted = true;
+                } else {
+                    is_converted |= convert(value);
                 }
-                None => convert(value),
-            };
-            fields.iter_mut().map(convert_field).map(usize::from).sum()
+            }
         }
-        _ => 0_usize,
-    };
-    converted > 0
+        _ => {}
+    }
+    is_converted
 }
 
 fn number(name: &str, text: &str) -> Option<Value> {
