@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use super::handlers::absent::{self, Reason};
+use super::handlers::configs::alter::OtherEntries;
 use super::handlers::groups::coordinator::LastReferral;
 use super::handlers::groups::membership::Client;
 use super::handlers::groups::share::{self, session::ShareSession};
@@ -211,7 +212,7 @@ pub(crate) fn route(api: ApiKey) -> Route {
             call!(|c, request| configs::alter::replace(c.server, c.caller, request).await)
         }
         ApiKey::IncrementalAlterConfigs => {
-            call!(|c, request| configs::alter::change(c.server, c.caller, request).await)
+            call!(|c, request| configs::alter::change(c.server, c.caller, request, OtherEntries::Kept).await)
         }
         ApiKey::ListConfigResources => {
             call!(|c, request| configs::list::list(c.server, c.caller, &request).await)

@@ -41,11 +41,7 @@ pub(crate) fn produce(code: ErrorCode) -> KafkaError {
         ErrorCode::FeatureLevelTooLow => KafkaError::UnsupportedVersion,
         ErrorCode::SequenceGap => KafkaError::OutOfOrderSequenceNumber,
         ErrorCode::Fenced => KafkaError::InvalidProducerEpoch,
-        code => shared(code).unwrap_or(if code.retryable() {
-            KafkaError::NotEnoughReplicas
-        } else {
-            KafkaError::UnknownServerError
-        }),
+        code => shared_or(code, KafkaError::NotEnoughReplicas),
     }
 }
 
@@ -56,11 +52,7 @@ pub(crate) fn fetch(code: ErrorCode) -> KafkaError {
         ErrorCode::CorruptBatch | ErrorCode::DamagedBatch => KafkaError::CorruptMessage,
         ErrorCode::OffsetBelowLogStart | ErrorCode::OffsetAboveHighWatermark => KafkaError::OffsetOutOfRange,
         ErrorCode::Malformed | ErrorCode::InvalidValue => KafkaError::InvalidRequest,
-        code => shared(code).unwrap_or(if code.retryable() {
-            KafkaError::NotLeaderOrFollower
-        } else {
-            KafkaError::UnknownServerError
-        }),
+        code => shared_or(code, KafkaError::NotLeaderOrFollower),
     }
 }
 
@@ -74,11 +66,7 @@ pub(crate) fn topic(code: ErrorCode) -> KafkaError {
             KafkaError::InvalidRequest
         }
         ErrorCode::OffsetBelowLogStart | ErrorCode::OffsetAboveHighWatermark => KafkaError::OffsetOutOfRange,
-        code => shared(code).unwrap_or(if code.retryable() {
-            KafkaError::RequestTimedOut
-        } else {
-            KafkaError::UnknownServerError
-        }),
+        code => shared_or(code, KafkaError::RequestTimedOut),
     }
 }
 
@@ -160,6 +148,11 @@ pub(crate) fn transaction(code: ErrorCode, api: ApiKey, version: i16) -> KafkaEr
         }
         _ => KafkaError::UnknownServerError,
     }
+}
+
+/// The error of a code without special meaning for a request. `temporary` is the one after which its clients retry.
+fn shared_or(code: ErrorCode, temporary: KafkaError) -> KafkaError {
+    shared(code).unwrap_or(if code.retryable() { temporary } else { KafkaError::UnknownServerError })
 }
 
 /// Errors that are the same for all requests.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::access::{Operation, Resource};
-use carnax_core::id::PartitionIndex;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -20,7 +19,7 @@ use carnax_kafka::message::{IsolationLevel, Throttled};
 use carnax_rpc::FetchFrom;
 use tokio::time::Instant;
 
-use super::topic_lookup::TopicKey;
+use super::topic_lookup::{TopicKey, existing_partition};
 use crate::access::{CACHE_TTL, Caller};
 use crate::fetch::idle::IdlePartitions;
 use crate::fetch::memory::MemoryPermit;
@@ -215,20 +214,15 @@ fn partition_request(
     visibility: Visibility,
 ) -> Result<fetch::FetchRequest, KafkaError> {
     let FetchPartition { partition, fetch_offset, partition_max_bytes } = partition;
-    let partition = u32::try_from(partition).ok().filter(|index| *index < topic.partition_count);
-    let partition = partition.ok_or(KafkaError::UnknownTopicOrPartition)?;
+    let partition = existing_partition(topic.partition_count, partition)?;
     let offset = u64::try_from(fetch_offset).map_err(|_| KafkaError::OffsetOutOfRange)?;
+    let topic_id = matches!(key, TopicKey::Id(_)).then_some(topic.id);
     Ok(fetch::FetchRequest {
-        topic: topic.name.clone(),
-        topic_id: matches!(key, TopicKey::Id(_)).then_some(topic.id),
-        partition: PartitionIndex(partition),
-        key: None,
-        from: FetchFrom::Offset(Offset(offset)),
         visibility,
         max_bytes: bytes_max(partition_max_bytes),
         max_records: limits::FETCH_RECORDS_MAX,
-        wait: Duration::ZERO,
         token: caller.token().cloned(),
+        ..fetch::FetchRequest::new(topic.name.clone(), topic_id, partition, FetchFrom::Offset(Offset(offset)))
     })
 }
 

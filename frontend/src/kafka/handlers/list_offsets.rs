@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Duration;
 
-use carnax_core::access::{Operation, Resource};
+use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::offset::Offset;
@@ -17,10 +16,11 @@ use carnax_kafka::message::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic, ListedOffset,
     ListedOffsetsTopic,
 };
-use carnax_rpc::{FetchFrom, PlanFetch, TopicDescription, TopicRef};
+use carnax_rpc::{FetchFrom, PlanFetch, TopicDescription};
 use futures::StreamExt;
 
 use super::repeated::NamedPartitions;
+use super::topic_lookup::permitted;
 use crate::access::Caller;
 use crate::fetch::resolve::Position;
 use crate::fetch::{FetchRequest, Visibility};
@@ -117,7 +117,7 @@ async fn bounds(
         let partitions = (0..).map(PartitionIndex).zip(bounds).collect();
         return Ok(Bounds { name: topic.name, topic_id: topic.topic_id, visibility, partitions });
     };
-    let (topic, partition) = (permitted(caller, name)?, index(wanted));
+    let (topic, partition) = (permitted(caller, Operation::Describe, name)?, index(wanted));
     let name = topic.name.clone();
     let query = PlanFetch {
         topic,
@@ -138,13 +138,7 @@ pub(crate) async fn describe(
     caller: &Caller,
     name: &str,
 ) -> Result<TopicDescription, Problem> {
-    server.services.client.topic_ends(permitted(caller, name)?).await
-}
-
-fn permitted(caller: &Caller, name: &str) -> Result<TopicRef, Problem> {
-    caller.check(Operation::Describe, Resource::Topic(name))?;
-    let name: TopicName = name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))?;
-    Ok(TopicRef { name, id: None })
+    server.services.client.topic_ends(permitted(caller, Operation::Describe, name)?).await
 }
 
 fn index(wanted: &ListOffsetsPartition) -> PartitionIndex {
@@ -166,16 +160,9 @@ async fn find(
     };
     let position = async |from| {
         let request = FetchRequest {
-            topic: topic.name.clone(),
-            topic_id: Some(topic.topic_id),
-            partition,
-            key: None,
-            from,
             visibility: topic.visibility,
-            max_bytes: 1,
-            max_records: 1,
-            wait: Duration::ZERO,
             token: caller.token().cloned(),
+            ..FetchRequest::new(topic.name.clone(), Some(topic.topic_id), partition, from)
         };
         server.services.fetch.position(request).await.map(|found| found.timestamp.map(|time| (found, time)))
     };

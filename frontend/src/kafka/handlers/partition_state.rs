@@ -15,6 +15,7 @@ use carnax_rpc::{ListKafkaProducers, TopicRef};
 
 use super::describe_cluster;
 use super::repeated::by_topic;
+use super::topic_lookup::existing_partition;
 use crate::access::Caller;
 use crate::kafka::error;
 use crate::kafka::server::{KafkaServer, report};
@@ -43,8 +44,10 @@ pub(crate) async fn elect_leaders(
             (KafkaError::None, Err(_)) => Err(KafkaError::UnknownTopicOrPartition),
             (error, _) => Err(error),
         };
-        let result =
-            |index| (index, check_partition(count, index).err().unwrap_or(KafkaError::ElectionNotNeeded));
+        let result = |index| {
+            let found = count.and_then(|count| existing_partition(count, index));
+            (index, found.err().unwrap_or(KafkaError::ElectionNotNeeded))
+        };
         topics.push((name, partitions.into_iter().map(result).collect()));
     }
     ElectLeadersResponse { error, topics }
@@ -69,7 +72,8 @@ pub(crate) async fn describe_producers(
             },
         };
         let result = |partition_index| {
-            let error = check_partition(count, partition_index).err().unwrap_or(KafkaError::None);
+            let found = count.and_then(|count| existing_partition(count, partition_index));
+            let error = found.err().unwrap_or(KafkaError::None);
             let error_message = (error == KafkaError::InvalidRequest)
                 .then_some("too many producers: ask for fewer partitions");
             let active_producers = producers.remove(&partition_index).unwrap_or_default();
@@ -116,12 +120,6 @@ async fn producers(
 async fn partition_count(server: &KafkaServer, topic: &TopicName) -> Result<u32, KafkaError> {
     let topic = server.services.topics.refresh(topic).await;
     topic.map(|topic| topic.partition_count).map_err(|problem| refused(server, &problem))
-}
-
-fn check_partition(count: Result<u32, KafkaError>, index: i32) -> Result<(), KafkaError> {
-    let count = count?;
-    let exists = u32::try_from(index).is_ok_and(|index| index < count);
-    if exists { Ok(()) } else { Err(KafkaError::UnknownTopicOrPartition) }
 }
 
 fn refused(server: &KafkaServer, problem: &Problem) -> KafkaError {

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use carnax_core::access::{Operation, Resource};
+use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_core::topic::TopicName;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -17,6 +16,7 @@ use carnax_kafka::message::replicas::{Replicas, WithReplicas};
 use carnax_rpc::{AlterTopic, DescribeTopic, TopicConfig, TopicDescription, TopicRef, TrimPartition};
 
 use super::repeated::{self, NamedPartitions};
+use super::topic_lookup::permitted;
 use super::{replicas, topics};
 use crate::access::Caller;
 use crate::kafka::error::{self, Refusal};
@@ -162,7 +162,6 @@ async fn find(
     name: &str,
     with_offsets: bool,
 ) -> Result<TopicDescription, Problem> {
-    caller.check(Operation::Alter, Resource::Topic(name))?;
-    let name: TopicName = name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))?;
-    server.services.client.query(DescribeTopic { topic: TopicRef { name, id: None }, with_offsets }).await
+    let topic = permitted(caller, Operation::Alter, name)?;
+    server.services.client.query(DescribeTopic { topic, with_offsets }).await
 }

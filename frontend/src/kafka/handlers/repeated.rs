@@ -35,8 +35,8 @@ impl NamedPartitions {
 }
 
 /// Each partition once.
-pub(crate) fn by_topic(topics: Vec<(String, Vec<i32>)>) -> BTreeMap<String, BTreeSet<i32>> {
-    let mut by_topic = BTreeMap::<String, BTreeSet<i32>>::new();
+pub(crate) fn by_topic<T: Ord>(topics: Vec<(T, Vec<i32>)>) -> BTreeMap<T, BTreeSet<i32>> {
+    let mut by_topic = BTreeMap::<T, BTreeSet<i32>>::new();
     for (name, partitions) in topics {
         by_topic.entry(name).or_default().extend(partitions);
     }

@@ -1,13 +1,14 @@
-//! Finds the topics of Produce and Fetch, whose later versions have ids in place of names.
+//! Finds the topics and partitions of requests. Later versions of Produce and Fetch have ids in place of names.
 
 use std::sync::Arc;
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::TopicId;
+use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_kafka::{KafkaError, Uuid};
+use carnax_rpc::TopicRef;
 
 use crate::access::Caller;
 use crate::kafka::server::KafkaServer;
@@ -42,9 +43,7 @@ impl<'a> TopicKey<'a> {
         let has_all = |topic: &Topic| i64::from(last_partition) < i64::from(topic.partition_count);
         match self {
             Self::Name(name) => {
-                caller.check(operation, Resource::Topic(name))?;
-                let name: TopicName =
-                    name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))?;
+                let name = permitted(caller, operation, name)?.name;
                 let topic = topics.get(&name).await?;
                 if has_all(&topic) { Ok(topic) } else { topics.refresh(&name).await }
             }
@@ -69,4 +68,20 @@ impl<'a> TopicKey<'a> {
             _ => usual,
         }
     }
+}
+
+/// The partition with an index of a request, in a topic with `count` partitions.
+pub(crate) fn existing_partition(count: u32, index: i32) -> Result<PartitionIndex, KafkaError> {
+    let index = u32::try_from(index).ok().filter(|index| *index < count);
+    index.map(PartitionIndex).ok_or(KafkaError::UnknownTopicOrPartition)
+}
+
+/// Checks a permission on a topic, and then its name.
+///
+/// # Errors
+/// `forbidden`, and `topic_not_found` if no topic can have the name.
+pub(crate) fn permitted(caller: &Caller, operation: Operation, name: &str) -> Result<TopicRef, Problem> {
+    caller.check(operation, Resource::Topic(name))?;
+    let name: TopicName = name.parse().map_err(|error| Problem::new(ErrorCode::TopicNotFound, error))?;
+    Ok(TopicRef { name, id: None })
 }

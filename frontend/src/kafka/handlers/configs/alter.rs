@@ -21,7 +21,7 @@ use crate::kafka::server::KafkaServer;
 
 /// What happens to the entries that a request does not name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum OtherEntries {
+pub(crate) enum OtherEntries {
     Kept,
     Reset,
 }
@@ -39,19 +39,11 @@ pub(crate) async fn replace(
         resources: resources.collect(),
         validate_only: request.validate_only,
     };
-    alter_all(server, caller, request, OtherEntries::Reset).await
+    change(server, caller, request, OtherEntries::Reset).await
 }
 
 /// Changes single entries.
 pub(crate) async fn change(
-    server: &KafkaServer,
-    caller: &Caller,
-    request: IncrementalAlterConfigsRequest,
-) -> AlterConfigsResponse {
-    alter_all(server, caller, request, OtherEntries::Kept).await
-}
-
-async fn alter_all(
     server: &KafkaServer,
     caller: &Caller,
     mut request: IncrementalAlterConfigsRequest,

@@ -32,8 +32,6 @@ use crate::kafka::server::KafkaServer;
 /// Groups per page of a listing.
 const PAGE_GROUPS: u32 = 1_000;
 const CLASSIC: &str = "classic";
-/// In place of a node id: each key has its own broker.
-const NO_BROKER: i32 = -1;
 /// The first version of DescribeGroups in which a missing group is an error.
 const NOT_FOUND_VERSION: i16 = 6;
 
@@ -168,7 +166,7 @@ async fn wanted_groups(
     // Clients ask all brokers, and add up the groups. So each group is listed by one of them.
     let brokers = server.brokers.get().await;
     let is_listed = |group: &str| {
-        brokers.nearest(NO_BROKER, group, None).node_id == server.brokers.node_id()
+        brokers.coordinator(group, None).node_id == server.brokers.node_id()
             && caller.may(Operation::Describe, Resource::Group(group))
     };
     let mut groups = Vec::new();

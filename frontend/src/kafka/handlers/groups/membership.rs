@@ -56,8 +56,7 @@ pub(crate) struct Client<'a> {
 impl Client<'_> {
     /// As much of the client id as a member has room for.
     pub(super) fn stored_id(&self) -> String {
-        let fits = |(start, c): &(usize, char)| start + c.len_utf8() <= limits::ADDRESS_BYTES_MAX;
-        self.id.char_indices().take_while(fits).map(|(_, c)| c).collect()
+        self.id[..self.id.floor_char_boundary(limits::ADDRESS_BYTES_MAX)].to_owned()
     }
 }
 
@@ -234,34 +233,24 @@ pub(crate) async fn sync(
     let assignments =
         assignments.filter_map(|one| Some((one.member_id.parse().ok()?, one.assignment))).collect();
     let command = SyncClassicGroup { group, member, instance, generation, assignments };
-    loop {
-        match server
-            .services
-            .client
-            .idempotent_command(command.clone())
-            .await
-            .map_err(CommandError::into_problem)
-        {
-            Ok(sync) => {
-                if let Some(assigned) = sync.assigned {
-                    if protocol_type.is_some_and(|named| named != assigned.protocol_type)
-                        || protocol_name.is_some_and(|named| named != assigned.protocol)
-                    {
-                        return failed(KafkaError::InconsistentGroupProtocol);
-                    }
-                    return SyncGroupResponse {
-                        error: KafkaError::None,
-                        protocol_type: Some(assigned.protocol_type),
-                        protocol_name: Some(assigned.protocol),
-                        assignment: assigned.assignment,
-                    };
-                }
-            }
-            Err(problem) => return failed(failure(server, "SyncGroup", &problem)),
+    let assigned = loop {
+        match server.services.client.idempotent_command(command.clone()).await.map(|sync| sync.assigned) {
+            Ok(Some(assigned)) => break assigned,
+            Ok(None) if hung_up.is_cancelled() => return failed(KafkaError::CoordinatorNotAvailable),
+            Ok(None) => {}
+            Err(error) => return failed(failure(server, "SyncGroup", &error.into_problem())),
         }
-        if hung_up.is_cancelled() {
-            return failed(KafkaError::CoordinatorNotAvailable);
-        }
+    };
+    if protocol_type.is_some_and(|named| named != assigned.protocol_type)
+        || protocol_name.is_some_and(|named| named != assigned.protocol)
+    {
+        return failed(KafkaError::InconsistentGroupProtocol);
+    }
+    SyncGroupResponse {
+        error: KafkaError::None,
+        protocol_type: Some(assigned.protocol_type),
+        protocol_name: Some(assigned.protocol),
+        assignment: assigned.assignment,
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use carnax_core::access::Operation;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
+use carnax_core::id::{TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::offset::Offset;
@@ -20,7 +20,7 @@ use carnax_kafka::message::group_offsets::{
 use carnax_kafka::message::membership::GroupMember;
 use carnax_rpc::{CommitOffsets, CommittedNow, OffsetCommit};
 
-use super::super::topic_lookup::TopicKey;
+use super::super::topic_lookup::{TopicKey, existing_partition};
 use super::member_id::{instance, possible_members};
 use super::membership::{Client, NO_GENERATION};
 use super::{check_group, summary};
@@ -271,15 +271,8 @@ async fn find_topic(
     })
 }
 
-fn index(topic: &Topic, partition: &CommitPartition) -> Option<PartitionIndex> {
-    u32::try_from(partition.partition_index)
-        .ok()
-        .filter(|index| *index < topic.partition_count)
-        .map(PartitionIndex)
-}
-
 fn offset(topic: &Topic, partition: &CommitPartition) -> Result<OffsetCommit, KafkaError> {
-    let index = index(topic, partition).ok_or(KafkaError::UnknownTopicOrPartition)?;
+    let index = existing_partition(topic.partition_count, partition.partition_index)?;
     let metadata = partition.committed_metadata.clone().unwrap_or_default();
     if metadata.len() > limits::OFFSET_METADATA_BYTES_MAX {
         return Err(KafkaError::OffsetMetadataTooLarge);

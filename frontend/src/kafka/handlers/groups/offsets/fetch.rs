@@ -17,6 +17,7 @@ use super::super::response_size::{NO_ROOM, RESPONSE_BYTES_MAX, ResponseSize};
 use super::super::{failure, possible_group};
 use super::{NO_OFFSET, find_topic};
 use crate::access::Caller;
+use crate::kafka::handlers::repeated;
 use crate::kafka::server::{KafkaServer, report};
 
 /// Offsets per page of a query.
@@ -56,13 +57,7 @@ async fn fetch_group(
     OffsetFetchGroup { group_id, topics }: OffsetFetchGroup,
     size: &mut ResponseSize,
 ) -> FetchedGroupOffsets {
-    let mut wanted: Wanted = topics.as_ref().map(|topics| {
-        let mut wanted: BTreeMap<OffsetTopic, BTreeSet<i32>> = BTreeMap::new();
-        for (topic, partitions) in topics {
-            wanted.entry(topic.clone()).or_default().extend(partitions);
-        }
-        wanted
-    });
+    let mut wanted: Wanted = topics.clone().map(repeated::by_topic);
     let (mut committed, mut group_error) =
         match committed(server, caller, &group_id, options, &wanted, size).await {
             Ok(committed) => (committed, KafkaError::None),
