@@ -48,6 +48,9 @@ pub(crate) struct Produce {
     /// Set the format of the input
     #[arg(long, value_enum, default_value = "lines")]
     input: InputFormat,
+    /// Read the array in this field of each document, such as data or hits.hits; with . an object is one record (JSON array input)
+    #[arg(long, value_name = "FIELD")]
+    array_field: Option<String>,
     /// Read lines as JSON objects and use this field as the key, such as id or user.id (numbers as written, other values as compact JSON)
     #[arg(long, value_name = "FIELD", conflicts_with = "key_separator")]
     key_field: Option<String>,
@@ -110,7 +113,9 @@ impl Produce {
             InputFormat::Lines => (Splitting::Lines, limits::BATCH_BYTES_MAX),
             InputFormat::Json => (Splitting::Lines, JSON_LINE_BYTES_MAX),
             InputFormat::Csv => (Splitting::Csv(self.csv.clone()), limits::BATCH_BYTES_MAX),
-            InputFormat::JsonArray => (Splitting::JsonArray, limits::BATCH_BYTES_MAX),
+            InputFormat::JsonArray => {
+                (Splitting::JsonArray(self.array_field.clone()), limits::BATCH_BYTES_MAX)
+            }
         };
         let may_be_other_format = matches!(splitting, Splitting::Lines) && self.key_separator.is_none();
         let options = InputOptions { splitting, from_line: self.from_line, line_bytes_max };
@@ -179,9 +184,12 @@ impl Produce {
         }
         if self.input != InputFormat::Csv && self.csv != CsvOptions::default() {
             return Err(UsageError(
-                "--separator, --header-line, --columns and --charset require --input csv",
+                "--separator, --quotes, --header-line, --columns and --charset require --input csv",
             )
             .into());
+        }
+        if self.input != InputFormat::JsonArray && self.array_field.is_some() {
+            return Err(UsageError("--array-field requires --input json-array").into());
         }
         if !is_json && (self.partition_by_key || self.encoding != Encoding::Text) {
             return Err(UsageError("--encoding and --partition-by-key require --input json").into());

@@ -1,5 +1,6 @@
 //! The rows of a CSV file as JSON objects. All values are strings, as they were typed.
 
+mod header;
 mod layout;
 mod rows;
 #[cfg(test)]
@@ -13,7 +14,7 @@ use encoding_rs::Encoding;
 use super::text::{Text, read_line};
 use crate::output::message;
 use layout::Layout;
-use rows::{Row, RowParser};
+use rows::{NO_SEPARATOR, QUOTES_ADVICE, Quotes, Row, RowParser};
 
 /// The start of the input that determines its separator and its header.
 const SAMPLE_LINES: usize = 200;
@@ -23,9 +24,12 @@ const SAMPLE_BYTES: usize = 1024 * 1024;
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
 #[command(next_help_heading = "CSV input")]
 pub(crate) struct CsvOptions {
-    /// Split rows at this character, or at tabs with `tab` [default: detect comma, semicolon, tab or |]
+    /// Split rows at this character, at tabs with `tab`, or not at all with `none` [default: detect comma, semicolon, tab or |]
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     separator: Option<u8>,
+    /// Set the meaning of quotes [default: doubled]
+    #[arg(long, value_enum)]
+    quotes: Option<Quotes>,
     /// Take the column names from this line, and skip the lines before it [default: detect title rows]
     #[arg(long, value_name = "LINE", value_parser = clap::value_parser!(u64).range(1..=SAMPLE_LINES as u64))]
     header_line: Option<u64>,
@@ -40,8 +44,9 @@ pub(crate) struct CsvOptions {
 fn separator(text: &str) -> Result<u8, &'static str> {
     match text.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),
+        b"none" => Ok(NO_SEPARATOR),
         [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
-        _ => Err("expected one ASCII character, or tab"),
+        _ => Err("expected one ASCII character, tab or none"),
     }
 }
 
@@ -57,14 +62,23 @@ pub(super) struct CsvReader {
     sample: VecDeque<String>,
     /// Known after the first read.
     table: Option<(Layout, RowParser)>,
-    has_warned: bool,
+    has_warned_of_total: bool,
+    has_warned_of_quotes: bool,
     /// The first line of the row that was read last, or that could not be read.
     pub(super) line: u64,
 }
 
 impl CsvReader {
     pub(super) fn new(options: CsvOptions, bytes_max: usize) -> Self {
-        Self { options, bytes_max, sample: VecDeque::new(), table: None, has_warned: false, line: 1 }
+        Self {
+            options,
+            bytes_max,
+            sample: VecDeque::new(),
+            table: None,
+            has_warned_of_total: false,
+            has_warned_of_quotes: false,
+            line: 1,
+        }
     }
 
     /// The object of the next row that is not blank; none at the end.
@@ -75,8 +89,9 @@ impl CsvReader {
         };
         let object = loop {
             let Some(row) = self.next_row(text, &mut parser)? else { break None };
+            self.check_quotes(&row, layout.separator).map_err(io::Error::other)?;
             if let Some(object) = layout.object(&row).map_err(io::Error::other)? {
-                if row.looks_like_total() && !std::mem::replace(&mut self.has_warned, true) {
+                if row.looks_like_total() && !std::mem::replace(&mut self.has_warned_of_total, true) {
                     message(&format!(
                         "warning: line {} looks like a total; it is stored like the other rows",
                         row.line
@@ -89,6 +104,24 @@ impl CsvReader {
         Ok(object)
     }
 
+    fn check_quotes(&mut self, row: &Row, separator: u8) -> Result<(), String> {
+        if row.has_stray_quote {
+            return Err(format!("text after the closing quote of a cell: {QUOTES_ADVICE}"));
+        }
+        if self.options.quotes.is_some() || !row.may_be_several() {
+            return Ok(());
+        }
+        let doubt = "a quoted cell spans lines that look like rows: use --quotes none if they are, otherwise --quotes doubled";
+        // Commas and semicolons are common in text.
+        if !b",;".contains(&separator) {
+            return Err(doubt.to_owned());
+        }
+        if !std::mem::replace(&mut self.has_warned_of_quotes, true) {
+            message(&format!("warning: line {}: {doubt}", row.line));
+        }
+        Ok(())
+    }
+
     fn next_row(&mut self, text: &mut Text<'_>, parser: &mut RowParser) -> io::Result<Option<Row>> {
         loop {
             self.line = parser.first_line();
@@ -98,7 +131,7 @@ impl CsvReader {
             };
             let Some(line) = line else {
                 return if parser.is_in_row() {
-                    Err(io::Error::other("a quoted cell has no closing quote"))
+                    Err(io::Error::other(format!("a quoted cell has no closing quote: {QUOTES_ADVICE}")))
                 } else {
                     Ok(None)
                 };
@@ -108,7 +141,7 @@ impl CsvReader {
             }
             if parser.row_bytes() > self.bytes_max {
                 return Err(io::Error::other(format!(
-                    "row too large, or a quoted cell has no closing quote: limit {} bytes",
+                    "row too large, or a quoted cell has no closing quote: limit {} bytes; {QUOTES_ADVICE}",
                     self.bytes_max
                 )));
             }
@@ -139,7 +172,17 @@ impl CsvReader {
                 layout.header_line
             ));
         }
-        let parser = RowParser::new(layout.separator, layout.header_line.max(1));
+        if layout.header_may_be_data {
+            message(&format!(
+                "warning: line {} is taken as the column names; use --columns if it is a row, or confirm with --header-line",
+                layout.header_line
+            ));
+        }
+        let parser = RowParser::new(
+            layout.separator,
+            self.options.quotes.unwrap_or_default(),
+            layout.header_line.max(1),
+        );
         self.sample.drain(
             ..usize::try_from(layout.header_line.saturating_sub(1)).unwrap_or(0).min(self.sample.len()),
         );

@@ -3,24 +3,55 @@
 use std::io::{self, BufRead};
 
 use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use crate::output::message;
+
+/// Fields in which APIs return their records.
+const RECORD_FIELDS: [&str; 4] = ["data", "records", "results", "rows"];
 
 /// Also reads several arrays, and documents that follow each other outside of an array.
 #[derive(Debug, Default)]
 pub(super) struct ArrayReader {
+    /// The fields that lead to the array in each document.
+    path: Vec<String>,
+    /// Whether the next document is checked for an array that the user may have meant.
+    checks_document: bool,
     is_in_array: bool,
     /// Whether an element of the array was read, so that a comma must precede the next.
     has_element: bool,
 }
 
 impl ArrayReader {
+    /// `field` is the value of `--array-field`.
+    pub(super) fn new(field: Option<&str>) -> Self {
+        let path =
+            field.unwrap_or_default().split('.').filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        Self { path, checks_document: field.is_none(), ..Self::default() }
+    }
+
     /// The next element without its white space; none at the end.
     pub(super) fn next(&mut self, input: &mut impl BufRead, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
         loop {
             match (skip_space(input)?, self.is_in_array) {
                 (None, false) => return Ok(None),
                 (None, true) => return Err(io::Error::other("the array has no closing bracket")),
-                (Some(b'['), false) => *self = Self { is_in_array: true, has_element: false },
-                (Some(b']'), true) => *self = Self::default(),
+                (Some(first), false) if first == b'[' || !self.path.is_empty() => {
+                    self.find_array(input, bytes_max)?;
+                    (self.is_in_array, self.has_element) = (true, false);
+                }
+                (Some(b']'), true) => {
+                    input.consume(1);
+                    self.is_in_array = false;
+                    for _ in &self.path {
+                        skip_fields(input, None, bytes_max)?;
+                    }
+                    continue;
+                }
+                (Some(b'{'), false) if self.checks_document => {
+                    self.checks_document = false;
+                    return first_document(input, bytes_max).map(Some);
+                }
                 (Some(b','), true) if self.has_element => self.has_element = false,
                 (Some(_), true) if self.has_element => {
                     return Err(io::Error::other("invalid JSON: expected a comma or a closing bracket"));
@@ -33,6 +64,79 @@ impl ArrayReader {
             input.consume(1);
         }
     }
+
+    /// Reads a document up to the opening bracket of its array.
+    fn find_array(&self, input: &mut impl BufRead, bytes_max: usize) -> io::Result<()> {
+        let missing = || {
+            io::Error::other(format!(
+                "the document has no array in the field {} (--array-field)",
+                self.path.join(".")
+            ))
+        };
+        for name in &self.path {
+            if !skip_byte(input, b'{')? || !skip_fields(input, Some(name.as_str()), bytes_max)? {
+                return Err(missing());
+            }
+        }
+        if skip_space(input)? == Some(b'[') { Ok(()) } else { Err(missing()) }
+    }
+}
+
+/// Reads an object up to the value of a field, or else to its end. Returns whether it has the field.
+fn skip_fields(input: &mut impl BufRead, until: Option<&str>, bytes_max: usize) -> io::Result<bool> {
+    while !skip_byte(input, b'}')? {
+        skip_byte(input, b',')?;
+        let name: String = serde_json::from_slice(&element(input, bytes_max)?)?;
+        if !skip_byte(input, b':')? {
+            return Err(io::Error::other("invalid JSON: expected a colon"));
+        }
+        if until == Some(name.as_str()) {
+            return Ok(true);
+        }
+        element(input, bytes_max)?;
+    }
+    Ok(false)
+}
+
+/// Reads an object outside of an array. It is refused if it is the whole input and only wraps an array.
+fn first_document(input: &mut impl BufRead, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let json = element(input, bytes_max).map_err(|error| {
+        io::Error::other(format!("{error}; for an array inside of an object, use --array-field"))
+    })?;
+    let Some((path, is_wrapper)) = serde_json::from_slice::<Value>(&json).ok().as_ref().and_then(inner_array)
+    else {
+        return Ok(json);
+    };
+    let advice = format!(
+        "the document is an object: use --array-field {path:.200?} for a record per element, or --array-field . for one record"
+    );
+    if is_wrapper && skip_space(input)?.is_none() {
+        return Err(io::Error::other(advice));
+    }
+    message(&format!("warning: {advice}"));
+    Ok(json)
+}
+
+/// The path of an array that may have the records, and whether the object seems to exist only for it.
+fn inner_array(document: &Value) -> Option<(String, bool)> {
+    let fields = document.as_object()?;
+    let arrays = fields.iter().filter_map(|(name, value)| {
+        let is_wrapper = fields.len() == 1 || RECORD_FIELDS.contains(&name.as_str());
+        match value.as_array() {
+            Some(elements) => (is_wrapper || elements.first().is_some_and(Value::is_object))
+                .then(|| (name.clone(), is_wrapper)),
+            None => inner_array(value)
+                .map(|(path, is_inner_wrapper)| (format!("{name}.{path}"), is_wrapper && is_inner_wrapper)),
+        }
+    });
+    arrays.max_by_key(|(_, is_wrapper)| *is_wrapper)
+}
+
+/// Reads white space, and then this byte if it follows.
+fn skip_byte(input: &mut impl BufRead, byte: u8) -> io::Result<bool> {
+    let follows = skip_space(input)? == Some(byte);
+    input.consume(usize::from(follows));
+    Ok(follows)
 }
 
 fn peek(input: &mut impl BufRead) -> io::Result<Option<u8>> {
@@ -96,7 +200,11 @@ mod tests {
     use super::*;
 
     fn elements(text: &str) -> io::Result<Vec<String>> {
-        let (mut input, mut reader) = (text.as_bytes(), ArrayReader::default());
+        elements_in(text, None)
+    }
+
+    fn elements_in(text: &str, field: Option<&str>) -> io::Result<Vec<String>> {
+        let (mut input, mut reader) = (text.as_bytes(), ArrayReader::new(field));
         let elements = std::iter::from_fn(|| reader.next(&mut input, 100).transpose());
         elements.map(|element| Ok(String::from_utf8(element?).unwrap())).collect()
     }
@@ -111,6 +219,20 @@ mod tests {
             format!("[{}][] [{},]", expected[0], expected[1..].join(",")),
         ] {
             assert_eq!(elements(&text).unwrap(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_array_inside_of_an_object_needs_its_field() {
+        let page = r#"{"count":2,"data":{"users":[{"a":1},{"a":2}]},"next":["]"]}"#;
+        let error = elements(page).unwrap_err().to_string();
+        assert!(error.contains(r#"--array-field "data.users""#), "{error}");
+        let pages = page.replace(',', " ,\n ").replace(':', " : ").repeat(2);
+        assert_eq!(elements_in(&pages, Some("data.users")).unwrap(), [r#"{"a":1}"#, r#"{"a":2}"#].repeat(2));
+        assert_eq!(elements_in(page, Some(".")).unwrap(), [page]);
+        assert_eq!(elements(&pages).unwrap(), [page, page]);
+        for (text, field) in [(page, "data"), (page, "other"), ("[1]", "a"), (r#"{"a":[1]"#, "a")] {
+            assert!(elements_in(text, Some(field)).is_err(), "{text}");
         }
     }
 

@@ -36,8 +36,8 @@ pub(crate) enum Splitting {
     Lines,
     /// A row as a JSON object, with the number of its first line.
     Csv(CsvOptions),
-    /// An element, with its position in the array.
-    JsonArray,
+    /// An element, with its position in the array. The array can be in a field.
+    JsonArray(Option<String>),
 }
 
 #[derive(Debug, Clone)]
@@ -63,7 +63,7 @@ impl Input {
         let splitter = match splitting {
             Splitting::Lines => Splitter::Lines,
             Splitting::Csv(options) => Splitter::Csv(Box::new(CsvReader::new(options, line_bytes_max))),
-            Splitting::JsonArray => Splitter::JsonArray(ArrayReader::default()),
+            Splitting::JsonArray(field) => Splitter::JsonArray(ArrayReader::new(field.as_deref())),
         };
         let reader = LineReader { splitter, from_line, line_bytes_max, sender, number: 1 };
         let Some(path) = path else {

@@ -44,6 +44,8 @@ fn a_json_array_has_a_record_per_element_and_a_warning_as_lines() {
     let warning =
         text(&server.run(&["produce", "t", "--input", "csv"], b"item,count\nhat,1\nTotal:,1\n").stderr);
     assert!(warning.starts_with("warning: line 3 looks like a total"), "{warning}");
+    let warning = text(&server.run(&["produce", "t", "--input", "csv"], b"Ada,London\nBob,Paris\n").stderr);
+    assert!(warning.starts_with("warning: line 1 is taken as the column names"), "{warning}");
 }
 
 #[test]

@@ -1,12 +1,32 @@
 //! Joins lines to rows, and splits them into cells.
 
-use csv_core::{ReadFieldResult, Reader, ReaderBuilder, Terminator};
+/// The separator of a file with one column. No line contains it.
+pub(super) const NO_SEPARATOR: u8 = b'\n';
+
+pub(super) const QUOTES_ADVICE: &str =
+    r#"use --quotes none if quotes are text, or --quotes backslash if they are written as \""#;
+
+/// What quotes mean.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Quotes {
+    /// They enclose cells, and are doubled inside of them
+    #[default]
+    Doubled,
+    /// They enclose cells, and follow a backslash inside of them
+    Backslash,
+    /// They are text
+    None,
+}
 
 #[derive(Debug)]
 pub(super) struct Row {
     /// Its first line.
     pub(super) line: u64,
     pub(super) cells: Vec<String>,
+    /// Whether text follows the closing quote of a cell, so that the file uses quotes in another way.
+    pub(super) has_stray_quote: bool,
+    /// The number of cells in each of its lines if quotes were text, unless the lines differ.
+    line_width: Option<usize>,
 }
 
 impl Row {
@@ -20,14 +40,31 @@ impl Row {
         })
     }
 
+    /// Whether a quoted cell joins lines of which each would be a complete row.
+    pub(super) fn may_be_several(&self) -> bool {
+        self.cells.len() > 1
+            && self.line_width == Some(self.cells.len())
+            && self.cells.iter().any(|cell| cell.contains('\n'))
+    }
+
     /// The number of cells that are not blank.
     pub(super) fn filled(&self) -> usize {
         self.cells.iter().filter(|cell| !cell.trim().is_empty()).count()
     }
 }
 
+/// Where the parser is in a cell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Position {
+    Start,
+    Unquoted,
+    Quoted,
+    AfterQuotes,
+}
+
 pub(super) struct RowParser {
-    reader: Reader,
+    separator: u8,
+    quotes: Quotes,
     next_line: u64,
     /// The row that continues in the next line.
     row: Option<Row>,
@@ -36,9 +73,8 @@ pub(super) struct RowParser {
 }
 
 impl RowParser {
-    pub(super) fn new(separator: u8, first_line: u64) -> Self {
-        let reader = ReaderBuilder::new().delimiter(separator).terminator(Terminator::Any(b'\n')).build();
-        Self { reader, next_line: first_line, row: None, cell: Vec::new(), row_bytes: 0 }
+    pub(super) fn new(separator: u8, quotes: Quotes, first_line: u64) -> Self {
+        Self { separator, quotes, next_line: first_line, row: None, cell: Vec::new(), row_bytes: 0 }
     }
 
     pub(super) fn next_line(&self) -> u64 {
@@ -65,26 +101,54 @@ impl RowParser {
         if line.is_empty() && self.row.is_none() {
             return None;
         }
-        let mut row = self.row.take().unwrap_or(Row { line: self.next_line - 1, cells: Vec::new() });
-        let mut buffer = [0; 1024];
-        for mut input in [line.as_bytes(), b"\n"] {
-            // Empty input would mean the end of the file.
-            while !input.is_empty() {
-                let (result, read, written) = self.reader.read_field(input, &mut buffer);
-                input = &input[read..];
-                self.cell.extend_from_slice(&buffer[..written]);
-                if let ReadFieldResult::Field { record_end } = result {
-                    row.cells.push(String::from_utf8_lossy(&self.cell).into_owned());
-                    self.cell.clear();
-                    if record_end {
-                        self.row_bytes = 0;
-                        return Some(row);
-                    }
+        let mut position = if self.row.is_some() { Position::Quoted } else { Position::Start };
+        let width = line.split(char::from(self.separator)).count();
+        let mut row = self.row.take().unwrap_or(Row {
+            line: self.next_line - 1,
+            cells: Vec::new(),
+            has_stray_quote: false,
+            line_width: Some(width),
+        });
+        row.line_width = row.line_width.filter(|first| *first == width || line.is_empty());
+        let mut bytes = line.bytes().peekable();
+        while let Some(byte) = bytes.next() {
+            match (position, byte) {
+                (Position::Quoted, b'\\') if self.quotes == Quotes::Backslash => {
+                    self.cell.push(bytes.next_if(|next| matches!(*next, b'"' | b'\\')).unwrap_or(byte));
+                }
+                (Position::Quoted, b'"') => match bytes.next_if_eq(&b'"') {
+                    Some(quote) => self.cell.push(quote),
+                    None => position = Position::AfterQuotes,
+                },
+                (Position::Quoted, _) => self.cell.push(byte),
+                _ if byte == self.separator => {
+                    self.end_cell(&mut row);
+                    position = Position::Start;
+                }
+                (Position::Start, b'"') if self.quotes != Quotes::None => position = Position::Quoted,
+                (Position::AfterQuotes, _) => {
+                    row.has_stray_quote |= !byte.is_ascii_whitespace();
+                    self.cell.push(byte);
+                }
+                (Position::Start | Position::Unquoted, _) => {
+                    self.cell.push(byte);
+                    position = Position::Unquoted;
                 }
             }
         }
+        if position != Position::Quoted {
+            self.end_cell(&mut row);
+            self.row_bytes = 0;
+            return Some(row);
+        }
+        self.cell.push(b'\n');
         self.row_bytes += line.len() + 1;
         self.row = Some(row);
         None
+    }
+
+    fn end_cell(&mut self, row: &mut Row) {
+        row.cells.push(String::from_utf8_lossy(&self.cell).into_owned());
+        self.cell.clear();
     }
 }

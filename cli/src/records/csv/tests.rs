@@ -99,3 +99,52 @@ fn doubts_and_faults_are_errors_with_their_line_and_cause() {
         assert!(error.starts_with(expected), "{error}");
     }
 }
+
+#[test]
+fn an_ambiguous_file_names_the_option_that_reads_it_as_typed() {
+    let addresses = format!("address\n{}Flat 1; Elm Road\nUnit 2; Oak Lane\n", "Main Street\n".repeat(8));
+    for (file, option, count, first) in [
+        (
+            "id\ttitle\n1\t\"Blue\" Monday\n2\t\"Wait, she said\n3\tx\n4\tA 12\" record\n",
+            "--quotes none",
+            4,
+            r#"\"Blue\" Monday"#,
+        ),
+        ("id\ttitle\n1\t\"Wait\n2\tx\n3\tA 12\"\n", "--quotes none", 3, r#"\"Wait"#),
+        ("id\ttitle\n1\t\"a\nb\tc\"\n", "--quotes doubled", 1, r"a\nb\tc"),
+        ("id,text\n1,\"say \\\"hi\\\" now\"\n", "--quotes backslash", 1, r#"say \"hi\" now"#),
+        (
+            "address\n1 Elm Road\n2 Elm Road\n3 Oak Lane; rear\n4 Main St; Apt 2\n",
+            "--separator none",
+            4,
+            "1 Elm Road",
+        ),
+        (addresses.as_str(), "--separator none", 10, "Main Street"),
+        ("address\n1 Elm Road, Leeds\n2 Oak Lane, York\n", "--separator none", 2, "1 Elm Road, Leeds"),
+        ("Ada,ada@example.com\nBob,bob@example.com\n", "--columns=a,b", 2, "Ada"),
+        ("A-17,hat\nA-18,coat\n", "--columns=a,b", 2, "A-17"),
+        ("Ada,London\nBob,Paris\nEve,London\n", "--columns=a,b", 3, "Ada"),
+    ] {
+        let error = read(file.as_bytes(), "").unwrap_err();
+        assert!(error.contains(option.split('=').next().unwrap()), "{file}: {error}");
+        let objects = objects(file.as_bytes(), option);
+        assert_eq!(objects.len(), count, "{file}");
+        assert!(objects[0].contains(&format!(":\"{first}\"")), "{objects:?}");
+    }
+}
+
+#[test]
+fn quotes_and_names_that_are_only_unusual_need_no_option() {
+    assert_eq!(objects(b"\"Best\" of May\nid,size\n1,12\" disc\n", ""), [r#"{"id":"1","size":"12\" disc"}"#]);
+    assert_eq!(objects(b"path,id\n\"C:\\\",1\n", ""), [r#"{"path":"C:\\","id":"1"}"#]);
+    assert_eq!(
+        objects(b"Name,Address 1\nAda,3 Oak Lane\n", ""),
+        [r#"{"Name":"Ada","Address 1":"3 Oak Lane"}"#]
+    );
+    assert_eq!(objects(b"col1,col2\nval1,val2\n", ""), [r#"{"col1":"val1","col2":"val2"}"#]);
+    assert_eq!(objects(b"id,type\n1,type\n", ""), [r#"{"id":"1","type":"type"}"#]);
+    assert_eq!(
+        objects(b"id,to\n1,\"Elm Road\nLeeds, UK\"\n", ""),
+        [r#"{"id":"1","to":"Elm Road\nLeeds, UK"}"#]
+    );
+}
