@@ -38,7 +38,7 @@ const RACES_TIME_MAX: Duration = Duration::from_secs(60);
 const DELETE_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Prefix of the keys, after the prefix of the store.
-const FOLDER: &str = "conditional-write-check";
+pub(crate) const FOLDER: &str = "conditional-write-check";
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ConditionalWriteError {

@@ -3,6 +3,8 @@
 use crate::error::ErrorMessage;
 use crate::remote::attempt::{Cause, FailedAttempt, NO_BUCKET, chain, classify_status, find};
 
+pub(super) const HIERARCHICAL_NAMESPACE: &str = "the storage account has a hierarchical namespace, whose listings are not in the order of the keys; use an account without one";
+
 /// A failed HTTP request. The library does not reveal the status of all errors, so the HTTP client returns this error instead of a response.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{message}", if *.is_for_credentials { "failed to get credentials: " } else { "" })]
@@ -17,6 +19,7 @@ pub(super) enum Outcome {
     NotSent,
     NoResponse,
     Refused { status: u16, code: String },
+    HierarchicalNamespace,
 }
 
 impl RequestFailure {
@@ -25,6 +28,7 @@ impl RequestFailure {
         match (&self.outcome, self.is_for_credentials) {
             (Outcome::Refused { status: 400..=407, .. }, true) => (Cause::Denied, false),
             (_, true) | (Outcome::NotSent, false) => (Cause::Unavailable, false),
+            (Outcome::HierarchicalNamespace, false) => (Cause::Misconfigured(HIERARCHICAL_NAMESPACE), false),
             (Outcome::NoResponse, false) => (Cause::Unavailable, true),
             (Outcome::Refused { status, code }, false) => classify_response(*status, code),
         }

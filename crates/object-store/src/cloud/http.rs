@@ -11,7 +11,8 @@ use object_store::client::{
     HttpService,
 };
 
-use super::errors::{Outcome, RequestFailure};
+use super::errors::{HIERARCHICAL_NAMESPACE, Outcome, RequestFailure};
+use crate::conditional_writes;
 use crate::remote::attempt::{chain, is_connect_error};
 
 /// The largest error response that is read.
@@ -76,6 +77,7 @@ impl HttpService for Sender {
                 .headers_mut()
                 .insert("x-goog-hash", HeaderValue::try_from(hash).expect("base64 is a valid header value"));
         }
+        let is_check = request.uri().path().contains(conditional_writes::FOLDER);
         let request = request.map(SdkBody::from_body_1_x).try_into();
         let request = request.map_err(|error| self.failure(Outcome::NotSent, chain(&error)))?;
         let response = self.connector.call(request).await.map_err(|error| {
@@ -94,6 +96,18 @@ impl HttpService for Sender {
         }
         if !response.status().is_success() {
             return Err(self.refusal(response).await);
+        }
+        // Only accounts with a hierarchical namespace send this header. New clusters are refused; existing ones must stay readable.
+        if response.headers().contains_key("x-ms-resource-type") {
+            if is_check {
+                return Err(self
+                    .failure(Outcome::HierarchicalNamespace, "response with x-ms-resource-type".to_owned()));
+            }
+            carnax_platform::log_repeated!(
+                error,
+                reason = HIERARCHICAL_NAMESPACE,
+                "unsupported object store"
+            );
         }
         Ok(response.map(|body| {
             HttpResponseBody::new(

@@ -1,5 +1,6 @@
 //! Tests with a server that follows Google's documentation, and with Azure's emulator.
 
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener};
 
 use carnax_s3_test_server::{BUCKET, Fault, GOOGLE_TOKEN, GoogleTestServer};
@@ -96,6 +97,26 @@ async fn wrong_settings_are_definite_failures_with_their_cause() {
             google_store(&endpoint, bucket, token).put_if_absent("a", payload("x")).await.unwrap_err();
         assert!(error.to_string().starts_with(expected), "{error}");
     }
+}
+
+#[tokio::test]
+async fn an_account_with_a_hierarchical_namespace_fails_the_check_and_stays_readable() {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let account =
+        format!("AccountName=a;AccountKey=a2V5;BlobEndpoint=http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty).unwrap();
+            let response = "HTTP/1.1 200 OK\r\nx-ms-resource-type: file\r\netag: \"1\"\r\nconnection: close\r\n\
+                last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\ncontent-length: 1\r\n\r\nx";
+            stream.write_all(response.as_bytes()).unwrap();
+        }
+    });
+    let store = store(Cloud::Azure, "carnax", &[("AZURE_STORAGE_CONNECTION_STRING", account.as_str())]);
+    let key = format!("{}/a", crate::conditional_writes::FOLDER);
+    let error = store.get(&key, GetRange::WholeUpTo(1)).await.unwrap_err().to_string();
+    assert!(error.contains("hierarchical namespace"), "{error}");
+    assert_eq!(store.get("a", GetRange::WholeUpTo(1)).await.unwrap().0, "x");
 }
 
 mod external {
