@@ -1,7 +1,7 @@
 // The health, the metadata nodes, the frontends and the maintenance jobs of the cluster.
 
 import { get } from "./api.js";
-import { Table, definitions, failure, h, repeat } from "./dom.js";
+import { Table, definitions, failure, h, loadInto, repeat } from "./dom.js";
 import { bytes, count, duration, time } from "./format.js";
 import { noticeCard } from "./notices.js";
 
@@ -18,9 +18,9 @@ export async function cluster({ main, signal }) {
   main.append(problem, health, below);
   await repeat(REFRESH_INTERVAL, signal, async () => {
     const status = await get(["cluster"], null, signal);
-    const maintenance = await get(["cluster", "maintenance"], null, signal).catch(() => ({ jobs: [] }));
-    const listed = await get(["cluster", "frontends"], null, signal).catch(() => ({ frontends: [] }));
-    frontends.update(listed.frontends.map((frontend, position) => ({ ...frontend, position })));
+    const maintenance = await loadInto(jobs.element, get(["cluster", "maintenance"], null, signal));
+    const listed = await loadInto(frontends.element, get(["cluster", "frontends"], null, signal));
+    if (listed) frontends.update(listed.frontends.map((frontend, position) => ({ ...frontend, position })));
     showHealth(health, status);
     const { metadata } = status;
     sizes.replaceChildren(definitions([
@@ -35,7 +35,7 @@ export async function cluster({ main, signal }) {
       ["Frontend", status.frontend_version],
     ].map(([name, value]) => [name, value instanceof Node ? value : String(value)])));
     nodes.update(metadata.nodes.map((node) => ({ ...node, isLeader: node.node === metadata.leader })));
-    jobs.update(maintenance.jobs.map((job) => ({ ...job, now: maintenance.log_time })));
+    if (maintenance) jobs.update(maintenance.jobs.map((job) => ({ ...job, now: maintenance.log_time })));
     below.hidden = false;
   }, (error) => {
     health.querySelector(".waiting")?.remove();

@@ -226,3 +226,12 @@ export async function repeat(millis, signal, task, failed) {
     }
   }
 }
+
+/** Waits for the data of one part of a page. If that fails, returns null and shows the error instead of an empty list. */
+export async function loadInto(element, request) {
+  const [result] = await Promise.allSettled([request]);
+  if (element.hidden) element.nextElementSibling.remove();
+  element.hidden = result.status === "rejected";
+  if (element.hidden) element.after(failure(result.reason));
+  return result.value ?? null;
+}

@@ -47,7 +47,7 @@ export class List {
 
   add(records) {
     if (records.length === 0) return;
-    const fresh = records.slice(-ROWS_MAX);
+    const fresh = this.isNewestFirst ? newest(records, ROWS_MAX) : records.slice(-ROWS_MAX);
     this.dropped += records.length - fresh.length;
     this.#append(fresh);
     let excess = 0;
@@ -127,7 +127,7 @@ export class List {
       h("td", { role: "cell", class: "number", "data-short": "partition" }, String(record.partition)),
       h("td", { role: "cell", class: "number", "data-short": "offset" }, count(record.offset)),
       h("td", { role: "cell", class: "time" }, time(record.timestamp)),
-      h("td", { role: "cell", class: "key", "data-short": "key" }, preview(record.key)),
+      h("td", { role: "cell", class: "key", "data-short": "key" }, h("span", null, preview(record.key))),
       h("td", { role: "cell", colspan: isWide ? this.fields.length + 1 : null }, button),
       isWide ? null : this.fields.map((name) => column(values.get(name))),
     );
@@ -152,4 +152,14 @@ export class List {
     event.preventDefault();
     to.querySelector("button").focus();
   }
+}
+
+/** The newest records of all partitions, from the oldest to the newest. Each partition keeps its order, whatever the timestamps are. */
+function newest(records, max) {
+  const latest = new Map();
+  const timed = records.map((record) => {
+    latest.set(record.partition, Math.max(record.timestamp, latest.get(record.partition) ?? -Infinity));
+    return { record, at: latest.get(record.partition) };
+  });
+  return timed.sort((one, other) => one.at - other.at).slice(-max).map(({ record }) => record);
 }

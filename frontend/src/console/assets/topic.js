@@ -1,7 +1,7 @@
 // The partitions, write rates and configuration of a topic.
 
 import { get } from "./api.js";
-import { Table, definitions, failure, h, pageHref, repeat } from "./dom.js";
+import { Table, definitions, failure, h, loadInto, pageHref, repeat } from "./dom.js";
 import { Rates, bytes, count, rate, time } from "./format.js";
 import { groupTable } from "./groups.js";
 import { topicActions } from "./settings.js";
@@ -65,8 +65,8 @@ export async function topic({ main, name, signal }) {
     const total = (of) => (rows.some((row) => of(row) === null) ? null : rows.reduce((sum, row) => sum + Math.max(0, of(row)), 0));
     recordChart.add(total((row) => row.recordRate));
     byteChart.add(total((row) => row.byteRate));
-    // Metadata nodes of older versions cannot select groups by topic.
-    const readers = await get(["groups"], { topic: name, limit: GROUPS_MAX }, signal).catch(() => ({ groups: [] }));
+    const readers = await loadInto(groups.element, get(["groups"], { topic: name, limit: GROUPS_MAX }, signal));
+    if (!readers) return;
     groups.update(readers.groups);
     lagChart.element.hidden = readers.groups.length === 0;
     lagChart.add(Math.max(0, ...readers.groups.map((group) => group.lag ?? 0)));

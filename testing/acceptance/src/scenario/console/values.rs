@@ -10,6 +10,7 @@ use crate::browser::Browser;
 const ORDER: &str = r#"{"id":12345678901234567890,"user":{"age":40},"<b>":"=1+1","2":1.50}"#;
 
 pub(super) async fn check(browser: &Browser, api: &Api) -> Result<()> {
+    check_many_partitions(browser, api).await?;
     let records = json!([
         {"value": ORDER, "timestamp": 1_798_020_000_000_u64, "headers": {"source": "web"}},
         {"value": r#"{"id":1,"user":{"age":9}}"#, "headers": {"source": "web"}},
@@ -40,6 +41,24 @@ pub(super) async fn check(browser: &Browser, api: &Api) -> Result<()> {
     expect(browser, ".chart:first-child figcaption", "Backlog3").await?;
     browser.evaluate("location.hash = '#/transactions'").await?;
     expect(browser, ".empty:not([hidden])", "No transaction is open.").await
+}
+
+/// The first partition has the newest records, and the others have more than the list can show.
+async fn check_many_partitions(browser: &Browser, api: &Api) -> Result<()> {
+    let record = |number: u64| {
+        json!({
+            "partition": 63 - number / 20, "timestamp": 1_798_020_000_000 + number,
+            "key_base64": "AAAAAAcYY3VzdG9tZXItMTIz", "value": number.to_string(),
+        })
+    };
+    let records: Vec<Value> = (0..64 * 20).map(record).collect();
+    let _: Value = api.call(0, &Call::put("/v1/topics/wide", &json!({"partitions": 64}))?).await?;
+    let _: Value = api.call(0, &Call::post("/v1/topics/wide/records", &json!({"records": records}))?).await?;
+    browser.evaluate("location.hash = '#/topics/wide/records'").await?;
+    let newest: Vec<String> = (780..1_280_u32).rev().map(|number| number.to_string()).collect();
+    expect(browser, ".records .value", &newest.join("|")).await?;
+    let is_one_line = "return document.querySelector('.records .key .octets').offsetHeight < 30";
+    browser.wait_for("binary key in one line", is_one_line).await.map(drop)
 }
 
 /// Waits until the elements have these texts, with `|` between them.
