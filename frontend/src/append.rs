@@ -41,6 +41,7 @@ mod unit;
 mod upload;
 
 pub(crate) use accept::Accept;
+pub(crate) use accept::split_keys::SplitKeys;
 pub(crate) use acknowledge::Appended;
 pub(crate) use context::{AppendContext, draining};
 pub(crate) use pipeline::{run_pipeline, submissions};

@@ -17,6 +17,7 @@ mod batch;
 mod failure;
 pub(crate) mod follow;
 pub(crate) mod idle;
+mod key_search;
 pub(crate) mod keyed;
 pub(crate) mod memory;
 pub(crate) mod newest;
@@ -332,7 +333,7 @@ impl FetchRequest {
     }
 
     fn filter(&self) -> Option<KeyFilter> {
-        self.key.clone().map(|key| KeyFilter { partition: self.partition, key })
+        self.key.clone().map(|key| KeyFilter { partition: self.partition, key, warning: None })
     }
 }
 

@@ -262,6 +262,7 @@ impl Frontend {
         let (submissions, receiver) = submissions();
         let schemas = fetch.schemas.clone();
         let split_keys = SplitKeys::new(Arc::clone(&fetch));
+        let tables = tables(settings, &context, Arc::clone(&topics), schemas.clone(), Arc::clone(&fetch));
         let accept = Accept { context: Arc::clone(&context), topics, schemas, split_keys, submissions };
         let pipeline = AbortOnDropHandle::new(tokio::spawn(run_pipeline(context, receiver)));
         let commits = Arc::clone(&feed);
@@ -270,7 +271,7 @@ impl Frontend {
         let services = Arc::new(Services {
             settings: settings.clone(),
             access: access(token_requirement, &accept.context),
-            tables: tables(settings, &accept.context, Arc::clone(&fetch)),
+            tables,
             topics: Arc::clone(&accept.topics),
             accept,
             queues: queue_engine,

@@ -10,6 +10,7 @@ pub(crate) mod bulk;
 pub(crate) mod deduplication;
 pub(crate) mod partitions;
 pub(crate) mod route;
+pub(crate) mod split_keys;
 mod timestamp;
 mod values;
 
@@ -35,6 +36,7 @@ use crate::metadata_client::topics::{Topic, Topics, TopicsByName, resolved_topic
 use atomic::AtomicAppend;
 use deduplication::Deduplication;
 use route::{AppendBody, TopicAppend};
+use split_keys::SplitKeys;
 use timestamp::RequestTime;
 
 /// How often a request is routed before it fails.
@@ -50,6 +52,7 @@ pub(crate) struct Accept {
     pub(crate) context: Arc<AppendContext>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) schemas: Schemas,
+    pub(crate) split_keys: SplitKeys,
     pub(crate) submissions: mpsc::Sender<SubmissionGroup>,
 }
 
@@ -174,7 +177,12 @@ impl Accept {
         };
         // The work for a value depends on its schema, and not only on its size.
         let has_rules = topics.values().any(|topic| topic.value_rules.is_some());
-        if has_rules { run_blocking(route) } else { with_bytes(request.encoded_bytes(), route) }
+        let content =
+            if has_rules { run_blocking(route) } else { with_bytes(request.encoded_bytes(), route) }?;
+        for topic in topics.values() {
+            self.split_keys.observe(&self.context, topic, &content);
+        }
+        Ok(content)
     }
 
     async fn submit_one(&self, content: Content, request: &AppendRequest) -> Result<Appended, Problem> {

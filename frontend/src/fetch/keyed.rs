@@ -21,11 +21,16 @@ use crate::cpu_bound::with_records;
 /// The header of the last record of a key.
 const END_HEADER: &[u8] = b"end";
 
+/// The HTTP header with [`KeyFilter::warning`].
+pub(crate) const WARNING_HEADER: &str = "carnax-warning";
+
 /// A key and the partition with its records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeyFilter {
     pub(crate) partition: PartitionIndex,
     pub(crate) key: Bytes,
+    /// Why a response without records does not show that the topic has none. Needs no escaping in JSON.
+    pub(crate) warning: Option<&'static str>,
 }
 
 impl KeyFilter {

@@ -21,10 +21,11 @@ use crate::services::Services;
 
 const METHODS: &str = "GET, POST, PUT, PATCH, DELETE";
 /// The response headers that pages can read, besides those that browsers always show.
-const EXPOSED: [&str; 9] = [
+const EXPOSED: [&str; 10] = [
     header::REQUEST_ID,
     header::TOPIC_ID,
     header::PARTITION,
+    crate::fetch::keyed::WARNING_HEADER,
     header::NEXT_OFFSET,
     header::HIGH_WATERMARK,
     header::LOG_START_OFFSET,

@@ -39,6 +39,22 @@ export function keyReader(transport: Transport, { key, ...position }: KeyPositio
   };
 }
 
+/** Fails with `conflict` if the key has records only outside of the partition that appends with it go to. */
+export async function checkOtherPartitions(
+  transport: Transport,
+  topic: string,
+  key: string,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const query = new URLSearchParams({ key, max_records: '1', encoding: 'base64' });
+  const path = `/topics/${encodeURIComponent(topic)}/records?${query.toString()}`;
+  try {
+    await transport.send({ method: 'GET', path, signal });
+  } catch (error) {
+    if (!isUnknownParameter(error)) throw error;
+  }
+}
+
 /** The query that selects a key from a place on. */
 export function keyQuery({ key, partition, offset, topicId }: KeyPosition): URLSearchParams {
   const texts = { key, partition: String(partition), offset: String(offset), topic_id: topicId, encoding: 'json' };

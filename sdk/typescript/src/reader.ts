@@ -7,7 +7,7 @@ import {
   fetchPartitions,
   type Position,
 } from './fetch.js';
-import { keyReader } from './key-reader.js';
+import { checkOtherPartitions, keyReader } from './key-reader.js';
 import { findOffsets, type TopicOffsets } from './offsets.js';
 import { partitionOf } from './partitioner.js';
 import { decodeRecord, encodingOf, type StoredRecord, type ValueFormat } from './record.js';
@@ -31,7 +31,8 @@ export interface ReadOptions {
   partition?: number | undefined;
   /**
    * Reads only the records with this key, from `partition` or else from the one that appends with this key go to. If
-   * that changes because partitions are added, the error is `stale_routing`.
+   * that changes because partitions are added, the error is `stale_routing`. If a read from the beginning
+   * finds them only in another partition, it is `conflict`.
    */
   key?: string | undefined;
   /** Whether to wait for new records at the end. Default: false. */
@@ -62,6 +63,10 @@ export async function* readTopic<T>(
   if (typeof from === 'object' && 'cursor' in from) await addPartitions(transport, topic, place, signal);
   const selected = selectedPartition(options, countAtStart, place.offsets.length);
   if (typeof from === 'object' && 'offset' in from) setOffset(place, selected, from.offset);
+  const isFromStart = from === 'earliest' || (typeof from === 'object' && 'cursor' in from && !from.cursor);
+  if (key !== undefined && options.partition === undefined && isFromStart && place.offsets.length > 1) {
+    await checkOtherPartitions(transport, topic, key, signal);
+  }
   const ends = follow ? undefined : (await findOffsets(transport, topic, 'latest', signal)).offsets;
   if (ends && typeof from === 'object' && 'offset' in from && from.offset > (ends[selected ?? 0] ?? 0)) {
     // Only the server knows whether the offset is after the end, which is an error, or behind an open transaction.

@@ -113,3 +113,13 @@ test('one key is read and followed, until it moves to another partition', async 
   assert.deepEqual(await values(topic.read({ key })), [5]);
   assert.deepEqual(await values(topic.read({ key, partition: 0 })), [0, 2, 4]);
 });
+
+test('a key in another partition is not reported as missing', async () => {
+  const topic = carnax.topic<number>('elsewhere');
+  await topic.create({ partitions: 2 });
+  const partition = 1 - partitionOf('k', 2);
+  await topic.append({ key: 'k', value: 1, partition });
+  await assert.rejects(values(topic.read({ key: 'k' })), { code: 'conflict' });
+  assert.deepEqual(await values(topic.read({ key: 'k', partition })), [1]);
+  assert.deepEqual(await values(topic.read({ key: 'absent' })), []);
+});

@@ -150,6 +150,7 @@ impl Accept {
         let mut queries = Queries::default();
         for (target, result) in targets.into_iter().zip(results) {
             let log_append_time = target.topic.log_append_time;
+            let topic = Arc::clone(&target.topic);
             let accepted = match result {
                 Ok(valid) => self.accept_batches(target, valid, producers, &mut queries).await,
                 Err(problem) => Err(problem.into()),
@@ -162,6 +163,7 @@ impl Accept {
                     Accepted::Submit(unit) => {
                         let (content, memory, token) =
                             (Content::Unit(unit), Arc::clone(&memory), token.cloned());
+                        self.split_keys.observe(&self.context, &topic, &content);
                         submissions.push(Submission {
                             content,
                             reply,

@@ -25,7 +25,7 @@ use crate::access::Caller;
 use crate::fetch::follow::{
     Cursor, FOLLOWED_PARTITIONS_MAX, PartitionFollower, TopicFollower, check_routing, too_many_partitions,
 };
-use crate::fetch::keyed::{END_EVENT_ID, KeyPosition};
+use crate::fetch::keyed::{END_EVENT_ID, KeyPosition, WARNING_HEADER};
 use crate::fetch::respond::ResponseLimit;
 use crate::fetch::{FetchRequest, Visibility};
 use crate::http::parameters;
@@ -196,12 +196,18 @@ async fn read_key(
         wait: if is_stream { Duration::ZERO } else { wait(query.wait_ms, deadline)? },
         token: caller.token().cloned(),
     };
-    let fetched = services.fetch.fetch_key(request.clone()).await?;
+    let mut fetched = services.fetch.fetch_key(request.clone()).await?;
+    if query.partition.is_none() && last_id.is_none() {
+        Box::pin(services.fetch.check_other_partitions(&topic, &request, &mut fetched)).await?;
+    }
+    let warning =
+        fetched.filter.as_ref().and_then(|filter| filter.warning).map(|text| [(WARNING_HEADER, text)]);
     if is_stream {
         let (fetch, topic_id) = (Arc::clone(&services.fetch), fetched.topic_id);
         let is_routed_by_key = query.partition.is_none();
         let follower = PartitionFollower { fetch, request, encoding: query.encoding, is_routed_by_key };
-        return Ok(event_response(follower.into_stream(fetched), topic_id));
+        return Ok((warning, event_response(follower.into_stream(fetched), topic_id)).into_response());
     }
-    Ok(json_response(&services.fetch, &accept, query.encoding, max_records, fetched, limit).await?)
+    Ok((warning, json_response(&services.fetch, &accept, query.encoding, max_records, fetched, limit).await?)
+        .into_response())
 }

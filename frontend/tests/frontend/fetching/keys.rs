@@ -209,3 +209,41 @@ async fn a_signed_url_permits_reading_one_key_until_it_expires_or_its_token_ends
     assert_eq!(events.problem().await["code"], "unauthenticated", "the stream ends with the reason");
     frontend.stop().await;
 }
+
+#[tokio::test]
+async fn a_key_in_another_partition_is_never_reported_as_missing_or_deleted() {
+    let frontend = start().await;
+    frontend.metadata.list_frontends();
+    let topic = r#"{"partitions":6,"config":{"cleanup.policy":"compact"}}"#;
+    assert_eq!(frontend.call("PUT", "/v1/topics/t", &[], topic).await.status, StatusCode::CREATED);
+    let mut keys =
+        (0..).map(|number| format!("k{number}")).filter(|key| partition_of(key.as_bytes(), 6).0 != 0);
+    let (key, absent) = (keys.next().unwrap(), keys.next().unwrap());
+    append(&frontend, &key, "old", &json!([])).await;
+    let path = format!("/v1/topics/t/records?key={key}");
+    for start in ["", "&offset=0", "&at=1500000000000", "&follow"] {
+        let problem = frontend.get(&format!("{path}{start}")).await.problem("conflict");
+        assert_eq!(problem["partition"], 0, "{start}");
+    }
+    assert_eq!(values(&frontend.get(&format!("{path}&partition=0")).await.ok()), ["old"]);
+
+    let notices = async || frontend.get("/v1/cluster").await.ok()["notices"].to_string();
+    assert!(!notices().await.contains("murmur2_random"));
+    let tombstone = json!({"records": [{"key": key, "value": null}]});
+    frontend.post("/v1/topics/t/records", tombstone.clone()).await.ok();
+    wait_until("the split key is reported", async || notices().await.contains("murmur2_random")).await;
+    frontend.get(&path).await.problem("conflict");
+    frontend.post("/v1/topics/t/partitions/0/records", tombstone).await.ok();
+    assert_eq!(frontend.get(&path).await.ok()["records"].as_array().unwrap().len(), 1);
+
+    let path = format!("/v1/topics/t/records?key={absent}");
+    let none = frontend.get(&path).await.ok();
+    assert!(values(&none).is_empty() && none["warning"].is_null(), "{none}");
+    for _ in 0..12 {
+        append(&frontend, "large", &"x".repeat(1_000_000), &json!([])).await;
+    }
+    let unknown = frontend.get(&path).await;
+    assert!(unknown.header("carnax-warning").contains("not searched completely"));
+    assert!(unknown.ok()["warning"].is_string());
+    frontend.stop().await;
+}
