@@ -5,7 +5,7 @@ quiet: true
 skip-download: true
 skip-check:
   # AWS encrypts everything with its own keys. Keys of the customer cost extra for each request to the bucket, and alarms cannot be published to
-  # a topic that is encrypted with the key of SNS. For your own keys, add them to a copy of the modules.
+  # a topic that is encrypted with the key of SNS. `kms_key_arn` sets your own key for the bucket and the data volumes.
   - CKV_AWS_26   # SNS topic
   - CKV_AWS_145  # bucket
   - CKV_AWS_158  # log groups

@@ -92,8 +92,8 @@ spec:
             # New connections arrive until all machines have learned that this frontend stops.
             preStop: { exec: { command: [sleep, "5"] } }
           resources:
-            requests: { cpu: "1", memory: 3Gi }
-            limits: { memory: 3Gi }
+            requests: { cpu: "1", memory: 4Gi }
+            limits: { memory: 4Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -19,16 +19,19 @@ provider "aws" {
 locals {
   # Functions need the endpoint for dead letters, and metadata nodes for wake-ups and maintenance messages. It is created only
   # if required, because it costs more than the rest of the network of a small cluster.
-  sqs_endpoint = var.frontend_service || length(var.wakeup_queues) > 0 || length(var.queues) > 0
+  sqs_endpoint = var.frontend_service || length(local.wakeup_queues) > 0 || length(var.queues) > 0
   artifacts    = "s3://${module.storage.bucket}/${module.storage.artifacts_prefix}/${var.carnax_version}/${var.architecture}"
+
+  wakeup_queues = setunion(var.wakeup_queues, keys(var.workers))
 
   node_settings     = var.low_latency ? { CARNAX_TOPIC_DEFAULT_DURABILITY = "quorum" } : {}
   frontend_settings = var.low_latency ? { CARNAX_INLINE_BYTES_PER_SECOND = "2MiB" } : {}
 }
 
 module "storage" {
-  source = "../../modules/storage"
-  bucket = var.bucket
+  source      = "../../modules/storage"
+  bucket      = var.bucket
+  kms_key_arn = var.kms_key_arn
 }
 
 module "network" {
@@ -38,6 +41,7 @@ module "network" {
   bucket_arn      = module.storage.bucket_arn
   client_cidrs    = concat([var.cidr], var.client_cidrs)
   sqs_endpoint    = local.sqs_endpoint
+  ssm_endpoint    = var.frontend_service && length(var.workers) > 0
   logs_endpoint   = var.machine_logs
   operator_access = var.operator_access
 }
@@ -60,6 +64,7 @@ module "metadata_cluster" {
   maintenance_queue    = local.sqs_endpoint ? module.queues.maintenance_queue : null
   log_group            = module.monitoring.machine_log_group
   settings             = local.node_settings
+  kms_key_arn          = var.kms_key_arn
 }
 
 module "frontend_lambda" {
@@ -73,6 +78,7 @@ module "frontend_lambda" {
   log_objects_arn    = module.storage.log_objects_arn
   log_retention_days = var.log_retention_days
   settings           = local.frontend_settings
+  kms_key_arn        = var.kms_key_arn
 
   maintenance_queue_arn = module.queues.maintenance_queue.arn
   maintenance_schedule  = local.sqs_endpoint ? null : "rate(5 minutes)"
@@ -112,6 +118,8 @@ module "frontend_service" {
   architecture         = var.architecture
   size_min             = var.frontend_size_min
   size_max             = var.frontend_size_max
+  kms_key_arn          = var.kms_key_arn
+  tls                  = var.frontend_tls
   metadata_addresses   = module.metadata_cluster.addresses
   object_store         = module.storage.object_store
   bucket_arn           = module.storage.bucket_arn
@@ -126,8 +134,33 @@ module "queues" {
   source        = "../../modules/queues"
   name          = var.name
   queues        = { for name, queue in var.queues : name => { fifo = queue.fifo, max_receive_count = queue.max_receive_count } }
-  wakeup_queues = var.wakeup_queues
+  wakeup_queues = local.wakeup_queues
   alarm_actions = [module.monitoring.alarm_topic_arn]
+
+  worker_timeout_seconds = { for name, worker in var.workers : name => worker.timeout_seconds }
+}
+
+module "workers" {
+  for_each           = var.workers
+  source             = "../../modules/queue-worker"
+  name               = "${var.name}-worker-${each.key}"
+  architecture       = var.architecture
+  zip                = each.value.zip
+  queue              = each.value.queue
+  token              = each.value.token
+  settings           = each.value.settings
+  timeout_seconds    = each.value.timeout_seconds
+  memory_mib         = each.value.memory_mib
+  concurrency_max    = each.value.concurrency_max
+  log_retention_days = var.log_retention_days
+  wakeup_queue_arn   = module.queues.wakeup_queues[each.key].arn
+
+  # The network has no route to the public URL.
+  endpoints = [var.frontend_service ? module.frontend_service[0].endpoint : module.frontend_lambda.public_url]
+  vpc = !var.frontend_service ? null : {
+    subnet_ids         = module.network.subnets[*].id
+    security_group_ids = [module.network.security_groups.worker]
+  }
 }
 
 module "monitoring" {

@@ -58,3 +58,8 @@ output "kafka_bootstrap_servers" {
   description = "Value of bootstrap.servers for Kafka clients in the network. Null without the frontend service."
   value       = var.frontend_service ? module.frontend_service[0].kafka_bootstrap_servers : null
 }
+
+output "load_balancer_name" {
+  description = "Target of the DNS record for the host of `frontend_tls`."
+  value       = one(module.frontend_service[*].dns_name)
+}

@@ -89,8 +89,9 @@ variable "frontend_service" {
 }
 
 variable "frontend_instance_type" {
-  type    = string
-  default = "t4g.small"
+  description = "The default memory limits of a frontend add up to 3.5 GiB on two cores."
+  type        = string
+  default     = "t4g.medium"
 }
 
 variable "frontend_size_min" {
@@ -138,4 +139,34 @@ variable "machine_logs" {
 variable "log_retention_days" {
   type    = number
   default = 30
+}
+
+variable "kms_key_arn" {
+  description = "ARN of your KMS key for new objects in the bucket and new data volumes. Null for the keys of AWS."
+  type        = string
+  default     = null
+}
+
+variable "frontend_tls" {
+  description = "A certificate in ACM, and a name in it that you point at the load balancer. The HTTP API then uses TLS on port 443 instead of port 8080."
+  type        = object({ certificate_arn = string, host = string })
+  default     = null
+}
+
+variable "workers" {
+  description = "Functions that work on queues of Carnax, by the name of their wake-up queue. modules/queue-worker describes the fields."
+  type = map(object({
+    zip             = string
+    queue           = string
+    token           = object({ parameter_arn = string, extension_layer_arn = string })
+    settings        = optional(map(string), {})
+    timeout_seconds = optional(number, 30)
+    memory_mib      = optional(number, 256)
+    concurrency_max = optional(number, 4)
+  }))
+  default = {}
+  validation {
+    condition     = length(var.workers) == 0 || var.frontend_service || var.public_url
+    error_message = "Workers need frontend_service or public_url."
+  }
 }

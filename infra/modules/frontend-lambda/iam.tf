@@ -23,6 +23,14 @@ data "aws_iam_policy_document" "function" {
 
   # The status of the cluster comes from the metadata nodes.
   dynamic "statement" {
+    for_each = each.key == "monitor" ? [] : var.kms_key_arn[*]
+    content {
+      sid       = "UseTheKeyOfTheBucket"
+      actions   = ["kms:Decrypt", "kms:GenerateDataKey"]
+      resources = [statement.value]
+    }
+  }
+  dynamic "statement" {
     for_each = each.key == "monitor" ? [] : [1]
     content {
       sid       = "ReadAndWriteTheLog"

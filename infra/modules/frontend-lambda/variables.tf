@@ -184,3 +184,9 @@ variable "monitor_schedule" {
   type        = string
   default     = "rate(1 minute)"
 }
+
+variable "kms_key_arn" {
+  description = "ARN of the KMS key of the bucket. Null for the keys of S3."
+  type        = string
+  default     = null
+}

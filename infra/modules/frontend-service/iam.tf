@@ -15,6 +15,14 @@ data "aws_iam_policy_document" "frontend" {
     actions   = ["s3:GetObject", "s3:PutObject"]
     resources = [var.log_objects_arn]
   }
+  dynamic "statement" {
+    for_each = var.kms_key_arn[*]
+    content {
+      sid       = "UseTheKeyOfTheBucket"
+      actions   = ["kms:Decrypt", "kms:GenerateDataKey"]
+      resources = [statement.value]
+    }
+  }
   # Without this permission, S3 returns 403 instead of 404 for missing objects.
   statement {
     sid       = "DetectMissingObjects"

@@ -134,8 +134,10 @@ resource "aws_lb_target_group" "frontend" {
 
 resource "aws_lb_listener" "frontend" {
   load_balancer_arn = aws_lb.frontend.arn
-  port              = 8080
-  protocol          = "TCP"
+  port              = var.tls == null ? 8080 : 443
+  protocol          = var.tls == null ? "TCP" : "TLS"
+  certificate_arn   = one(var.tls[*].certificate_arn)
+  ssl_policy        = var.tls == null ? null : "ELBSecurityPolicy-TLS13-1-2-2021-06"
   default_action {
     type             = "forward"
     target_group_arn = aws_lb_target_group.frontend.arn

@@ -1,6 +1,11 @@
 output "endpoint" {
   description = "Value of CARNAX_ENDPOINT for clients in the network."
-  value       = "http://${aws_lb.frontend.dns_name}:8080"
+  value       = var.tls == null ? "http://${aws_lb.frontend.dns_name}:8080" : "https://${var.tls.host}"
+}
+
+output "dns_name" {
+  description = "Name of the load balancer."
+  value       = aws_lb.frontend.dns_name
 }
 
 output "kafka_bootstrap_servers" {

@@ -16,8 +16,9 @@ variable "security_group_id" {
 }
 
 variable "instance_type" {
-  type    = string
-  default = "t4g.small"
+  description = "The default memory limits of a frontend add up to 3.5 GiB on two cores."
+  type        = string
+  default     = "t4g.medium"
 }
 
 variable "architecture" {
@@ -95,5 +96,17 @@ variable "settings" {
 variable "log_group" {
   description = "CloudWatch log group to which the machines send their logs. Null for none."
   type        = object({ name = string, arn = string })
+  default     = null
+}
+
+variable "kms_key_arn" {
+  description = "ARN of the KMS key of the bucket. Null for the keys of S3."
+  type        = string
+  default     = null
+}
+
+variable "tls" {
+  description = "A certificate in ACM, and a name in it that you point at the load balancer. The HTTP API then uses TLS on port 443 instead of port 8080."
+  type        = object({ certificate_arn = string, host = string })
   default     = null
 }

@@ -15,6 +15,14 @@ data "aws_iam_policy_document" "node" {
     actions   = ["s3:GetObject", "s3:PutObject"]
     resources = [var.log_objects_arn]
   }
+  dynamic "statement" {
+    for_each = var.kms_key_arn[*]
+    content {
+      sid       = "UseTheKeyOfTheBucket"
+      actions   = ["kms:Decrypt", "kms:GenerateDataKey"]
+      resources = [statement.value]
+    }
+  }
   # Backups that are older than the last two snapshots. Metadata nodes never delete records.
   statement {
     sid     = "DeleteOldBackups"

@@ -27,12 +27,13 @@ resource "aws_ebs_volume" "node" {
   type              = "gp3"
   size              = var.volume_gib
   encrypted         = true
+  kms_key_id        = var.kms_key_arn
   final_snapshot    = var.final_snapshot
   tags              = { Name = "${var.name}-metadata-${each.key}" }
 
   lifecycle {
-    # Another zone would replace the volume with the Raft log.
-    ignore_changes = [availability_zone]
+    # Another zone or key would replace the volume with the Raft log.
+    ignore_changes = [availability_zone, kms_key_id]
   }
 }
 

@@ -100,3 +100,9 @@ variable "settings" {
   type        = map(string)
   default     = {}
 }
+
+variable "kms_key_arn" {
+  description = "ARN of your KMS key for new objects in the bucket and new data volumes. Null for the keys of AWS."
+  type        = string
+  default     = null
+}

@@ -59,8 +59,11 @@ resource "aws_default_security_group" "unused" {
 data "aws_iam_policy_document" "s3_endpoint" {
   #checkov:skip=CKV_AWS_283:an endpoint policy grants nothing, it limits the requests that the policies of the callers allow
   statement {
-    sid     = "LogBucketOnly"
-    actions = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload", "s3:ListBucket"]
+    sid = "LogBucketOnly"
+    actions = [
+      "s3:GetObject", "s3:GetObjectVersion", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload", "s3:ListBucket",
+      "s3:GetBucketLocation",
+    ]
     resources = [
       var.bucket_arn,
       "${var.bucket_arn}/*",
@@ -114,6 +117,18 @@ resource "aws_vpc_endpoint" "logs" {
   security_group_ids  = [aws_security_group.endpoint.id]
   private_dns_enabled = true
   tags                = { Name = "${var.name}-logs" }
+}
+
+# Used by workers that read their access token.
+resource "aws_vpc_endpoint" "ssm" {
+  count               = var.ssm_endpoint ? 1 : 0
+  vpc_id              = aws_vpc.this.id
+  vpc_endpoint_type   = "Interface"
+  service_name        = "com.amazonaws.${data.aws_region.current.name}.ssm"
+  subnet_ids          = aws_subnet.private[*].id
+  security_group_ids  = [aws_security_group.endpoint.id]
+  private_dns_enabled = true
+  tags                = { Name = "${var.name}-ssm" }
 }
 
 # SSH access for operators, authorized by IAM, without keys, public addresses or a bastion host. Free of charge.

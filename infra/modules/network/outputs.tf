@@ -12,5 +12,6 @@ output "security_groups" {
     metadata = aws_security_group.metadata.id
     frontend = aws_security_group.frontend.id
     lambda   = aws_security_group.lambda.id
+    worker   = aws_security_group.worker.id
   }
 }

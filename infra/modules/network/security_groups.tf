@@ -136,3 +136,29 @@ resource "aws_vpc_security_group_egress_rule" "metadata_ssh" {
   to_port                      = 22
   ip_protocol                  = "tcp"
 }
+
+# Workers are clients: they reach the load balancer and the interface endpoints, but neither metadata nodes nor the bucket.
+resource "aws_security_group" "worker" {
+  name        = "${var.name}-worker"
+  description = "Functions that work on queues"
+  vpc_id      = aws_vpc.this.id
+}
+
+resource "aws_vpc_security_group_egress_rule" "worker" {
+  for_each          = { HTTP = 8080, HTTPS = 443 }
+  description       = "${each.key} inside the network"
+  security_group_id = aws_security_group.worker.id
+  cidr_ipv4         = var.cidr
+  from_port         = each.value
+  to_port           = each.value
+  ip_protocol       = "tcp"
+}
+
+resource "aws_vpc_security_group_ingress_rule" "endpoint_worker" {
+  description                  = "Parameter Store for workers"
+  security_group_id            = aws_security_group.endpoint.id
+  referenced_security_group_id = aws_security_group.worker.id
+  from_port                    = 443
+  to_port                      = 443
+  ip_protocol                  = "tcp"
+}

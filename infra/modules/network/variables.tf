@@ -37,3 +37,9 @@ variable "operator_access" {
   type        = bool
   default     = true
 }
+
+variable "ssm_endpoint" {
+  description = "Whether to create an endpoint for the Parameter Store."
+  type        = bool
+  default     = false
+}

@@ -21,6 +21,14 @@ data "aws_iam_policy_document" "worker" {
     actions   = ["sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"]
     resources = [var.wakeup_queue_arn]
   }
+  dynamic "statement" {
+    for_each = var.token[*]
+    content {
+      sid       = "ReadTheToken"
+      actions   = ["ssm:GetParameter"]
+      resources = [statement.value.parameter_arn]
+    }
+  }
 
   # Lambda uses this role to connect the function to the network.
   dynamic "statement" {

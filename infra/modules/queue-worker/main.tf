@@ -17,9 +17,14 @@ resource "aws_lambda_function" "worker" {
   architectures    = [var.architecture]
   memory_size      = var.memory_mib
   timeout          = var.timeout_seconds
+  layers           = var.token[*].extension_layer_arn
 
   environment {
-    variables = merge({ CARNAX_ENDPOINT = join(",", var.endpoints), CARNAX_QUEUE = var.queue }, var.settings)
+    variables = merge(
+      { CARNAX_ENDPOINT = join(",", var.endpoints), CARNAX_QUEUE = var.queue },
+      { for token in var.token[*] : "CARNAX_TOKEN_PARAMETER" => token.parameter_arn },
+      var.settings,
+    )
   }
 
   dynamic "vpc_config" {

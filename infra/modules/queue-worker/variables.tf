@@ -25,12 +25,12 @@ variable "queue" {
 }
 
 variable "wakeup_queue_arn" {
-  description = "ARN of the SQS queue that gets the wake-ups. Its visibility timeout must not be shorter than `timeout_seconds`."
+  description = "ARN of the SQS queue that gets the wake-ups. Its visibility timeout must not be shorter than `timeout_seconds`: see `worker_timeout_seconds` of the module `queues`."
   type        = string
 }
 
 variable "settings" {
-  description = "Further environment variables of the function."
+  description = "Further environment variables of the function. They are visible in its configuration and in the state: use `token` for the access token."
   type        = map(string)
   default     = {}
 }
@@ -65,4 +65,10 @@ variable "vpc" {
 variable "log_retention_days" {
   type    = number
   default = 30
+}
+
+variable "token" {
+  description = "A SecureString in the Parameter Store with the access token, and the layer of AWS's Parameters and Secrets extension, which reads it."
+  type        = object({ parameter_arn = string, extension_layer_arn = string })
+  default     = null
 }

@@ -37,13 +37,15 @@ resource "aws_sqs_queue" "dead_letter" {
 }
 
 resource "aws_sqs_queue" "work" {
-  for_each                   = local.queues
-  name                       = local.names[each.key]
-  fifo_queue                 = each.value.fifo
-  visibility_timeout_seconds = each.key == "maintenance" ? var.maintenance_visibility_timeout_seconds : var.visibility_timeout_seconds
-  message_retention_seconds  = 4 * 24 * 3600
-  receive_wait_time_seconds  = 20
-  sqs_managed_sse_enabled    = true
+  for_each   = local.queues
+  name       = local.names[each.key]
+  fifo_queue = each.value.fifo
+  visibility_timeout_seconds = each.key == "maintenance" ? var.maintenance_visibility_timeout_seconds : max(
+    var.visibility_timeout_seconds, lookup(var.worker_timeout_seconds, each.key, 0),
+  )
+  message_retention_seconds = 4 * 24 * 3600
+  receive_wait_time_seconds = 20
+  sqs_managed_sse_enabled   = true
   redrive_policy = jsonencode({
     deadLetterTargetArn = aws_sqs_queue.dead_letter[each.key].arn
     maxReceiveCount     = each.value.max_receive_count

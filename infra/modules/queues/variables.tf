@@ -52,3 +52,9 @@ variable "alarm_actions" {
   type        = list(string)
   default     = []
 }
+
+variable "worker_timeout_seconds" {
+  description = "Time limits of the functions that wake-up queues start, by queue. Lambda refuses a queue with a shorter visibility timeout."
+  type        = map(number)
+  default     = {}
+}

@@ -22,7 +22,12 @@ resource "aws_s3_bucket_public_access_block" "log" {
 resource "aws_s3_bucket_server_side_encryption_configuration" "log" {
   bucket = aws_s3_bucket.log.id
   rule {
-    apply_server_side_encryption_by_default { sse_algorithm = "AES256" }
+    apply_server_side_encryption_by_default {
+      sse_algorithm     = var.kms_key_arn == null ? "AES256" : "aws:kms"
+      kms_master_key_id = var.kms_key_arn
+    }
+    # Without it, each request to the bucket is also a billed request to KMS.
+    bucket_key_enabled = var.kms_key_arn == null ? null : true
   }
 }
 
@@ -72,12 +77,34 @@ resource "aws_s3_bucket_policy" "log" {
   depends_on = [aws_s3_bucket_public_access_block.log]
 }
 
-# For query engines. The catalog names every file, so they need no listing. No lifecycle rule may expire or archive these files: old
-# ones are still in use.
+# For query engines. No lifecycle rule may expire or archive these files: old ones are still in use.
 data "aws_iam_policy_document" "table_reader" {
   statement {
     sid       = "ReadTables"
-    actions   = ["s3:GetObject"]
+    actions   = ["s3:GetObject", "s3:GetObjectVersion"]
     resources = ["${aws_s3_bucket.log.arn}/${var.log_prefix}/tables/*"]
+  }
+  statement {
+    sid       = "ListTables"
+    actions   = ["s3:ListBucket"]
+    resources = [aws_s3_bucket.log.arn]
+    condition {
+      test     = "StringLike"
+      variable = "s3:prefix"
+      values   = ["${var.log_prefix}/tables", "${var.log_prefix}/tables/*"]
+    }
+  }
+  statement {
+    sid       = "FindTheRegion"
+    actions   = ["s3:GetBucketLocation"]
+    resources = [aws_s3_bucket.log.arn]
+  }
+  dynamic "statement" {
+    for_each = var.kms_key_arn[*]
+    content {
+      sid       = "DecryptTables"
+      actions   = ["kms:Decrypt"]
+      resources = [statement.value]
+    }
   }
 }

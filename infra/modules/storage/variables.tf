@@ -30,3 +30,9 @@ variable "noncurrent_days" {
   type        = number
   default     = 30
 }
+
+variable "kms_key_arn" {
+  description = "ARN of the KMS key of the bucket. Null for the keys of S3."
+  type        = string
+  default     = null
+}

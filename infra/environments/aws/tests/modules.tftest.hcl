@@ -84,12 +84,14 @@ run "servers_reach_the_files_of_tables_and_readers_nothing_else" {
   }
 
   assert {
-    condition     = one(one(data.aws_iam_policy_document.table_reader.statement).resources) == "${trimsuffix(output.log_objects_arn, "*")}tables/*"
+    condition     = one(data.aws_iam_policy_document.table_reader.statement[0].resources) == "${trimsuffix(output.log_objects_arn, "*")}tables/*"
     error_message = "Readers get other objects than the tables below the prefix of the servers."
   }
 
   assert {
-    condition     = one(one(data.aws_iam_policy_document.table_reader.statement).actions) == "s3:GetObject"
-    error_message = "Readers may do more than read."
+    condition = toset(flatten(data.aws_iam_policy_document.table_reader.statement[*].actions)) == toset([
+      "s3:GetObject", "s3:GetObjectVersion", "s3:ListBucket", "s3:GetBucketLocation",
+    ])
+    error_message = "Readers may do more or less than read."
   }
 }

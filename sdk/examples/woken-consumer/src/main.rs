@@ -12,6 +12,7 @@
 //! | `wakeup` | the SQS event and the response to it; pure |
 //! | `catch_up` | reads records, and appends the counts together with the group offsets |
 //! | `drain` | with `CARNAX_QUEUE` instead: receives messages, and appends the counts together with their acknowledgements |
+//! | `parameter` | reads the access token from the Parameter Store |
 //! | `count` | computes the output from the records; pure: replace it with your own |
 //!
 //! Why each record is counted exactly once: a commit event only states that records exist, up to a certain offset. The
@@ -27,6 +28,7 @@
 //! |---|---|
 //! | `CARNAX_ENDPOINT` | the frontends: `http://HOST:PORT[,…]` |
 //! | `CARNAX_TOKEN` | the access token (default: none) |
+//! | `CARNAX_TOKEN_PARAMETER` | instead, the name or ARN of a parameter with the token (default: none) |
 //! | `CARNAX_INPUT`, `CARNAX_OUTPUT` | the topics (default: `flights`, `late-flights`) |
 //! | `CARNAX_GROUP` | the group, which must have no members (default: `late-flights`) |
 //! | `CARNAX_QUEUE` | a queue with one topic, which replaces the input and the group (default: none) |
@@ -35,6 +37,7 @@
 mod catch_up;
 mod count;
 mod drain;
+mod parameter;
 mod wakeup;
 
 use std::sync::Arc;
@@ -54,6 +57,7 @@ const MARGIN: Duration = Duration::from_millis(500);
 struct Settings {
     endpoints: Vec<String>,
     token: Option<String>,
+    token_parameter: Option<String>,
     input: String,
     output: String,
     group: String,
@@ -68,6 +72,7 @@ impl Settings {
         Ok(Self {
             endpoints: endpoints.split(',').map(str::to_owned).collect(),
             token: std::env::var("CARNAX_TOKEN").ok(),
+            token_parameter: std::env::var("CARNAX_TOKEN_PARAMETER").ok(),
             input: variable("CARNAX_INPUT", "flights"),
             output: variable("CARNAX_OUTPUT", "late-flights"),
             group: variable("CARNAX_GROUP", "late-flights"),
@@ -99,7 +104,11 @@ async fn handle(settings: &Settings, event: LambdaEvent<Batch>) -> Result<BatchR
         .endpoints(&settings.endpoints)
         .request_timeout(Duration::from_secs(5))
         .operation_timeout(time);
-    if let Some(token) = &settings.token {
+    let token = match &settings.token_parameter {
+        Some(name) => Some(parameter::read(name).await?),
+        None => settings.token.clone(),
+    };
+    if let Some(token) = &token {
         builder = builder.token(token);
     }
     let client = builder.build()?;
