@@ -1,6 +1,7 @@
 //! The object store of a simulation: a host with the objects, and its clients. Requests and responses use the simulated
 //! network, so that they can be delayed and lost.
 
+mod contents;
 mod recording;
 mod table_file;
 

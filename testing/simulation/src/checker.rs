@@ -1,6 +1,7 @@
 //! Checks a history for broken promises.
 
 mod cleanup;
+mod combined;
 mod guarantees;
 mod kafka;
 mod leases;
@@ -12,6 +13,7 @@ mod tests;
 mod transactions;
 
 pub(crate) use cleanup::count_compacted;
+pub(crate) use combined::{count_combined_events, remains};
 pub(crate) use leases::count_queue_events;
 pub(crate) use service::longest_waits;
 pub(crate) use tables::count_table_events;
@@ -83,6 +85,14 @@ pub(crate) enum Promise {
     TableAtomic,
     /// T4: the files of a version exist until the grace period after it was replaced.
     TableFiles,
+    /// After its deadline, no object contains an erased value.
+    Erasure,
+    /// A token receives only records that it may read.
+    Access,
+    /// The records of a deleted topic are never returned, although another topic has its name.
+    DeletedTopics,
+    /// A client is served beside one that is at its quotas and limits.
+    Limits,
 }
 
 impl fmt::Display for Breach {
@@ -113,6 +123,10 @@ impl fmt::Display for Breach {
             Promise::TableCurrent => "T2",
             Promise::TableAtomic => "T3",
             Promise::TableFiles => "T4",
+            Promise::Erasure => "erasure",
+            Promise::Access => "access",
+            Promise::DeletedTopics => "deleted topics",
+            Promise::Limits => "limits",
         };
         write!(f, "{promise}: {}", self.evidence)
     }
@@ -150,6 +164,7 @@ pub(crate) fn check(history: &History) -> Vec<Breach> {
     transactions::check(history, &mut breaches);
     leases::check(history, &mut breaches);
     tables::check(history, &mut breaches);
+    combined::check(history, &mut breaches);
     breaches.sort_by_key(|breach| breach.promise);
     breaches
 }

@@ -1,6 +1,8 @@
 //! Writers and readers, and the setup that all clients share.
 
+pub(crate) mod backlog;
 pub(crate) mod keyed;
+pub(crate) mod operator;
 pub(crate) mod registry;
 
 use std::io;
@@ -19,7 +21,8 @@ use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord, RecordRef
 use carnax_core::time::Timestamp;
 use carnax_platform::entropy::Entropy;
 use carnax_platform::network::Network;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, LocalBoxFuture};
+use tokio::task::JoinSet;
 
 use crate::history::{Append, AppendOutcome, Fetch, Partition, Recorder, Value};
 use crate::hosts::HostResult;
@@ -29,10 +32,32 @@ use crate::scenario::{
 };
 use crate::streams;
 use crate::world::{
-    SeededEntropy, SimulatedNetwork, SplitMix, faults_end, has_larger_appends, has_quorum, now,
+    SeededEntropy, SimulatedNetwork, SplitMix, admin_token, faults_end, has_larger_appends, has_quorum, now,
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// All clients run on one host, because every host makes each step of the simulation slower.
+#[derive(Default)]
+pub(crate) struct Clients(Vec<LocalBoxFuture<'static, HostResult>>);
+
+impl Clients {
+    pub(crate) fn add(&mut self, client: impl Future<Output = HostResult> + 'static) {
+        self.0.push(Box::pin(client));
+    }
+
+    /// Runs until all clients have finished or one has failed.
+    pub(crate) async fn run(self) -> HostResult {
+        let mut running = JoinSet::new();
+        for client in self.0 {
+            running.spawn_local(client);
+        }
+        while let Some(result) = running.join_next().await {
+            result??;
+        }
+        Ok(())
+    }
+}
 
 #[derive(Debug)]
 struct SimulatedConnector;
@@ -49,7 +74,8 @@ impl Connector for SimulatedConnector {
 /// A client of some frontends. It retries only requests without side effects, so that no append is stored twice.
 pub(crate) fn client(frontends: &[&str], seed: u64) -> Result<Client, carnax::BuildError> {
     let entropy = Arc::new(SeededEntropy::new(seed));
-    Client::builder()
+    admin_token()
+        .map_or_else(Client::builder, |token| Client::builder().token(token))
         .endpoints(frontends.iter().map(|name| format!("http://{name}:8080")))
         .connector(SimulatedConnector)
         .random(move || entropy.next_u64())

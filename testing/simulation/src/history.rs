@@ -1,5 +1,6 @@
 //! What the clients of a simulation sent and received. The checker uses nothing else.
 
+pub(crate) mod combined;
 mod kafka;
 pub(crate) mod pipeline;
 pub(crate) mod tables;
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use carnax_core::time::Timestamp;
 
+use self::combined::CombinedHistory;
 pub(crate) use self::kafka::{
     BatchOutcome, ClassicCommit, ClassicRead, Generation, KafkaBatch, KafkaHistory, OffsetCommit, OffsetRead,
 };
@@ -304,6 +306,7 @@ pub(crate) struct History {
     pub(crate) kafka: KafkaHistory,
     pub(crate) pipeline: PipelineHistory,
     pub(crate) tables: TableHistory,
+    pub(crate) combined: CombinedHistory,
     /// Event streams of the input.
     pub(crate) streams: Vec<Subscription>,
     /// Whether a majority of the nodes and one frontend were healthy all the time.

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::bucket::RemoteStore;
 use crate::scenario::{BACKUP_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT, NODES, Scenario};
 use crate::sqs::host::RemoteQueues;
-use crate::world::{SeededEntropy, SimulatedClock, SimulatedNetwork};
+use crate::world::{SeededEntropy, SimulatedClock, SimulatedNetwork, admin_token};
 
 /// The ingest setting: messages of the queue `inbox.fifo` become records.
 const INGEST: &str = r#"[{"queue": "arn:aws:sqs:us-east-1:000000000000:inbox.fifo", "topic": "carried"}]"#;
@@ -80,6 +80,7 @@ impl NodeHost {
             feature_level_max: self.is_old.load(Ordering::Relaxed).then_some(FeatureLevel::CURRENT.0 - 1),
             tls: plaintext(),
             log: self.log,
+            admin_token: admin_token().map(str::parse).transpose()?,
             ..carnax_metadata_node::Settings::local("unused".into(), unused_url()?)
         };
         let components = carnax_metadata_node::Components {
@@ -151,7 +152,7 @@ impl FrontendHost {
         settings.kafka.kafka_listen.clone_from(&kafka_address);
         settings.kafka.kafka_advertise = kafka_address;
         settings.kafka.session_timeout = CONSUMER_SESSION_TIMEOUT;
-        settings.access = Some(AccessRule::OpenToTheNetwork);
+        settings.access = Some(admin_token().map_or(AccessRule::OpenToTheNetwork, |_| AccessRule::Tokens));
         settings.tls = plaintext();
         settings.append.linger = (!self.linger.is_zero()).then_some(self.linger);
         if let Some(rate) = self.inline_bytes_per_second {

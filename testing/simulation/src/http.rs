@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use carnax_core::error_code::SideEffects;
+use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::problem::ProblemDocument;
 use carnax_platform::network::Network;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::world::SimulatedNetwork;
+use crate::world::{SimulatedNetwork, admin_token};
 
 /// An HTTP request without its host.
 #[derive(Debug, Clone)]
@@ -17,6 +17,7 @@ pub(crate) struct Call {
     method: &'static str,
     path: String,
     headers: String,
+    token: Option<String>,
     body: Vec<u8>,
 }
 
@@ -33,6 +34,10 @@ impl Failure {
         matches!(self, Self::Rejected(problem) if !problem.retryable && problem.side_effects == SideEffects::None)
     }
 
+    pub(crate) fn is(&self, code: ErrorCode) -> bool {
+        self.code() == Some(code.as_str())
+    }
+
     /// The error code, if the request had no side effects.
     pub(crate) fn code(&self) -> Option<&str> {
         match self {
@@ -44,7 +49,13 @@ impl Failure {
 
 impl Call {
     pub(crate) fn get(path: String) -> Self {
-        Self { method: "GET", path, headers: String::new(), body: Vec::new() }
+        Self {
+            method: "GET",
+            path,
+            headers: String::new(),
+            token: admin_token().map(str::to_owned),
+            body: Vec::new(),
+        }
     }
 
     pub(crate) fn delete(path: String) -> Self {
@@ -62,6 +73,10 @@ impl Call {
     pub(crate) fn header(mut self, name: &str, value: impl std::fmt::Display) -> Self {
         self.headers.push_str(&format!("{name}: {value}\r\n"));
         self
+    }
+
+    pub(crate) fn token(self, token: Option<String>) -> Self {
+        Self { token, ..self }
     }
 
     /// Sends the request to a frontend.
@@ -90,11 +105,13 @@ impl Call {
     }
 
     async fn exchange(&self, host: &str, port: u16) -> std::io::Result<Vec<u8>> {
-        let Self { method, path, headers, body } = self;
+        let Self { method, path, headers, token, body } = self;
+        let login =
+            token.as_ref().map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
         let mut connection = SimulatedNetwork.connect(&format!("{host}:{port}")).await?;
         let head = format!(
             "{method} {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\
-             content-type: application/json\r\ncontent-length: {}\r\n{headers}\r\n",
+             content-type: application/json\r\ncontent-length: {}\r\n{login}{headers}\r\n",
             body.len()
         );
         connection.write_all(&[head.as_bytes(), body].concat()).await?;

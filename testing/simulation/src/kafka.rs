@@ -8,6 +8,7 @@ mod offsets;
 mod producer;
 mod reader;
 mod requests;
+pub(crate) mod share;
 pub(crate) mod transaction;
 mod wire;
 

@@ -10,17 +10,18 @@
 //!                                           └─ bucket (in memory, with faults)
 //! ```
 //!
-//! Seeds with transactions and a queue, or with tables, have other clients, which the module `pipeline` shows.
+//! Seeds with transactions and a queue, or with tables, have other clients, which the module `pipeline` shows. The
+//! module `combined` mixes them with share groups, tokens, quotas and a recreated topic.
 //!
 //! Clients record what they send and receive, and the checker uses only these records. The same seed gives the same
 //! history, byte for byte: no real clock and no real random numbers are used. `aws-sdk-s3`, disks and the kernel are
 //! not simulated.
 
-mod backlog;
 mod bucket;
 mod checker;
 mod cleanup;
 mod clients;
+mod combined;
 mod counts;
 mod history;
 mod hosts;
@@ -28,10 +29,10 @@ mod http;
 mod kafka;
 mod members;
 mod observer;
-mod operator;
 mod pipeline;
 mod process;
 mod producers;
+mod random;
 mod restore;
 mod run;
 mod scenario;

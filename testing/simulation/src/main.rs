@@ -1,5 +1,6 @@
 //! Runs seeds of the simulation, each in a separate process.
 
+use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Output};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,9 +59,13 @@ struct Arguments {
     /// Add the event counts to this file (CSV)
     #[arg(long, value_name = "FILE")]
     tally: Option<PathBuf>,
+
+    /// Write the output of each seed that breaks a promise to a file in this folder
+    #[arg(long, value_name = "FOLDER")]
+    failures: Option<PathBuf>,
 }
 
-const BUGS: [(&str, Bug); 33] = [
+const BUGS: [(&str, Bug); 37] = [
     ("take-unknown-for-failure", Bug::Frontend(FrontendBug::TakeUnknownForFailure)),
     ("compaction-loses-newest", Bug::Frontend(FrontendBug::CompactionLosesNewest)),
     ("forget-duplicates", Bug::State(StateBug::ForgetDuplicates)),
@@ -94,6 +99,10 @@ const BUGS: [(&str, Bug); 33] = [
     ("retain-past-export", Bug::State(StateBug::RetainPastExport)),
     ("sweep-young-files", Bug::State(StateBug::SweepYoungFiles)),
     ("share-older-export", Bug::Frontend(FrontendBug::ShareOlderExport)),
+    ("keep-dead-bytes", Bug::State(StateBug::KeepDeadBytes)),
+    ("leak-dead-letters", Bug::State(StateBug::LeakDeadLetters)),
+    ("queues-share-one-limit", Bug::State(StateBug::QueuesShareOneLimit)),
+    ("rebuild-from-expired-records", Bug::Frontend(FrontendBug::RebuildFromExpiredRecords)),
 ];
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -140,6 +149,13 @@ fn run_seeds(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             print!("{text}");
             if !output.status.success() {
                 broken.fetch_add(1, Ordering::Relaxed);
+                if let Some(folder) = &arguments.failures {
+                    fs::create_dir_all(folder)?;
+                    fs::write(
+                        folder.join(format!("{seed}.txt")),
+                        [&output.stdout[..], &output.stderr].concat(),
+                    )?;
+                }
                 print!("{}", String::from_utf8_lossy(&output.stderr));
                 println!(
                     "seed {seed} broke a promise; to replay it: \

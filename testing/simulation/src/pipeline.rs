@@ -7,18 +7,18 @@
 //! ```
 
 pub(crate) mod tables;
-mod worker;
+pub(crate) mod worker;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use carnax::{AlterSettingsRequest, Client, ConfigValue, FetchRequest, Offset, PartitionIndex};
+use carnax::{AlterSettingsRequest, Client, ConfigValue, FetchRequest, Offset, PartitionIndex, Start};
+use carnax_core::error_code::ErrorCode;
 use carnax_core::http::dead_letter_header;
 use carnax_core::record;
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
-pub(crate) use self::worker::run as run_worker;
 use crate::clients::keyed::{self, Decoded};
 use crate::clients::{self, KEEP_ALL, create_topic, retry};
 use crate::history::Recorder;
@@ -48,14 +48,18 @@ pub(crate) async fn set_up(
     let others = [COUNTED, RESULTS, DEAD_LETTERS].map(|log| create_topic(&client, log.topic, 1, &KEEP_ALL));
     tokio::join!(join_all(others), create_topic(&client, TABLE.topic, 1, &TABLE_CONFIG));
     let settings = settings(scenario, pipeline);
-    let input = keyed::encode(&[Record { key: 0, value: 0 }; INPUT_RECORDS]);
     let (_, _, created) = tokio::join!(
         retry(async || client.admin().alter_settings(&settings).await),
-        retry(async || client.raw().append(COUNTED.topic, PartitionIndex(0), input.clone()).await),
+        write_input(&client),
         worker::create_queue(seed, pipeline.queue, recorder),
     );
     recorder.lock().pipeline.set_up = Some(now());
     created
+}
+
+pub(crate) async fn write_input(client: &Client) {
+    let input = keyed::encode(&[Record { key: 0, value: 0 }; INPUT_RECORDS]);
+    retry(async || client.raw().append(COUNTED.topic, PartitionIndex(0), input.clone()).await).await;
 }
 
 /// Cluster settings that let maintenance start after a few records.
@@ -124,9 +128,14 @@ pub(crate) async fn finish(seed: u64, scenario: &Scenario, recorder: &Recorder) 
     transaction::probe(seeds.next(), pacing, recorder, poll).await?;
     transaction::read_offsets(seeds.next(), pacing, recorder).await?;
     read_stored(&client, recorder).await?;
-    worker::drain(seeds.next(), recorder).await?;
-    let results = read_all(&client, RESULTS).await?.keyed();
-    let dead_letters = read_all(&client, DEAD_LETTERS).await?.records;
+    finish_queue(seeds.next(), &client, recorder).await
+}
+
+/// Empties the queue, and records its results and dead letters.
+pub(crate) async fn finish_queue(seed: u64, client: &Client, recorder: &Recorder) -> HostResult {
+    worker::drain(seed, recorder).await?;
+    let results = read_all(client, RESULTS).await?.keyed();
+    let dead_letters = read_all(client, DEAD_LETTERS).await?.records;
     let parse =
         |(_, record): &(u64, _)| dead_letter(record).ok_or(format!("invalid dead letter: {record:?}"));
     recorder.lock().pipeline.queue.outputs = Some(QueueOutputs {
@@ -137,12 +146,13 @@ pub(crate) async fn finish(seed: u64, scenario: &Scenario, recorder: &Recorder) 
 }
 
 /// Records the contents of all logs.
-async fn read_stored(client: &Client, recorder: &Recorder) -> HostResult {
+pub(crate) async fn read_stored(client: &Client, recorder: &Recorder) -> HostResult {
     let mut stored = BTreeMap::new();
     for log in LOGS {
         stored.insert(log, read_all(client, log).await?.keyed().into_iter().collect());
     }
     recorder.lock().pipeline.stored = stored;
+    recorder.lock().pipeline.stored_at = now();
     Ok(())
 }
 
@@ -162,13 +172,18 @@ async fn read_all(client: &Client, log: Log) -> Result<Decoded, String> {
     Err(format!("healed cluster does not serve {log} from {}", all.next_offset))
 }
 
-/// Returns none after a failure, and a pause.
+/// Skips expired records. Returns none after a failure, and a pause.
 async fn fetch(client: &Client, from: Position, wait: Duration) -> Option<(Read, Decoded)> {
     let started = now();
     let request =
         FetchRequest { wait, ..FetchRequest::new(PartitionIndex(from.log.index), Offset(from.offset)) };
     let response = match timeout(wait + REQUEST_TIMEOUT, client.raw().fetch(from.log.topic, &request)).await {
         Ok(Ok(response)) => response,
+        Ok(Err(error)) if error.is(ErrorCode::OffsetBelowLogStart) => {
+            let start =
+                client.admin().offset(from.log.topic, request.partition, Start::Earliest).await.ok()?;
+            return Box::pin(fetch(client, from.log.at(start.offset.0), wait)).await;
+        }
         failure => {
             tracing::debug!(?failure, %from, "fetch failed");
             sleep(REQUEST_TIMEOUT / 5).await;

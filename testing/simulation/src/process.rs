@@ -24,7 +24,7 @@ use turmoil::Sim;
 
 pub(crate) use self::kernel::Kernel;
 use self::kernel::SystemCalls;
-use crate::world::random::SplitMix;
+use crate::random::SplitMix;
 
 thread_local! {
     /// Of the process whose tasks are running.

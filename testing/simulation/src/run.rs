@@ -20,6 +20,7 @@ use crate::counts::Counts;
 use crate::history::{AppendOutcome, CleanupTopic, History, Recorder};
 use crate::hosts::{FrontendHost, NodeHost};
 use crate::process::{Process, Program};
+use crate::scenario::combined::{Limit, UNFINISHED_TOTAL_MAX};
 use crate::scenario::pipeline::EXPIRY_DELAY;
 use crate::scenario::{FRONTENDS, NODES, RECOVERY_TIMEOUT, Scenario};
 use crate::world::{self, SeededEntropy, SplitMix};
@@ -36,6 +37,8 @@ pub struct Verdict {
 
 /// The invariants of the state are checked after this many entries. Debug builds are slow.
 const INVARIANT_INTERVAL: u64 = if cfg!(debug_assertions) { 20 } else { 1 };
+/// Combined seeds have larger states.
+const COMBINED_INVARIANT_INTERVAL: u64 = if cfg!(debug_assertions) { 20 } else { 5 };
 /// The maximum number of reported breaches per promise.
 const BREACHES_MAX: usize = 5;
 /// After a restore, frontends keep the former incarnation for this time.
@@ -72,12 +75,19 @@ pub fn run(seed: u64, bug: Option<Bug>) -> anyhow::Result<Verdict> {
             world::allow_larger_appends();
         }
     }
+    if scenario.combined.is_some_and(|features| features.has_tokens) {
+        world::require_tokens();
+    }
+    if scenario.combined.is_some_and(|features| features.limit == Some(Limit::UnfinishedMessages)) {
+        deliberate_bugs::lower_unfinished_messages_max(UNFINISHED_TOTAL_MAX);
+    }
     deliberate_bugs::lower_expiry_delay(EXPIRY_DELAY);
-    invariant::watch(INVARIANT_INTERVAL);
+    invariant::watch(scenario.combined.map_or(INVARIANT_INTERVAL, |_| COMBINED_INVARIANT_INTERVAL));
     let seeded = carnax_metadata_raft::seed_elections(Arc::new(SeededEntropy::new(seed)));
     seeded.map_err(|_| anyhow::anyhow!("a simulation was run in this process before"))?;
     let mut simulation = Simulation::new(&scenario, frontend_bug);
     let result = simulation.run();
+    simulation.recorder.lock().events.insert("simulated seconds", simulation.sim.elapsed().as_secs());
     let history = simulation.recorder.lock().clone();
     tracing::trace!(elapsed = ?simulation.sim.elapsed(), ?history, "simulation ended");
     let breaches = checker::check(&history);
@@ -125,11 +135,13 @@ impl Simulation<'_> {
         recorder.lock().rules = scenario.cleanup_rules();
         recorder.lock().must_always_serve = scenario.outage.is_some();
         recorder.lock().kafka_held = scenario.kafka_held();
+        recorder.lock().pipeline.retention = scenario.pipeline.and_then(|pipeline| pipeline.latest.retention);
         let store = RecordingStore {
             inner: MemoryStore::new(),
             recorder: recorder.clone(),
             merge_delay_max: scenario.merge_delay_max,
             entropy: SeededEntropy::new(seed ^ 0x5_10e),
+            records_contents: scenario.combined.is_some_and(|features| features.awaits_erasure),
         };
         let objects: Objects = Arc::new(FaultStore::seeded(store, seed, scenario.store_faults));
         let of_host = Arc::clone(&objects);
@@ -283,6 +295,7 @@ fn summarize(history: &History) -> String {
     let events = events
         .into_iter()
         .chain(checker::count_queue_events(history))
+        .chain(checker::count_combined_events(history))
         .chain(checker::count_table_events(history));
     events.for_each(|(event, count)| counts.add(event, count as u64));
     history.events.iter().for_each(|(event, count)| counts.add(event, *count));

@@ -4,6 +4,7 @@
 //! et al., "Swarm testing", ISSTA 2012). The order of the random draws must not change: former failures are stored as
 //! seeds.
 
+pub(crate) mod combined;
 mod fault;
 mod feature;
 mod operations;
@@ -21,6 +22,7 @@ use carnax_object_store::FaultRates;
 use crate::history::{CleanupRules, CleanupTopic, Partition, Retention};
 use crate::world::SplitMix;
 
+use combined::Combined;
 pub(crate) use fault::Fault;
 pub use feature::Feature;
 pub(crate) use operations::Operations;
@@ -194,6 +196,8 @@ pub(crate) struct Scenario {
     pub(crate) pipeline: Option<Pipeline>,
     /// Replaces the counters and the queue of the pipeline.
     pub(crate) tables: Option<Tables>,
+    /// Selects from the clients of the pipeline and of tables, and adds others.
+    pub(crate) combined: Option<Combined>,
 }
 
 /// The timing of Kafka clients and event streams.
@@ -279,12 +283,13 @@ impl Scenario {
             outage: None,
             pipeline: None,
             tables: None,
+            combined: None,
         }
     }
 
     pub(crate) fn draw(seed: u64) -> Self {
         if let Some(scenario) = Self::draw_pipeline(seed) {
-            return scenario.draw_tables();
+            return scenario.draw_combined().unwrap_or_else(|| scenario.draw_tables());
         }
         let mut scenario = Self::draw_base(seed);
         if scenario.disks_lost_at.is_some() {

@@ -1,7 +1,5 @@
 //! The environment of a simulated host: network, clocks and random numbers.
 
-pub(crate) mod random;
-
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -16,8 +14,8 @@ use carnax_platform::network::{Connection, Listener, Network};
 use futures::future::BoxFuture;
 use turmoil::net::{TcpListener, TcpStream};
 
-pub(crate) use self::random::SplitMix;
 use crate::process;
+pub(crate) use crate::random::SplitMix;
 
 /// The wall clock time at the start of every simulation.
 pub(crate) const START: Timestamp = Timestamp::from_millis(1_700_000_000_000);
@@ -149,6 +147,18 @@ pub(crate) fn has_quorum(topic: &str) -> bool {
 /// Whether [`select_quorum_topics`] selects a topic.
 pub(crate) fn is_quorum_topic(seed: u64, topic: &str) -> bool {
     SplitMix(seed ^ u64::from(crc32c::crc32c(topic.as_bytes()))).chance(500)
+}
+
+static HAS_TOKENS: OnceLock<()> = OnceLock::new();
+
+/// Lets the frontends require a token in all requests.
+pub(crate) fn require_tokens() {
+    HAS_TOKENS.get_or_init(|| ());
+}
+
+/// The token of all clients that have no other, if the seed has tokens.
+pub(crate) fn admin_token() -> Option<&'static str> {
+    HAS_TOKENS.get().map(|()| "carnax_simulation_00000000000000000000000000000000")
 }
 
 /// The simulated time since the start, the same on all hosts.

@@ -105,6 +105,24 @@ const TABLE_EVENTS: [&str; 8] = [
     "schemas registered",
 ];
 
+/// Seeds that combine many features.
+const COMBINED: [u64; 2] = [15_002_920, 15_003_853];
+/// One that is run twice.
+const REPEATED_COMBINED: u64 = 15_005_158;
+/// Events that must occur in the seeds above.
+const COMBINED_EVENTS: [&str; 10] = [
+    "aborts",
+    "results",
+    "deliveries to share groups",
+    "table rows read",
+    "reads forbidden",
+    "requests over a quota",
+    "limits reached",
+    "records of recreated topics",
+    "values erased",
+    "restores",
+];
+
 /// A deliberate bug, which the checker must find.
 struct Bug {
     name: &'static str,
@@ -131,7 +149,7 @@ const fn bug_in_pipeline(name: &'static str, expected: &'static str, first_seed:
     Bug { name, expected, first_seed, feature: Some("pipeline") }
 }
 
-const BUGS: [Bug; 33] = [
+const BUGS: [Bug; 37] = [
     // In the metadata nodes.
     bug("forget-duplicates", "the state", 10_000_005),
     bug("skip-from-check", "exactly once", 2_000_034),
@@ -180,6 +198,11 @@ const BUGS: [Bug; 33] = [
     Bug { first_seed: 14_000_001, ..bug_with("retain-past-export", "T1", "tables") },
     Bug { first_seed: 14_000_001, ..bug_with("share-older-export", "T2", "tables") },
     Bug { first_seed: 14_000_074, ..bug_with("sweep-young-files", "T4", "tables") },
+    // Where features meet.
+    Bug { first_seed: 15_000_016, ..bug_with("keep-dead-bytes", "erasure", "erasure") },
+    Bug { first_seed: 15_000_004, ..bug_with("leak-dead-letters", "access", "tokens") },
+    Bug { first_seed: 15_000_101, ..bug_with("queues-share-one-limit", "limits", "full-queues") },
+    Bug { first_seed: 15_000_024, ..bug_with("rebuild-from-expired-records", "T1: table", "expiring-keys") },
 ];
 
 /// Runs `test` for every item on [`THREADS`] threads.
@@ -237,6 +260,11 @@ fn pipelines_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
 #[test]
 fn tables_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
     run_selected(&TABLES, &[REPEATED_TABLES], &TABLE_EVENTS);
+}
+
+#[test]
+fn combined_seeds_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
+    run_selected(&COMBINED, &[REPEATED_COMBINED], &COMBINED_EVENTS);
 }
 
 /// Runs seeds once or twice. Each event must occur in one of them.

@@ -10,7 +10,7 @@ use carnax_object_store::{
 use carnax_platform::entropy::Entropy;
 use futures::future::BoxFuture;
 
-use super::table_file;
+use super::{contents, table_file};
 use crate::history::Recorder;
 use crate::world::{SeededEntropy, SplitMix, now};
 
@@ -22,6 +22,8 @@ pub(crate) struct RecordingStore {
     /// The maximum time to upload a merged object or the data file of a table.
     pub(crate) merge_delay_max: Duration,
     pub(crate) entropy: SeededEntropy,
+    /// Whether the values in each object are recorded.
+    pub(crate) records_contents: bool,
 }
 
 impl ObjectStore for RecordingStore {
@@ -32,9 +34,11 @@ impl ObjectStore for RecordingStore {
                 tokio::time::sleep(random.between(Duration::ZERO, self.merge_delay_max)).await;
             }
             let file = table_file::decode(key, || payload.to_bytes());
+            let values = self.records_contents.then(|| contents::values(&payload.to_bytes(), file.as_ref()));
             self.inner.put_if_absent(key, payload).await?;
             let mut history = self.recorder.lock();
             history.stored.insert(key.to_owned(), now());
+            history.combined.contents.extend(values.map(|values| (key.to_owned(), values)));
             history.tables.files.extend(file.map(|file| (key.to_owned(), file)));
             Ok(())
         })

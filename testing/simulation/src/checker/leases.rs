@@ -91,6 +91,10 @@ impl<'a> Checker<'a> {
 
     /// A lease is not lost before its deadline. A release or rejection that a frontend repeats finds its own effect.
     fn check_refusals(&mut self, lease: &Lease) {
+        // Retention also removes leased messages.
+        if lease.message.log == TABLE && self.pipeline.retention.is_some() {
+            return;
+        }
         let is_early = |it: &Settlement| {
             it.outcome == Settled::LeaseLost
                 && !matches!(it.action, Action::Release(_) | Action::Reject)
@@ -276,10 +280,11 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// The stored records of the queue's topics that key compaction cannot remove before their delivery.
+/// The stored records of the queue's topics that key compaction and retention cannot remove before their delivery.
 fn lasting_records(pipeline: &PipelineHistory) -> BTreeMap<Log, BTreeMap<u64, Record>> {
     let mut logs = pipeline.stored.clone();
-    let Some(table) = logs.remove(&TABLE).filter(|_| pipeline.queue.rules.reads_table) else { return logs };
+    let has_lasting = pipeline.queue.rules.reads_table && pipeline.retention.is_none();
+    let Some(table) = logs.remove(&TABLE).filter(|_| has_lasting) else { return logs };
     let mut last: BTreeMap<u8, (u64, Record)> =
         table.into_iter().map(|(offset, record)| (record.key, (offset, record))).collect();
     // These may arrive after the final reads.

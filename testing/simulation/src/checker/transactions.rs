@@ -197,7 +197,9 @@ impl<'a> Checker<'a> {
                 None => (Promise::Durable, write.acknowledged.is_some_and(|at| at < self.archived_until)),
             };
             let is_missing = |record: &&Record| {
-                !self.positions.contains_key(&record.value) && !self.is_compacted(write, **record)
+                !self.positions.contains_key(&record.value)
+                    && !self.is_compacted(write, **record)
+                    && !self.may_be_expired(write)
             };
             if let Some(record) = write.records.iter().find(is_missing).filter(|_| must_be_stored) {
                 let promise = if write.log == TABLE { Promise::Compaction } else { promise };
@@ -244,6 +246,11 @@ impl<'a> Checker<'a> {
         matches!(transaction.end, TransactionEnd::Committed(_)) || self.is_stored(transaction)
     }
 
+    fn may_be_expired(&self, write: &Write) -> bool {
+        write.log == TABLE
+            && self.pipeline.retention.is_some_and(|age| write.sent + age < self.pipeline.stored_at)
+    }
+
     fn is_compacted(&self, write: &Write, record: Record) -> bool {
         let from = write.base_offset.map_or(0, |base| base + 1);
         let mut later = self.pipeline.stored.get(&TABLE).into_iter().flat_map(|table| table.range(from..));
@@ -260,7 +267,7 @@ fn may_be_committed(transaction: &Transaction, at: Duration) -> bool {
     transaction.commit_sent.is_some_and(|sent| sent <= at) && transaction.end != TransactionEnd::Refused
 }
 
-fn writes(pipeline: &PipelineHistory) -> impl Iterator<Item = (Option<&Transaction>, &Write)> {
+pub(super) fn writes(pipeline: &PipelineHistory) -> impl Iterator<Item = (Option<&Transaction>, &Write)> {
     let in_transactions =
         pipeline.transactions.iter().flat_map(|it| it.writes.iter().map(move |write| (Some(it), write)));
     in_transactions.chain(pipeline.plain_writes.iter().map(|write| (None, write)))

@@ -24,6 +24,10 @@ pub(crate) fn draw(log: Log, random: &mut SplitMix) -> Vec<Record> {
 }
 
 pub(crate) fn encode(records: &[Record]) -> Bytes {
+    compress(records, Compression::None)
+}
+
+pub(crate) fn compress(records: &[Record], compression: Compression) -> Bytes {
     let mut builder = BatchBuilder::new(64 * 1_024);
     for record in records {
         let (key, value) = ([record.key], record.value.to_be_bytes());
@@ -31,7 +35,7 @@ pub(crate) fn encode(records: &[Record]) -> Bytes {
         let record = NewRecord { timestamp, key: Some(&key), value: Some(&value), headers: &[] };
         builder.push(&record).expect("the batches of a pipeline are small");
     }
-    builder.build(Compression::None)
+    builder.build(compression)
 }
 
 /// The contents of a response.

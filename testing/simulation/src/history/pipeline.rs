@@ -10,6 +10,8 @@ use super::Value;
 pub(crate) struct PipelineHistory {
     /// When the topics and the queue existed.
     pub(crate) set_up: Option<Duration>,
+    /// That of the topic `latest`.
+    pub(crate) retention: Option<Duration>,
     pub(crate) starts: Vec<ProducerStart>,
     pub(crate) transactions: Vec<Transaction>,
     /// Appends outside of transactions.
@@ -17,6 +19,8 @@ pub(crate) struct PipelineHistory {
     pub(crate) reads: Vec<Read>,
     /// The records of each log by offset, after all transactions have ended.
     pub(crate) stored: BTreeMap<Log, BTreeMap<u64, Record>>,
+    /// When they were read.
+    pub(crate) stored_at: Duration,
     /// The committed offset of each group at that time.
     pub(crate) offsets: BTreeMap<&'static str, u64>,
     /// How long long polls went on after a commit in the healed cluster.

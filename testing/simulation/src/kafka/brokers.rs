@@ -11,7 +11,7 @@ use super::requests::{self, groups::Group};
 use super::wire::{Failure, Request};
 use crate::history::Recorder;
 use crate::scenario::{FRONTENDS, Pacing, RECOVERY_TIMEOUT};
-use crate::world::{SplitMix, connect_with_timeout, faults_end, now};
+use crate::world::{SplitMix, admin_token, connect_with_timeout, faults_end, now};
 
 /// The delay after a failure. It exceeds the latency of the network, so that the end of a connection reaches its frontend
 /// before the next request reaches the other one.
@@ -19,6 +19,9 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(150);
 
 /// The longest delay of a request whose client has stopped waiting for it.
 const LATE_MAX: Duration = Duration::from_millis(1_200);
+
+const FORBIDDEN: [KafkaError; 2] =
+    [KafkaError::TopicAuthorizationFailed, KafkaError::GroupAuthorizationFailed];
 
 /// The last response to a request.
 pub(super) struct Response<T> {
@@ -39,6 +42,8 @@ pub(super) struct Brokers {
     /// Hosts by partition.
     leaders: BTreeMap<u32, String>,
     coordinator: Option<String>,
+    /// A token that lacks permissions, instead of that of the administrator.
+    restricted: Option<String>,
 }
 
 impl Brokers {
@@ -46,11 +51,24 @@ impl Brokers {
         let mut random = SplitMix(seed);
         let bootstrap = FRONTENDS[random.index(FRONTENDS.len())];
         let (connections, leaders) = Default::default();
-        Self { random, pacing, recorder, connections, bootstrap, leaders, coordinator: None }
+        Self {
+            random,
+            pacing,
+            recorder,
+            connections,
+            bootstrap,
+            leaders,
+            coordinator: None,
+            restricted: None,
+        }
     }
 
     pub(super) fn starting_at(self, bootstrap: &'static str) -> Self {
         Self { bootstrap, ..self }
+    }
+
+    pub(super) fn restricted_to(self, restricted: Option<String>) -> Self {
+        Self { restricted, ..self }
     }
 
     /// Waits between two actions of the client.
@@ -88,13 +106,14 @@ impl Brokers {
     /// Sends a request that the network delays, and abandons its connection. Counts `event` when it is answered.
     pub(super) fn send_late<T: 'static>(&mut self, request: Request<T>, event: &'static str) {
         let (host, timeout, recorder) = (self.bootstrap, self.pacing.timeout, self.recorder.clone());
+        let token = self.restricted.clone();
         let connection = self.connections.remove(host);
         let delay = self.random.between(Duration::ZERO, LATE_MAX);
         tokio::task::spawn_local(async move {
             tokio::time::sleep(delay).await;
             let mut connection = match connection {
                 Some(connection) => connection,
-                None => connect_with_timeout(host, 9092).await?,
+                None => connect(host, token.as_deref()).await?,
             };
             request.send(&mut connection).await?;
             let failure = tokio::time::timeout(timeout, request.receive(&mut connection)).await??.err();
@@ -151,7 +170,10 @@ impl Brokers {
         for (request, result) in requests.iter().zip(&results) {
             let (api, Err(failure)) = (request.api, result) else { continue };
             tracing::debug!(?api, ?failure, ?transferred, host, now = ?now(), "Kafka request failed");
-            if failure.is_fatal() && !request.expected_errors.iter().any(|error| failure.is(*error)) {
+            let refusals = FORBIDDEN.iter().filter(|_| self.restricted.is_some());
+            if failure.is_fatal()
+                && !request.expected_errors.iter().chain(refusals).any(|error| failure.is(*error))
+            {
                 let error = format!("{api:?} at {host} after {:?}: {failure:?}", now());
                 self.recorder.lock().kafka.fatal_errors.push(error);
             }
@@ -177,7 +199,7 @@ impl Brokers {
     ) -> io::Result<()> {
         let mut connection = match self.connections.remove(host) {
             Some(connection) => connection,
-            None => connect_with_timeout(host, 9092).await?,
+            None => connect(host, self.restricted.as_deref()).await?,
         };
         for request in requests {
             request.send(&mut connection).await?;
@@ -188,6 +210,16 @@ impl Brokers {
         self.connections.insert(host.to_owned(), connection);
         Ok(())
     }
+}
+
+/// Logs in if the seed has tokens.
+async fn connect(host: &str, token: Option<&str>) -> io::Result<Connection> {
+    let mut connection = connect_with_timeout(host, 9092).await?;
+    for request in token.or(admin_token()).into_iter().flat_map(requests::log_in) {
+        request.send(&mut connection).await?;
+        request.receive(&mut connection).await?.map_err(|_| io::ErrorKind::PermissionDenied)?;
+    }
+    Ok(connection)
 }
 
 /// Adds failures for the requests without a response.

@@ -1,7 +1,8 @@
-//! The requests of producers and readers, each in one version and for one partition. Others are in [`groups`] and
+//! The requests of producers and readers, each in one version and for one partition. Others are in [`groups`], [`share`] and
 //! [`transactions`].
 
 pub(super) mod groups;
+pub(super) mod share;
 pub(super) mod transactions;
 
 use std::collections::BTreeMap;
@@ -83,6 +84,25 @@ pub(super) fn metadata() -> Request<BTreeMap<u32, String>> {
         })?;
         Ok(topics.into_iter().next().unwrap_or_default())
     })
+}
+
+/// The two steps of a login with SASL/PLAIN.
+pub(super) fn log_in(token: &str) -> [Request<()>; 2] {
+    let message = Bytes::from(format!("\0user\0{token}"));
+    [
+        Request::new(
+            ApiKey::SaslHandshake,
+            1,
+            |writer| writer.string("PLAIN"),
+            |reader| Ok((reader.i16()?, ())),
+        ),
+        Request::new(
+            ApiKey::SaslAuthenticate,
+            1,
+            |writer| writer.bytes(&message),
+            |reader| Ok((reader.i16()?, ())),
+        ),
+    ]
 }
 
 /// Returns a new producer id, whose epoch is 0.

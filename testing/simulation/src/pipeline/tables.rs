@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax::ConfigValue;
+use carnax::{AlterSettingsRequest, Client, ConfigValue};
 use carnax_core::object_key::{TABLES, table_metadata};
 use carnax_platform::rpc::{Channel, ChannelSettings};
 use carnax_rpc::{ListTables, TableSummary};
@@ -18,13 +18,13 @@ use serde_json::{Value as Json, json};
 use tokio::time::sleep;
 
 use crate::clients::{self, create_topic, retry};
-use crate::history::Recorder;
 use crate::history::pipeline::Log;
 use crate::history::tables::{Event, EventAppend, Load, TableFile, TableHistory};
+use crate::history::{Recorder, Value};
 use crate::hosts::HostResult;
 use crate::http::Call;
 use crate::kafka::transaction;
-use crate::scenario::pipeline::{ENTRIES, Pipeline, TABLE};
+use crate::scenario::pipeline::{Cleanup, ENTRIES, Pipeline, TABLE};
 use crate::scenario::tables::{EVENTS, GRACE, Tables};
 use crate::scenario::{FRONTENDS, NODES, RECOVERY_TIMEOUT, Scenario};
 use crate::world::{SimulatedNetwork, SplitMix, faults_end, now};
@@ -44,28 +44,38 @@ pub(crate) async fn set_up(
     recorder: &Recorder,
 ) -> HostResult {
     let client = clients::client(&FRONTENDS, seed)?;
+    let request = settings(scenario, pipeline);
+    retry(async || client.admin().alter_settings(&request).await).await;
+    create_topics(&client, rules).await;
+    recorder.lock().pipeline.set_up = Some(now());
+    Ok(())
+}
+
+pub(crate) fn settings(scenario: &Scenario, pipeline: Pipeline) -> AlterSettingsRequest {
     let mut request = super::settings(scenario, pipeline);
     let further = [("table.grace.ms", GRACE.as_millis()), ("commit.deadline.ms", 2_000)];
     request
         .settings
         .extend(further.map(|(name, value)| (name.to_owned(), Some(ConfigValue(value.to_string())))));
-    retry(async || client.admin().alter_settings(&request).await).await;
+    request
+}
+
+pub(crate) async fn create_topics(client: &Client, rules: Tables) {
     let create = async |topic: &str| {
         let is_events = topic == EVENTS[0].topic;
+        let retention = cleanup(topic, rules).retention_ms();
         let config = [
             ("table.mode", if is_events { "columns" } else { "raw" }),
             ("table.interval.ms", "1000"),
             ("table.reads", if is_current(topic, rules) { "current" } else { "committed" }),
-            ("cleanup.policy", if is_compacted(topic, rules) { "compact" } else { "delete" }),
-            ("retention.ms", if is_events { "0" } else { "-1" }),
+            ("cleanup.policy", cleanup(topic, rules).policy()),
+            ("retention.ms", retention.as_str()),
             ("min.cleanable.dirty.ratio", "0.01"),
             ("delete.retention.ms", "0"),
         ];
-        create_topic(&client, topic, if topic == TABLE.topic { 1 } else { 2 }, &config).await;
+        create_topic(client, topic, if topic == TABLE.topic { 1 } else { 2 }, &config).await;
     };
     join_all(TOPICS.map(create)).await;
-    recorder.lock().pipeline.set_up = Some(now());
-    Ok(())
 }
 
 /// Appends events until the faults end.
@@ -73,7 +83,7 @@ pub(crate) async fn write(seed: u64, rules: Tables, recorder: Recorder) -> HostR
     let mut random = SplitMix(seed);
     while now() < faults_end() {
         let mut events = EVENTS.map(|log| {
-            let is_tombstone = rules.compacts_events && random.chance(200);
+            let is_tombstone = rules.events.is_compacted && random.chance(200);
             let value = (!is_tombstone).then(|| random.next() >> 1);
             Event { log, key: b"abcdef"[random.index(6)], value, offset: None }
         });
@@ -116,11 +126,13 @@ pub(crate) async fn watch(seed: u64, rules: Tables, recorder: Recorder) -> HostR
     Ok(())
 }
 
-/// Rebuilds tables until the faults end, except one that would lose the rows of expired records.
+/// Rebuilds tables until the faults end, except those that would lose the rows of expired records.
 pub(crate) async fn rebuild(seed: u64, rules: Tables, recorder: Recorder) -> HostResult {
     let mut random = SplitMix(seed);
+    let topics: Vec<_> =
+        TOPICS.into_iter().filter(|topic| cleanup(topic, rules).retention.is_none()).collect();
     while rules.has_rebuilds && pause(&mut random, Duration::from_secs(3)).await {
-        let topic = TOPICS[random.index(2 + usize::from(rules.compacts_events))];
+        let topic = topics[random.index(topics.len())];
         let call = Call::post(format!("/v1/tables/{topic}/rebuild"), &json!({}))?;
         if call.send::<Json>(any_frontend(&mut random), TIMEOUT).await.is_ok() {
             recorder.count("tables rebuilt");
@@ -129,10 +141,15 @@ pub(crate) async fn rebuild(seed: u64, rules: Tables, recorder: Recorder) -> Hos
     Ok(())
 }
 
-/// Reads the logs, waits until the workers have exported them, and loads each table.
+/// Reads the logs and the tables.
 pub(crate) async fn finish(seed: u64, scenario: &Scenario, rules: Tables, recorder: &Recorder) -> HostResult {
     transaction::catch_up(seed, scenario.pacing, recorder).await?;
     super::read_stored(&clients::client(&FRONTENDS, seed)?, recorder).await?;
+    load_all(rules, recorder).await
+}
+
+/// Waits until the workers have exported all records, and loads each table.
+pub(crate) async fn load_all(rules: Tables, recorder: &Recorder) -> HostResult {
     // A compacted table pauses for ten times as long as its last export took, which may include an outage.
     let deadline = now() + RECOVERY_TIMEOUT;
     let node = connect(NODES[0])?;
@@ -172,19 +189,42 @@ async fn load(
     recorder: &Recorder,
 ) -> Result<Option<Vec<String>>, String> {
     let started = now();
-    let call = Call::get(format!("/iceberg/v1/namespaces/topics/tables/{topic}"));
-    let Ok(response) = call.send::<Json>(frontend, TIMEOUT).await else { return Ok(None) };
-    let location = response["metadata-location"].as_str().unwrap_or_default();
-    let key = &location[location.find(TABLES).unwrap_or(0)..];
+    let Some(key) = locate(frontend, load_call(topic)).await else { return Ok(None) };
     let load = Load { is_current: is_current(topic, rules), ..new_load(topic, rules, started) };
-    record(load, key, recorder).map(Some)
+    record(load, &key, recorder).map(Some)
+}
+
+/// Loads any table once, without recording that. Returns no values if the request has failed.
+pub(crate) async fn values(
+    frontend: &str,
+    topic: &'static str,
+    token: Option<String>,
+    recorder: &Recorder,
+) -> Result<Vec<Value>, String> {
+    let mut load = Load { topic, ..Load::default() };
+    if let Some(key) = locate(frontend, load_call(topic).token(token)).await {
+        add_file(&mut load, &key, &recorder.lock().tables)?;
+    }
+    Ok(load.rows.iter().map(|(_, record)| record.value).collect())
+}
+
+fn load_call(topic: &str) -> Call {
+    Call::get(format!("/iceberg/v1/namespaces/topics/tables/{topic}"))
+}
+
+/// Asks the catalog for the key of a metadata file.
+async fn locate(frontend: &str, call: Call) -> Option<String> {
+    let response = call.send::<Json>(frontend, TIMEOUT).await.ok()?;
+    let location = response["metadata-location"].as_str().unwrap_or_default();
+    Some(location[location.find(TABLES).unwrap_or(0)..].to_owned())
 }
 
 /// Asks a node for the tables, and records each change of a version as a load. Returns none if the call has failed.
 async fn list(node: &Channel, rules: Tables, recorder: &Recorder) -> Result<Vec<TableSummary>, String> {
     let started = now();
     let page = node.call(ListTables { prefix: String::new(), after: None, limit: 10 }, POLL_INTERVAL).await;
-    let tables = page.map(|page| page.tables).unwrap_or_default();
+    let mut tables = page.map(|page| page.tables).unwrap_or_default();
+    tables.retain(|table| TOPICS.contains(&table.topic.as_str()));
     for table in &tables {
         let topic = TOPICS.into_iter().find(|topic| *topic == table.topic.as_str());
         let Some((topic, version)) = topic.zip(table.published) else { continue };
@@ -209,7 +249,7 @@ fn connect(node: &str) -> std::io::Result<Channel> {
 }
 
 fn new_load(topic: &'static str, rules: Tables, started: Duration) -> Load {
-    Load { topic, is_compacted: is_compacted(topic, rules), started, ended: now(), ..Load::default() }
+    Load { topic, is_compacted: cleanup(topic, rules).is_compacted, started, ended: now(), ..Load::default() }
 }
 
 /// Records a load with the contents of a metadata file, and returns its files.
@@ -251,8 +291,14 @@ fn unused_file(used: &[String], recorder: &Recorder) -> Option<String> {
         .cloned()
 }
 
-fn is_compacted(topic: &str, rules: Tables) -> bool {
-    topic == TABLE.topic || (topic == EVENTS[0].topic && rules.compacts_events)
+fn cleanup(topic: &str, rules: Tables) -> Cleanup {
+    if topic == TABLE.topic {
+        rules.latest
+    } else if topic == EVENTS[0].topic {
+        rules.events
+    } else {
+        Cleanup::NONE
+    }
 }
 
 fn is_current(topic: &str, rules: Tables) -> bool {

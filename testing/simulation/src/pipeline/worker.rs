@@ -27,7 +27,7 @@ const WAIT: Duration = Duration::from_millis(600);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-pub(super) async fn create_queue(seed: u64, rules: QueueRules, recorder: &Recorder) -> HostResult {
+pub(crate) async fn create_queue(seed: u64, rules: QueueRules, recorder: &Recorder) -> HostResult {
     recorder.lock().pipeline.queue.rules = rules;
     let topics: Vec<_> =
         [ENTRIES[0].topic].into_iter().chain(rules.reads_table.then_some(TABLE.topic)).collect();
@@ -260,7 +260,7 @@ fn outcome(results: &[ReceiptResult], held: &Held) -> Settled {
 }
 
 fn is_lease_lost(failure: &Failure) -> bool {
-    failure.code() == Some(ErrorCode::LeaseLost.as_str())
+    failure.is(ErrorCode::LeaseLost)
 }
 
 fn path(action: &str) -> String {

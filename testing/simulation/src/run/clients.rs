@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use futures::future::LocalBoxFuture;
-use tokio::task::JoinSet;
 use turmoil::Sim;
 
+use crate::clients::{Clients, backlog, operator};
+use crate::combined::CombinedRun;
 use crate::history::Recorder;
 use crate::hosts::{HostResult, NodeHost};
 use crate::kafka::transaction::{self, Role};
@@ -17,14 +17,17 @@ use crate::scenario::{
     WRITERS,
 };
 use crate::world::{self, SeededEntropy, SplitMix};
-use crate::{
-    backlog, cleanup, clients, kafka, members, observer, operator, pipeline, producers, restore, sqs, streams,
-};
+use crate::{cleanup, clients, kafka, members, observer, pipeline, producers, restore, sqs, streams};
 
 /// Adds the host of the clients, and that of the queues.
 pub(super) fn add(sim: &mut Sim<'_>, scenario: &Scenario, nodes: &[NodeHost], recorder: &Recorder) {
     let mut clients = Clients::default();
     let mut seeds = SplitMix(scenario.seed ^ 0xc11e);
+    if let Some((pipeline, features)) = scenario.pipeline.zip(scenario.combined) {
+        add_restore(&mut clients, &mut seeds, scenario, nodes, recorder);
+        let run = CombinedRun { scenario: scenario.clone(), pipeline, features, recorder: recorder.clone() };
+        return sim.client("clients", run.run(clients, seeds));
+    }
     if let Some((pipeline, rules)) = scenario.pipeline.zip(scenario.tables) {
         let timeout = pipeline.transaction_timeout;
         clients.add(transaction::run(Role::Sink, timeout, seeds.next(), scenario.pacing, recorder.clone()));
@@ -72,28 +75,6 @@ pub(super) fn add(sim: &mut Sim<'_>, scenario: &Scenario, nodes: &[NodeHost], re
     });
 }
 
-/// All clients run on one host, because every host makes each step of the simulation slower.
-#[derive(Default)]
-struct Clients(Vec<LocalBoxFuture<'static, HostResult>>);
-
-impl Clients {
-    fn add(&mut self, client: impl Future<Output = HostResult> + 'static) {
-        self.0.push(Box::pin(client));
-    }
-
-    /// Runs until all clients have finished or one has failed.
-    async fn run(self) -> HostResult {
-        let mut running = JoinSet::new();
-        for client in self.0 {
-            running.spawn_local(client);
-        }
-        while let Some(result) = running.join_next().await {
-            result??;
-        }
-        Ok(())
-    }
-}
-
 fn add_http_clients(
     clients: &mut Clients,
     seeds: &mut SplitMix,
@@ -137,7 +118,7 @@ fn add_pipeline_clients(
     clients.add(pipeline::write(seeds.next(), recorder.clone()));
     clients.add(pipeline::read(seeds.next(), recorder.clone()));
     for _ in 0..WORKERS {
-        clients.add(pipeline::run_worker(seeds.next(), recorder.clone()));
+        clients.add(pipeline::worker::run(seeds.next(), recorder.clone()));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Selects seeds by what happens in them.
 
+use super::combined::Limit;
 use super::{FRONTENDS, Fault, INPUT, InlineLimits, KAFKA_TOPIC, NODES, Scenario};
 use crate::world::is_quorum_topic;
 
@@ -42,12 +43,35 @@ pub enum Feature {
     Tables,
     /// The same with a restore
     TablesRestore,
+    /// Any combination of transactions, queues, share groups, tables, tokens, quotas, recreated topics and a restore
+    Combined,
+    /// The same, until no object contains an erased value
+    Erasure,
+    /// The same with tokens
+    Tokens,
+    /// The same with a client at a limit of the cluster
+    Limits,
+    /// The same with the limit of unfinished messages
+    FullQueues,
+    /// The same with a table of a topic with `cleanup.policy=compact,delete`
+    ExpiringKeys,
 }
 
 impl Feature {
     /// Whether a seed has the feature.
     pub fn is_in(self, seed: u64) -> bool {
         let scenario = Scenario::draw(seed);
+        if let Some(features) = scenario.combined {
+            let mut cleanups = scenario.tables.iter().flat_map(|tables| [tables.latest, tables.events]);
+            return match self {
+                Self::Erasure => features.awaits_erasure,
+                Self::Tokens => features.has_tokens,
+                Self::Limits => features.limit.is_some(),
+                Self::FullQueues => features.limit == Some(Limit::UnfinishedMessages),
+                Self::ExpiringKeys => cleanups.any(|it| it.is_compacted && it.retention.is_some()),
+                _ => self == Self::Combined,
+            };
+        }
         if scenario.tables.is_some() {
             return self == Self::Tables || (self == Self::TablesRestore && scenario.disks_lost_at.is_some());
         }
@@ -74,7 +98,7 @@ impl Feature {
             Self::FrontendWithoutNodes => outage(|fault| matches!(fault, Fault::CutOffFromNodes { .. })),
             Self::PausedFrontend => has_outage && scenario.pauses_any(&FRONTENDS),
             Self::Backlog => scenario.has_backlog(),
-            Self::Pipeline | Self::PipelineRestore | Self::Tables | Self::TablesRestore => false,
+            _ => false,
         }
     }
 }

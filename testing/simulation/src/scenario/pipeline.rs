@@ -14,7 +14,7 @@ use crate::world::SplitMix;
 
 /// The partitions of a topic that keeps all records. Each transaction writes to one of them first.
 pub(crate) const ENTRIES: [Log; 2] = [Log { topic: "entries", index: 0 }, Log { topic: "entries", index: 1 }];
-/// A partition with key compaction. It is also the changelog of the counters.
+/// A partition with key compaction, in combined seeds with any cleanup. It is also the changelog of the counters.
 pub(crate) const TABLE: Log = Log { topic: "latest", index: 0 };
 pub(crate) const LOGS: [Log; 3] = [ENTRIES[0], ENTRIES[1], TABLE];
 /// The records that are counted.
@@ -45,6 +45,32 @@ pub(crate) struct Pipeline {
     /// `queue.unfinished.max`, if it is low enough to be reached.
     pub(crate) unfinished_max: Option<u64>,
     pub(crate) queue: QueueRules,
+    pub(crate) latest: Cleanup,
+}
+
+/// How a topic removes records.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Cleanup {
+    pub(crate) is_compacted: bool,
+    pub(crate) retention: Option<Duration>,
+}
+
+impl Cleanup {
+    pub(crate) const NONE: Self = Self { is_compacted: false, retention: None };
+    pub(crate) const COMPACT: Self = Self { is_compacted: true, retention: None };
+    pub(crate) const AT_ONCE: Self = Self { is_compacted: false, retention: Some(Duration::ZERO) };
+
+    pub(crate) const fn policy(self) -> &'static str {
+        match (self.is_compacted, self.retention) {
+            (false, _) => "delete",
+            (true, None) => "compact",
+            (true, Some(_)) => "compact,delete",
+        }
+    }
+
+    pub(crate) fn retention_ms(self) -> String {
+        self.retention.map_or_else(|| "-1".to_owned(), |age| age.as_millis().to_string())
+    }
 }
 
 impl Log {
@@ -85,6 +111,7 @@ impl Scenario {
         }
         let transaction_timeout = millis(random, 1_200, 2_500);
         let pipeline = Pipeline {
+            latest: Cleanup::COMPACT,
             transaction_timeout,
             sink_timeout: if disks_lost_at.is_some() {
                 2 * RESTORE_DURATION

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Scenario;
 use super::operations::{Operations, PlannedFault};
-use super::pipeline::{RESTORE_DURATION, SET_UP, draw_fault, millis};
+use super::pipeline::{Cleanup, RESTORE_DURATION, SET_UP, draw_fault, millis};
 use crate::history::pipeline::Log;
 use crate::world::SplitMix;
 
@@ -19,8 +19,9 @@ const TABLE_SEEDS: u64 = 14_000_000;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Tables {
-    /// Whether the events have key compaction and tombstones. Otherwise, retention removes them as early as it can.
-    pub(crate) compacts_events: bool,
+    pub(crate) latest: Cleanup,
+    /// With key compaction, the events have tombstones.
+    pub(crate) events: Cleanup,
     /// Whether the events have `table.reads=current`, as the other topics always have.
     pub(crate) has_current_events: bool,
     /// When a field of the events changes from whole numbers to fractions.
@@ -55,7 +56,8 @@ impl Scenario {
             operations.delay_archive(lost_at - archive_delay, archive_delay);
         }
         let tables = Tables {
-            compacts_events: random.chance(300),
+            latest: Cleanup::COMPACT,
+            events: if random.chance(300) { Cleanup::COMPACT } else { Cleanup::AT_ONCE },
             has_current_events: random.chance(750),
             type_changes_at: random.between(SET_UP, end),
             has_rebuilds: random.chance(500),

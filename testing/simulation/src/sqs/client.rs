@@ -11,7 +11,6 @@ use carnax_rpc::CommitEvent;
 
 use crate::clients::{KEEP_ALL, client, create_topic, retry};
 use crate::history::{QueueHistory, Recorder};
-use crate::hosts::HostResult;
 use crate::scenario::{FRONTENDS, RECOVERY_TIMEOUT};
 use crate::sqs::host::RemoteQueue;
 use crate::world::{SplitMix, faults_end, now};
@@ -27,7 +26,7 @@ const MESSAGE_GROUPS: u64 = 3;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends messages until the faults end, and then waits for all records and events.
-pub(crate) async fn run(seed: u64, recorder: Recorder) -> HostResult {
+pub(crate) async fn run(seed: u64, recorder: Recorder) -> turmoil::Result {
     let mut random = SplitMix(seed);
     let client = client(&FRONTENDS, seed)?;
     let inbox = RemoteQueue::open(INBOX)?;
@@ -56,7 +55,7 @@ pub(crate) async fn run(seed: u64, recorder: Recorder) -> HostResult {
     wait_for_records_and_events(&client, &recorder).await
 }
 
-async fn wait_for_records_and_events(client: &Client, recorder: &Recorder) -> HostResult {
+async fn wait_for_records_and_events(client: &Client, recorder: &Recorder) -> turmoil::Result {
     let events = RemoteQueue::open(EVENTS)?;
     let expected = recorder.lock().queues.sent.values().map(Vec::len).sum::<usize>();
     loop {

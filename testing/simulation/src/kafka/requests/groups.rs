@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carnax_kafka::frame::LENGTH_BYTES;
 use carnax_kafka::message::consumer_group::TopicIdPartitions;
-use carnax_kafka::{ApiKey, KafkaError, Reader, Writer, consumer_protocol};
+use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader, Writer, consumer_protocol};
 
 use super::super::wire::Request;
 use super::{find_coordinator, first_error, millis, read_error, read_errors, read_partitions};
@@ -159,16 +159,7 @@ impl Group {
                 writer.array(&topic.partitions, |writer, partition| writer.i32(*partition));
             });
         };
-        Request::new(ApiKey::ConsumerGroupHeartbeat, 1, encode, |reader| {
-            let error = read_error(reader)?;
-            let (_message, _member) = (reader.nullable_string()?, reader.nullable_string()?);
-            let (epoch, _interval, has_assignment) = (reader.i32()?, reader.i32()?, reader.i8()? >= 0);
-            let topic = |reader: &mut Reader| {
-                Ok(TopicIdPartitions { topic_id: reader.uuid()?, partitions: reader.array(Reader::i32)? })
-            };
-            let partitions = has_assignment.then(|| reader.structs(topic)).transpose()?;
-            Ok((error, Assigned { epoch, partitions }))
-        })
+        Request::new(ApiKey::ConsumerGroupHeartbeat, 1, encode, read_assigned)
     }
 
     /// Fails if any of the offsets is refused.
@@ -217,4 +208,15 @@ impl Group {
         writer.i32(caller.generation);
         writer.string(caller.member);
     }
+}
+
+pub(super) fn read_assigned(reader: &mut Reader) -> Result<(i16, Assigned), DecodeError> {
+    let error = read_error(reader)?;
+    let (_message, _member) = (reader.nullable_string()?, reader.nullable_string()?);
+    let (epoch, _interval, has_assignment) = (reader.i32()?, reader.i32()?, reader.i8()? >= 0);
+    let topic = |reader: &mut Reader| {
+        Ok(TopicIdPartitions { topic_id: reader.uuid()?, partitions: reader.array(Reader::i32)? })
+    };
+    let partitions = has_assignment.then(|| reader.structs(topic)).transpose()?;
+    Ok((error, Assigned { epoch, partitions }))
 }

@@ -88,20 +88,38 @@ impl Sender {
 
     /// Returns the offset of the batch, unless it is a duplicate whose offset is forgotten.
     pub(in crate::kafka) fn produce(&self, log: Log, batch: &Bytes) -> Request<Option<u64>> {
+        self.produce_to_all(log.topic, &[log.index], batch)
+    }
+
+    /// Sends a copy of the batch to each partition. Fails if any is refused.
+    pub(in crate::kafka) fn produce_to_all(
+        &self,
+        topic: &str,
+        partitions: &[u32],
+        batch: &Bytes,
+    ) -> Request<Option<u64>> {
         let encode = |writer: &mut Writer| {
             writer.string(&self.id);
             writer.i16(-1); // acks: all
             writer.i32(millis(self.timeout));
-            write_partition(writer, log.topic, log.index, |writer| writer.bytes(batch));
+            writer.structs(&[topic], |writer, topic| {
+                writer.string(topic);
+                writer.structs(partitions, |writer, partition| {
+                    writer.i32(partition.cast_signed());
+                    writer.bytes(batch);
+                });
+            });
         };
         let request = Request::new(ApiKey::Produce, self.version(11, 12), encode, |reader| {
-            read_partition(reader, |reader| {
+            let results = read_partitions(reader, |reader| {
                 let result = read_produced(reader)?;
                 reader.i64()?; // log start offset
                 reader.structs(|reader| Ok((reader.i32()?, reader.nullable_string()?)))?; // record errors
                 reader.nullable_string()?; // message
                 Ok(result)
-            })
+            })?;
+            let error = first_error(results.iter().map(|(_, (error, _))| *error));
+            Ok((error, results.first().and_then(|(_, (_, offset))| *offset)))
         });
         request.expecting(FENCED)
     }
@@ -184,10 +202,18 @@ pub(in crate::kafka) fn fetch_stable_offset(group: Group) -> Request<u64> {
 
 /// Returns the end of a log, including open transactions.
 pub(in crate::kafka) fn list_end(log: Log) -> Request<u64> {
+    list_offset(log, -1)
+}
+
+pub(in crate::kafka) fn list_start(log: Log) -> Request<u64> {
+    list_offset(log, -2)
+}
+
+fn list_offset(log: Log, timestamp: i64) -> Request<u64> {
     let encode = |writer: &mut Writer| {
         writer.i32(-1); // replica id
         writer.i8(level(Isolation::ReadUncommitted));
-        write_partition(writer, log.topic, log.index, |writer| writer.i64(-1));
+        write_partition(writer, log.topic, log.index, |writer| writer.i64(timestamp));
     };
     Request::new(ApiKey::ListOffsets, 2, encode, |reader| {
         reader.i32()?; // throttle time

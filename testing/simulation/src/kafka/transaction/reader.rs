@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use carnax_kafka::KafkaError;
+
 use super::super::brokers::Brokers;
-use super::super::requests::{self, transactions::level};
+use super::super::requests;
+use super::super::requests::transactions::{level, list_start};
 use super::super::wire::Failure;
 use crate::clients::keyed::Decoded;
 use crate::history::Recorder;
 use crate::history::pipeline::{Isolation, Position, Read};
 use crate::hosts::HostResult;
-use crate::scenario::pipeline::LOGS;
+use crate::scenario::pipeline::{LOGS, TABLE};
 use crate::scenario::{Pacing, RECOVERY_TIMEOUT};
 use crate::world::{faults_end, now};
 
@@ -49,7 +52,7 @@ pub(crate) async fn catch_up(seed: u64, pacing: Pacing, recorder: &Recorder) -> 
     Ok(())
 }
 
-/// Fetches once, and records the response.
+/// Fetches once, and records the response. Skips expired records.
 pub(super) async fn fetch(
     brokers: &mut Brokers,
     from: Position,
@@ -58,7 +61,15 @@ pub(super) async fn fetch(
 ) -> Result<Read, Failure> {
     let started = now();
     let request = requests::fetch(from.log.topic, from.log.index, from.offset, level(isolation), wait);
-    let response = brokers.ask_any(request).await?;
+    let expires = from.log == TABLE && brokers.recorder.lock().pipeline.retention.is_some();
+    let request = request.expecting(if expires { &[KafkaError::OffsetOutOfRange] } else { &[] });
+    let response = match brokers.ask_any(request).await {
+        Err(failure) if expires && failure.is(KafkaError::OffsetOutOfRange) => {
+            let start = brokers.ask_any(list_start(from.log)).await?;
+            return Box::pin(fetch(brokers, from.log.at(start), isolation, wait)).await;
+        }
+        response => response?,
+    };
     let decoded = Decoded::new(response.batches, from.offset);
     let read = Read {
         isolation,

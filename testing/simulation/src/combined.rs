@@ -1,0 +1,186 @@
+//! The clients of a combined seed: any of those of a pipeline and of tables, and further ones on the same topics.
+//!
+//! ```text
+//! transactions ─┬─ entries ×2, kept ──────────────────┬─ readers, tables
+//! HTTP writer ──┴─ latest, compacted and/or expiring ─┼─ queue ── HTTP workers, share group ── results, dead letters
+//!                                                     └─ guest without `read`, greedy client
+//! recreated topic, in the same objects ── readers, table, queue
+//! ```
+
+mod greedy;
+mod guest;
+mod recreated;
+mod user;
+
+use std::time::Duration;
+
+use carnax::{AlterSettingsRequest, Client, ConfigValue};
+use futures::FutureExt;
+use futures::future::join_all;
+use tokio::time::sleep;
+
+use self::greedy::Greedy;
+use self::guest::Guest;
+use crate::checker;
+use crate::clients::{self, Clients, KEEP_ALL, create_topic, retry};
+use crate::history::Recorder;
+use crate::hosts::HostResult;
+use crate::kafka::share;
+use crate::kafka::transaction::{self, Role};
+use crate::pipeline::{self, tables, worker};
+use crate::scenario::combined::{Combined, Limit};
+use crate::scenario::pipeline::{COUNTED, DEAD_LETTERS, ENTRIES, Pipeline, RESULTS, TABLE};
+use crate::scenario::{FRONTENDS, Scenario};
+use crate::world::{SplitMix, now};
+
+/// With the settings of these seeds, retention, key compaction, a rewrite, the backup, a sweep and a search for orphans
+/// take less than a minute together. A job may first wait for the lease of a worker that has crashed.
+const ERASURE_MAX: Duration = Duration::from_secs(60).saturating_add(carnax_core::limits::JOB_LEASE);
+/// A search for orphans lists hundreds of folders, so it starts only if erased values remain after this time.
+const ORPHAN_SEARCH_DELAY: Duration = Duration::from_secs(8);
+
+pub(crate) struct CombinedRun {
+    pub(crate) scenario: Scenario,
+    pub(crate) pipeline: Pipeline,
+    pub(crate) features: Combined,
+    pub(crate) recorder: Recorder,
+}
+
+impl CombinedRun {
+    /// Sets the cluster up, runs the clients of the features together with `clients`, and reads the results.
+    pub(crate) async fn run(self, mut clients: Clients, mut seeds: SplitMix) -> HostResult {
+        let Self { scenario, features, recorder, .. } = &self;
+        let client = clients::client(&FRONTENDS, seeds.next())?;
+        self.create_topics(&client).boxed_local().await;
+        let [queue_seed, guest_seed, greedy_seed] = [(); 3].map(|()| seeds.next());
+        let (_, _, guest, greedy) = tokio::try_join!(
+            when(features.has_queue(), worker::create_queue(queue_seed, self.pipeline.queue, recorder)),
+            when(self.has_input(), pipeline::write_input(&client).map(Ok)),
+            when(features.has_tokens, Guest::set_up(&client, guest_seed, recorder)),
+            when(
+                features.has_quotas || features.limit.is_some(),
+                Greedy::set_up(&client, *features, greedy_seed, recorder)
+            ),
+        )?;
+        recorder.lock().pipeline.set_up = Some(now());
+        self.add_clients(&mut clients, &mut seeds);
+        if let Some(guest) = guest {
+            clients.add(guest.run(scenario.pacing));
+        }
+        if let Some(greedy) = greedy {
+            clients.add(greedy.run());
+        }
+        clients.run().await?;
+        self.finish(&client, &mut seeds).boxed_local().await
+    }
+
+    /// A changelog with retention would lose the count.
+    fn has_counter(&self) -> bool {
+        self.features.has_transactions && self.pipeline.latest.retention.is_none()
+    }
+
+    fn has_input(&self) -> bool {
+        self.has_counter() || self.features.limit == Some(Limit::UnfinishedMessages)
+    }
+
+    async fn create_topics(&self, client: &Client) {
+        let mut request = tables::settings(&self.scenario, self.pipeline);
+        if self.features.awaits_erasure {
+            request
+                .settings
+                .extend(settings(&[("erase.delay.ms", 1_000), ("delete.grace.ms", 1_000)]).settings);
+        }
+        request.settings.extend(settings(self.features.limit.map(Limit::setting).as_slice()).settings);
+        // The first request waits for the cluster.
+        retry(async || client.admin().alter_settings(&request).await).await;
+        let logs = async {
+            if let Some(rules) = self.scenario.tables {
+                return tables::create_topics(client, rules).await;
+            }
+            let (policy, retention) = (self.pipeline.latest.policy(), self.pipeline.latest.retention_ms());
+            let config =
+                [("cleanup.policy", policy), ("retention.ms", &retention), ("max.compaction.lag.ms", "1000")];
+            tokio::join!(
+                create_topic(client, ENTRIES[0].topic, 2, &KEEP_ALL),
+                create_topic(client, TABLE.topic, 1, &config)
+            );
+        };
+        let outputs = [RESULTS, DEAD_LETTERS].into_iter().filter(|_| self.features.has_queue());
+        let others = outputs.chain(self.has_input().then_some(COUNTED));
+        tokio::join!(logs, join_all(others.map(|log| create_topic(client, log.topic, 1, &KEEP_ALL))));
+    }
+
+    fn add_clients(&self, clients: &mut Clients, seeds: &mut SplitMix) {
+        let Self { scenario, features, recorder, .. } = self;
+        let (pacing, timeout) = (scenario.pacing, self.pipeline.transaction_timeout);
+        clients.add(pipeline::write(seeds.next(), recorder.clone()));
+        clients.add(pipeline::read(seeds.next(), recorder.clone()));
+        if features.has_transactions {
+            clients.add(transaction::run(Role::Sink, timeout, seeds.next(), pacing, recorder.clone()));
+            clients.add(transaction::run_reader(seeds.next(), pacing, recorder.clone()));
+        }
+        if self.has_counter() {
+            clients.add(transaction::run(Role::Counter(0), timeout, seeds.next(), pacing, recorder.clone()));
+        }
+        if features.has_workers {
+            clients.add(worker::run(seeds.next(), recorder.clone()));
+            clients.add(worker::run(seeds.next(), recorder.clone()));
+        }
+        if features.has_share_group {
+            clients.add(share::work(seeds.next(), pacing, recorder.clone()));
+        }
+        if let Some(rules) = scenario.tables {
+            clients.add(tables::write(seeds.next(), rules, recorder.clone()));
+            clients.add(tables::read(seeds.next(), rules, recorder.clone()));
+            clients.add(tables::rebuild(seeds.next(), rules, recorder.clone()));
+        }
+        if features.has_recreated_topic {
+            let readers =
+                recreated::Readers { has_queue: features.has_queue(), has_table: scenario.tables.is_some() };
+            clients.add(recreated::run(seeds.next(), readers, recorder.clone()));
+        }
+    }
+
+    async fn finish(&self, client: &Client, seeds: &mut SplitMix) -> HostResult {
+        let Self { scenario, features, recorder, .. } = self;
+        when(features.has_transactions, transaction::catch_up(seeds.next(), scenario.pacing, recorder))
+            .await?;
+        when(self.has_counter(), transaction::read_offsets(seeds.next(), scenario.pacing, recorder)).await?;
+        pipeline::read_stored(client, recorder).await?;
+        when(features.has_queue(), pipeline::finish_queue(seeds.next(), client, recorder)).await?;
+        if let Some(rules) = scenario.tables {
+            tables::load_all(rules, recorder).await?;
+        }
+        if features.awaits_erasure {
+            self.await_erasure(client).await;
+        }
+        Ok(())
+    }
+
+    async fn await_erasure(&self, client: &Client) {
+        let started = now();
+        let mut search = Some(settings(&[("orphan.age.ms", 3_000), ("orphan.scan.interval.ms", 1_000)]));
+        while !checker::remains(&self.recorder.lock()).is_empty() && now() < started + ERASURE_MAX {
+            if let Some(request) = search.take_if(|_| now() >= started + ORPHAN_SEARCH_DELAY) {
+                retry(async || client.admin().alter_settings(&request).await).await;
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+        self.recorder.lock().combined.is_erasure_due = true;
+    }
+}
+
+/// Runs the step of a feature if the seed has it.
+fn when<T, E>(
+    is_wanted: bool,
+    step: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = Result<Option<T>, E>> {
+    let step = Box::pin(step);
+    async move { if is_wanted { step.await.map(Some) } else { Ok(None) } }
+}
+
+fn settings(values: &[(&str, u64)]) -> AlterSettingsRequest {
+    let values =
+        values.iter().map(|(name, value)| ((*name).to_owned(), Some(ConfigValue(value.to_string()))));
+    AlterSettingsRequest { settings: values.collect() }
+}

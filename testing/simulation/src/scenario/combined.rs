@@ -1,0 +1,121 @@
+//! Seeds that combine features on the topics of a pipeline. Each feature and each topic setting is drawn independently.
+
+use std::time::Duration;
+
+use super::Scenario;
+use super::pipeline::{Cleanup, Pipeline, millis};
+use super::tables::Tables;
+use crate::world::SplitMix;
+
+/// From this seed on, three of four pipelines become combined seeds.
+const COMBINED_SEEDS: u64 = 15_000_000;
+/// The limit of unfinished messages in all queues.
+pub(crate) const UNFINISHED_TOTAL_MAX: u64 = 200;
+
+/// The features besides tables, restores and small appends, which the scenario has itself.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Combined {
+    pub(crate) has_transactions: bool,
+    /// Whether the queue has HTTP workers.
+    pub(crate) has_workers: bool,
+    /// Whether the queue has a member of a share group.
+    pub(crate) has_share_group: bool,
+    /// Whether all requests need a token, and a guest asks for records that it may not read.
+    pub(crate) has_tokens: bool,
+    /// Whether a client exceeds its quotas.
+    pub(crate) has_quotas: bool,
+    /// The limit of which a client takes as much as it gets.
+    pub(crate) limit: Option<Limit>,
+    pub(crate) has_recreated_topic: bool,
+    /// Whether the seed goes on until no object contains an erased value.
+    pub(crate) awaits_erasure: bool,
+}
+
+/// A limit of the cluster that all clients share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Limit {
+    UnfinishedMessages,
+    Slices,
+    IdempotencyKeys,
+    HttpProducers,
+    KafkaProducers,
+    TransactionalIds,
+}
+
+impl Limit {
+    const ALL: [Self; 6] = [
+        Self::UnfinishedMessages,
+        Self::Slices,
+        Self::IdempotencyKeys,
+        Self::HttpProducers,
+        Self::KafkaProducers,
+        Self::TransactionalIds,
+    ];
+
+    /// The cluster setting, with a value of which the other clients need less than 15%.
+    pub(crate) const fn setting(self) -> (&'static str, u64) {
+        match self {
+            Self::UnfinishedMessages => ("queue.unfinished.max", UNFINISHED_TOTAL_MAX / 2),
+            Self::Slices => ("slices.max", 1_000),
+            Self::IdempotencyKeys => ("idempotency.max", 10),
+            Self::HttpProducers => ("producer.max", 10),
+            Self::KafkaProducers => ("kafka.producer.partitions.max", 150),
+            Self::TransactionalIds => ("kafka.transaction.ids.max", 40),
+        }
+    }
+
+    /// Whether tokens have shares of it, instead of queues or transactions.
+    const fn needs_tokens(self) -> bool {
+        !matches!(self, Self::UnfinishedMessages | Self::Slices)
+    }
+}
+
+impl Combined {
+    pub(crate) const fn has_queue(self) -> bool {
+        self.has_workers || self.has_share_group
+    }
+}
+
+impl Scenario {
+    /// Returns none for the other seeds with a pipeline.
+    pub(super) fn draw_combined(&self) -> Option<Self> {
+        let random = &mut SplitMix(self.seed ^ 0xc0_b1ed);
+        let mut pipeline = self.pipeline.filter(|_| self.seed >= COMBINED_SEEDS && random.chance(750))?;
+        let limit = random.chance(300).then(|| Limit::ALL[random.index(Limit::ALL.len())]);
+        let combined = Combined {
+            has_transactions: random.chance(600),
+            has_workers: random.chance(500),
+            has_share_group: random.chance(400),
+            has_tokens: random.chance(300) || limit.is_some_and(Limit::needs_tokens),
+            has_quotas: random.chance(300),
+            limit,
+            has_recreated_topic: random.chance(400),
+            awaits_erasure: random.chance(300),
+        };
+        let latest = draw_cleanup(random);
+        pipeline.queue.reads_table = random.chance(700);
+        // Retention needs some seconds to remove the first record.
+        let longer = if random.chance(200) { 4_000 } else { 500 };
+        let faults_end = self.faults_end + Duration::from_millis(longer);
+        let tables = random.chance(400).then(|| Tables {
+            latest,
+            events: draw_cleanup(random),
+            has_current_events: random.chance(750),
+            type_changes_at: random.between(faults_end / 2, faults_end),
+            has_rebuilds: random.chance(300),
+            read_pause_max: millis(random, 500, 3_000),
+            awaits_sweeps: false,
+        });
+        let pipeline = Some(Pipeline { latest, ..pipeline });
+        Some(Self { faults_end, pipeline, tables, combined: Some(combined), ..self.clone() })
+    }
+}
+
+fn draw_cleanup(random: &mut SplitMix) -> Cleanup {
+    let retention = Some(millis(random, 0, 1_500));
+    match random.below(3) {
+        0 => Cleanup::COMPACT,
+        1 => Cleanup { is_compacted: true, retention },
+        _ => Cleanup { is_compacted: false, retention },
+    }
+}
