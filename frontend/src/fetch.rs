@@ -50,7 +50,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::FetchSettings;
-use crate::deliberate_bugs::DeliberateBugs;
 use crate::metadata_client::MetadataClient;
 use crate::metadata_client::feed::CommitFeed;
 use crate::metadata_client::schemas::Schemas;
@@ -76,7 +75,6 @@ const CONCURRENT_PARTITIONS: usize = 8;
 #[derive(Debug)]
 pub(crate) struct Fetch {
     pub(crate) settings: FetchSettings,
-    pub(crate) bugs: DeliberateBugs,
     pub(crate) client: Arc<MetadataClient>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) schemas: Schemas,

@@ -32,19 +32,18 @@ use std::sync::Arc;
 
 use carnax_core::id::TableId;
 use carnax_core::object_key::table_folder;
-use carnax_object_store::{ObjectStore, ObjectStoreUrl};
-use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
-use tokio::sync::Semaphore;
 
+use crate::deliberate_bugs::DeliberateBugs;
 use crate::fetch::Fetch;
+use crate::metadata_client::MetadataClient;
+use crate::metadata_client::schemas::Schemas;
+use crate::metadata_client::topics::Topics;
+use crate::metrics::Metrics;
 use files::TableFiles;
-use turn::Turns;
 
 pub(crate) use plan::{Plan, explain, list_tables};
-
-/// Exports for requests that run at the same time. Each keeps a data file in memory.
-const REQUEST_EXPORTS_MAX: usize = 4;
+pub(crate) use turn::Turns;
 
 /// Returns true when an export must take no further records.
 type IsLate<'a> = &'a (dyn Fn() -> bool + Send + Sync);
@@ -53,31 +52,19 @@ type IsLate<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 #[derive(Debug)]
 pub(crate) struct Tables {
     pub(crate) files: TableFiles,
-    fetch: Arc<Fetch>,
-    entropy: Arc<dyn Entropy>,
-    store_location: String,
-    turns: Turns,
-    request_exports: Semaphore,
+    pub(crate) client: Arc<MetadataClient>,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) schemas: Schemas,
+    pub(crate) fetch: Arc<Fetch>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) entropy: Arc<dyn Entropy>,
+    pub(crate) bugs: DeliberateBugs,
+    /// The URL of the object store, for readers.
+    pub(crate) store_location: String,
+    pub(crate) turns: Turns,
 }
 
 impl Tables {
-    pub(crate) fn new(
-        url: &ObjectStoreUrl,
-        store: Arc<dyn ObjectStore>,
-        fetch: Arc<Fetch>,
-        clock: Arc<dyn Clock>,
-        entropy: Arc<dyn Entropy>,
-    ) -> Self {
-        Self {
-            files: TableFiles::new(store),
-            fetch,
-            entropy,
-            store_location: carnax_object_store::location(url),
-            turns: Turns::new(clock),
-            request_exports: Semaphore::new(REQUEST_EXPORTS_MAX),
-        }
-    }
-
     /// The URL of an object, for readers.
     pub(crate) fn url(&self, key: &str) -> String {
         format!("{}/{key}", self.store_location)

@@ -124,7 +124,7 @@ impl Tables {
             complete_at,
             schedule,
         };
-        match self.fetch.client.idempotent_command(command).await.map_err(CommandError::into_problem) {
+        match self.client.idempotent_command(command).await.map_err(CommandError::into_problem) {
             Ok(_) => {
                 self.files.remember(id, version, Arc::new(table), json_bytes);
                 self.count(change);
@@ -132,7 +132,7 @@ impl Tables {
                 Ok(Outcome::Committed)
             }
             Err(problem) if problem.code == ErrorCode::Conflict => {
-                self.fetch.metrics.tables.conflicts.inc();
+                self.metrics.tables.conflicts.inc();
                 Ok(Outcome::Conflict)
             }
             Err(problem) if problem.code == ErrorCode::StaleSegment => {
@@ -147,7 +147,7 @@ impl Tables {
     }
 
     fn count(&self, change: &Change) {
-        let metrics = &self.fetch.metrics.tables;
+        let metrics = &self.metrics.tables;
         match change {
             Change::Append { runs, .. } | Change::Rewrite { runs, .. } => {
                 metrics.exports.inc();

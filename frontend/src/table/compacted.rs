@@ -67,7 +67,7 @@ impl Tables {
 
             let mut output = DataFiles::new(plan, &columns, upload)?;
             self.copy_remaining(partition, &old, &converter.selection, &mut output).await?;
-            let mut reader = LogReader::new(&self.fetch, plan, &ranges);
+            let mut reader = LogReader::new(self, plan, &ranges);
             converter.write(&mut reader, u64::MAX, &mut output).await?;
             // Frees the keys before those of the next partition are read.
             converter.selection = Selection::All;
@@ -127,7 +127,7 @@ impl Tables {
     ) -> Result<(NewestOffsets, Option<Damage>), Problem> {
         let offsets = Offset(range.start)..Offset(range.end);
         let mut newest = NewestOffsets::new(self.entropy.next_u64(), offsets, limits::COMPACT_KEYS_MAX);
-        let mut reader = LogReader::new(&self.fetch, plan, &[range]);
+        let mut reader = LogReader::new(self, plan, &[range]);
         reader
             .read(&mut |_, offset, record| {
                 Ok(if !wanted(record) || newest.add(offset, record) { Continue(()) } else { Break(()) })
@@ -157,8 +157,7 @@ impl Tables {
     ) -> Result<(), Problem> {
         let plan = output.plan;
         let TablePartition { log_start, exported, clean_until, .. } = plan.partitions[partition as usize];
-        let first =
-            if self.fetch.bugs.makes(DeliberateBug::RebuildFromExpiredRecords) { log_start.0 } else { 0 };
+        let first = if self.bugs.makes(DeliberateBug::RebuildFromExpiredRecords) { log_start.0 } else { 0 };
         let mut reader = RowReader::new(&self.files, plan, runs);
         while let Some(mut group) = reader.next_group().await? {
             compute(|| group.rows.retain(|row| row.offset >= first && !selection.replaces(row)));
@@ -183,7 +182,7 @@ impl Tables {
         let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return Ok(()) };
         let start = first.offset.max(plan.partitions[partition as usize].log_start.0);
         let range = OffsetRange { partition, start, end: last.offset.saturating_add(1) };
-        let mut reader = LogReader::new(&self.fetch, plan, &[range]);
+        let mut reader = LogReader::new(self, plan, &[range]);
         let mut found = Vec::new();
         reader
             .read(&mut |_, Offset(offset), _| {

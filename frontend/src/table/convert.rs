@@ -13,7 +13,6 @@ use super::read::{Damage, LogReader};
 use super::upload::{DataFiles, internal};
 use super::values::ValueSchemas;
 use super::{IsLate, Tables};
-use crate::fetch::Fetch;
 use crate::fetch::newest::NewestOffsets;
 
 /// Limits the time of an export whose small records become rows with many columns.
@@ -25,7 +24,7 @@ const TIME_CHECK_RECORDS: u64 = 64;
 type VisitRow<'a> = dyn FnMut(&carnax_table::Record<'_>) -> Result<ControlFlow<()>, Problem> + Send + 'a;
 
 pub(super) struct Converter<'a> {
-    fetch: &'a Fetch,
+    tables: &'a Tables,
     plan: &'a Plan,
     schemas: ValueSchemas<'a>,
     pub(super) selection: Selection,
@@ -71,8 +70,8 @@ impl Selection {
 
 impl<'a> Converter<'a> {
     pub(super) async fn new(tables: &'a Tables, plan: &'a Plan) -> Result<Self, Problem> {
-        let schemas = ValueSchemas::new(&tables.fetch.schemas, plan).await?;
-        Ok(Self { fetch: &tables.fetch, plan, schemas, selection: Selection::All, damage: None })
+        let schemas = ValueSchemas::new(&tables.schemas, plan).await?;
+        Ok(Self { tables, plan, schemas, selection: Selection::All, damage: None })
     }
 
     /// Adds the columns of records, and returns their offsets. With `is_late`, it may end early, also at the size of a
@@ -83,7 +82,7 @@ impl<'a> Converter<'a> {
         ranges: &[OffsetRange],
         is_late: Option<IsLate<'_>>,
     ) -> Result<(Columns, Vec<OffsetRange>), Problem> {
-        let mut reader = LogReader::new(self.fetch, self.plan, ranges);
+        let mut reader = LogReader::new(self.tables, self.plan, ranges);
         let mut survey = Survey::new(columns);
         let mut records: u64 = 0;
         self.rows(&mut reader, &mut |record| {

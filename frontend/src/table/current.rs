@@ -48,7 +48,7 @@ impl Tables {
             };
             plan = current;
         }
-        self.fetch.metrics.tables.load_seconds.observe(started.elapsed().as_secs_f64());
+        self.metrics.tables.load_seconds.observe(started.elapsed().as_secs_f64());
         match plan.table.published {
             Some(version) => Ok((plan, version)),
             None if plan.is_paused() => Err(Problem::new(
@@ -100,7 +100,7 @@ impl Tables {
 
     /// Trims a partition. Records that its table still needs are exported first, except damaged ones.
     pub(crate) async fn trim(&self, command: TrimPartition) -> Result<TrimmedPartition, Problem> {
-        let client = &self.fetch.client;
+        let client = &self.client;
         let mut refusal = match client.command(command.clone()).await.map_err(CommandError::into_problem) {
             Err(problem) if waits_for_table(&problem) => problem,
             result => return result,
@@ -149,7 +149,7 @@ impl Tables {
 
     async fn export_until(&self, target: &Plan, deadline: Instant) -> Result<Plan, Problem> {
         let mut turn = self.turns.take(target.table.id).await;
-        let shares_any = turn.has_waited && self.fetch.bugs.makes(DeliberateBug::ShareOlderExport);
+        let shares_any = turn.has_waited && self.bugs.makes(DeliberateBug::ShareOlderExport);
         let mut permit = None;
         loop {
             let plan = self.plan_again(target).await?;
@@ -159,7 +159,8 @@ impl Tables {
             if permit.is_none() {
                 // Planned again after the wait, the export also serves the requests that have arrived meanwhile.
                 sleep(turn.reserve_export()).await;
-                permit = Some(self.request_exports.acquire().await.expect("the semaphore is never closed"));
+                permit =
+                    Some(self.turns.request_exports.acquire().await.expect("the semaphore is never closed"));
                 continue;
             }
             let now = Instant::now();

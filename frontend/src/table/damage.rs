@@ -35,7 +35,7 @@ impl Tables {
         let mut progress = Progress::resumed(plan);
         let mut skipped = 0;
         while !probes.is_empty() && Instant::now() < deadline {
-            let mut reader = LogReader::new(&self.fetch, plan, &std::mem::take(&mut probes));
+            let mut reader = LogReader::new(self, plan, &std::mem::take(&mut probes));
             reader.read(&mut |_, _, _| Ok(Continue(()))).await?;
             for Damage { partition, end, .. } in reader.damage {
                 let end = Offset(end.min(limit(partition)));

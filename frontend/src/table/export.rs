@@ -66,7 +66,7 @@ impl Tables {
         {
             return Ok(None);
         }
-        let mut reader = LogReader::new(&self.fetch, plan, &ranges);
+        let mut reader = LogReader::new(self, plan, &ranges);
         let mut output = DataFiles::new(plan, &columns, upload)?;
         converter.write(&mut reader, EXPORT_BYTES_MAX, &mut output).await?;
         let mut progress = Progress::resumed(plan);

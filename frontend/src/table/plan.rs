@@ -34,7 +34,7 @@ impl Tables {
     /// `topic_not_found`, `table_not_found`, `no_quorum`.
     pub(crate) async fn plan(&self, topic: &TopicRef) -> Result<Plan, Problem> {
         // Sent like a command, because only the leader answers.
-        let answer = match self.fetch.client.idempotent_command(PlanTable { topic: topic.clone() }).await {
+        let answer = match self.client.idempotent_command(PlanTable { topic: topic.clone() }).await {
             Err(CommandError::Unknown(problem)) => {
                 return Err(Problem { code: ErrorCode::NoQuorum, ..problem });
             }

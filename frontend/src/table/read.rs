@@ -12,6 +12,7 @@ use carnax_core::record::{BatchError, Record};
 use carnax_rpc::FetchFrom;
 use carnax_table::OffsetRange;
 
+use super::Tables;
 use super::plan::Plan;
 use crate::cpu_bound::compute;
 use crate::fetch::{Fetch, FetchRequest, Fetched, ResponseSize, Visibility};
@@ -60,9 +61,15 @@ struct Cursor {
 }
 
 impl<'a> LogReader<'a> {
-    pub(super) fn new(fetch: &'a Fetch, plan: &Plan, ranges: &[OffsetRange]) -> Self {
+    pub(super) fn new(tables: &'a Tables, plan: &Plan, ranges: &[OffsetRange]) -> Self {
         let cursors = ranges.iter().map(|range| Cursor { range: *range, next: range.start }).collect();
-        Self { fetch, topic: fetch.topics.insert(&plan.topic), cursors, first: 0, damage: Vec::new() }
+        Self {
+            fetch: &tables.fetch,
+            topic: tables.topics.insert(&plan.topic),
+            cursors,
+            first: 0,
+            damage: Vec::new(),
+        }
     }
 
     pub(super) fn is_finished(&self) -> bool {

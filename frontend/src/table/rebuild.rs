@@ -88,7 +88,7 @@ impl Tables {
         converter.selection = Selection::Rows(rows);
         // A file of a compacted table has one partition.
         for ranges in ranges.chunks(if plan.compacted { 1 } else { usize::MAX }) {
-            let mut reader = LogReader::new(&self.fetch, plan, ranges);
+            let mut reader = LogReader::new(self, plan, ranges);
             converter.write(&mut reader, EXPORT_BYTES_MAX, &mut output).await?;
         }
         let written: Totals = output.runs.iter().map(Run::totals).sum();

@@ -8,15 +8,18 @@ use std::time::Duration;
 use carnax_core::id::TableId;
 use carnax_core::limits;
 use carnax_platform::clock::Clock;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, Semaphore};
 
 /// The average time between exports for readers, and therefore the longest wait for one to start.
 const INTERVAL: Duration = Duration::from_millis(400);
 /// Exports that need not wait after a quiet period.
 const BURST: u32 = 100;
+/// Exports for requests that run at the same time. Each keeps up to two data files in memory.
+const REQUEST_EXPORTS_MAX: usize = 4;
 
 #[derive(Debug)]
-pub(super) struct Turns {
+pub(crate) struct Turns {
+    pub(super) request_exports: Semaphore,
     clock: Arc<dyn Clock>,
     /// For each table, the monotonic time at which its whole burst is available again.
     tables: Mutex<BTreeMap<TableId, Arc<tokio::sync::Mutex<Duration>>>>,
@@ -30,8 +33,8 @@ pub(super) struct Turn<'a> {
 }
 
 impl Turns {
-    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, tables: Mutex::default() }
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+        Self { request_exports: Semaphore::new(REQUEST_EXPORTS_MAX), clock, tables: Mutex::default() }
     }
 
     /// Waits for the earlier turns of a table, in order of arrival.

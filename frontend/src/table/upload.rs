@@ -52,7 +52,7 @@ impl<'a> Upload<'a> {
 
     pub(super) async fn flush(&mut self) -> Result<(), Problem> {
         self.tables.files.put_all(std::mem::take(&mut self.waiting)).await?;
-        self.tables.fetch.metrics.tables.written_bytes.inc_by(std::mem::take(&mut self.waiting_bytes) as u64);
+        self.tables.metrics.tables.written_bytes.inc_by(std::mem::take(&mut self.waiting_bytes) as u64);
         Ok(())
     }
 }
