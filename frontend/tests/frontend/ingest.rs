@@ -351,3 +351,14 @@ async fn a_message_that_does_not_match_the_schema_of_its_topic_fails_alone() {
     assert_eq!(ingest(&ingester, messages).await, BTreeSet::from(["m-0".to_owned()]));
     assert_eq!(frontend.values("t").await, [r#"{"n":1}"#]);
 }
+
+#[tokio::test]
+async fn a_stored_message_succeeds_again_although_the_topic_would_now_refuse_it() {
+    let (frontend, ingester) = start_with_topics(1).await;
+    assert!(ingest(&ingester, vec![fifo_message_with_body(0, "{}")]).await.is_empty());
+    frontend.set_validation("t", "full").await;
+    let ingester = self::ingester(&frontend.metadata, &frontend.store);
+    let messages = vec![fifo_message_with_body(0, "{}"), fifo_message_with_body(1, "{}")];
+    assert_eq!(ingest(&ingester, messages).await, BTreeSet::from(["m-1".to_owned()]));
+    assert_eq!(frontend.values("t").await, ["{}"]);
+}
