@@ -192,3 +192,32 @@ fn concurrent_workers_keep_the_order_of_keys_and_of_partitions_when_handlers_fai
         assert!(summary.contains("backlog 0, leased 0, waiting 0, dead 0"), "{summary}");
     }
 }
+
+#[test]
+fn refused_and_forged_dead_letters_are_skipped_and_named() {
+    let server = Server::start();
+    for line in ["topic create other", "topic create dead"] {
+        documents(&server, line);
+    }
+    let letter = |origin: &str, value: &str| {
+        let headers = [["carnax-dead-queue", "work"], ["carnax-dead-topic", origin]];
+        format!(
+            "{}\n",
+            json!({ "key": (value != "keyless").then_some(value), "value": value, "headers": headers })
+        )
+    };
+    // A compacted topic refuses records without a key.
+    documents(&server, "topic create keyed --config cleanup.policy=compact");
+    documents(&server, "queue create work --topic keyed --config dead.letter.topic=dead");
+    let letters =
+        [letter("keyed", "a"), letter("keyed", "keyless"), letter("other", "forged"), letter("keyed", "b")];
+    server.succeed(&words("produce dead --input json"), letters.concat().as_bytes());
+
+    let errors = server.fail(&words("queue redrive work"), b"");
+    for expected in ["letter 1 of dead/0", "letter 2 of dead/0", "2 dead letters were refused"] {
+        assert!(errors.contains(expected), "{errors}");
+    }
+    let values: Vec<Value> = server.records("keyed").iter().map(|record| record["value"].clone()).collect();
+    assert_eq!((values, server.records("other").len()), (vec![json!("a"), json!("b")], 0));
+    assert_eq!(documents(&server, "queue redrive work")[0]["sent"], 0);
+}

@@ -15,6 +15,7 @@ use carnax::{
 use carnax_core::json_record::ParsedRecord;
 use carnax_core::limits;
 use carnax_core::metadata::{QueueConfig, QueueOrder};
+use carnax_core::topic::TopicName;
 use clap::Args;
 use serde::Serialize;
 
@@ -23,7 +24,9 @@ use crate::output::{Output, message};
 /// How long a run waits for the dead letters that an interrupted one has leased. An append may take longer.
 const LEASE_MS: u32 = 5_000;
 const RECEIVE_WAIT: Duration = Duration::from_secs(1);
-/// An append ends with the record that reaches this size.
+/// The errors of an append that one record can cause.
+const REFUSALS: [ErrorCode; 3] = [ErrorCode::InvalidValue, ErrorCode::TooLarge, ErrorCode::PartitionNotFound];
+/// The most bytes in an append of several records.
 const APPEND_BYTES: usize = limits::REQUEST_BODY_BYTES_MAX / 4;
 
 #[derive(Debug, Args)]
@@ -40,17 +43,27 @@ struct Counts {
     sent: u64,
     /// Dead letters without the contents of their messages.
     incomplete: u64,
+    /// Dead letters that their destination does not accept.
+    refused: u64,
 }
 
-/// The dead letters of one append.
-#[derive(Debug, Default)]
-struct Batch {
-    receipts: Vec<String>,
-    /// Records with their topics. Dead letters of other queues and incomplete ones have none.
-    records: Vec<(String, Record)>,
-    /// The positions of the incomplete dead letters.
-    incomplete: Vec<String>,
+#[derive(Debug)]
+struct Letter {
+    receipt: String,
+    /// Its offset and partition in the dead-letter topic.
+    position: String,
     bytes: usize,
+    action: Action,
+}
+
+#[derive(Debug)]
+enum Action {
+    /// Append the record to this topic.
+    Send(String, Box<Record>),
+    OfOtherQueue,
+    Incomplete,
+    /// With the reason.
+    Refused(String),
 }
 
 impl Redrive {
@@ -83,38 +96,25 @@ impl Redrive {
             let max = u32::try_from(remaining).unwrap_or(u32::MAX).min(limits::RECEIVE_MESSAGES_MAX);
             let letters =
                 client.queue(&progress).receive().max(max).wait(RECEIVE_WAIT).send().await?.messages;
-            for batch in self.batches(letters) {
-                let sent = counts.sent;
-                let is_done = send(client, &progress, batch, &mut counts).await.with_context(|| {
-                    format!("stopped after {sent} dead letters, the same command continues")
-                })?;
-                if !is_done {
-                    break;
-                }
-            }
+            let letters = letters.into_iter().map(|letter| self.letter(letter, &queue.topics)).collect();
+            let result = send_all(client, &progress, letters, &mut counts).await;
+            result.with_context(|| {
+                format!("stopped after {} dead letters, the same command continues", counts.sent)
+            })?;
         }
         out.document(&counts, |counts| {
             format!("sent back {} dead letters of {}\n", counts.sent, self.queue)
         })?;
+        ensure!(
+            counts.refused == 0,
+            "{} dead letters were refused and skipped; they stay in {topic}",
+            counts.refused
+        );
         Ok(())
     }
 
-    fn batches(&self, letters: Vec<ReceivedMessage>) -> Vec<Batch> {
-        let mut batches = Vec::new();
-        let mut batch = Batch::default();
-        for letter in letters {
-            self.add(letter, &mut batch);
-            if batch.bytes >= APPEND_BYTES {
-                batches.push(std::mem::take(&mut batch));
-            }
-        }
-        batches.push(batch);
-        batches
-    }
-
-    fn add(&self, letter: ReceivedMessage, batch: &mut Batch) {
+    fn letter(&self, letter: ReceivedMessage, sources: &[TopicName]) -> Letter {
         let ReceivedMessage { receipt, topic, partition, offset, key, value, headers, .. } = letter;
-        batch.receipts.push(receipt);
         let is_added = |header: &Header| header.key.starts_with(dead_letter_header::PREFIX.as_bytes());
         let (added, headers): (Vec<_>, Vec<_>) = headers.into_iter().partition(is_added);
         // The last header with a name counts, because a message can be the dead letter of another queue.
@@ -122,21 +122,44 @@ impl Redrive {
             let header = added.iter().rfind(|header| header.key == name)?;
             std::str::from_utf8(header.value.as_deref()?).ok()
         };
-        if text(dead_letter_header::QUEUE) != Some(self.queue.as_str()) {
-            return;
-        }
-        let (Some(origin), None) = (text(dead_letter_header::TOPIC), text(dead_letter_header::OMITTED))
-        else {
-            batch.incomplete.push(format!("{offset} of {topic}/{partition}"));
-            return;
-        };
-        let partition = text(dead_letter_header::PARTITION).and_then(|number| number.parse().ok());
-        let partition = partition.map(PartitionIndex).filter(|_| self.to.is_none());
         let header_parts = headers.iter().flat_map(|header| [Some(&header.key), header.value.as_ref()]);
-        let parts = header_parts.chain([key.as_ref(), value.as_ref()]).flatten();
-        batch.bytes += parts.map(bytes::Bytes::len).sum::<usize>();
-        let record = ParsedRecord { partition, timestamp: None, key, value, headers };
-        batch.records.push((self.to.as_deref().unwrap_or(origin).to_owned(), record.into()));
+        let bytes = header_parts.chain([key.as_ref(), value.as_ref()]).flatten().map(bytes::Bytes::len).sum();
+        let action = match (text(dead_letter_header::TOPIC), text(dead_letter_header::OMITTED)) {
+            _ if text(dead_letter_header::QUEUE) != Some(self.queue.as_str()) => Action::OfOtherQueue,
+            // Any writer of the dead-letter topic can set this header, but the append uses the caller's permissions.
+            (Some(origin), None)
+                if self.to.is_none() && !sources.iter().any(|source| source.as_str() == origin) =>
+            {
+                Action::Refused(format!("{origin:?} is not a topic of the queue"))
+            }
+            (Some(origin), None) => {
+                let partition = text(dead_letter_header::PARTITION).and_then(|number| number.parse().ok());
+                let partition = partition.map(PartitionIndex).filter(|_| self.to.is_none());
+                let record = ParsedRecord { partition, timestamp: None, key, value, headers };
+                Action::Send(self.to.as_deref().unwrap_or(origin).to_owned(), Box::new(record.into()))
+            }
+            _ => Action::Incomplete,
+        };
+        Letter { receipt, position: format!("{offset} of {topic}/{partition}"), bytes, action }
+    }
+}
+
+impl Counts {
+    fn add(&mut self, Letter { position, action, .. }: &Letter) {
+        match action {
+            Action::Send(..) => self.sent += 1,
+            Action::OfOtherQueue => {}
+            Action::Incomplete => {
+                self.incomplete += 1;
+                message(&format!(
+                    "warning: dead letter {position} was not sent, because it does not contain its message"
+                ));
+            }
+            Action::Refused(reason) => {
+                self.refused += 1;
+                message(&format!("warning: dead letter {position} was not sent: {reason}"));
+            }
+        }
     }
 }
 
@@ -166,33 +189,59 @@ async fn put_progress(admin: &Admin, progress: &str, topic: &str) -> anyhow::Res
     Ok(())
 }
 
+/// Sends dead letters in order, until another run takes them. An append that is too large or is refused is halved, until
+/// the dead letter that causes it is alone.
+async fn send_all(
+    client: &Client,
+    progress: &str,
+    letters: Vec<Letter>,
+    counts: &mut Counts,
+) -> anyhow::Result<()> {
+    let mut batches = vec![letters];
+    while let Some(mut batch) = batches.pop().filter(|batch| !batch.is_empty()) {
+        if batch.len() == 1 || batch.iter().map(|letter| letter.bytes).sum::<usize>() <= APPEND_BYTES {
+            match (send(client, progress, &batch).await, batch.as_mut_slice()) {
+                (Ok(true), sent) => {
+                    sent.iter().for_each(|letter| counts.add(letter));
+                    continue;
+                }
+                (Ok(false), _) => break,
+                (Err(error), _) if !REFUSALS.iter().any(|code| error.is(*code)) => return Err(error.into()),
+                (Err(error), [letter]) => {
+                    ensure!(matches!(letter.action, Action::Send(..)), error);
+                    letter.action = Action::Refused(error.to_string());
+                }
+                (Err(_), _) => {}
+            }
+        }
+        if batch.len() > 1 {
+            batches.push(batch.split_off(batch.len() / 2));
+        }
+        batches.push(batch);
+    }
+    Ok(())
+}
+
 /// Returns false if another run has taken the dead letters.
-async fn send(client: &Client, progress: &str, batch: Batch, counts: &mut Counts) -> anyhow::Result<bool> {
-    let Batch { receipts, records, incomplete, .. } = batch;
-    let count = records.len() as u64;
-    if records.is_empty() {
+async fn send(client: &Client, progress: &str, letters: &[Letter]) -> Result<bool, carnax::RequestError> {
+    let receipts: Vec<String> = letters.iter().map(|letter| letter.receipt.clone()).collect();
+    if !letters.iter().any(|letter| matches!(letter.action, Action::Send(..))) {
         let settle = receipts.into_iter().fold(client.queue(progress).settle(), carnax::Settle::ack);
-        if settle.send().await?.results.iter().any(|settled| settled.result == SettleResult::LeaseLost) {
-            return Ok(false);
-        }
-    } else {
-        let append = client.append().ack(receipts);
-        match records
-            .into_iter()
-            .fold(append, |append, (topic, record)| append.to(topic, record))
+        return Ok(settle
             .send()
-            .await
-        {
-            Err(error) if error.is(ErrorCode::LeaseLost) => return Ok(false),
-            result => drop(result?),
+            .await?
+            .results
+            .iter()
+            .all(|settled| settled.result != SettleResult::LeaseLost));
+    }
+    let mut append = client.append().ack(receipts);
+    for letter in letters {
+        if let Action::Send(topic, record) = &letter.action {
+            append = append.to(topic.clone(), (**record).clone());
         }
     }
-    counts.sent += count;
-    for position in incomplete {
-        counts.incomplete += 1;
-        message(&format!(
-            "warning: dead letter {position} was not sent, because it does not contain its message"
-        ));
+    match append.send().await {
+        Err(error) if error.is(ErrorCode::LeaseLost) => Ok(false),
+        result => result.map(|_| true),
     }
-    Ok(true)
 }
