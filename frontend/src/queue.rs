@@ -3,7 +3,7 @@
 //! ```text
 //! receive ──▶ lease     apply the settlements and lease messages; a long poll waits here, and reads keys ahead
 //!         ──▶ read      read their records through the fetch engine
-//!         ──▶ deliver   the caller writes its response, and keeps the leases of what it contains
+//!         ──▶ deliver   the caller writes its response, charges it, and keeps the leases of what it contains
 //! ```
 //!
 //! Invariants: all leases are in the metadata cluster, so any frontend serves any call. A message that is not in a
@@ -15,6 +15,7 @@ pub(crate) mod read;
 pub(crate) mod receipt;
 mod receive;
 mod scope;
+mod settle;
 mod waiters;
 
 use std::sync::Arc;
@@ -25,13 +26,19 @@ use carnax_core::id::TopicPartition;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
 use carnax_platform::entropy::Entropy;
-use carnax_rpc::{MessagesSettled, SettleAction, SettleMessages, Settlement};
+use carnax_rpc::{LeaseId, MessageRange, MessagesSettled, Settlement};
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::access::Caller;
 use crate::fetch::Fetch;
 use crate::fetch::memory::MemoryPermit;
+use crate::metadata_client::MetadataClient;
+use crate::metadata_client::feed::CommitFeed;
+use crate::metadata_client::topics::Topics;
+use crate::metrics::Metrics;
+use crate::quota::QuotaLimiter;
 pub(crate) use leases::Leases;
 use read::LeasedRecords;
 use scope::Scopes;
@@ -39,14 +46,26 @@ use waiters::Waiters;
 
 #[derive(Debug)]
 pub(crate) struct QueueEngine {
-    fetch: Arc<Fetch>,
-    entropy: Arc<dyn Entropy>,
+    components: QueueComponents,
     scopes: Scopes,
     waiters: Waiters,
     /// The calls that continue after their client has gone.
     tasks: TaskTracker,
     /// Notified after a settlement that can make messages dead.
     pub(crate) dead_letters: Notify,
+}
+
+#[derive(Debug)]
+pub(crate) struct QueueComponents {
+    pub(crate) client: Arc<MetadataClient>,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) feed: Arc<CommitFeed>,
+    /// Reads the records.
+    pub(crate) fetch: Arc<Fetch>,
+    pub(crate) quotas: Arc<QuotaLimiter>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) entropy: Arc<dyn Entropy>,
+    pub(crate) draining: CancellationToken,
 }
 
 #[derive(Debug)]
@@ -84,11 +103,10 @@ pub(crate) struct Received {
 }
 
 impl QueueEngine {
-    pub(crate) fn new(fetch: Arc<Fetch>, entropy: Arc<dyn Entropy>) -> Self {
+    pub(crate) fn new(components: QueueComponents) -> Self {
         Self {
-            scopes: Scopes::new(Arc::clone(&fetch)),
-            fetch,
-            entropy,
+            scopes: Scopes::new(Arc::clone(&components.client), Arc::clone(&components.topics)),
+            components,
             waiters: Waiters::default(),
             tasks: TaskTracker::new(),
             dead_letters: Notify::new(),
@@ -102,21 +120,23 @@ impl QueueEngine {
         self.tasks.wait().await;
     }
 
-    /// Settles messages. Cancellation: the outcome is unknown.
-    ///
-    /// # Errors
-    /// `queue_not_found`, and the errors of a command. Lost leases are in the reply.
-    pub(crate) async fn settle(&self, command: SettleMessages) -> Result<MessagesSettled, Problem> {
-        let can_be_dead = |settlement: &Settlement| {
-            matches!(settlement.action, SettleAction::Reject | SettleAction::Release { .. })
-        };
-        let has_dead = command.settlements.iter().any(can_be_dead);
-        let queue = command.queue.clone();
-        let settled = self.fetch.client.idempotent_command(command).await;
-        if has_dead {
-            self.dead_letters.notify_one();
+    /// Takes over the messages that a command has leased.
+    pub(crate) fn leases(&self, queue: GroupName, id: LeaseId, ranges: Vec<MessageRange>) -> Leases {
+        let QueueComponents { client, metrics, .. } = &self.components;
+        Leases {
+            client: Arc::clone(client),
+            metrics: Arc::clone(metrics),
+            tasks: self.tasks.clone(),
+            queue,
+            id,
+            ranges,
         }
-        settled.map_err(|error| named(&queue, error.into_problem()))
+    }
+
+    /// Counts the messages and bytes of a response for metrics, quotas and usage.
+    pub(crate) fn charge(&self, records: &LeasedRecords, bytes: u64, caller: &Caller) {
+        self.components.fetch.count_records(records.messages(), bytes, caller.token(), &records.topic);
+        self.components.metrics.queues.received.inc_by(records.messages());
     }
 }
 
@@ -126,4 +146,12 @@ pub(crate) fn named(queue: &GroupName, problem: Problem) -> Problem {
         ErrorCode::QueueNotFound => Problem { detail: format!("queue {queue} not found"), ..problem },
         _ => problem.described(),
     }
+}
+
+/// Adds the remedy if the metadata cluster refuses to connect a topic to a dead-letter topic.
+pub(crate) fn with_remedy(mut problem: Problem) -> Problem {
+    if problem.code == ErrorCode::Forbidden && problem.facts.topic.is_some() {
+        problem.detail += "; name the topic in `carnax queue alter`, with a token that may read it and write the dead-letter topic";
+    }
+    problem
 }

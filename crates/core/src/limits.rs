@@ -265,6 +265,10 @@ pub const QUEUES_MAX: usize = 10_000;
 pub const QUEUE_TOPICS_MAX: usize = 100;
 /// Queues per topic; an append updates each of them.
 pub const TOPIC_QUEUES_MAX: usize = 100;
+/// Partitions of one queue; a reset visits each of them.
+pub const PARTITIONS_PER_QUEUE_MAX: u64 = 10_000;
+/// Partitions of a topic multiplied by its queues; the deletion of the topic visits each of them.
+pub const TOPIC_QUEUE_PARTITIONS_MAX: u64 = 20_000;
 /// Partitions of all queues.
 pub const QUEUE_PARTITIONS_MAX: u64 = 1_000_000;
 /// Partitions that a receive, a release of leases or a reset of a queue can name.

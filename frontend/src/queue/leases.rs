@@ -6,13 +6,15 @@ use carnax_core::name::GroupName;
 use carnax_rpc::{LeaseId, LeaseRef, MessageRange, SettleAction, SettleMessages, Settlement};
 use tokio_util::task::TaskTracker;
 
-use crate::fetch::Fetch;
+use crate::metadata_client::MetadataClient;
+use crate::metrics::Metrics;
 
 /// The messages of one lease. If it is dropped before [`deliver`](Self::deliver), they are given back without counting a
 /// delivery.
 #[derive(Debug)]
 pub(crate) struct Leases {
-    pub(super) fetch: Arc<Fetch>,
+    pub(super) client: Arc<MetadataClient>,
+    pub(super) metrics: Arc<Metrics>,
     pub(super) tasks: TaskTracker,
     pub(crate) queue: GroupName,
     pub(crate) id: LeaseId,
@@ -25,21 +27,15 @@ impl Leases {
         self.ranges.clear();
     }
 
-    /// Gives some of the messages back without counting a delivery.
-    pub(crate) async fn give_back(&self, ranges: &[MessageRange]) {
-        self.settle(&[(SettleAction::Return, ranges)]).await;
-    }
-
     /// Settles some of the messages. If that fails, their leases expire.
-    pub(crate) async fn settle(&self, actions: &[(SettleAction, &[MessageRange])]) {
-        self.settling(actions).await;
-    }
-
-    fn settling(&self, actions: &[(SettleAction, &[MessageRange])]) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn settle(
+        &self,
+        actions: &[(SettleAction, &[MessageRange])],
+    ) -> impl Future<Output = ()> + use<> {
         let mut settlements = Vec::new();
         for &(action, ranges) in actions {
             if action == SettleAction::Return {
-                self.fetch.metrics.queues.returned.inc_by(ranges.iter().map(MessageRange::count).sum());
+                self.metrics.queues.returned.inc_by(ranges.iter().map(MessageRange::count).sum());
             }
             settlements.extend(ranges.iter().map(|&range| Settlement {
                 range,
@@ -47,7 +43,7 @@ impl Leases {
                 action,
             }));
         }
-        let client = Arc::clone(&self.fetch.client);
+        let client = Arc::clone(&self.client);
         let queue = self.queue.clone();
         async move {
             if settlements.is_empty() {
@@ -67,7 +63,7 @@ impl Drop for Leases {
         if !self.ranges.is_empty()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            self.tasks.spawn_on(self.settling(&[(SettleAction::Return, &self.ranges)]), &runtime);
+            self.tasks.spawn_on(self.settle(&[(SettleAction::Return, &self.ranges)]), &runtime);
         }
     }
 }

@@ -12,7 +12,6 @@ use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
-use carnax_core::topic::TopicName;
 use carnax_rpc::{KeyHashes, LeasedRange, MessageRange, ReadableRange};
 
 use crate::cpu_bound::{Budget, with_records};
@@ -26,8 +25,6 @@ use spans::{Span, spans};
 pub(crate) struct LeasedRead {
     /// In order of topic id and partition.
     pub(crate) partitions: Vec<LeasedRecords>,
-    /// The topic of each of `partitions`.
-    pub(super) topics: Vec<Arc<Topic>>,
     /// Offsets without records. A hole can reach beyond the lease.
     pub(crate) holes: Vec<MessageRange>,
     /// Messages that can never be read.
@@ -43,7 +40,7 @@ pub(crate) struct LeasedRead {
 /// The leased messages of a partition with their batches.
 #[derive(Debug)]
 pub(crate) struct LeasedRecords {
-    pub(crate) topic: TopicName,
+    pub(crate) topic: Arc<Topic>,
     pub(crate) on: TopicPartition,
     /// Ascending and not empty. Each offset has a record.
     pub(crate) ranges: Vec<DeliveredRange>,
@@ -97,6 +94,9 @@ pub(crate) async fn read_leased(
 /// # Errors
 /// The errors of a fetch, if no range can be read.
 pub(super) async fn read_keys(fetch: &Fetch, ranges: Vec<ReadableRange>) -> Result<Vec<KeyHashes>, Problem> {
+    if ranges.is_empty() {
+        return Ok(Vec::new());
+    }
     let max_bytes = limits::FETCH_BYTES_DEFAULT;
     let mut spans: Vec<Span> = ranges.into_iter().map(|range| Span::new(range, 0)).collect();
     let requests = spans.iter_mut().map(|span| span.request(max_bytes, None)).collect();
@@ -146,15 +146,7 @@ impl LeasedRead {
             .retain(|batch| within(&ranges, batch.base_offset..batch.end_offset()).next().is_some());
         match self.partitions.last_mut() {
             Some(records) if records.on == span.on => records.extend(ranges, fetched),
-            _ => {
-                self.partitions.push(LeasedRecords {
-                    topic: span.topic.clone(),
-                    on: span.on,
-                    ranges,
-                    fetched,
-                });
-                self.topics.push(topic);
-            }
+            _ => self.partitions.push(LeasedRecords { topic, on: span.on, ranges, fetched }),
         }
     }
 
@@ -198,6 +190,19 @@ impl LeasedRecords {
             is_taken && taken < end
         })?;
         Ok(taken)
+    }
+
+    pub(super) fn messages(&self) -> u64 {
+        self.ranges.iter().map(|range| range.offsets.end.since(range.offsets.start)).sum()
+    }
+
+    /// The bytes to charge if only the messages are sent, which have `sent` bytes: at least their share of the batches, and at
+    /// most what a fetch of the batches costs.
+    pub(crate) fn share_of_bytes(&self, sent: u64) -> u64 {
+        let records: u64 =
+            self.fetched.batches.iter().map(|fetched| u64::from(fetched.batch.record_count())).sum();
+        let bytes = self.fetched.bytes();
+        (bytes * self.messages() / records.max(1)).max(sent).min(bytes)
     }
 
     /// The messages among some offsets.

@@ -7,22 +7,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{TopicId, TopicPartition};
+use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_rpc::{DescribeQueue, QueueDescription, QueueTopic, ReceiveScope};
 
 use crate::access::Caller;
-use crate::fetch::Fetch;
-use crate::metadata_client::topics::Topic;
+use crate::metadata_client::MetadataClient;
+use crate::metadata_client::topics::{Topic, Topics};
 
 /// Maximum number of cached queues and topics together; the cache is cleared when it is full.
 const ENTRIES_MAX: usize = 20_000;
 
 #[derive(Debug)]
 pub(super) struct Scopes {
-    fetch: Arc<Fetch>,
+    client: Arc<MetadataClient>,
+    topics: Arc<Topics>,
     cache: Mutex<Cache>,
 }
 
@@ -46,9 +47,19 @@ struct QueueTopics {
     topics: Vec<QueueTopic>,
 }
 
+impl Scope {
+    /// The partitions, unless they are all.
+    pub(super) fn listed(&self) -> Option<Vec<TopicPartition>> {
+        match &self.partitions {
+            ReceiveScope::Queue { .. } => None,
+            ReceiveScope::Partitions(listed) => Some(listed.clone()),
+        }
+    }
+}
+
 impl Scopes {
-    pub(super) fn new(fetch: Arc<Fetch>) -> Self {
-        Self { fetch, cache: Mutex::default() }
+    pub(super) fn new(client: Arc<MetadataClient>, topics: Arc<Topics>) -> Self {
+        Self { client, topics, cache: Mutex::default() }
     }
 
     /// The scope of some partitions, or of the whole queue.
@@ -67,16 +78,28 @@ impl Scopes {
             topics.iter().try_for_each(|topic| check(&topic.name))?;
             return Ok(Scope { partitions: ReceiveScope::Partitions(partitions.to_vec()), topics });
         }
-        let check_all = |known: &QueueTopics| known.topics.iter().try_for_each(|topic| check(&topic.name));
+        let is_hidden = |topic: &QueueTopic| topic.id.is_some() && check(&topic.name).is_err();
         let cached = self.cache().queues.get(queue).cloned();
-        // A refusal must not depend on topics that the queue no longer has.
-        let known = match cached.filter(|known| check_all(known).is_ok()) {
+        // The version is only checked in a receive from the whole queue.
+        let known = match cached.filter(|known| !known.topics.iter().any(is_hidden)) {
             Some(known) => known,
             None => self.query(queue).await?,
         };
-        check_all(&known)?;
-        let topics = self.existing(known.topics.iter().filter_map(|topic| topic.id).collect()).await?;
-        Ok(Scope { partitions: ReceiveScope::Queue { version: known.version }, topics })
+        let (hidden, readable): (Vec<&QueueTopic>, Vec<&QueueTopic>) =
+            known.topics.iter().partition(|topic| is_hidden(topic));
+        // The subscription of another caller must not lock a worker out.
+        for topic in &hidden {
+            if !topic.implicit || readable.is_empty() {
+                check(&topic.name)?;
+            }
+        }
+        let partitions = if hidden.is_empty() {
+            ReceiveScope::Queue { version: known.version }
+        } else {
+            ReceiveScope::Partitions(partitions_of(&readable))
+        };
+        let ids = readable.iter().filter_map(|topic| topic.id).collect();
+        Ok(Scope { partitions, topics: self.existing(ids).await? })
     }
 
     pub(super) fn forget(&self, queue: &GroupName) {
@@ -85,7 +108,7 @@ impl Scopes {
 
     async fn query(&self, queue: &GroupName) -> Result<Arc<QueueTopics>, Problem> {
         let query = DescribeQueue { queue: queue.clone(), with_details: false };
-        let QueueDescription { version, topics, .. } = self.fetch.client.query(query).await?;
+        let QueueDescription { version, topics, .. } = self.client.query(query).await?;
         let known = Arc::new(QueueTopics { version, topics });
         let mut cache = self.cache();
         if cache.added >= ENTRIES_MAX {
@@ -99,7 +122,7 @@ impl Scopes {
     async fn existing(&self, ids: BTreeSet<TopicId>) -> Result<Vec<Arc<Topic>>, Problem> {
         let mut topics = Vec::with_capacity(ids.len());
         for id in ids {
-            match self.fetch.topics.get_by_id(id).await {
+            match self.topics.get_by_id(id).await {
                 Ok(topic) => topics.push(topic),
                 Err(problem) if problem.code == ErrorCode::TopicNotFound => {}
                 Err(problem) => return Err(problem),
@@ -111,4 +134,13 @@ impl Scopes {
     fn cache(&self) -> MutexGuard<'_, Cache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn partitions_of(topics: &[&QueueTopic]) -> Vec<TopicPartition> {
+    let existing = topics.iter().filter_map(|topic| Some((topic.id?, topic.partitions)));
+    existing
+        .flat_map(|(topic, count)| {
+            (0..count).map(move |index| TopicPartition { topic, partition: PartitionIndex(index) })
+        })
+        .collect()
 }

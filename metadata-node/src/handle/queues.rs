@@ -64,8 +64,7 @@ impl Handle {
                 return Ok(answer::received(&view.state, &request, MessagesSettled::default(), now));
             }
         }
-        let limit = answer::queue_commands_per_second(&self.raft().state().state);
-        if !self.0.queue_quota.take(self.log_time(), limit) {
+        if let Err(limit) = self.take_quota(&request.queue) {
             return self.refuse_receive(request, limit).await;
         }
         let settled = self.settled_by(Command::ReceiveMessages(request.clone())).await?;
@@ -91,8 +90,9 @@ impl Handle {
             self.settled_by(Command::SettleMessages(SettleMessages { queue, settlements, release: None }))
                 .await?
         };
-        let detail =
-            format!("too many commands of queues: limit {limit} per second (queue.commands.per.second)");
+        let detail = format!(
+            "too many commands of queues: limit {limit} per second (queue.commands.per.second), of which this queue has had its share"
+        );
         let refusal = Problem::new(ErrorCode::TooManyRequests, detail).with(|facts| {
             facts.limit = Some(limit);
             facts.retry_after_seconds = Some(1);
@@ -108,7 +108,8 @@ impl Handle {
     }
 
     pub(crate) async fn settle_messages(&self, request: SettleMessages) -> Result<MessagesSettled, Problem> {
-        self.0.queue_quota.take(self.log_time(), u64::MAX);
+        // Settlements are never refused, but use up only the share of their own queue.
+        let _ = self.take_quota(&request.queue);
         self.settled_by(Command::SettleMessages(request)).await
     }
 
@@ -119,7 +120,7 @@ impl Handle {
     ) -> Result<DeadLettersTaken, Problem> {
         self.counted(self.check_leadership())?;
         let view = self.raft().state();
-        let Some((_, queue)) = answer::due_dead_letters(&view.state, self.log_time()) else {
+        let Some(queue) = answer::next_dead_letters(&view.state, self.log_time(), request.lease) else {
             let is_used = answer::has_dead_letter_topics(&view.state);
             let ask_again_ms = if is_used { DEAD_LETTERS_POLL_MS } else { DEAD_LETTERS_IDLE_POLL_MS };
             return Ok(DeadLettersTaken { letters: None, ask_again_ms });
@@ -155,6 +156,15 @@ impl Handle {
             tracing::error!(%error, "failed to count the messages of queues");
             Vec::new()
         })
+    }
+
+    /// Counts a command. Fails with `queue.commands.per.second` if the queue has had its share of it.
+    fn take_quota(&self, queue: &GroupName) -> Result<(), u64> {
+        let view = self.raft().state();
+        let limit = answer::queue_commands_per_second(&view.state);
+        // Commands for invented names must not use up the quota.
+        let Ok(owner) = answer::queue_owner(&view.state, queue) else { return Ok(()) };
+        if self.0.queue_quota.take(self.log_time(), limit, queue, owner) { Ok(()) } else { Err(limit) }
     }
 
     /// Returns whether the command created the queue.

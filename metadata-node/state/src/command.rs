@@ -349,15 +349,16 @@ commands! {
     }, level(12), internal;
 
     /// Creates or changes a queue.
-    PutQueue(PutQueue { queue, topics, start, config }) -> QueueChanged {
+    PutQueue(PutQueue { queue, topics, start, config, token }) -> QueueChanged {
         /// Whether the command created the queue.
         newly_created: bool,
         /// The partitions whose long polls must ask again.
         woken: Vec<rpc::PartitionNotice>,
-    }, level(12), internal;
+    }, level(12, when(token.is_some(), 13)), internal;
 
     /// Moves the position of a queue.
-    ResetQueue(ResetQueue { queue, to, only_if_empty }) -> [QueueChanged], level(12), internal;
+    ResetQueue(ResetQueue { queue, to, only_if_empty, token })
+        -> [QueueChanged], level(12, when(token.is_some(), 13)), internal;
 
     /// Deletes a queue without members.
     DeleteQueue(DeleteQueue { queue }) -> [QueueChanged], level(12), internal;
@@ -391,8 +392,8 @@ commands! {
     } -> DeadLettersLeased, level(12), internal;
 
     /// Joins a queue.
-    JoinQueue(JoinQueue { queue, member, epoch, client, host, rack, topics, session_timeout_millis })
-        -> [GroupJoined], level(12), handled;
+    JoinQueue(JoinQueue { queue, member, epoch, client, host, rack, topics, session_timeout_millis, token })
+        -> [GroupJoined], level(12, when(token.is_some(), 13)), handled;
 
     /// Leaves a queue.
     LeaveQueue(LeaveQueue { queue, member }) -> [GroupLeft], level(12), rpc;

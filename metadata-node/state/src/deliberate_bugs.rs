@@ -67,6 +67,10 @@ pub enum DeliberateBug {
     OvertakeKey,
     /// Queues that are restored from a snapshot treat all delivered messages as finished.
     SnapshotForgetsRuns,
+    /// A dead-letter topic gets messages that the token which chose it may not read.
+    LeakDeadLetters,
+    /// One queue can take all unfinished messages of the cluster.
+    QueuesShareOneLimit,
     /// The log does not wait for the export to a table.
     RetainPastExport,
     /// A sweep also deletes files that could still be committed when its mark was set.
@@ -131,4 +135,22 @@ pub fn expiry_delay() -> Duration {
 #[cfg(not(feature = "deliberate-bugs"))]
 pub const fn expiry_delay() -> Duration {
     limits::TRANSACTION_EXPIRY_DELAY
+}
+
+#[cfg(feature = "deliberate-bugs")]
+static UNFINISHED_MESSAGES_MAX: OnceLock<u64> = OnceLock::new();
+
+/// Lowers [`UNFINISHED_MESSAGES_MAX`](limits::UNFINISHED_MESSAGES_MAX), so that a short simulation reaches it.
+#[cfg(feature = "deliberate-bugs")]
+pub fn lower_unfinished_messages_max(to: u64) {
+    let _ = UNFINISHED_MESSAGES_MAX.set(to);
+}
+
+/// The number of unfinished messages that all queues share.
+pub(crate) fn unfinished_messages_max() -> u64 {
+    #[cfg(feature = "deliberate-bugs")]
+    if let Some(lowered) = UNFINISHED_MESSAGES_MAX.get() {
+        return *lowered;
+    }
+    limits::UNFINISHED_MESSAGES_MAX
 }

@@ -256,11 +256,14 @@ pub fn skip(state: &mut State, gap: &GapSegment) -> Result<(), Problem> {
         new.push((on, slice));
     }
     let size = narrow(gap.size)?;
+    let level = state.cluster()?.level;
     let mut live = 0;
     for (on, slice) in new {
         let topic = state.topics.get_mut(on.topic).expect("the topic was found above");
         state.tables.appended(topic, state.log_time);
         let partition = topic.partition_mut(on.partition).expect("the partition was found above");
+        let end = Offset(partition.end.0 + u64::from(slice.records));
+        state.groups.queues.holes.add(level, on, partition.end..end);
         if partition.append(slice) {
             live += 1;
             state.topics.slice_count = state.topics.slice_count.saturating_add(1);

@@ -28,7 +28,7 @@ async fn fill(cluster: &TestCluster, config: &[(&str, &str)]) -> ReceiveMessages
     let config = config.iter().map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))).collect();
     let topics = Some(vec!["t".parse().unwrap()]);
     let created = cluster
-        .call(PutQueue { queue: name(), topics, start: Some(QueueStart::Earliest), config })
+        .call(PutQueue { queue: name(), topics, start: Some(QueueStart::Earliest), config, token: None })
         .await
         .unwrap();
     assert_eq!((created.newly_created, created.counts.backlog), (true, 10));
@@ -122,6 +122,7 @@ async fn a_member_without_heartbeats_is_removed() {
     let cluster = TestCluster::start(1).await;
     fill(&cluster, &[]).await;
     let join = JoinQueue {
+        token: None,
         queue: name(),
         member: "a".parse().unwrap(),
         epoch: None,

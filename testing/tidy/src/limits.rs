@@ -81,6 +81,8 @@ fn groups() -> Vec<Limit> {
         ("queues", count(limits::QUEUES_MAX)),
         ("topics of a queue", count(limits::QUEUE_TOPICS_MAX)),
         ("queues of a topic", count(limits::TOPIC_QUEUES_MAX)),
+        ("partitions of a queue", count(limits::PARTITIONS_PER_QUEUE_MAX)),
+        ("partitions of a topic, multiplied by its queues", count(limits::TOPIC_QUEUE_PARTITIONS_MAX)),
         ("partitions of all queues", count(limits::QUEUE_PARTITIONS_MAX)),
         ("partitions that a request to a queue names", count(limits::QUEUE_REQUEST_PARTITIONS_MAX)),
         ("delivered and unfinished messages of all queues", count(limits::UNFINISHED_MESSAGES_MAX)),

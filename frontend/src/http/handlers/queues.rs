@@ -26,7 +26,7 @@ use serde::Deserialize;
 use crate::access::Caller;
 use crate::http::problem::Failure;
 use crate::http::{parameters, units};
-use crate::queue::named;
+use crate::queue::{named, with_remedy};
 use crate::services::Services;
 
 const PAGE_QUEUES_MAX: u32 = 1_000;
@@ -69,7 +69,7 @@ pub(crate) async fn put(
             );
             Problem { detail, ..problem }
         }
-        problem => problem,
+        problem => with_remedy(problem),
     })?;
     let status = if description.newly_created { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, Json(response(description, &caller)?)))
@@ -176,7 +176,7 @@ fn put_command(queue: GroupName, request: PutQueueRequest, caller: &Caller) -> R
         }
     }
     let config = QueueConfig::NAMES.into_iter().map(|name| (name.to_owned(), entries.remove(name))).collect();
-    Ok(PutQueue { queue, topics: Some(topics), start: Some(start), config })
+    Ok(PutQueue { queue, topics: Some(topics), start: Some(start), config, token: caller.token().cloned() })
 }
 
 /// It has the offsets only of the topics that the caller may describe.

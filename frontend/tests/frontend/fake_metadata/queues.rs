@@ -98,9 +98,9 @@ fn take_dead_letters(inner: &Inner, request: &TakeDeadLetters) -> Result<DeadLet
     inner.check_quorum()?;
     let due = {
         let log = inner.log();
-        answer::due_dead_letters(&log.state, log.time)
+        answer::next_dead_letters(&log.state, log.time, request.lease)
     };
-    let Some((_, queue)) = due else { return Ok(DeadLettersTaken { letters: None, ask_again_ms: u64::MAX }) };
+    let Some(queue) = due else { return Ok(DeadLettersTaken { letters: None, ask_again_ms: u64::MAX }) };
     inner.apply(Command::LeaseDeadLetters { queue: queue.clone(), request: request.clone() })?;
     let letters = answer::dead_letters(&inner.log().state, &queue, request.lease);
     Ok(DeadLettersTaken { letters, ask_again_ms: 0 })

@@ -2,6 +2,7 @@
 
 mod administration;
 mod member;
+mod tenants;
 
 use std::future::{pending, ready};
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use std::ops::{Bound, ControlFlow};
 
 use carnax_core::id::{TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::name::{GroupName, WakeupName};
+use carnax_core::name::{GroupName, TokenId, WakeupName};
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -16,7 +16,9 @@ use carnax_rpc::{
     QueueDescription, QueuePage, QueuePartition, QueueTopic,
 };
 
-pub use self::delivery::{dead_letters, due_dead_letters, has_dead_letter_topics, must_receive, received};
+pub use self::delivery::{
+    dead_letters, due_dead_letters, has_dead_letter_topics, must_receive, next_dead_letters, received,
+};
 use super::page_limit;
 use super::wakeup::Announcement;
 use crate::State;
@@ -53,7 +55,7 @@ pub fn describe_queue(
     let mut description = describe(state, &request.queue, queue, now);
     if request.with_details {
         let partitions = queue.positions.iter().filter_map(|(on, position)| {
-            Some(describe_partition(queue, *on, position, partition_of(&state.topics, *on)?))
+            Some(describe_partition(state, queue, *on, position, partition_of(&state.topics, *on)?))
         });
         description.partitions = partitions.collect();
         description.members = queue.members.values().map(|member| (**member).clone()).collect();
@@ -96,6 +98,14 @@ pub fn queue_commands_per_second(state: &State) -> u64 {
     state.settings.typed.queue_commands_per_second
 }
 
+/// The token that created a queue.
+///
+/// # Errors
+/// `queue_not_found`.
+pub fn queue_owner(state: &State, queue: &GroupName) -> Result<Option<TokenId>, Problem> {
+    Ok(state.groups.queues.get(queue)?.owner.clone())
+}
+
 /// Returns the assignment of a member of a queue.
 ///
 /// # Errors
@@ -107,8 +117,9 @@ pub fn queue_assignment(state: &State, heartbeat: &HeartbeatQueue) -> Result<Mem
 /// The queues for which [`Command::ExpireLeases`](crate::Command::ExpireLeases) must be proposed.
 pub fn queues_with_expired_leases(state: &State, now: Timestamp) -> Vec<GroupName> {
     let queues = state.groups.queues.by_name.iter();
-    let expired =
-        queues.filter(|(_, queue)| queue.runs.first_exhausted().is_some_and(|(_, run)| run.due <= now));
+    let expired = queues.filter(|(_, queue)| {
+        !queue.is_paused() && queue.runs.first_exhausted().is_some_and(|(_, run)| run.due <= now)
+    });
     expired.map(|(name, _)| name.clone()).collect()
 }
 
@@ -162,6 +173,7 @@ fn describe(state: &State, name: &GroupName, queue: &Queue, now: Timestamp) -> Q
     let topic = |(name, id): (&TopicName, &Option<TopicId>)| QueueTopic {
         name: name.clone(),
         id: *id,
+        implicit: queue.implicit.contains(name),
         partitions: id.and_then(|id| state.topics.get(id)).map_or(0, Topic::partition_count),
     };
     QueueDescription {
@@ -179,6 +191,7 @@ fn describe(state: &State, name: &GroupName, queue: &Queue, now: Timestamp) -> Q
 }
 
 fn describe_partition(
+    state: &State,
     queue: &Queue,
     on: TopicPartition,
     position: &Position,
@@ -190,13 +203,13 @@ fn describe_partition(
         start: position.oldest.map_or(position.next, |(offset, _)| offset),
         next: position.next,
         high_watermark: partition.stable_offset(),
-        lag: in_runs.saturating_add(new_messages(position, partition)),
+        lag: in_runs.saturating_add(new_messages(state, on, position, partition)),
     }
 }
 
 fn counts(state: &State, queue: &Queue, now: Timestamp) -> QueueCounts {
     let mut counts = QueueCounts { totals: queue.totals, ..QueueCounts::default() };
-    for (_, from, run) in queue.runs.iter() {
+    for (_, from, run) in queue.runs.iter().filter(|(on, from, _)| !queue.sweep.is_stale(*on, *from)) {
         let messages = run.to.since(from);
         if run.dead.is_some() {
             counts.dead += messages;
@@ -211,17 +224,19 @@ fn counts(state: &State, queue: &Queue, now: Timestamp) -> QueueCounts {
     for (on, position) in &queue.positions {
         let Some((offset, since)) = position.oldest else { continue };
         let Some(partition) = partition_of(&state.topics, *on) else { continue };
-        counts.backlog = counts.backlog.saturating_add(new_messages(position, partition));
-        if Extent::first(partition, offset).is_some() {
+        let new = new_messages(state, *on, position, partition);
+        counts.backlog = counts.backlog.saturating_add(new);
+        if (new > 0 || offset < position.next) && Extent::first(partition, offset).is_some() {
             oldest = oldest.min(since).min(stored_at(state, partition, offset).unwrap_or(since));
         }
     }
     QueueCounts { oldest_age_ms: u64::try_from(now.since(oldest).as_millis()).unwrap_or(u64::MAX), ..counts }
 }
 
-/// The offsets from the first new record up to the stable offset.
-fn new_messages(position: &Position, partition: &Partition) -> u64 {
-    Extent::first(partition, position.next).map_or(0, |extent| partition.stable_offset().since(extent.from))
+/// The records that were not delivered, up to the stable offset.
+fn new_messages(state: &State, on: TopicPartition, position: &Position, partition: &Partition) -> u64 {
+    let first = Extent::first(partition, position.next);
+    first.map_or(0, |first| state.groups.queues.holes.records(on, first.from..partition.stable_offset()))
 }
 
 /// When the object with an offset was written: at the append, or later by a merge.

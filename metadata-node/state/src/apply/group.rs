@@ -30,7 +30,7 @@ impl Apply for command::ExpireMembers<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let mut count = state.groups.expire_members(&state.topics, at, self.members);
         for (queue, member, _) in self.members {
-            count += u64::from(state.groups.queues.leave(queue, member));
+            count += u64::from(state.groups.queues.leave(&state.topics, queue, member));
         }
         Ok(Reply::MembersExpired { count })
     }

@@ -11,7 +11,7 @@ use carnax_rpc::{
 
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::group::queue::{
-    Budget, QueueChange, check_budget, check_receive, check_settle, name_in_use, notice,
+    Budget, Edit, QueueChange, check_budget, check_receive, check_settle, name_in_use, notice,
 };
 use crate::log::segment::Moment;
 use crate::state::State;
@@ -19,13 +19,15 @@ use crate::state::State;
 impl Apply for PutQueue {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         check_name(state, &self.queue)?;
-        state.groups.queues.put(&state.topics, at.time, self).map(changed)
+        let edit = Edit { topics: &state.topics, tokens: &state.tokens, at, token: self.token.as_ref() };
+        state.groups.queues.put(&edit, self).map(changed)
     }
 }
 
 impl Apply for ResetQueue {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        state.groups.queues.reset(&state.topics, at.time, self).map(changed)
+        let edit = Edit { topics: &state.topics, tokens: &state.tokens, at, token: self.token.as_ref() };
+        state.groups.queues.reset(&edit, self).map(changed)
     }
 }
 
@@ -41,8 +43,8 @@ impl Apply for ReceiveMessages {
         let (queues, topics) = (&mut state.groups.queues, &state.topics);
         let scope = queues.get(&self.queue)?.scope(self)?;
         let (settled, touched) =
-            queues.change(&self.queue, |queue| queue.settle(topics, at.time, &self.settlements, None))?;
-        let room = queues.room(queues.get(&self.queue)?, state.settings.typed.queue_unfinished_max);
+            queues.change(&self.queue, |queue| queue.settle(topics, at, &self.settlements, None))?;
+        let room = queues.room(queues.get(&self.queue)?, state.settings.typed.queue_unfinished_max, at.level);
         queues.change(&self.queue, |queue| {
             queue.lease(topics, at.time, self, &scope, room);
             Reply::MessagesSettled { settled, woken: touched.woken(queue, topics) }
@@ -55,7 +57,7 @@ impl Apply for SettleMessages {
         check_settle(self)?;
         let topics = &state.topics;
         state.groups.queues.change(&self.queue, |queue| {
-            let (settled, touched) = queue.settle(topics, at.time, &self.settlements, self.release.as_ref());
+            let (settled, touched) = queue.settle(topics, at, &self.settlements, self.release.as_ref());
             Reply::MessagesSettled { settled, woken: touched.woken(queue, topics) }
         })
     }
@@ -64,7 +66,7 @@ impl Apply for SettleMessages {
 impl Apply for command::ExpireLeases<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let topics = &state.topics;
-        let woken = state.groups.queues.change(self.queue, |queue| queue.expire_leases(topics, at.time))?;
+        let woken = state.groups.queues.change(self.queue, |queue| queue.expire_leases(topics, at))?;
         Ok(Reply::QueueChanged { newly_created: false, woken })
     }
 }
@@ -85,13 +87,16 @@ impl Apply for command::LeaseDeadLetters<'_> {
 impl Apply for JoinQueue {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         check_name(state, &self.queue)?;
-        state.groups.queues.join(&state.topics, at.time, self).map(Reply::GroupJoined)
+        let edit = Edit { topics: &state.topics, tokens: &state.tokens, at, token: self.token.as_ref() };
+        state.groups.queues.join(&edit, self).map(Reply::GroupJoined)
     }
 }
 
 impl Apply for LeaveQueue {
     fn apply(&self, state: &mut State, _: Moment) -> Outcome {
-        Ok(Reply::GroupLeft(LeftGroup { was_member: state.groups.queues.leave(&self.queue, &self.member) }))
+        Ok(Reply::GroupLeft(LeftGroup {
+            was_member: state.groups.queues.leave(&state.topics, &self.queue, &self.member),
+        }))
     }
 }
 
@@ -106,7 +111,9 @@ impl State {
             let queue = self.groups.queues.by_name.get(&unit.queue);
             let Some(queue) = queue.filter(|queue| queue.config.order != QueueOrder::None) else { continue };
             let acknowledged = unit.acknowledged.iter().map(|(_, range)| range.on);
-            partitions.extend(acknowledged.filter(|on| queue.ready_at(&self.topics, *on).is_some()));
+            partitions.extend(
+                acknowledged.filter(|on| queue.is_paused() || queue.ready_at(&self.topics, *on).is_some()),
+            );
         }
         partitions.into_iter().filter_map(|on| notice(&self.topics, on)).collect()
     }

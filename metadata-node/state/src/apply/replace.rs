@@ -25,6 +25,8 @@ use crate::state::State;
 
 /// Slices that one `Retain` removes. The leader proposes another one for the rest.
 const RETAIN_SLICES_MAX: usize = 50_000;
+/// The positions of queues that it moves.
+const RETAIN_POSITIONS_MAX: usize = 5_000;
 
 impl Apply for ReplaceSlices {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
@@ -62,7 +64,7 @@ impl Apply for ReplaceSlices {
 impl Apply for command::Retain<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         at_most("partitions", self.partitions.len(), limits::RETAIN_PARTITIONS_MAX)?;
-        let mut moved = 0;
+        let (mut moved, mut positions) = (0, 0);
         let mut slices_left = if at.level >= FeatureLevel::V0_4 { RETAIN_SLICES_MAX } else { usize::MAX };
         for on in self.partitions {
             let Some(topic) = state.topics.get(on.topic) else { continue };
@@ -71,7 +73,11 @@ impl Apply for command::Retain<'_> {
             let start = retention::log_start(known, &state.segments, &state.tables, at, &mut slices_left);
             let Some(start) = start else { continue };
             moved += 1;
+            positions += state.groups.queues.readers(&topic.name);
             state.move_log_start(at, *on, start);
+            if at.level >= FeatureLevel::V0_4 && positions >= RETAIN_POSITIONS_MAX {
+                break;
+            }
         }
         Ok(Reply::Retained { moved })
     }

@@ -63,7 +63,7 @@ impl State {
         match self.check_unit(at, pending, unit) {
             Ok(Decision::Accept(batch)) => {
                 if let Some(settlement) = &unit.settlement {
-                    self.groups.queues.settle_unit(&self.topics, at.time, settlement);
+                    self.groups.queues.settle_unit(&self.topics, at, settlement);
                 }
                 self.accept_unit(at, pending, unit, batch.as_ref())
             }

@@ -1,7 +1,7 @@
 //! The commands that feature level 12 stores in wrappers.
 
 use carnax_rpc::released::{CommitExtendedSegments, CreateScramToken, PutQueueWakeup, UnitExtension};
-use carnax_rpc::{CommitSegments, CreateToken, JoinQueue, PutQueue, PutWakeup, ResetQueue};
+use carnax_rpc::{CommitSegments, CreateToken, PutWakeup};
 
 use super::{Apply, Command, Outcome};
 use crate::feature_level::FeatureLevel;
@@ -26,9 +26,6 @@ impl Command {
                 None => Self::PutWakeup(wakeup),
                 Some(queue) => Self::PutQueueWakeup(PutQueueWakeup { wakeup, queue }),
             },
-            Self::PutQueue(request) => Self::PutQueue(PutQueue { token: None, ..request }),
-            Self::ResetQueue(request) => Self::ResetQueue(ResetQueue { token: None, ..request }),
-            Self::JoinQueue(request) => Self::JoinQueue(JoinQueue { token: None, ..request }),
             command => command,
         }
     }

@@ -10,36 +10,45 @@
 //! the end of a last allowed lease is proposed by the leader, because it changes the message into a dead one.
 //!
 //! Invariants (see [`invariant`](crate::invariant)): a queue has a position for each partition of its existing topics;
-//! runs do not overlap, and lie between the log start and `next`, which is not above the stable offset.
+//! runs do not overlap, and lie between the log start and `next`, which is not above the stable offset. Those on
+//! runs hold once the [`sweep`] is done.
 
+mod access;
 mod admin;
+mod capacity;
 mod check;
 mod extent;
+mod holes;
 mod lease;
 mod member;
 mod position;
 mod run;
 mod settle;
+mod sweep;
 
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{TopicId, TopicPartition};
-use carnax_core::limits;
-use carnax_core::name::{GroupName, MemberId};
+use carnax_core::name::{GroupName, MemberId, TokenId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{ConfigEntries, TopicName};
-use carnax_rpc::{QueueConfig, QueueMemberDescription, QueueStart, QueueTotals};
+use carnax_rpc::{MessageRange, QueueConfig, QueueMemberDescription, QueueStart, QueueTotals};
 use imbl::{OrdMap, OrdSet};
 
+pub(crate) use self::access::Edit;
 pub(crate) use self::admin::QueueChange;
+use self::capacity::{Sizes, Usage};
 pub(crate) use self::check::{check_budget, check_receive, check_settle, name_in_use};
 pub(crate) use self::extent::Extent;
+pub(crate) use self::holes::{HoleSpan, Holes};
 pub(crate) use self::lease::{Budget, Scope};
 pub(crate) use self::member::QUEUE_MEMBER_EPOCH;
 pub(crate) use self::position::{Position, notice, partition_of};
 pub(crate) use self::run::{Lease, Run, Runs};
+pub(crate) use self::settle::DEATHS_MAX;
+pub(crate) use self::sweep::Sweep;
 use crate::log::topic::Topics;
 
 /// Maximum number of versions that a lost tail of the log has assigned.
@@ -48,6 +57,10 @@ const VERSIONS_SKIPPED: u64 = 1 << 32;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Queue {
     pub(crate) version: u64,
+    /// The token that created it, to whose share of the limits it counts.
+    pub(crate) owner: Option<TokenId>,
+    /// The token that set the dead-letter topic.
+    pub(crate) dead_letter_token: Option<TokenId>,
     pub(crate) start: QueueStart,
     /// The entries that were set, with normalized values.
     pub(crate) entries: Arc<ConfigEntries>,
@@ -55,12 +68,17 @@ pub(crate) struct Queue {
     pub(crate) config: QueueConfig,
     /// The topics, with their ids while they exist.
     pub(crate) topics: OrdMap<TopicName, Option<TopicId>>,
+    /// The topics that Kafka clients have added, and that the definition does not name.
+    pub(crate) implicit: OrdSet<TopicName>,
     pub(crate) members: OrdMap<MemberId, Arc<QueueMemberDescription>>,
     pub(crate) totals: QueueTotals,
     /// The partition from which new messages were last taken; the following ones have their turn.
     pub(crate) turn: Option<TopicPartition>,
     pub(crate) positions: OrdMap<TopicPartition, Position>,
     pub(crate) runs: Runs,
+    pub(crate) sweep: Sweep,
+    /// The messages that died last, in that order. It tells them from acknowledged ones when both are finished.
+    pub(crate) deaths: Arc<Vec<MessageRange>>,
     /// The partitions with offsets from `next` on, unless these wait for earlier messages (`order=partition`).
     with_new: OrdSet<TopicPartition>,
     /// The partitions by their [`Position::due`].
@@ -74,25 +92,11 @@ pub(crate) struct Queues {
     by_topic: OrdMap<TopicName, OrdSet<GroupName>>,
     /// The highest version that a queue has had.
     pub(crate) last_version: u64,
-    /// Over all queues.
-    sizes: Sizes,
-}
-
-/// What the limits of the cluster count.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Sizes {
-    partitions: u64,
-    /// Messages in runs.
-    unfinished: u64,
-    members: u64,
-}
-
-impl Sizes {
-    fn replace(&mut self, before: Self, after: Self) {
-        self.partitions = self.partitions.saturating_sub(before.partitions).saturating_add(after.partitions);
-        self.unfinished = self.unfinished.saturating_sub(before.unfinished).saturating_add(after.unfinished);
-        self.members = self.members.saturating_sub(before.members).saturating_add(after.members);
-    }
+    usage: Usage,
+    /// The paused queues, by their number of runs.
+    pub(crate) paused: OrdSet<(usize, GroupName)>,
+    /// Of all partitions, because a queue can be created later.
+    pub(crate) holes: Holes,
 }
 
 impl Queue {
@@ -100,6 +104,11 @@ impl Queue {
     pub(crate) fn new(entries: ConfigEntries, config: QueueConfig) -> Self {
         Self {
             version: 0,
+            owner: None,
+            dead_letter_token: None,
+            implicit: OrdSet::new(),
+            sweep: Sweep::default(),
+            deaths: Arc::default(),
             start: QueueStart::default(),
             entries: Arc::new(entries),
             runs: Runs::new(config.deliveries_max),
@@ -114,21 +123,16 @@ impl Queue {
         }
     }
 
-    fn sizes(&self) -> Sizes {
-        Sizes {
-            partitions: self.positions.len() as u64,
-            unfinished: self.runs.messages(),
-            members: self.members.len() as u64,
-        }
+    /// Its entry in [`Queues::paused`].
+    fn paused_entry(&self, name: &GroupName) -> Option<(usize, GroupName)> {
+        self.is_paused().then(|| (self.runs.len(), name.clone()))
     }
 
-    /// Changes or removes each run, and builds all indexes anew.
-    fn rebuild(&mut self, topics: &Topics, now: Timestamp, mut change: impl FnMut(Run) -> Option<Run>) {
+    /// Changes each run, and builds all indexes anew.
+    fn rebuild(&mut self, topics: &Topics, now: Timestamp, change: impl Fn(Run) -> Run) {
         let former = std::mem::replace(&mut self.runs, Runs::new(self.config.deliveries_max));
         for (on, from, run) in former.iter() {
-            if let Some(run) = change(run.clone()) {
-                self.runs.insert(on, from, run);
-            }
+            self.runs.insert(on, from, change(run.clone()));
         }
         self.with_new.clear();
         self.by_due.clear();
@@ -151,9 +155,13 @@ impl Queues {
         change: impl FnOnce(&mut Queue) -> T,
     ) -> Result<T, Problem> {
         let queue = Arc::make_mut(self.by_name.get_mut(name).ok_or_else(|| not_found(name))?);
-        let before = queue.sizes();
+        let before = Sizes::of(queue);
+        if let Some(entry) = queue.paused_entry(name) {
+            self.paused.remove(&entry);
+        }
         let result = change(queue);
-        self.sizes.replace(before, queue.sizes());
+        self.paused.extend(queue.paused_entry(name));
+        self.usage.replace(queue.owner.as_ref(), before, Sizes::of(queue));
         Ok(result)
     }
 
@@ -163,7 +171,8 @@ impl Queues {
         for topic in queue.topics.keys() {
             self.by_topic.entry(topic.clone()).or_default().insert(name.clone());
         }
-        self.sizes.replace(Sizes::default(), queue.sizes());
+        self.paused.extend(queue.paused_entry(name));
+        self.usage.replace(queue.owner.as_ref(), Sizes::default(), Sizes::of(&queue));
         self.by_name.insert(name.clone(), Arc::new(queue));
     }
 
@@ -176,18 +185,20 @@ impl Queues {
                 self.by_topic.remove(topic);
             }
         }
-        self.sizes.replace(queue.sizes(), Sizes::default());
+        if let Some(entry) = queue.paused_entry(name) {
+            self.paused.remove(&entry);
+        }
+        self.usage.replace(queue.owner.as_ref(), Sizes::of(&queue), Sizes::default());
     }
 
     /// The partitions of all queues. Only a restore adds some beyond the limit.
     pub(crate) fn partition_count(&self) -> u64 {
-        self.sizes.partitions
+        self.usage.all.partitions
     }
 
-    /// The number of messages by which the runs of a queue may grow.
-    pub(crate) fn room(&self, queue: &Queue, unfinished_max: u64) -> u64 {
-        let in_cluster = limits::UNFINISHED_MESSAGES_MAX.saturating_sub(self.sizes.unfinished);
-        unfinished_max.saturating_sub(queue.runs.messages()).min(in_cluster)
+    /// The number of queues that read a topic.
+    pub(crate) fn readers(&self, topic: &TopicName) -> usize {
+        self.by_topic.get(topic).map_or(0, OrdSet::len)
     }
 
     /// Notes new records in a partition.
@@ -205,9 +216,12 @@ impl Queues {
 
     /// Removes the messages below the log start of a partition.
     pub(crate) fn trimmed(&mut self, topics: &Topics, now: Timestamp, on: TopicPartition) {
+        let Some(partition) = partition_of(topics, on) else { return };
         for name in self.of_partition(topics, on).iter().flatten() {
-            self.change_known(name, |queue| queue.trim(topics, now, on));
+            let holes = self.holes.clone();
+            self.change_known(name, |queue| queue.trim(topics, &holes, now, on));
         }
+        self.holes.trim(on, partition.log_start);
     }
 
     /// Adds the partitions of a new topic, or the new partitions of a topic, which are empty.
@@ -220,7 +234,8 @@ impl Queues {
     }
 
     /// Removes the messages of a deleted topic. The queues keep its name.
-    pub(crate) fn topic_deleted(&mut self, topic: &TopicName) {
+    pub(crate) fn topic_deleted(&mut self, id: TopicId, topic: &TopicName) {
+        self.holes.topic_deleted(id);
         for name in self.by_topic.get(topic).cloned().iter().flatten() {
             self.change_known(name, |queue| queue.remove_partitions(topic));
             self.raise_version(name);
@@ -231,12 +246,15 @@ impl Queues {
     pub(crate) fn restored(&self, topics: &Topics, now: Timestamp) -> Self {
         let is_used = self.last_version > 0;
         let last_version = if is_used { self.last_version.saturating_add(VERSIONS_SKIPPED) } else { 0 };
-        let mut restored = Self { last_version, ..Self::default() };
+        let mut restored = Self { last_version, holes: self.holes.clone(), ..Self::default() };
         for (name, queue) in &self.by_name {
             let mut queue = Queue { version: last_version, members: OrdMap::new(), ..(**queue).clone() };
             let end_lease =
                 |run: Run| if run.lease.is_some() { Run { due: run.due.min(now), ..run } } else { run };
-            queue.rebuild(topics, now, |run| Some(end_lease(run)));
+            queue.rebuild(topics, now, end_lease);
+            for topic in queue.abandoned(topics, &queue.implicit) {
+                queue.remove_topic(&topic);
+            }
             restored.insert(name, queue);
         }
         restored
@@ -244,10 +262,11 @@ impl Queues {
 
     /// The same queues with all counters and indexes built anew.
     pub(crate) fn reindexed(&self, topics: &Topics, now: Timestamp) -> Self {
-        let mut reindexed = Self { last_version: self.last_version, ..Self::default() };
+        let mut reindexed =
+            Self { last_version: self.last_version, holes: self.holes.clone(), ..Self::default() };
         for (name, queue) in &self.by_name {
             let mut queue = (**queue).clone();
-            queue.rebuild(topics, now, Some);
+            queue.rebuild(topics, now, |run| run);
             reindexed.insert(name, queue);
         }
         reindexed

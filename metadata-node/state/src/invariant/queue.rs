@@ -7,19 +7,24 @@ use carnax_rpc::QueueOrder;
 
 use super::violated;
 use crate::State;
-use crate::group::queue::{Queue, partition_of};
+use crate::group::queue::{DEATHS_MAX, HoleSpan, Queue, partition_of};
 
 pub(super) fn check(state: &State) -> Vec<String> {
-    let mut broken: Vec<String> = violated!(state, queue_indexes_match, queue_names_are_not_groups)
-        .into_iter()
-        .map(str::to_owned)
-        .collect();
+    let mut swept = state.clone();
+    swept.groups.queues.sweep(&state.topics, state.log_time, usize::MAX);
+    let state = &swept;
+    let mut broken: Vec<String> =
+        violated!(state, holes_are_in_partitions, queue_indexes_match, queue_names_are_not_groups)
+            .into_iter()
+            .map(str::to_owned)
+            .collect();
     for (name, queue) in &state.groups.queues.by_name {
         let names = violated!(
             (state, &**queue),
             positions_match_topics,
             runs_are_delivered_and_disjoint,
             dead_runs_have_a_topic,
+            deaths_were_delivered,
             one_lease_has_an_ordered_partition,
         );
         broken.extend(names.into_iter().map(|violation| format!("queue {name}: {violation}")));
@@ -51,6 +56,7 @@ fn positions_match_topics((state, queue): (&State, &Queue)) -> bool {
         partition_of(topics, on).is_some_and(|found| found.log_start <= next && next <= found.stable_offset())
     };
     ids_match
+        && queue.implicit.iter().all(|name| queue.topics.contains_key(name))
         && queue.positions.keys().eq(&partitions)
         && queue.positions.iter().all(|(on, position)| is_inside(*on, position.next))
 }
@@ -78,4 +84,20 @@ fn one_lease_has_an_ordered_partition((_, queue): (&State, &Queue)) -> bool {
     let leases: Vec<_> = live.filter_map(|(on, _, run)| Some((on, run.lease.as_ref()?.id))).collect();
     queue.config.order != QueueOrder::Partition
         || leases.windows(2).all(|pair| pair[0].0 != pair[1].0 || pair[0].1 == pair[1].1)
+}
+
+/// Only a reset and the removal of a topic move `next` back, and both forget the deaths.
+fn deaths_were_delivered((_, queue): (&State, &Queue)) -> bool {
+    queue.deaths.len() <= DEATHS_MAX
+        && queue
+            .deaths
+            .iter()
+            .all(|dead| queue.positions.get(&dead.on).is_some_and(|position| dead.to <= position.next))
+}
+
+/// An offset becomes a hole once, and the holes of a topic are deleted with it.
+fn holes_are_in_partitions(state: &State) -> bool {
+    state.groups.queues.holes.0.iter().all(|(on, spans)| {
+        partition_of(&state.topics, *on).is_some_and(|partition| HoleSpan::are_valid(spans, partition.end))
+    })
 }

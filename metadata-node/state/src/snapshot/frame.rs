@@ -21,7 +21,7 @@ use super::inline::{InlineRow, InlineWindowRow};
 use super::job::{JobsRow, LeaseRow, SeatRow};
 use super::kafka::{KafkaBatchesRow, KafkaProducerRow};
 use super::page::{DeadPageRow, PageRow};
-use super::queue::{PositionRow, QueueHead, RunRow};
+use super::queue::{HolesRow, PositionRow, QueueHead, RunRow, StaleRow};
 use super::registry::{SchemaRow, SubjectRow, VersionRow};
 use super::remembered::{KeyRow, ProducerRow};
 use super::table::TableRow;
@@ -102,10 +102,12 @@ pub(super) enum Frame {
     AbortedOffsets(u64),
     /// The highest version that a queue has had.
     Queues(u64),
-    Queue(QueueHead),
+    Queue(Box<QueueHead>),
     QueueMembers(Vec<QueueMemberDescription>),
     QueuePositions(Vec<PositionRow>),
     QueueRuns(Vec<RunRow>),
+    QueueStaleRuns(Vec<StaleRow>),
+    Holes(HolesRow),
     Tables(Vec<TableRow>),
     Registry(RegistryHead),
     Schemas(Vec<SchemaRow>),

@@ -4,17 +4,25 @@ use std::sync::Arc;
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::name::{GroupName, MemberId};
+use carnax_core::name::{GroupName, MemberId, TokenId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{ConfigEntries, TopicName};
-use carnax_rpc::{DeadReason, LeaseId, QueueConfig, QueueMemberDescription, QueueStart, QueueTotals};
+use carnax_rpc::{
+    DeadReason, LeaseId, MessageRange, QueueConfig, QueueMemberDescription, QueueStart, QueueTotals,
+};
 use serde::{Deserialize, Serialize};
 
 use super::check::{Checked, require};
 use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};
-use crate::group::queue::{Lease, Position, QUEUE_MEMBER_EPOCH, Queue, Run, partition_of};
+use crate::group::queue::{
+    DEATHS_MAX, HoleSpan, Lease, Position, QUEUE_MEMBER_EPOCH, Queue, Run, partition_of,
+};
+
+/// A partition, and the offset below which its runs are being removed.
+pub(super) type StaleRow = (TopicPartition, Offset);
+pub(super) type HolesRow = (TopicPartition, Vec<HoleSpan>);
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct QueueHead {
@@ -25,6 +33,16 @@ pub(super) struct QueueHead {
     topics: Vec<TopicName>,
     totals: QueueTotals,
     turn: Option<TopicPartition>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    owner: Option<TokenId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dead_letter_token: Option<TokenId>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    implicit: Vec<TopicName>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    deaths: Vec<MessageRange>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sweep_cursor: Option<(TopicPartition, Offset)>,
 }
 
 /// Encoded as an array, as is [`RunRow`].
@@ -64,6 +82,11 @@ pub(super) fn head(name: &GroupName, queue: &Queue) -> QueueHead {
         topics: queue.topics.keys().cloned().collect(),
         totals: queue.totals,
         turn: queue.turn,
+        owner: queue.owner.clone(),
+        dead_letter_token: queue.dead_letter_token.clone(),
+        implicit: queue.implicit.iter().cloned().collect(),
+        deaths: queue.deaths.to_vec(),
+        sweep_cursor: queue.sweep.cursor,
     }
 }
 
@@ -87,18 +110,25 @@ pub(super) fn run_rows(queue: &Queue) -> impl Iterator<Item = RunRow> {
 
 /// Requires that the topics were read before.
 pub(super) fn add(state: &mut State, head: QueueHead) -> Checked {
-    let QueueHead { name, version, start, config: entries, topics, totals, turn } = head;
+    let QueueHead { name, version, start, config: entries, topics, totals, turn, .. } = head;
     let queues = &mut state.groups.queues;
     require(queues.by_name.len() < limits::QUEUES_MAX, "too many queues")?;
     require(queues.by_name.get_max().is_none_or(|(last, _)| *last < name), "queues out of order")?;
     require(version <= queues.last_version, "a version of a queue that was not assigned")?;
     require(topics.len() <= limits::QUEUE_TOPICS_MAX, "too many topics in a queue")?;
+    require(head.implicit.iter().all(|topic| topics.contains(topic)), "an unknown implicit topic")?;
+    require(head.deaths.len() <= DEATHS_MAX, "too many deaths in a queue")?;
     let config = QueueConfig::from_entries(&entries).map_err(|_| "invalid settings of a queue")?;
     let mut queue = Queue::new(entries, config);
     queue.version = version;
     queue.start = start;
     queue.totals = totals;
     queue.turn = turn;
+    queue.owner = head.owner;
+    queue.dead_letter_token = head.dead_letter_token;
+    queue.implicit = head.implicit.into_iter().collect();
+    queue.deaths = Arc::new(head.deaths);
+    queue.sweep.cursor = head.sweep_cursor;
     for topic in &topics {
         queue.add_topic(&state.topics, state.log_time, topic);
     }
@@ -130,16 +160,31 @@ pub(super) fn add_position(
     })
 }
 
+pub(super) fn add_stale(state: &mut State, (on, before): StaleRow) -> Checked {
+    change_last(state, |queue| require(queue.sweep.stale.insert(on, before).is_none(), "stale runs twice"))
+}
+
+pub(super) fn add_holes(state: &mut State, (on, spans): HolesRow) -> Checked {
+    let partition = partition_of(&state.topics, on).ok_or("holes in an unknown partition")?;
+    require(HoleSpan::are_valid(&spans, partition.end), "invalid holes")?;
+    require(state.groups.queues.holes.0.insert(on, spans).is_none(), "the holes of a partition twice")
+}
+
 pub(super) fn add_run(state: &mut State, row: RunRow) -> Checked {
     let RunRow(topic, partition, (from, to), deliveries, key, lease, due, dead) = row;
     if deliberate_bugs::makes(DeliberateBug::SnapshotForgetsRuns) {
         return Ok(());
     }
     let on = TopicPartition { topic, partition };
-    let log_start = partition_of(&state.topics, on).ok_or("a run in an unknown partition")?.log_start;
+    let log_start = partition_of(&state.topics, on).map(|partition| partition.log_start);
     change_last(state, |queue| {
-        let next = queue.positions.get(&on).ok_or("a run without a position")?.next;
-        require(log_start <= from && from < to && to <= next, "a run outside the delivered offsets")?;
+        let bounds = log_start.zip(queue.positions.get(&on));
+        let is_delivered =
+            bounds.is_some_and(|(log_start, position)| log_start <= from && to <= position.next);
+        require(
+            from < to && (is_delivered || queue.sweep.is_stale(on, from)),
+            "a run outside the delivered offsets",
+        )?;
         require(to.since(from) <= u64::from(limits::RECEIVE_MESSAGES_MAX), "a run that is too long")?;
         require(queue.runs.end().is_none_or(|end| end <= (on, from)), "runs out of order")?;
         require(deliveries <= limits::QUEUE_DELIVERIES_MAX, "a run with too many deliveries")?;

@@ -289,10 +289,12 @@ impl StateReader {
                 self.state.groups.queues.last_version = last_version;
                 self.end_topic()
             }
-            Frame::Queue(head) => queue::add(&mut self.state, head),
+            Frame::Queue(head) => queue::add(&mut self.state, *head),
             Frame::QueueMembers(rows) => self.add_rows(rows, queue::add_member),
             Frame::QueuePositions(rows) => self.add_rows(rows, queue::add_position),
             Frame::QueueRuns(rows) => self.add_rows(rows, queue::add_run),
+            Frame::QueueStaleRuns(rows) => self.add_rows(rows, queue::add_stale),
+            Frame::Holes(row) => queue::add_holes(&mut self.state, row),
             Frame::Tables(rows) => self.end_topic().and_then(|()| self.add_rows(rows, table::add)),
             Frame::Registry(head) => registry::set_head(&mut self.state, head),
             Frame::Schemas(rows) => self.add_rows(rows, registry::add_schema),

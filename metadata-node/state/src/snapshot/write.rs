@@ -229,13 +229,17 @@ fn write_transactions(state: &State, frames: &mut Frames<'_>) -> io::Result<()> 
 }
 
 fn write_queues(queues: &Queues, frames: &mut Frames<'_>) -> io::Result<()> {
+    for (on, spans) in &queues.holes.0 {
+        frames.put(&Frame::Holes((*on, spans.clone())))?;
+    }
     if queues.last_version > 0 {
         frames.put(&Frame::Queues(queues.last_version))?;
     }
     for (name, known) in &queues.by_name {
-        frames.put(&Frame::Queue(queue::head(name, known)))?;
+        frames.put(&Frame::Queue(Box::new(queue::head(name, known))))?;
         frames.put_rows(queue::member_rows(known), Frame::QueueMembers)?;
         frames.put_rows(queue::position_rows(known), Frame::QueuePositions)?;
+        frames.put_rows(known.sweep.stale.clone().into_iter(), Frame::QueueStaleRuns)?;
         frames.put_rows(queue::run_rows(known), Frame::QueueRuns)?;
     }
     Ok(())

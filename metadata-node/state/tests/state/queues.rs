@@ -7,6 +7,8 @@ pub(crate) mod golden;
 mod holes;
 mod model;
 mod order;
+mod sweeps;
+mod tenants;
 
 use std::ops::Range;
 
@@ -15,7 +17,7 @@ use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::{Command, Entry, Outcome, Reply, answer};
+use carnax_metadata_state::{Command, Entry, FeatureLevel, Outcome, Reply, answer};
 use carnax_rpc::{
     BatchStamp, CommitExtendedSegments, CommitSegments, DeadLetters, DescribeQueue, EndTransaction, LeaseId,
     LeaseRef, MessageRange, MessagesReceived, MessagesSettled, OpenTransactionalProducer, ProducerPair,
@@ -24,7 +26,7 @@ use carnax_rpc::{
     UnitOutcome, UnitSettlement, UnitTransaction, UnsettledReason,
 };
 
-use crate::support::{INCARNATION, read_snapshot, slice, snapshot_bytes, topic_id, unit};
+use crate::support::{Cluster, INCARNATION, read_snapshot, slice, snapshot_bytes, topic_id, unit};
 use crate::writer::{Writer, at};
 
 /// The default of `lease.ms`.
@@ -45,7 +47,13 @@ struct Workers {
 
 impl Workers {
     fn new(partitions: u32, config: &[(&str, &str)]) -> Self {
-        let mut writer = Writer::new();
+        Self::of_level(FeatureLevel::CURRENT, partitions, config)
+    }
+
+    fn of_level(level: FeatureLevel, partitions: u32, config: &[(&str, &str)]) -> Self {
+        let mut cluster = Cluster::of_level(level);
+        let session = cluster.open_session();
+        let mut writer = Writer { cluster, session, number: 0 };
         writer.cluster.create("t", 1, partitions);
         writer.cluster.create("dead", 2, 1);
         let mut workers = Self::of(writer);
@@ -228,6 +236,7 @@ fn put(topics: Option<&[&str]>, config: &[(&str, &str)]) -> PutQueue {
         queue: name(),
         topics: topics.map(|topics| topics.iter().map(|topic| topic.parse().unwrap()).collect()),
         start: Some(QueueStart::Earliest),
+        token: None,
         config: config.iter().map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))).collect(),
     }
 }

@@ -1,5 +1,6 @@
 //! `POST /v1/queues/{queue}/receive`: leases messages and writes them as JSON.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -9,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use carnax_core::access::{Operation, Resource};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{ReceiveRequest, content_type};
+use carnax_core::id::TopicPartition;
 use carnax_core::json_record::StoredRecord;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
@@ -42,6 +44,8 @@ struct Messages<'a> {
     out: Vec<u8>,
     count: usize,
     is_full: bool,
+    /// The bytes of the written records of each partition.
+    sent: BTreeMap<TopicPartition, u64>,
     /// The messages that did not fit.
     unsent: Vec<MessageRange>,
     /// The error of a message that fits into no response or is damaged. It stays leased, so that it ends as a dead letter.
@@ -102,10 +106,14 @@ pub(crate) async fn receive(
         }
     })
     .await?;
-    let Messages { mut out, count, unsent, error, .. } =
+    let Messages { mut out, count, sent, unsent, error, .. } =
         writer.with_records(|budget| Messages::write(&received, budget, &writer, JsonSpace::of(limit)));
     let Received { settled, lease_ms, partitions, memory, leases } = received;
-    drop(partitions);
+    for records in partitions {
+        if let Some(sent) = sent.get(&records.on) {
+            services.queues.charge(&records, records.share_of_bytes(*sent), &caller);
+        }
+    }
     let body = if let (0, Some(problem)) = (count, error) {
         Err(problem)
     } else {
@@ -115,7 +123,7 @@ pub(crate) async fn receive(
         out.push(b'}');
         Ok(services.fetch.memory.hold(out.into(), memory)?)
     };
-    leases.give_back(&unsent).await;
+    leases.settle(&[(SettleAction::Return, &unsent)]).await;
     leases.deliver();
     Ok(([(http::header::CONTENT_TYPE, content_type::JSON)], body?).into_response())
 }
@@ -128,8 +136,17 @@ impl<'a> Messages<'a> {
         space: JsonSpace,
     ) -> Self {
         let out = b"{\"messages\":[".to_vec();
-        let mut messages =
-            Self { received, writer, space, out, count: 0, is_full: false, unsent: Vec::new(), error: None };
+        let mut messages = Self {
+            received,
+            writer,
+            space,
+            out,
+            count: 0,
+            is_full: false,
+            sent: BTreeMap::new(),
+            unsent: Vec::new(),
+            error: None,
+        };
         for records in &received.partitions {
             let kept =
                 if messages.is_full { Offset::ZERO } else { messages.write_partition(records, budget) };
@@ -145,7 +162,7 @@ impl<'a> Messages<'a> {
             let leases = &self.received.leases;
             let receipt = Receipt { queue: leases.queue.clone(), lease: leases.id, on: records.on, offset };
             let stored = StoredRecord {
-                topic: Some(&records.topic),
+                topic: Some(&records.topic.name),
                 partition: Some(records.on.partition),
                 offset,
                 timestamp: record.timestamp,
@@ -187,6 +204,7 @@ impl<'a> Messages<'a> {
             return false;
         }
         self.count += 1;
+        *self.sent.entry(receipt.on).or_default() += record.bytes() as u64;
         true
     }
 
@@ -197,7 +215,7 @@ impl<'a> Messages<'a> {
              through a frontend process"
         );
         Problem::new(ErrorCode::TooLarge, detail).with(|facts| {
-            facts.topic = Some(records.topic.to_string());
+            facts.topic = Some(records.topic.name.to_string());
             facts.partition = Some(records.on.partition);
             facts.limit = Some(limit);
         })
@@ -216,6 +234,6 @@ fn max_messages(max: Option<u32>) -> Result<u32, Problem> {
 fn check_access(caller: &Caller, received: &Received) -> Result<(), Problem> {
     caller.check(Operation::Group, Resource::Group(received.leases.queue.as_str()))?;
     let check =
-        |records: &LeasedRecords| caller.check(Operation::Read, Resource::Topic(records.topic.as_str()));
+        |records: &LeasedRecords| caller.check(Operation::Read, Resource::Topic(records.topic.name.as_str()));
     received.partitions.iter().try_for_each(check)
 }

@@ -80,6 +80,7 @@ async fn alter(
         let fixed = server_config::share_group(server);
         return Box::pin(share::config::alter(
             server,
+            caller,
             &resource.resource_name,
             changes,
             &fixed,

@@ -1,5 +1,6 @@
 //! The replies to receives. They are read from the state after the command, so that only the leader plans the fetches.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use carnax_core::error_code::ErrorCode;
@@ -15,10 +16,13 @@ use carnax_rpc::{
 
 use crate::State;
 use crate::answer::plan_fetch;
+use crate::feature_level::FeatureLevel;
 use crate::group::queue::{Extent, Queue, Scope, check_receive, partition_of};
 
 /// A reply gets no further plans when they have this many inline bytes.
 const INLINE_BYTES_MAX: usize = 4 * limits::PLAN_INLINE_BYTES_MAX;
+/// When a long poll asks a paused queue again, in milliseconds.
+const PAUSED_POLL_MS: u64 = 100;
 
 /// Whether a receive at a log time would change the state, so that it must be proposed.
 ///
@@ -64,6 +68,9 @@ pub fn received(
         reply.due_in_ms = None;
     }
     let Ok(scope) = queue.scope(request) else { return reply };
+    if queue.is_paused() {
+        return MessagesReceived { due_in_ms: (count == 0).then_some(PAUSED_POLL_MS), ..reply };
+    }
     if queue.config.order == QueueOrder::Key && count < u64::from(request.max_messages) {
         reply.read_ahead =
             read_ahead(state, queue, &scope).into_iter().filter_map(|range| planner.plan(range)).collect();
@@ -80,12 +87,28 @@ pub fn received(
 
 /// The queue whose dead messages have been due for the longest time, and since when. Its dead-letter topic exists.
 pub fn due_dead_letters(state: &State, now: Timestamp) -> Option<(Timestamp, GroupName)> {
-    let due = state.groups.queues.by_name.iter().filter_map(|(name, queue)| {
+    with_dead_letters(state, now).map(|(due, name, _)| (due, name.clone())).min()
+}
+
+/// The queue whose dead messages a lease gets. Its random id chooses a token and then one of its queues, so that the dead
+/// messages of one do not delay those of others.
+pub fn next_dead_letters(state: &State, now: Timestamp, lease: LeaseId) -> Option<GroupName> {
+    let mut by_owner: BTreeMap<_, Vec<&GroupName>> = BTreeMap::new();
+    for (_, name, queue) in with_dead_letters(state, now) {
+        by_owner.entry(&queue.owner).or_default().push(name);
+    }
+    let index = |random: u64, count: usize| usize::try_from(random.checked_rem(count as u64)?).ok();
+    let names = by_owner.values().nth(index(lease.0 >> 32, by_owner.len())?)?;
+    Some(names[index(lease.0, names.len())?].clone())
+}
+
+fn with_dead_letters(state: &State, now: Timestamp) -> impl Iterator<Item = (Timestamp, &GroupName, &Queue)> {
+    state.groups.queues.by_name.iter().filter_map(move |(name, queue)| {
         let due = queue.runs.first_dead()?.1.due;
         let topic = queue.config.dead_letter_topic.as_ref()?;
-        (due <= now && state.topics.by_name.contains_key(topic)).then_some((due, name))
-    });
-    due.min().map(|(due, name)| (due, name.clone()))
+        let is_due = due <= now && !queue.is_paused() && state.topics.by_name.contains_key(topic);
+        is_due.then_some((due, name, &**queue))
+    })
 }
 
 /// Whether a queue has a dead-letter topic.
@@ -106,11 +129,15 @@ pub fn dead_letters(state: &State, name: &GroupName, lease: LeaseId) -> Option<D
 }
 
 fn room(state: &State, queue: &Queue) -> u64 {
-    state.groups.queues.room(queue, state.settings.typed.queue_unfinished_max)
+    let level = state.feature_level().unwrap_or(FeatureLevel::CURRENT);
+    state.groups.queues.room(queue, state.settings.typed.queue_unfinished_max, level)
 }
 
 /// From when on a receive without settlements and keys changes the state.
 fn ready_at(state: &State, queue: &Queue, scope: &Scope) -> Option<Timestamp> {
+    if queue.is_paused() {
+        return None;
+    }
     let takes_new = queue.config.order != QueueOrder::Key && room(state, queue) > 0;
     if takes_new && !queue.partitions_with_new(&state.topics, scope, 1).is_empty() {
         return Some(Timestamp::MIN);
@@ -143,10 +170,7 @@ fn read_ahead(state: &State, queue: &Queue, scope: &Scope) -> Vec<MessageRange> 
         if left == 0 {
             break;
         }
-        let (Some(position), Some(partition)) = (queue.positions.get(&on), partition_of(&state.topics, on))
-        else {
-            continue;
-        };
+        let Some((position, partition)) = queue.locate(&state.topics, on) else { continue };
         let stable = partition.stable_offset();
         let first = Extent::first(partition, position.next).map_or(stable, |extent| extent.from);
         let count = stable.since(first).min(left);
@@ -161,7 +185,7 @@ fn too_many_unfinished(state: &State, queue: &Queue) -> Problem {
     let (scope, limit, setting) = if queue.runs.messages() >= of_queue {
         ("the queue", of_queue, " (queue.unfinished.max)")
     } else {
-        ("all queues", limits::UNFINISHED_MESSAGES_MAX, "")
+        ("all queues", limits::UNFINISHED_MESSAGES_MAX, ", of which this queue has its share")
     };
     let detail =
         format_args!("too many unfinished messages in {scope}: limit {limit}{setting}; settle some first");

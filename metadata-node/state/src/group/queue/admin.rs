@@ -1,21 +1,22 @@
 //! Creates, changes, resets and deletes queues. Each command changes a copy, which is stored if it is within the limits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
 use carnax_core::topic::{ConfigEntries, TopicName};
 use carnax_rpc::{
     InvalidQueueConfig, PartitionNotice, PutQueue, QueueConfig, QueueReset, ResetQueue, TopicRef,
 };
 
+use super::access::Edit;
 use super::check::{at_most, check_partitions, invalid};
 use super::position::notice;
 use super::{Queue, Queues};
+use crate::feature_level::FeatureLevel;
 use crate::log::topic::Topics;
 
 /// The effect of a command on a whole queue.
@@ -27,34 +28,34 @@ pub(crate) struct QueueChange {
 }
 
 impl Queues {
-    pub(crate) fn put(
-        &mut self,
-        topics: &Topics,
-        now: Timestamp,
-        request: &PutQueue,
-    ) -> Result<QueueChange, Problem> {
-        let mut queue = self.open(&request.queue)?;
+    pub(crate) fn put(&mut self, edit: &Edit<'_>, request: &PutQueue) -> Result<QueueChange, Problem> {
+        let topics = edit.topics;
+        let mut queue = self.open(edit, &request.queue)?;
         queue.start = request.start.unwrap_or(queue.start);
-        queue.configure(topics, now, &request.config)?;
+        queue.configure(topics, &request.config)?;
         if let Some(wanted) = &request.topics {
-            queue.set_topics(topics, now, wanted)?;
+            self.set_topics(edit, &mut queue, wanted)?;
+        }
+        if edit.at.level >= FeatureLevel::V0_4 {
+            edit.authorize_put(request, self.get(&request.queue).ok(), &mut queue)?;
         }
         let is_same = self.by_name.get(&request.queue).is_some_and(|known| {
-            known.start == queue.start && known.entries == queue.entries && known.topics == queue.topics
+            known.start == queue.start
+                && known.entries == queue.entries
+                && known.topics == queue.topics
+                && known.implicit == queue.implicit
+                && known.dead_letter_token == queue.dead_letter_token
         });
         if is_same { Ok(QueueChange::default()) } else { self.replace(topics, &request.queue, queue) }
     }
 
-    pub(crate) fn reset(
-        &mut self,
-        topics: &Topics,
-        now: Timestamp,
-        request: &ResetQueue,
-    ) -> Result<QueueChange, Problem> {
+    pub(crate) fn reset(&mut self, edit: &Edit<'_>, request: &ResetQueue) -> Result<QueueChange, Problem> {
+        let (topics, now) = (edit.topics, edit.at.time);
         let mut queue = self.get(&request.queue)?.clone();
         if request.only_if_empty {
             queue.check_no_members()?;
         }
+        queue.deaths = Arc::default();
         match &request.to {
             QueueReset::All(start) => {
                 for id in queue.topics.clone().values().flatten() {
@@ -68,14 +69,13 @@ impl Queues {
                         Problem::of(ErrorCode::TopicNotFound).with(|facts| facts.topic_id = Some(on.topic))
                     })?;
                     topic.partition(on.partition)?;
-                    queue.add_topic(topics, now, &topic.name);
+                    self.add_implicit(edit, &mut queue, &topic.name)?;
                     check_topic_count(queue.topics.len())?;
                     queue.move_to(topics, now, *on, *offset);
                 }
             }
             QueueReset::WithoutTopics(names) => {
-                let subscribed = queue.subscribed();
-                if names.iter().any(|name| subscribed.contains(name)) {
+                if names.iter().any(|name| queue.topics.contains_key(name) && queue.is_subscribed(name)) {
                     queue.check_no_members()?;
                 }
                 for name in names {
@@ -94,29 +94,52 @@ impl Queues {
         Ok(QueueChange { newly_created: false, woken })
     }
 
-    /// Checks that the queues of a topic have room for this number of its partitions.
-    pub(crate) fn check_growth(
-        &self,
-        topics: &Topics,
-        name: &TopicName,
-        partitions: u32,
-    ) -> Result<(), Problem> {
-        let Some(queues) = self.by_topic.get(name) else { return Ok(()) };
-        let known = topics.by_name.get(name).and_then(|id| topics.get(*id));
-        let added = known.map_or(partitions, |topic| partitions.saturating_sub(topic.partition_count()));
-        if added == 0 {
-            return Ok(());
-        }
-        check_partition_count(self.sizes.partitions.saturating_add(u64::from(added) * queues.len() as u64))
-    }
-
     /// A copy of a queue; a new one if it does not exist.
-    pub(super) fn open(&self, name: &GroupName) -> Result<Queue, Problem> {
+    pub(super) fn open(&self, edit: &Edit<'_>, name: &GroupName) -> Result<Queue, Problem> {
         if let Some(queue) = self.by_name.get(name) {
             return Ok((**queue).clone());
         }
-        at_most(ErrorCode::InvalidValue, "queues", self.by_name.len() as u64 + 1, limits::QUEUES_MAX as u64)?;
-        Ok(Queue::new(ConfigEntries::new(), QueueConfig::default()))
+        self.check_new_queue(edit.token)?;
+        Ok(Queue { owner: edit.token.cloned(), ..Queue::new(ConfigEntries::new(), QueueConfig::default()) })
+    }
+
+    /// Adds a topic that a Kafka client uses to a copy.
+    pub(super) fn add_implicit(
+        &self,
+        edit: &Edit<'_>,
+        queue: &mut Queue,
+        topic: &TopicName,
+    ) -> Result<(), Problem> {
+        if edit.at.level >= FeatureLevel::V0_4 && !queue.topics.contains_key(topic) {
+            edit.check_dead_letters(queue, topic)?;
+            self.check_new_topic(edit.topics, queue, topic)?;
+            queue.implicit.insert(topic.clone());
+        }
+        queue.add_topic(edit.topics, edit.at.time, topic);
+        Ok(())
+    }
+
+    /// Replaces the topics of a copy, except for those of its members.
+    fn set_topics(&self, edit: &Edit<'_>, queue: &mut Queue, wanted: &[TopicName]) -> Result<(), Problem> {
+        check_topic_count(wanted.len())?;
+        for topic in queue.topics.clone().keys().filter(|topic| !wanted.contains(topic)) {
+            if !queue.is_subscribed(topic) {
+                queue.remove_topic(topic);
+            } else if edit.at.level >= FeatureLevel::V0_4 {
+                queue.implicit.insert(topic.clone());
+            }
+        }
+        for topic in wanted {
+            queue.implicit.remove(topic);
+            if !queue.topics.contains_key(topic) {
+                check_exists(edit.topics, topic)?;
+                if edit.at.level >= FeatureLevel::V0_4 {
+                    self.check_new_topic(edit.topics, queue, topic)?;
+                }
+                queue.add_topic(edit.topics, edit.at.time, topic);
+            }
+        }
+        Ok(())
     }
 
     /// Checks a changed copy, and stores it with a new version.
@@ -128,24 +151,7 @@ impl Queues {
             let problem = invalid("a dead-letter topic that is not a topic of the queue");
             return Err(problem.with(|facts| facts.topic = Some(topic.to_string())));
         }
-        for topic in queue.topics.keys() {
-            let others = self
-                .by_topic
-                .get(topic)
-                .map_or(0, |queues| queues.len() - usize::from(queues.contains(name)));
-            at_most(
-                ErrorCode::InvalidValue,
-                "queues of the topic",
-                others as u64 + 1,
-                limits::TOPIC_QUEUES_MAX as u64,
-            )
-            .map_err(|problem| problem.with(|facts| facts.topic = Some(topic.to_string())))?;
-        }
-        let before = self.by_name.get(name).map_or(0, |known| known.positions.len());
-        let added = queue.positions.len().saturating_sub(before);
-        if added > 0 {
-            check_partition_count(self.sizes.partitions.saturating_add(added as u64))?;
-        }
+        self.check_changed(name, &queue)?;
         self.insert(name, queue);
         self.raise_version(name);
         Ok(())
@@ -162,7 +168,6 @@ impl Queue {
     fn configure(
         &mut self,
         topics: &Topics,
-        now: Timestamp,
         changes: &BTreeMap<String, Option<String>>,
     ) -> Result<(), Problem> {
         let mut entries = (*self.entries).clone();
@@ -191,31 +196,14 @@ impl Queue {
         let former = std::mem::replace(&mut self.config, config);
         let drops_dead = !keeps_dead && former.dead_letter_topic.is_some();
         if drops_dead || former.deliveries_max != self.config.deliveries_max {
-            let before = self.runs.messages();
-            self.rebuild(topics, now, |run| (keeps_dead || run.dead.is_none()).then_some(run));
-            self.totals.dropped = self.totals.dropped.saturating_add(before - self.runs.messages());
+            self.runs.deliveries_max = self.config.deliveries_max;
+            self.sweep.cursor = self.runs.iter().next().map(|(on, from, _)| (on, from));
         }
         Ok(())
     }
 
-    fn set_topics(&mut self, topics: &Topics, now: Timestamp, wanted: &[TopicName]) -> Result<(), Problem> {
-        check_topic_count(wanted.len())?;
-        let mut kept = self.subscribed();
-        kept.extend(wanted.iter().cloned());
-        for name in self.topics.clone().keys().filter(|name| !kept.contains(*name)) {
-            self.remove_topic(name);
-        }
-        for name in wanted {
-            if !self.topics.contains_key(name) {
-                check_exists(topics, name)?;
-                self.add_topic(topics, now, name);
-            }
-        }
-        Ok(())
-    }
-
-    fn subscribed(&self) -> BTreeSet<TopicName> {
-        self.members.values().flat_map(|member| member.topics.iter().cloned()).collect()
+    pub(super) fn is_subscribed(&self, topic: &TopicName) -> bool {
+        self.members.values().any(|member| member.topics.binary_search(topic).is_ok())
     }
 
     fn check_no_members(&self) -> Result<(), Problem> {
@@ -235,10 +223,6 @@ impl Queue {
 
 pub(super) fn check_topic_count(count: usize) -> Result<(), Problem> {
     at_most(ErrorCode::InvalidValue, "topics in the queue", count as u64, limits::QUEUE_TOPICS_MAX as u64)
-}
-
-fn check_partition_count(count: u64) -> Result<(), Problem> {
-    at_most(ErrorCode::InvalidValue, "partitions in all queues", count, limits::QUEUE_PARTITIONS_MAX)
 }
 
 fn check_exists(topics: &Topics, name: &TopicName) -> Result<(), Problem> {

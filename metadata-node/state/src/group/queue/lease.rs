@@ -143,7 +143,7 @@ impl Queue {
             room,
             is_empty: true,
         };
-        if self.extend_lease(&grant) {
+        if self.extend_lease(&grant) || self.is_paused() {
             return;
         }
         if self.config.order == QueueOrder::Key {
@@ -176,7 +176,7 @@ impl Queue {
 
     /// Leases the dead messages that are due, unless the lease has some.
     pub(crate) fn lease_dead(&mut self, topics: &Topics, now: Timestamp, id: LeaseId, mut budget: Budget) {
-        if self.runs.of_lease(id).next().is_some() {
+        if self.is_paused() || self.runs.of_lease(id).next().is_some() {
             return;
         }
         let due = now.saturating_add(Duration::from_millis(limits::DEAD_LETTER_LEASE_MS.into()));
@@ -204,10 +204,7 @@ impl Queue {
 
     fn add_keys(&mut self, grant: &mut Grant<'_>, scope: &Scope, KeyHashes { range, records }: &KeyHashes) {
         let on = range.on;
-        let (Some(position), Some(partition)) = (self.positions.get(&on), partition_of(grant.topics, on))
-        else {
-            return;
-        };
+        let Some((position, partition)) = self.locate(grant.topics, on) else { return };
         let unknown = position.next..range.to.min(partition.stable_offset());
         if unknown.start < range.from || unknown.is_empty() {
             return;
@@ -293,10 +290,7 @@ impl Queue {
 
     /// Leases messages from `next` on, and passes the holes between them.
     fn lease_new(&mut self, grant: &mut Grant<'_>, on: TopicPartition) {
-        let (Some(position), Some(partition)) = (self.positions.get(&on), partition_of(grant.topics, on))
-        else {
-            return;
-        };
+        let Some((position, partition)) = self.locate(grant.topics, on) else { return };
         let mut next = position.next;
         let mut ranges: Vec<MessageRange> = Vec::new();
         loop {

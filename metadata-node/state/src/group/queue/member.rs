@@ -3,17 +3,16 @@
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::PartitionIndex;
+use carnax_core::id::{PartitionIndex, TopicPartition};
 use carnax_core::limits;
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
-use carnax_rpc::{AssignedTopic, JoinQueue, MemberAssignment, QueueMemberDescription};
+use carnax_rpc::{AssignedTopic, JoinQueue, MemberAssignment, QueueMemberDescription, QueueStart};
 
-use super::Queues;
+use super::access::Edit;
 use super::admin::check_topic_count;
-use super::check::at_most;
+use super::{Queue, Queues};
 use crate::group::check::{check_client, check_session_timeout, unknown_member};
 use crate::log::topic::Topics;
 
@@ -21,40 +20,50 @@ use crate::log::topic::Topics;
 pub(crate) const QUEUE_MEMBER_EPOCH: u32 = 1;
 
 impl Queues {
-    pub(crate) fn join(
-        &mut self,
-        topics: &Topics,
-        now: Timestamp,
-        request: &JoinQueue,
-    ) -> Result<MemberAssignment, Problem> {
+    pub(crate) fn join(&mut self, edit: &Edit<'_>, request: &JoinQueue) -> Result<MemberAssignment, Problem> {
+        let topics = edit.topics;
         let JoinQueue { queue: name, member: id, .. } = request;
         let member = describe(request)?;
         if let Some(epoch) = request.epoch {
             self.assignment(topics, name, id, epoch)?;
         }
-        let mut queue = self.open(name)?;
+        let mut queue = self.open(edit, name)?;
         if !queue.members.contains_key(id) {
-            let (members, max) = (queue.members.len() as u64 + 1, limits::GROUP_MEMBERS_MAX as u64);
-            at_most(ErrorCode::TooManyRequests, "members in the queue", members, max)?;
-            let (members, max) = (self.sizes.members + 1, limits::MEMBERS_MAX as u64);
-            at_most(ErrorCode::TooManyRequests, "members in all queues", members, max)?;
+            self.check_new_member(&queue, edit.at.level)?;
         }
         let known_topics = queue.topics.len();
         for topic in &member.topics {
-            queue.add_topic(topics, now, topic);
+            self.add_implicit(edit, &mut queue, topic)?;
         }
-        queue.members.insert(id.clone(), Arc::new(member));
+        let former = queue.members.insert(id.clone(), Arc::new(member));
         if self.by_name.contains_key(name) && queue.topics.len() == known_topics {
             self.change_known(name, |known| *known = queue);
         } else {
             self.store(name, queue)?;
         }
+        if let Some(former) = former {
+            self.unsubscribed(topics, name, &former);
+        }
         self.assignment(topics, name, id, QUEUE_MEMBER_EPOCH)
     }
 
     /// Returns whether it was a member.
-    pub(crate) fn leave(&mut self, name: &GroupName, id: &MemberId) -> bool {
-        self.change(name, |queue| queue.members.remove(id).is_some()).unwrap_or(false)
+    pub(crate) fn leave(&mut self, topics: &Topics, name: &GroupName, id: &MemberId) -> bool {
+        let Ok(Some(former)) = self.change(name, |queue| queue.members.remove(id)) else { return false };
+        self.unsubscribed(topics, name, &former);
+        true
+    }
+
+    /// Removes the topics that the end of a subscription has [abandoned](Queue::abandoned).
+    fn unsubscribed(&mut self, topics: &Topics, name: &GroupName, former: &QueueMemberDescription) {
+        let Ok(queue) = self.get(name) else { return };
+        let abandoned = queue.abandoned(topics, &former.topics);
+        if !abandoned.is_empty() {
+            let mut queue = queue.clone();
+            abandoned.iter().for_each(|topic| queue.remove_topic(topic));
+            self.insert(name, queue);
+            self.raise_version(name);
+        }
     }
 
     /// All partitions of the topics of a member.
@@ -86,6 +95,33 @@ impl Queues {
             heartbeat_interval_millis: interval.min(member.session_timeout_millis / 3),
             session_timeout_millis: member.session_timeout_millis,
         })
+    }
+}
+
+impl Queue {
+    /// The implicit topics without a subscriber whose removal loses nothing: they do not exist, or are unread beside the
+    /// topics of the definition. Other positions stay, because a consumer that restarts must continue there.
+    pub(super) fn abandoned<'a>(
+        &self,
+        topics: &Topics,
+        candidates: impl IntoIterator<Item = &'a TopicName>,
+    ) -> Vec<TopicName> {
+        let is_defined = self.implicit.len() < self.topics.len();
+        let is_unread = |on: TopicPartition| {
+            self.start == QueueStart::Earliest
+                && self
+                    .locate(topics, on)
+                    .is_some_and(|(position, partition)| position.next == partition.log_start)
+        };
+        let is_abandoned = |topic: &TopicName| {
+            self.implicit.contains(topic)
+                && !self.is_subscribed(topic)
+                && topics
+                    .by_name
+                    .get(topic)
+                    .is_none_or(|id| is_defined && self.partitions_of(*id).all(is_unread))
+        };
+        candidates.into_iter().filter(|topic| is_abandoned(topic)).cloned().collect()
     }
 }
 

@@ -1,12 +1,15 @@
 //! The positions of a queue in its partitions.
 
+use std::sync::Arc;
+
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
-use carnax_rpc::{MessageRange, PartitionNotice, QueueOrder, QueueStart};
+use carnax_rpc::{PartitionNotice, QueueOrder, QueueStart};
 
 use super::Queue;
+use super::holes::Holes;
 use crate::log::partition::Partition;
 use crate::log::topic::{PartitionRef, Topic, Topics};
 
@@ -31,12 +34,18 @@ impl Position {
 }
 
 impl Queue {
+    /// The position in a partition of the queue, with the partition.
+    pub(crate) fn locate<'a>(
+        &self,
+        topics: &'a Topics,
+        on: TopicPartition,
+    ) -> Option<(Position, &'a Partition)> {
+        Some((*self.positions.get(&on)?, partition_of(topics, on)?))
+    }
+
     /// Updates what is derived from the runs, from `next` and from the end of a partition, after one of them has changed.
     pub(super) fn refresh(&mut self, topics: &Topics, now: Timestamp, on: TopicPartition) {
-        let (Some(before), Some(partition)) = (self.positions.get(&on).copied(), partition_of(topics, on))
-        else {
-            return;
-        };
+        let Some((before, partition)) = self.locate(topics, on) else { return };
         let has_new = before.next < partition.end;
         let first = self.runs.starting_from(on, Offset::ZERO).next().map(|(from, _)| from);
         let first = first.or(has_new.then_some(before.next));
@@ -89,6 +98,9 @@ impl Queue {
 
     /// From when on a receive finds work in a partition; none if only another command can change that.
     pub(crate) fn ready_at(&self, topics: &Topics, on: TopicPartition) -> Option<Timestamp> {
+        if self.is_paused() {
+            return None;
+        }
         if self.has_new(topics, on) { Some(Timestamp::MIN) } else { self.positions.get(&on)?.due }
     }
 
@@ -101,7 +113,7 @@ impl Queue {
     /// Removes the runs of a partition of the queue, and continues at an offset within its bounds.
     pub(super) fn move_to(&mut self, topics: &Topics, now: Timestamp, on: TopicPartition, next: Offset) {
         let Some(partition) = partition_of(topics, on) else { return };
-        self.runs.remove_range(MessageRange { on, from: Offset::ZERO, to: Offset::MAX });
+        self.discard(on, Offset::MAX);
         self.set_next(on, next.min(partition.stable_offset()).max(partition.log_start));
         self.refresh(topics, now, on);
     }
@@ -120,14 +132,11 @@ impl Queue {
     }
 
     /// Removes the messages below the log start.
-    pub(super) fn trim(&mut self, topics: &Topics, now: Timestamp, on: TopicPartition) {
-        let (Some(position), Some(partition)) = (self.positions.get(&on).copied(), partition_of(topics, on))
-        else {
-            return;
-        };
+    pub(super) fn trim(&mut self, topics: &Topics, holes: &Holes, now: Timestamp, on: TopicPartition) {
+        let Some((position, partition)) = self.locate(topics, on) else { return };
         let log_start = partition.log_start;
-        let removed = self.runs.remove_range(MessageRange { on, from: Offset::ZERO, to: log_start });
-        let expired = removed.saturating_add(log_start.since(position.next));
+        self.discard(on, log_start);
+        let expired = holes.records(on, position.next..log_start);
         self.totals.expired = self.totals.expired.saturating_add(expired);
         self.set_next(on, position.next.max(log_start));
         self.refresh(topics, now, on);
@@ -149,6 +158,7 @@ impl Queue {
         if self.topics.contains_key(name) {
             self.remove_partitions(name);
             self.topics.remove(name);
+            self.implicit.remove(name);
         }
     }
 
@@ -170,8 +180,9 @@ impl Queue {
     /// Removes the partitions of a topic of the queue, but not its name.
     pub(super) fn remove_partitions(&mut self, name: &TopicName) {
         let Some(id) = self.topics.insert(name.clone(), None).flatten() else { return };
+        Arc::make_mut(&mut self.deaths).retain(|range| range.on.topic != id);
         for on in self.partitions_of(id).collect::<Vec<_>>() {
-            self.runs.remove_range(MessageRange { on, from: Offset::ZERO, to: Offset::MAX });
+            self.discard(on, Offset::MAX);
             self.with_new.remove(&on);
             if let Some(due) = self.positions.remove(&on).and_then(|position| position.due) {
                 self.by_due.remove(&(due, on));

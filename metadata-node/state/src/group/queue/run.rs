@@ -31,7 +31,8 @@ pub(crate) struct Lease {
 /// The runs of a queue. Indexes refer to a run by its partition and first offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Runs {
-    deliveries_max: u32,
+    /// After a change, each run must be taken and inserted again.
+    pub(super) deliveries_max: u32,
     by_offset: OrdMap<(TopicPartition, Offset), Run>,
     /// Number of offsets in all runs.
     messages: u64,
@@ -108,16 +109,26 @@ impl Runs {
         parts.take_while(|(part, _)| part.from < part.to)
     }
 
+    /// The ranges of up to `count` [`parts`](Self::parts).
+    pub(super) fn first_parts(&self, range: MessageRange, count: usize) -> Vec<MessageRange> {
+        self.parts(range).take(count).map(|(part, _)| part).collect()
+    }
+
+    /// The start of the first run at or after an offset, which can be in a later partition.
+    pub(super) fn next_start(&self, on: TopicPartition, from: Offset) -> Option<(TopicPartition, Offset)> {
+        self.by_offset.get_next(&(on, from)).map(|(start, _)| *start)
+    }
+
     /// The runs of a lease, in order.
     pub(crate) fn of_lease(&self, id: LeaseId) -> impl Iterator<Item = (MessageRange, &Run)> {
         let entries = self.by_lease.range((id, first_partition(), Offset::ZERO)..);
         entries.take_while(move |(of, ..)| *of == id).filter_map(|(_, on, from)| self.get(*on, *from))
     }
 
-    /// The ranges of the runs of a holder, in order.
-    pub(super) fn of_holder(&self, holder: &MemberId) -> Vec<MessageRange> {
+    /// The ranges of up to `count` runs of a holder, in order.
+    pub(super) fn of_holder(&self, holder: &MemberId, count: usize) -> Vec<MessageRange> {
         let entries = self.by_holder.range((holder.clone(), first_partition(), Offset::ZERO)..);
-        let entries = entries.take_while(|(of, ..)| of == holder);
+        let entries = entries.take_while(|(of, ..)| of == holder).take(count);
         entries.filter_map(|(_, on, from)| Some(self.get(*on, *from)?.0)).collect()
     }
 
@@ -183,15 +194,6 @@ impl Runs {
         Run { to: part.to, ..run }
     }
 
-    /// Removes all messages in a range; returns their number.
-    pub(super) fn remove_range(&mut self, range: MessageRange) -> u64 {
-        let parts: Vec<MessageRange> = self.parts(range).map(|(part, _)| part).collect();
-        for part in &parts {
-            self.take(*part);
-        }
-        parts.iter().map(MessageRange::count).sum()
-    }
-
     fn remove(&mut self, on: TopicPartition, from: Offset) -> Run {
         let run = self.by_offset.remove(&(on, from)).expect("the caller has found the run");
         self.messages = self.messages.saturating_sub(run.to.since(from));
@@ -205,11 +207,8 @@ impl Runs {
             self.dead.remove(&(run.due, on, from));
             return run;
         }
-        if self.is_exhausted(&run) {
-            self.exhausted.remove(&(run.due, on, from));
-        } else {
-            self.deliverable.remove(&(on, run.due, from));
-        }
+        self.exhausted.remove(&(run.due, on, from));
+        self.deliverable.remove(&(on, run.due, from));
         if let Some(key) = run.key {
             self.remove_from_key(on, key, from);
         }

@@ -1,6 +1,7 @@
 //! Settlements, and the death of messages.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
@@ -15,13 +16,19 @@ use carnax_rpc::{
 };
 
 use super::check::{at_most, check_range};
-use super::position::{notice, partition_of};
+use super::position::notice;
 use super::run::Run;
 use super::{Queue, Queues};
+use crate::feature_level::FeatureLevel;
+use crate::log::segment::Moment;
 use crate::log::topic::Topics;
 
 /// Runs of a queue whose last leases one command ends.
 const EXPIRED_RUNS_MAX: usize = 1_000;
+/// Runs that one command skips, and runs that it releases for a holder. Further ones are leased again when they are due.
+const UNNAMED_RUNS_MAX: usize = 2_000;
+/// Ranges of dead messages that a queue remembers.
+pub(crate) const DEATHS_MAX: usize = 256;
 
 /// The partitions that a command changes, with the times at which they were ready before it.
 #[derive(Debug, Default)]
@@ -33,16 +40,17 @@ impl Touched {
         self.0.entry(on).or_insert_with(|| queue.ready_at(topics, on));
     }
 
-    fn refresh(&self, queue: &mut Queue, topics: &Topics, now: Timestamp) {
+    fn refresh(&self, queue: &mut Queue, topics: &Topics, at: Moment) {
         for on in self.0.keys() {
-            queue.refresh(topics, now, *on);
+            queue.refresh(topics, at.time, *on);
         }
     }
 
     /// The partitions that are ready earlier than before. Long polls know the former times, so only these concern them.
     pub(crate) fn woken(&self, queue: &Queue, topics: &Topics) -> Vec<PartitionNotice> {
         let is_earlier = |on: TopicPartition, before: Option<Timestamp>| {
-            queue.ready_at(topics, on).is_some_and(|after| before.is_none_or(|before| after < before))
+            queue.is_paused()
+                || queue.ready_at(topics, on).is_some_and(|after| before.is_none_or(|before| after < before))
         };
         let earlier = self.0.iter().filter(|(on, before)| is_earlier(**on, **before));
         earlier.filter_map(|(on, _)| notice(topics, *on)).collect()
@@ -54,19 +62,21 @@ impl Queue {
     pub(crate) fn settle(
         &mut self,
         topics: &Topics,
-        now: Timestamp,
+        at: Moment,
         settlements: &[Settlement],
         release: Option<&HeldLeases>,
     ) -> (MessagesSettled, Touched) {
         let mut touched = Touched::default();
         let mut unsettled = Vec::new();
+        let runs_max = if at.level >= FeatureLevel::V0_4 { UNNAMED_RUNS_MAX } else { usize::MAX };
+        let mut skipped = 0;
         for (index, settlement) in settlements.iter().enumerate() {
             touched.add(self, topics, settlement.range.on);
             if settlement.action == SettleAction::Skip {
-                self.skip(topics, now, settlement.range, &settlement.lease);
+                skipped += self.skip(topics, at, settlement, runs_max - skipped);
                 continue;
             }
-            self.settle_range(now, settlement, &mut |from, to, reason| {
+            self.settle_range(at, settlement, &mut |from, to, reason| {
                 if from < to {
                     unsettled.push(Unsettled { settlement: index, from, to, reason });
                 }
@@ -75,40 +85,43 @@ impl Queue {
         if let Some(HeldLeases { holder, partitions }) = release {
             let only: Option<BTreeSet<&TopicPartition>> =
                 partitions.as_ref().map(|named| named.iter().collect());
-            for range in self.runs.of_holder(holder) {
+            for range in self.runs.of_holder(holder, runs_max) {
                 if only.as_ref().is_none_or(|only| only.contains(&range.on)) {
                     touched.add(self, topics, range.on);
-                    self.act(now, range, SettleAction::Release { delay_ms: 0 });
+                    self.act(at, range, SettleAction::Release { delay_ms: 0 });
                 }
             }
         }
-        touched.refresh(self, topics, now);
+        touched.refresh(self, topics, at);
         (MessagesSettled { unsettled }, touched)
     }
 
     /// Changes the messages whose last allowed lease has ended into dead ones.
-    pub(crate) fn expire_leases(&mut self, topics: &Topics, now: Timestamp) -> Vec<PartitionNotice> {
+    pub(crate) fn expire_leases(&mut self, topics: &Topics, at: Moment) -> Vec<PartitionNotice> {
+        if self.is_paused() {
+            return Vec::new();
+        }
         let mut touched = Touched::default();
         for _ in 0..EXPIRED_RUNS_MAX {
-            let Some((range, _)) = self.runs.first_exhausted().filter(|(_, run)| run.due <= now) else {
+            let Some((range, _)) = self.runs.first_exhausted().filter(|(_, run)| run.due <= at.time) else {
                 break;
             };
             touched.add(self, topics, range.on);
             let run = self.runs.take(range);
             // It has no lease if `deliveries.max` was lowered after its release.
             let reason = if run.lease.is_some() { DeadReason::LeaseExpired } else { DeadReason::Released };
-            if let Some(dead) = self.kill(now, range, &run, reason) {
+            if let Some(dead) = self.kill(at, range, &run, reason) {
                 self.runs.insert(range.on, range.from, dead);
             }
         }
-        touched.refresh(self, topics, now);
+        touched.refresh(self, topics, at);
         touched.woken(self, topics)
     }
 
     /// Reports the parts that it does not change, in order; some are empty.
     fn settle_range(
         &mut self,
-        now: Timestamp,
+        at: Moment,
         Settlement { range, lease, action }: &Settlement,
         unsettled: &mut dyn FnMut(Offset, Offset, UnsettledReason),
     ) {
@@ -116,10 +129,10 @@ impl Queue {
             self.runs.parts(*range).map(|(part, run)| (part, run.is_held_by(lease), run.dead.is_some()));
         let mut done = range.from;
         for (part, is_held, is_dead) in parts.collect::<Vec<_>>() {
-            unsettled(done, part.from, UnsettledReason::Finished);
+            self.report_finished(MessageRange { from: done, to: part.from, ..*range }, *action, unsettled);
             done = part.to;
             if is_held {
-                self.act(now, part, *action);
+                self.act(at, part, *action);
             } else if is_dead && *action == SettleAction::Reject {
                 unsettled(part.from, part.to, UnsettledReason::Finished);
             } else {
@@ -127,14 +140,37 @@ impl Queue {
             }
         }
         let next = self.positions.get(&range.on).map_or(Offset::ZERO, |position| position.next);
-        unsettled(done, next.min(range.to), UnsettledReason::Finished);
+        self.report_finished(
+            MessageRange { from: done, to: next.min(range.to), ..*range },
+            *action,
+            unsettled,
+        );
         unsettled(done.max(next), range.to, UnsettledReason::LeaseLost);
     }
 
+    /// Reports messages without a run. An acknowledgement is too late for those that have died.
+    fn report_finished(
+        &self,
+        MessageRange { on, mut from, to }: MessageRange,
+        action: SettleAction,
+        unsettled: &mut dyn FnMut(Offset, Offset, UnsettledReason),
+    ) {
+        if action == SettleAction::Acknowledge && from < to {
+            let died: BTreeSet<_> =
+                self.deaths.iter().filter(|dead| dead.from < to && from < dead.to && dead.on == on).collect();
+            for dead in died {
+                unsettled(from, dead.from, UnsettledReason::Finished);
+                unsettled(from.max(dead.from), dead.to.min(to), UnsettledReason::LeaseLost);
+                from = dead.to;
+            }
+        }
+        unsettled(from, to, UnsettledReason::Finished);
+    }
+
     /// Applies an action to a part of a run.
-    fn act(&mut self, now: Timestamp, part: MessageRange, action: SettleAction) {
+    fn act(&mut self, at: Moment, part: MessageRange, action: SettleAction) {
         let run = self.runs.take(part);
-        let after = |millis: u32| now.saturating_add(Duration::from_millis(millis.into()));
+        let after = |millis: u32| at.time.saturating_add(Duration::from_millis(millis.into()));
         let count = |total: &mut u64| {
             *total = total.saturating_add(part.count());
             None
@@ -144,18 +180,18 @@ impl Queue {
             SettleAction::Acknowledge if is_dead => count(&mut self.totals.dead_lettered),
             SettleAction::Acknowledge => count(&mut self.totals.acknowledged),
             SettleAction::Reject if is_dead => count(&mut self.totals.dropped),
-            SettleAction::Reject => self.kill(now, part, &run, DeadReason::Rejected),
+            SettleAction::Reject => self.kill(at, part, &run, DeadReason::Rejected),
             SettleAction::Release { .. } if !is_dead && self.runs.is_exhausted(&run) => {
-                self.kill(now, part, &run, DeadReason::Released)
+                self.kill(at, part, &run, DeadReason::Released)
             }
             SettleAction::Release { delay_ms } => Some(Run { lease: None, due: after(delay_ms), ..run }),
             SettleAction::Renew { lease_ms } => {
                 Some(Run { due: after(lease_ms.unwrap_or(self.config.lease_ms)), ..run })
             }
-            SettleAction::Return if is_dead => Some(Run { lease: None, due: now, ..run }),
+            SettleAction::Return if is_dead => Some(Run { lease: None, due: at.time, ..run }),
             SettleAction::Return => {
                 self.totals.delivered = self.totals.delivered.saturating_sub(part.count());
-                Some(Run { lease: None, due: now, deliveries: run.deliveries.saturating_sub(1), ..run })
+                Some(Run { lease: None, due: at.time, deliveries: run.deliveries.saturating_sub(1), ..run })
             }
             SettleAction::Skip => None,
         };
@@ -165,31 +201,41 @@ impl Queue {
     }
 
     /// The dead run that replaces a run; none if the queue drops it.
-    fn kill(&mut self, now: Timestamp, range: MessageRange, run: &Run, reason: DeadReason) -> Option<Run> {
+    fn kill(&mut self, at: Moment, range: MessageRange, run: &Run, reason: DeadReason) -> Option<Run> {
+        if at.level >= FeatureLevel::V0_4 && !self.sweep.is_stale(range.on, range.from) {
+            let deaths = Arc::make_mut(&mut self.deaths);
+            match deaths.last_mut() {
+                Some(last) if (last.on, last.to) == (range.on, range.from) => last.to = range.to,
+                _ => deaths.push(range),
+            }
+            if deaths.len() > DEATHS_MAX {
+                deaths.remove(0);
+            }
+        }
         if self.config.dead_letter_topic.is_none() {
             self.totals.dropped = self.totals.dropped.saturating_add(range.count());
             return None;
         }
-        Some(Run { key: None, lease: None, due: now, dead: Some(reason), ..*run })
+        Some(Run { key: None, lease: None, due: at.time, dead: Some(reason), ..*run })
     }
 
     /// Finishes offsets without records. A hole below the stable offset is never filled, so this needs no lease.
     ///
     /// The valid leases of others stay: their holders may have read the records before key compaction removed them.
-    fn skip(&mut self, topics: &Topics, now: Timestamp, range: MessageRange, lease: &LeaseRef) {
-        let (Some(position), Some(partition)) =
-            (self.positions.get(&range.on), partition_of(topics, range.on))
-        else {
-            return;
-        };
+    /// Returns the number of visited runs.
+    fn skip(&mut self, topics: &Topics, at: Moment, settlement: &Settlement, runs_max: usize) -> usize {
+        let Settlement { range, lease, .. } = settlement;
+        let Some((position, partition)) = self.locate(topics, range.on) else { return 0 };
         if (range.from..range.to).contains(&position.next) {
             self.set_next(range.on, range.to.min(partition.stable_offset()));
         }
-        let is_free = |run: &Run| run.lease.is_none() || run.due <= now || run.is_held_by(lease);
-        let free = self.runs.parts(range).filter(|(_, run)| is_free(run)).map(|(part, _)| part);
-        for part in free.collect::<Vec<_>>() {
-            self.runs.take(part);
+        let is_free = |run: &Run| run.lease.is_none() || run.due <= at.time || run.is_held_by(lease);
+        let parts: Vec<_> =
+            self.runs.parts(*range).take(runs_max).map(|(part, run)| (part, is_free(run))).collect();
+        for (part, _) in parts.iter().filter(|(_, is_free)| *is_free) {
+            self.runs.take(*part);
         }
+        parts.len()
     }
 }
 
@@ -203,7 +249,10 @@ impl Queues {
             check_range(*range)?;
             let mut held = range.from;
             for (part, run) in queue.runs.parts(*range) {
-                if part.from == held && run.is_held_by(&LeaseRef::Id(*id)) {
+                if part.from == held
+                    && !queue.sweep.is_stale(part.on, held)
+                    && run.is_held_by(&LeaseRef::Id(*id))
+                {
                     held = part.to;
                 }
             }
@@ -219,13 +268,13 @@ impl Queues {
     }
 
     /// Acknowledges the messages of a [checked](Self::check_unit) append unit.
-    pub(crate) fn settle_unit(&mut self, topics: &Topics, now: Timestamp, unit: &UnitSettlement) {
+    pub(crate) fn settle_unit(&mut self, topics: &Topics, at: Moment, unit: &UnitSettlement) {
         let acknowledgements = unit.acknowledged.iter().map(|(id, range)| Settlement {
             range: *range,
             lease: LeaseRef::Id(*id),
             action: SettleAction::Acknowledge,
         });
         let settlements: Vec<Settlement> = acknowledgements.collect();
-        self.change_known(&unit.queue, |queue| queue.settle(topics, now, &settlements, None));
+        self.change_known(&unit.queue, |queue| queue.settle(topics, at, &settlements, None));
     }
 }

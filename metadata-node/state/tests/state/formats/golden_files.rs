@@ -93,6 +93,12 @@ fn examples() -> Vec<Example> {
             &["queues", "queue_members", "queue_positions", "queue_runs", "workers_of"],
         ),
         example(
+            "-queue-tokens",
+            queues::golden::entry_with_tokens(),
+            queues::golden::cluster_with_tokens(),
+            &["owner", "dead_letter_token", "implicit", "deaths", "holes"],
+        ),
+        example(
             "-registry",
             registry::golden_entry(),
             registry::golden_cluster(),

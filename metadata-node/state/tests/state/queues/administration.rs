@@ -4,7 +4,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::limits;
 use carnax_core::offset::Offset;
-use carnax_metadata_state::restore::{self, NewCluster};
+use carnax_metadata_state::restore::{self, GapSegment, NewCluster};
 use carnax_metadata_state::{Command, Reply, answer, invariant};
 use carnax_rpc::{
     AlterTopic, CommitOffsets, CommittedNow, DeleteQueue, HeartbeatQueue, JoinQueue, LeaveQueue, ListQueues,
@@ -24,11 +24,12 @@ pub(super) fn join(member: &str, topics: &[&str]) -> Command {
         rack: Some("a".to_owned()),
         topics: topics.iter().map(|topic| topic.parse().unwrap()).collect(),
         session_timeout_millis: 45_000,
+        token: None,
     })
 }
 
 pub(super) fn reset(to: QueueReset) -> Command {
-    Command::ResetQueue(ResetQueue { queue: name(), to, only_if_empty: true })
+    Command::ResetQueue(ResetQueue { queue: name(), to, only_if_empty: true, token: None })
 }
 
 pub(super) fn wakeup(topic: &str) -> PutQueueWakeup {
@@ -39,7 +40,7 @@ pub(super) fn wakeup(topic: &str) -> PutQueueWakeup {
     }
 }
 
-fn named(queue: &str, request: PutQueue) -> Command {
+pub(super) fn named(queue: &str, request: PutQueue) -> Command {
     Command::PutQueue(PutQueue { queue: queue.parse().unwrap(), ..request })
 }
 
@@ -228,10 +229,14 @@ fn a_restore_ends_leases_and_memberships() {
         disk: 9,
     };
     restore::begin(&mut workers.writer.cluster.state, &new).unwrap();
+    let slices = vec![slice(on(0).topic, 0, 8, 61, 1_000_000, 5)];
+    let gap = GapSegment { segment: workers.writer.cluster.segment(7), size: 1_000, slices };
+    restore::skip(&mut workers.writer.cluster.state, &gap).unwrap();
+    assert_eq!(workers.counts().backlog, 3, "the gap has no messages");
     assert_eq!(invariant::check(&workers.writer.cluster.state), Vec::<String>::new());
     assert_eq!(
         (workers.describe().members, code(workers.call(&outdated))),
         (vec![], ErrorCode::StaleRouting)
     );
-    assert_eq!(workers.receive(2, 10), [(0, 0..2, 2), (0, 2..3, 1)]);
+    assert_eq!(workers.receive(2, 3), [(0, 0..2, 2), (0, 2..3, 1)]);
 }

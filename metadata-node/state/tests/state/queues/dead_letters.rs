@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::{self, DueWork};
+use carnax_metadata_state::{Command, FeatureLevel};
 use carnax_rpc::SettleAction::{Acknowledge, Reject};
 use carnax_rpc::UnsettledReason::{Finished, LeaseLost};
 use carnax_rpc::{DeadLetters, DeadReason, JobKind};
@@ -108,4 +108,21 @@ fn a_change_of_the_allowed_deliveries_applies_to_unfinished_messages() {
     workers.apply(Command::PutQueue(put(None, &[("deliveries.max", "2")]))).unwrap();
     assert!(workers.expire_leases());
     assert_eq!((workers.receive(3, 2), workers.counts().totals.dropped), (vec![(0, 1..2, 2)], 1));
+}
+
+#[test]
+fn the_acknowledgement_of_a_dead_letter_fails() {
+    let late = vec![(0..1, Finished), (1..2, LeaseLost)];
+    for (level, expected) in [(FeatureLevel::V0_3, vec![(0..2, Finished)]), (FeatureLevel::V0_4, late)] {
+        let mut workers = Workers::of_level(level, 1, &[WITH_DEAD_LETTERS, ("deliveries.max", "1")]);
+        workers.append(0, 2);
+        workers.receive(1, 2);
+        workers.settle(1, 0..1, Acknowledge);
+        workers.wait(LEASE);
+        workers.expire_leases();
+        workers.take_dead_letters(2, 10).unwrap();
+        workers.acknowledge_in_unit(2, range(0, 1..2)).unwrap();
+        workers.reload();
+        assert_eq!(workers.settle(1, 0..2, Acknowledge), expected);
+    }
 }

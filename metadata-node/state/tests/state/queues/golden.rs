@@ -11,6 +11,7 @@ use carnax_rpc::{
 };
 
 use super::administration::{join, reset, wakeup};
+use super::tenants::{ADMIN, sent_by, with_tokens};
 use super::{WITH_DEAD_LETTERS, Workers, acknowledging, name, on, put, range, settlement};
 use crate::support::{Cluster, INCARNATION, START, code, segment, slice, topic_id};
 use crate::writer::{alter_settings, at};
@@ -22,7 +23,7 @@ fn keys() -> Vec<KeyHashes> {
 
 /// A cluster with a run of every kind.
 pub(crate) fn cluster() -> Cluster {
-    let mut workers = Workers::new(2, &[WITH_DEAD_LETTERS, ("order", "key")]);
+    let mut workers = Workers::of_level(FeatureLevel::V0_3, 2, &[WITH_DEAD_LETTERS, ("order", "key")]);
     workers.append(0, 8);
     let request =
         ReceiveMessages { holder: Some("a".parse().unwrap()), keys: keys(), ..workers.request(1, 10) };
@@ -92,6 +93,34 @@ pub(crate) fn entry() -> Entry {
         alter_settings(&[("queue.unfinished.max", Some("5"))]),
     ];
     Entry { level: FeatureLevel(12), log_time: at(START), commands }
+}
+
+/// The commands that have a token from level 13 on.
+pub(crate) fn entry_with_tokens() -> Entry {
+    let commands = [
+        Command::PutQueue(put(None, &[WITH_DEAD_LETTERS])),
+        reset(QueueReset::All(QueueStart::Earliest)),
+        join("a", &["t"]),
+    ];
+    Entry {
+        level: FeatureLevel(13),
+        log_time: at(START),
+        commands: commands.map(|command| sent_by(ADMIN, command)).to_vec(),
+    }
+}
+
+pub(crate) fn cluster_with_tokens() -> Cluster {
+    let mut workers = with_tokens(FeatureLevel(13));
+    workers.apply(Command::DeleteQueue(DeleteQueue { queue: name() })).unwrap();
+    for command in entry_with_tokens().commands {
+        workers.apply(command).unwrap();
+    }
+    workers.append(0, 1);
+    workers.append_open(0, 2);
+    workers.end_transaction(false);
+    workers.receive(1, 1);
+    workers.settle(1, 0..1, SettleAction::Reject);
+    workers.writer.cluster
 }
 
 #[test]

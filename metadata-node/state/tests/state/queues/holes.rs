@@ -1,7 +1,7 @@
 //! Transactions, key compaction, manifest pages and retention below a queue.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_metadata_state::Command;
+use carnax_metadata_state::{Command, FeatureLevel};
 use carnax_rpc::SettleAction::{Acknowledge, Reject, Skip};
 use carnax_rpc::UnsettledReason::Finished;
 use carnax_rpc::{BatchStamp, UnitCommit, UnitExtension, UnitTransaction};
@@ -115,4 +115,22 @@ fn a_trim_removes_and_counts_unfinished_messages() {
     assert_eq!(workers.settle(1, 2..4, Acknowledge), [(2..3, Finished)]);
     workers.apply(trim("t", 0, 8)).unwrap();
     assert_eq!((workers.counts().totals.expired, workers.receive(2, 10)), (6, vec![(0, 8..10, 1)]));
+}
+
+#[test]
+fn aborted_offsets_are_no_backlog_and_do_not_expire() {
+    for (level, messages) in [(FeatureLevel::V0_3, 300), (FeatureLevel::V0_4, 100)] {
+        let mut workers = Workers::of_level(level, 1, &[]);
+        for _ in 0..50 {
+            workers.append(0, 2);
+            workers.append_open(0, 4);
+            workers.end_transaction(false);
+        }
+        workers.reload();
+        assert_eq!((workers.counts().backlog, workers.describe().partitions[0].lag), (messages, messages));
+        for before in [7, 100, 300] {
+            workers.apply(trim("t", 0, before)).unwrap();
+        }
+        assert_eq!(workers.counts().totals.expired, messages);
+    }
 }

@@ -9,6 +9,7 @@ use carnax_kafka::message::configs::{ConfigChange, ConfigType, DescribedConfig};
 use carnax_rpc::{PutQueue, QueueConfig, QueueDescription, QueueStart};
 
 use super::queues;
+use crate::access::Caller;
 use crate::kafka::error::Refusal;
 use crate::kafka::server::KafkaServer;
 
@@ -54,6 +55,7 @@ pub(crate) fn resets() -> Vec<ConfigChange> {
 /// first member joins. The entries in `fixed` accept only the value that they have.
 pub(crate) async fn alter(
     server: &KafkaServer,
+    caller: &Caller,
     group: &str,
     changes: Vec<ConfigChange>,
     fixed: &[DescribedConfig],
@@ -76,8 +78,11 @@ pub(crate) async fn alter(
         .map(|name| (name.to_owned(), changed.config.get(name).cloned()))
         .collect();
     let start = (changed.start != current.start).then_some(changed.start);
-    let put =
-        server.services.client.idempotent_command(PutQueue { queue, topics: None, start, config }).await;
+    let put = server
+        .services
+        .client
+        .idempotent_command(PutQueue { queue, topics: None, start, config, token: caller.token().cloned() })
+        .await;
     put.map(drop).map_err(|error| queues::refusal(server, &error.into_problem()))
 }
 

@@ -96,6 +96,7 @@ async fn take_part(
         rack: request.rack_id.clone(),
         topics,
         session_timeout_millis: server.session_timeout_millis(),
+        token: caller.token().cloned(),
     };
     metadata.idempotent_command(join).await.map_err(|error| refusal(server, error))
 }

@@ -129,10 +129,16 @@ async fn alter_topics(
         topics.push(AlteredShareTopic { topic_name, topic_id, partitions });
     }
     if !offsets.is_empty() {
-        let create = PutQueue { queue: queue.clone(), topics: None, start: None, config: BTreeMap::new() };
+        let create = PutQueue {
+            queue: queue.clone(),
+            topics: None,
+            start: None,
+            config: BTreeMap::new(),
+            token: caller.token().cloned(),
+        };
         let created = server.services.client.idempotent_command(create).await;
         created.map_err(|error| queues::refusal(server, &error.into_problem()))?;
-        reset(server, queue, QueueReset::Offsets(offsets.into_iter().collect())).await?;
+        reset(server, caller, queue, QueueReset::Offsets(offsets.into_iter().collect())).await?;
     }
     Ok(topics)
 }
@@ -170,13 +176,22 @@ async fn delete_topics(
         let topic_id = topic.and_then(|topic| Some(topic.id?.to_bytes()));
         topics.push(DeletedShareTopic { topic_name, topic_id, error });
     }
-    reset(server, name, QueueReset::WithoutTopics(removed)).await?;
+    reset(server, caller, name, QueueReset::WithoutTopics(removed)).await?;
     Ok(topics)
 }
 
 /// Changes a queue without members. The command is not repeated: HTTP workers may have received messages in between.
-async fn reset(server: &KafkaServer, queue: GroupName, to: QueueReset) -> Result<(), Refusal> {
-    let reset = server.services.client.command(ResetQueue { queue, to, only_if_empty: true }).await;
+async fn reset(
+    server: &KafkaServer,
+    caller: &Caller,
+    queue: GroupName,
+    to: QueueReset,
+) -> Result<(), Refusal> {
+    let reset = server
+        .services
+        .client
+        .command(ResetQueue { queue, to, only_if_empty: true, token: caller.token().cloned() })
+        .await;
     reset.map(drop).map_err(|error| queues::refusal(server, &error.into_problem()))
 }
 

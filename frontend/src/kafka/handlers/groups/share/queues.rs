@@ -11,6 +11,7 @@ use crate::kafka::cluster::QUEUES;
 use crate::kafka::error::Refusal;
 use crate::kafka::server::KafkaServer;
 use crate::metadata_client::CommandError;
+use crate::queue::with_remedy;
 
 /// The type of share groups in listings, and their protocol type.
 pub(crate) const SHARE: &str = "share";
@@ -69,7 +70,11 @@ pub(crate) fn state(queue: &QueueDescription) -> &'static str {
 /// Reports a problem of a request for a whole share group.
 pub(super) fn refusal(server: &KafkaServer, problem: &Problem) -> Refusal {
     let usual = failure(server, "share group request", problem);
-    // The name is that of a consumer group.
-    let error = if problem.code == ErrorCode::Conflict { KafkaError::GroupIdNotFound } else { usual };
-    Refusal::new(error, &problem.detail)
+    let error = match problem.code {
+        // The name is that of a consumer group.
+        ErrorCode::Conflict => KafkaError::GroupIdNotFound,
+        ErrorCode::Forbidden => KafkaError::TopicAuthorizationFailed,
+        _ => usual,
+    };
+    Refusal::new(error, &with_remedy(problem.clone()).detail)
 }

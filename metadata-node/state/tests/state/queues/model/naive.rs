@@ -26,6 +26,7 @@ pub(super) struct Message {
     deliveries: u32,
     lease: Option<u64>,
     due: i64,
+    has_died: bool,
 }
 
 pub(super) struct Model {
@@ -58,8 +59,10 @@ impl Model {
         let (end, stage) =
             (&mut self.ends[partition as usize], if is_open { Stage::Open } else { Stage::New });
         for key in keys {
-            self.messages
-                .insert((partition, *end), Message { stage, key: *key, deliveries: 0, lease: None, due: 0 });
+            self.messages.insert(
+                (partition, *end),
+                Message { stage, key: *key, deliveries: 0, lease: None, due: 0, has_died: false },
+            );
             *end += 1;
         }
     }
@@ -78,6 +81,7 @@ impl Model {
 
     pub(super) fn trim(&mut self, partition: u32, before: u64) {
         for (_, message) in self.messages.range_mut((partition, 0)..(partition, before)) {
+            self.totals.expired += u64::from(message.stage != Stage::Finished);
             message.stage = Stage::Finished;
         }
     }
@@ -176,7 +180,9 @@ impl Model {
         let mut message = self.messages[&(partition, offset)];
         let is_dead = message.stage == Stage::Dead;
         if !self.is_held(lease, partition, offset) {
-            let is_finished = message.stage == Stage::Finished || (is_dead && action == SettleAction::Reject);
+            let is_late = message.has_died && action == SettleAction::Acknowledge;
+            let is_finished =
+                (message.stage == Stage::Finished && !is_late) || (is_dead && action == SettleAction::Reject);
             return Some(if is_finished { UnsettledReason::Finished } else { UnsettledReason::LeaseLost });
         }
         match action {
@@ -234,13 +240,12 @@ impl Model {
         });
         assert_eq!(counts.leased, count(&|_, message| self.is_leased(message)));
         assert_eq!(counts.dead, count(&|_, message| message.stage == Stage::Dead));
-        // The queue also counts the holes between new messages, and so does a trim.
-        let holes = self.ends.iter().sum::<u64>() - self.messages.len() as u64;
-        assert!((live + new..=live + new + holes).contains(&(counts.backlog + counts.leased)), "{counts:?}");
-        assert_eq!(QueueTotals { expired: 0, ..counts.totals }, self.totals);
+        assert_eq!(counts.backlog + counts.leased, live + new);
+        assert_eq!(counts.totals, self.totals);
     }
 
     fn kill(&mut self, message: &mut Message) {
+        message.has_died = true;
         if self.keeps_dead && message.stage == Stage::Live {
             *message = Message { stage: Stage::Dead, lease: None, due: self.now, ..*message };
         } else {

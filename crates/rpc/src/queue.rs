@@ -1,0 +1,152 @@
+//! The definitions of queues.
+
+use std::collections::BTreeMap;
+
+use carnax_core::id::TopicId;
+use carnax_core::name::{GroupName, MemberId, TokenId};
+use carnax_core::topic::{ConfigEntries, TopicName};
+use serde::{Deserialize, Serialize};
+
+use crate::{MemberAssignment, QueueCounts, QueueMemberDescription, QueuePartition, QueueReset, QueueStart};
+
+/// Creates or changes a queue. Idempotent.
+///
+/// Fails with `topic_not_found` if a new topic or a new dead-letter topic does not exist, and with `conflict` if `order`
+/// changes while delivered messages are unfinished.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutQueue {
+    pub queue: GroupName,
+    /// The topics, besides those that members subscribe to. `None`: unchanged. The messages of other topics are removed
+    /// from the queue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topics: Option<Vec<TopicName>>,
+    /// Where the queue starts in topics that are added by this or a later call. `None`: unchanged, or the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<QueueStart>,
+    /// Entries of `QueueConfig` to set, or to reset to their default (`None`). Absent entries remain unchanged.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub config: BTreeMap<String, Option<String>>,
+    /// The access token of the caller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<TokenId>,
+}
+
+/// Moves the position of a queue. In the affected partitions, all leases, delivery counts and dead messages are removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResetQueue {
+    /// The queue; `queue_not_found` if it does not exist.
+    pub queue: GroupName,
+    pub to: QueueReset,
+    /// Whether to fail with `group_not_empty` if the queue has members.
+    #[serde(default)]
+    pub only_if_empty: bool,
+    /// The access token of the caller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<TokenId>,
+}
+
+/// Joins a queue, or changes the subscription of a member. Creates the queue if it does not exist, and adds the topics
+/// to it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinQueue {
+    pub queue: GroupName,
+    /// The member id, chosen by the client.
+    pub member: MemberId,
+    /// The epoch of a member that changes its subscription, checked as in `HeartbeatQueue`. `None` for one that joins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<u32>,
+    /// A description of the client, for operators. Like `host` and `rack`, at most
+    /// `ADDRESS_BYTES_MAX` bytes.
+    pub client: String,
+    /// The address of the client.
+    pub host: String,
+    /// The rack of the client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rack: Option<String>,
+    /// The subscribed topics; they need not exist yet.
+    pub topics: Vec<TopicName>,
+    /// Milliseconds without a heartbeat after which the member is removed.
+    pub session_timeout_millis: u64,
+    /// The access token of the caller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<TokenId>,
+}
+
+/// Returns the state of a queue (linearizable read).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescribeQueue {
+    /// The queue; `queue_not_found` if it does not exist.
+    pub queue: GroupName,
+    /// Whether to return partitions and members.
+    #[serde(default)]
+    pub with_details: bool,
+}
+
+/// The state of a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueDescription {
+    pub queue: GroupName,
+    /// Increases when the settings, the topics or their partitions change, and with a reset. Never reused.
+    pub version: u64,
+    /// Topics in order of their names.
+    pub topics: Vec<QueueTopic>,
+    pub start: QueueStart,
+    /// Explicitly set entries, without the defaults.
+    pub config: ConfigEntries,
+    pub counts: QueueCounts,
+    /// Number of Kafka clients that are members.
+    pub member_count: u64,
+    /// Whether this call created the queue.
+    #[serde(default)]
+    pub newly_created: bool,
+    /// With details: all partitions, in order of topic id and partition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partitions: Vec<QueuePartition>,
+    /// With details: members in order of their ids.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<QueueMemberDescription>,
+}
+
+/// Lists queues in order of their names (linearizable read).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListQueues {
+    /// Returns only names with this prefix.
+    #[serde(default)]
+    pub prefix: String,
+    /// Returns only names after this one.
+    #[serde(default)]
+    pub after: Option<GroupName>,
+    /// Page size, 1 to 1,000. A page of large queues ends earlier.
+    pub limit: u32,
+}
+
+/// A page of queues.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueuePage {
+    /// Queues in order of their names, without details.
+    pub queues: Vec<QueueDescription>,
+    /// Whether there are more queues.
+    pub more: bool,
+}
+
+/// A topic of a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueTopic {
+    pub name: TopicName,
+    /// `None` while no topic has the name.
+    pub id: Option<TopicId>,
+    /// Number of partitions; 0 without an id.
+    pub partitions: u32,
+    /// Whether a Kafka client has added it, and no [`PutQueue`] names it.
+    #[serde(default)]
+    pub implicit: bool,
+}
+
+calls! {
+    made by Frontends:
+    PutQueue => QueueDescription;
+    ResetQueue => QueueDescription;
+    JoinQueue => MemberAssignment;
+    DescribeQueue => QueueDescription;
+    ListQueues => QueuePage;
+}

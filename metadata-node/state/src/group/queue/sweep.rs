@@ -1,0 +1,95 @@
+//! Changes of many runs. A command only notes them, and each log entry then does a limited part of the work.
+//!
+//! Until that is done, the queue is *paused*: it accepts settlements, but leases nothing. Its indexes by time can differ
+//! between nodes meanwhile, so no decision may read them.
+
+use carnax_core::id::TopicPartition;
+use carnax_core::offset::Offset;
+use carnax_core::time::Timestamp;
+use carnax_rpc::MessageRange;
+use imbl::OrdMap;
+
+use super::{Queue, Queues};
+use crate::log::topic::Topics;
+
+/// The outstanding work of a queue.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Sweep {
+    /// The first run to which changed settings were not applied.
+    pub(crate) cursor: Option<(TopicPartition, Offset)>,
+    /// The offsets below which runs must be removed: the log start, or `Offset::MAX` if they do not count as expired.
+    pub(crate) stale: OrdMap<TopicPartition, Offset>,
+}
+
+impl Sweep {
+    pub(crate) fn is_stale(&self, on: TopicPartition, offset: Offset) -> bool {
+        self.stale.get(&on).is_some_and(|before| offset < *before)
+    }
+}
+
+impl Queues {
+    /// Sweeps up to `budget` runs. Small queues come first, so that they do not wait for large ones.
+    pub(crate) fn sweep(&mut self, topics: &Topics, now: Timestamp, mut budget: usize) {
+        while budget > 0 {
+            let Some((_, name)) = self.paused.get_min().cloned() else { return };
+            let swept = self.change_known(&name, |queue| match queue.sweep.cursor {
+                Some((on, from)) => {
+                    queue.reconfigure_runs(topics, now, MessageRange { on, from, to: Offset::MAX }, budget)
+                }
+                None => queue.remove_stale_runs(topics, now, budget),
+            });
+            budget = budget.saturating_sub(swept + 1);
+        }
+    }
+}
+
+impl Queue {
+    pub(crate) fn is_paused(&self) -> bool {
+        self.sweep.cursor.is_some() || !self.sweep.stale.is_empty()
+    }
+
+    /// Marks the messages of a partition below an offset for removal.
+    pub(super) fn discard(&mut self, on: TopicPartition, before: Offset) {
+        if self.runs.starting_from(on, Offset::ZERO).next().is_some_and(|(from, _)| from < before) {
+            let known = self.sweep.stale.entry(on).or_insert(before);
+            *known = before.max(*known);
+        }
+    }
+
+    fn reconfigure_runs(
+        &mut self,
+        topics: &Topics,
+        now: Timestamp,
+        range: MessageRange,
+        budget: usize,
+    ) -> usize {
+        let parts = self.runs.first_parts(range, budget);
+        for part in &parts {
+            let run = self.runs.take(*part);
+            if run.dead.is_some() && self.config.dead_letter_topic.is_none() {
+                self.totals.dropped = self.totals.dropped.saturating_add(part.count());
+            } else {
+                self.runs.insert(part.on, part.from, run);
+            }
+        }
+        self.sweep.cursor = self.runs.next_start(range.on, parts.last().map_or(range.to, |last| last.to));
+        self.refresh(topics, now, range.on);
+        parts.len()
+    }
+
+    fn remove_stale_runs(&mut self, topics: &Topics, now: Timestamp, budget: usize) -> usize {
+        let Some((on, before)) = self.sweep.stale.get_min().copied() else { return 0 };
+        let parts = self.runs.first_parts(MessageRange { on, from: Offset::ZERO, to: before }, budget);
+        for part in &parts {
+            self.runs.take(*part);
+            if before < Offset::MAX {
+                self.totals.expired = self.totals.expired.saturating_add(part.count());
+            }
+        }
+        if parts.len() < budget {
+            self.sweep.stale.remove(&on);
+        }
+        self.refresh(topics, now, on);
+        parts.len()
+    }
+}
