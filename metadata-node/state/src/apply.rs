@@ -52,7 +52,7 @@ pub fn due(state: &State, now: Timestamp) -> bool {
     let settings = &state.settings.typed;
     (is_time_known(now) && !is_time_known(state.log_time))
         || !state.backlog.is_empty()
-        || !state.groups.queues.paused.is_empty()
+        || state.groups.queues.needs_sweep()
         || state.sessions.due(now)
         || state.erasure.is_cut_due(settings.erase_delay, now)
         || state.producers.due(settings.producer_window, now)

@@ -35,7 +35,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{ConfigEntries, TopicName};
 use carnax_rpc::{MessageRange, QueueConfig, QueueMemberDescription, QueueStart, QueueTotals};
-use imbl::{OrdMap, OrdSet};
+use imbl::{OrdMap, OrdSet, Vector};
 
 pub(crate) use self::access::Edit;
 pub(crate) use self::admin::QueueChange;
@@ -94,7 +94,9 @@ pub(crate) struct Queues {
     pub(crate) last_version: u64,
     usage: Usage,
     /// The paused queues, by their number of runs.
-    pub(crate) paused: OrdSet<(usize, GroupName)>,
+    paused: OrdSet<(usize, GroupName)>,
+    /// The runs of deleted queues, whose memory is freed in steps. They decide nothing, and are not in snapshots.
+    deleted: Vector<Runs>,
     /// Of all partitions, because a queue can be created later.
     pub(crate) holes: Holes,
 }

@@ -90,6 +90,8 @@ impl Queues {
         let queue = self.get(name)?;
         queue.check_no_members()?;
         let woken = queue.notices(topics);
+        let runs = queue.runs.clone();
+        self.deleted.push_back(runs);
         self.remove(name);
         Ok(QueueChange { newly_created: false, woken })
     }

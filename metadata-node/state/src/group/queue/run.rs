@@ -194,6 +194,13 @@ impl Runs {
         Run { to: part.to, ..run }
     }
 
+    pub(super) fn remove_first(&mut self, count: usize) {
+        let first: Vec<(TopicPartition, Offset)> = self.by_offset.keys().take(count).copied().collect();
+        for (on, from) in first {
+            self.remove(on, from);
+        }
+    }
+
     fn remove(&mut self, on: TopicPartition, from: Offset) -> Run {
         let run = self.by_offset.remove(&(on, from)).expect("the caller has found the run");
         self.messages = self.messages.saturating_sub(run.to.since(from));

@@ -28,8 +28,13 @@ impl Sweep {
 }
 
 impl Queues {
+    pub(crate) fn needs_sweep(&self) -> bool {
+        !self.paused.is_empty() || !self.deleted.is_empty()
+    }
+
     /// Sweeps up to `budget` runs. Small queues come first, so that they do not wait for large ones.
     pub(crate) fn sweep(&mut self, topics: &Topics, now: Timestamp, mut budget: usize) {
+        self.free_deleted(budget);
         while budget > 0 {
             let Some((_, name)) = self.paused.get_min().cloned() else { return };
             let swept = self.change_known(&name, |queue| match queue.sweep.cursor {
@@ -39,6 +44,17 @@ impl Queues {
                 None => queue.remove_stale_runs(topics, now, budget),
             });
             budget = budget.saturating_sub(swept + 1);
+        }
+    }
+
+    fn free_deleted(&mut self, mut budget: usize) {
+        while let Some(mut runs) = self.deleted.pop_front() {
+            if runs.len() > budget {
+                runs.remove_first(budget);
+                self.deleted.push_front(runs);
+                return;
+            }
+            budget -= runs.len();
         }
     }
 }

@@ -4,7 +4,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, FeatureLevel, due};
 use carnax_rpc::{
-    HeldLeases, KeyHashes, QueueReset, QueueStart, ReceiveMessages, SettleAction, SettleMessages,
+    DeleteQueue, HeldLeases, KeyHashes, QueueReset, QueueStart, ReceiveMessages, SettleAction, SettleMessages,
 };
 
 use super::administration::reset;
@@ -86,4 +86,15 @@ fn the_release_of_a_holder_changes_a_limited_number_of_runs() {
             .unwrap();
         assert_eq!(workers.counts().leased, left);
     }
+}
+
+#[test]
+fn a_deleted_queue_is_freed_in_steps_and_its_name_is_free_at_once() {
+    let mut workers = filled(FeatureLevel::V0_4, 7);
+    workers.writer.cluster.apply(Command::DeleteQueue(DeleteQueue { queue: name() })).unwrap();
+    workers.apply(Command::PutQueue(put(Some(&["t"]), &[]))).unwrap();
+    assert_eq!(workers.receive(1, 10), [(0, 0..10, 1)]);
+    assert!(due(&workers.writer.cluster.state, workers.now()));
+    workers.apply(Command::ExpireSessions).unwrap();
+    assert!(!due(&workers.writer.cluster.state, workers.now()));
 }
