@@ -14,6 +14,10 @@ impl Budget {
         if level >= FeatureLevel::V0_4 { Self(2_000) } else { Self::UNLIMITED }
     }
 
+    pub(crate) fn halved(self) -> Self {
+        Self(self.0 / 2)
+    }
+
     pub(crate) fn left(self) -> usize {
         self.0
     }

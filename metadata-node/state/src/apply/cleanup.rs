@@ -17,6 +17,8 @@ use crate::state::State;
 impl State {
     /// Drops expired producers, transactional ids and idempotency keys.
     pub(super) fn forget_expired(&mut self, budget: Budget) {
+        // All four kinds can be due at once.
+        let budget = budget.halved();
         let (settings, now) = (&self.settings.typed, self.log_time);
         let producers = std::iter::from_fn(|| self.producers.expire_next(settings.producer_window, now));
         self.shares.changed.extend(producers.take(budget.left()).map(Holding::Producer));

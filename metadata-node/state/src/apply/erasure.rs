@@ -16,12 +16,7 @@ impl State {
 
     /// Earlier levels did not note dead bytes, so every object that may have had several slices counts as partly dead.
     pub(super) fn begin_erasure(&mut self, at: Moment) {
-        let segments = self.segments.clone();
-        for (number, _) in segments.iter() {
-            if segments.rewritten().get(&number).is_none_or(Option::is_none) {
-                self.segments.mark_partly_dead(number, at.time);
-            }
-        }
+        self.segments.mark_shared_partly_dead(at.time);
         let topics = self.topics.clone();
         for known in topics.partition_refs().filter(|known| known.partition.log_start.0 > 0) {
             self.note_trimmed(known.on, at.time);

@@ -100,7 +100,8 @@ impl State {
         limit: Limit,
         added: u64,
     ) -> Result<(), Problem> {
-        if added == 0 {
+        let Fill { used, max, .. } = self.fill(limit);
+        if added == 0 || share::fits(used + added, used + added, max) {
             return Ok(());
         }
         let Some(owner) = self.shares.owner(holding).or(caller) else { return Ok(()) };

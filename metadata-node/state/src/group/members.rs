@@ -44,6 +44,10 @@ impl Group {
     /// Removes a member and frees its partitions.
     fn remove_member(&mut self, id: &MemberId) -> Option<Arc<Member>> {
         let member = self.members.remove(id)?;
+        // Much faster than removing up to 100,000 partitions one by one.
+        if member.kept.len() + member.releasing.len() == self.owners.len() {
+            self.owners.clear();
+        }
         for on in member.kept.iter().chain(&member.releasing) {
             self.owners.remove(on);
         }

@@ -318,6 +318,19 @@ impl Segments {
         chunk.partly_dead.iter().find(|(other, _)| *other == number).map(|(_, since)| *since)
     }
 
+    /// Marks all segments but those that were written for one partition.
+    pub(crate) fn mark_shared_partly_dead(&mut self, since: Timestamp) {
+        for index in self.chunks.keys().copied().collect::<Vec<_>>() {
+            let Some(chunk) = self.chunks.get_mut(&index).map(Arc::make_mut) else { continue };
+            let live =
+                (index * 64..(index + 1) * 64).map(SegmentNumber).filter(|number| chunk.contains(*number));
+            let shared = live.filter(|number| self.rewritten.get(number).is_none_or(Option::is_none));
+            let mut marks = Vec::with_capacity(chunk.segments.len());
+            marks.extend(shared.map(|number| (number, since)));
+            chunk.partly_dead = marks;
+        }
+    }
+
     /// Keeps an earlier time, and ignores a segment that is not live.
     pub(crate) fn mark_partly_dead(&mut self, number: SegmentNumber, since: Timestamp) {
         if let Some(chunk) = self.chunks.get_mut(&(number.0 / 64)).filter(|chunk| chunk.contains(number)) {
