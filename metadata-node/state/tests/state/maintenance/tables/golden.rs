@@ -21,7 +21,9 @@ fn rebuild(fixture: &Fixture) -> CommitTable {
 
 /// A cluster with a leased table in a rebuild, and a dropped one.
 pub(crate) fn cluster() -> Cluster {
-    let mut fixture = Fixture::new(&[ON]);
+    let mut fixture =
+        Fixture { cluster: Cluster::of_level(FeatureLevel::V0_3), archived: LogIndex(u64::MAX) };
+    fixture.cluster.apply(create("t", topic_id(1), 2, &[ON])).unwrap();
     fixture.append(0, 10);
     fixture.export(&[10, 0]);
     fixture.commit(rebuild(&fixture)).unwrap();
