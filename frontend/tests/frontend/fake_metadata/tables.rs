@@ -2,14 +2,43 @@
 
 use std::sync::Arc;
 
-use carnax_core::id::LogIndex;
+use carnax_core::id::{LogIndex, TableFileId};
+use carnax_core::object_key::table_metadata;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer::{self, DueTables};
 use carnax_metadata_state::{Command, Reply};
 use carnax_platform::rpc::Router;
-use carnax_rpc::{CommitTable, DropTable, MarkTable, ReportTable, TableTaken, TakeTable};
+use carnax_rpc::{
+    CommitTable, DropTable, MarkTable, PlanTable, ReportTable, TableTaken, TableVersion, TakeTable, TopicRef,
+};
 
-use super::{Inner, Log, command, handler, timed_query};
+use super::{FakeMetadata, Inner, Log, command, handler, timed_query};
+
+impl FakeMetadata {
+    /// Commits a version with unchanged offsets. Returns the keys of the former and the new metadata file.
+    pub fn repeat_table_version(&self, topic: &str) -> [String; 2] {
+        let request = PlanTable { topic: TopicRef { name: topic.parse().unwrap(), id: None } };
+        let plan = {
+            let Log { state, time, .. } = &*self.inner.log();
+            answer::plan_table(state, &request, *time).unwrap()
+        };
+        let former = plan.table.version.unwrap();
+        let version =
+            TableVersion { number: former.number + 1, file: TableFileId::from_parts(plan.log_time, 1) };
+        let commit = CommitTable {
+            incarnation: plan.incarnation,
+            table: plan.table.id,
+            version,
+            oldest_file: plan.log_time,
+            offsets: plan.partitions.iter().map(|partition| partition.exported).collect(),
+            restart: false,
+            complete_at: None,
+            schedule: plan.schedule,
+        };
+        self.inner.apply(Command::CommitTable(commit)).unwrap();
+        [former, version].map(|version| table_metadata(plan.table.id, version.number, version.file))
+    }
+}
 
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
     router

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
+use carnax_object_store::ObjectStore;
 use serde_json::json;
 
 use super::reader::{
-    append, column, configure, describe, load, numbers, put, rows, start_with_table, stored_numbers, sweep,
-    trim, work_after,
+    append, column, configure, describe, get, load, numbers, put, rows, start_with_table, stored_numbers,
+    sweep, trim, work_after,
 };
 use crate::frontend::jobs::maintenance::worker;
 use crate::frontend::support::Frontend;
@@ -146,12 +147,14 @@ async fn a_failing_export_delays_erasure_only_until_the_commit_deadline() {
     assert_eq!(numbers(&frontend).await, [3, 4]);
 }
 
-/// Version 0.3 did not keep tombstones for a paused table. A round in the millisecond of the last export has that effect too.
+/// Version 0.3 did not keep tombstones for a paused table. A new version that erases nothing has that effect too.
 #[tokio::test]
 async fn a_resumed_table_loses_the_rows_whose_tombstones_it_never_saw() {
     let frontend = start_with_rows(&[("delete.retention.ms", "0"), ("table.mode", "off")]).await;
     delete_a_and_replace_b(&frontend).await;
     work_after(&frontend, Duration::ZERO).await;
+    let [former, new] = frontend.metadata.repeat_table_version("t");
+    frontend.store.put_if_absent(&new, get(&frontend, &former).await.into()).await.unwrap();
     sweep(&frontend).await;
     assert_eq!((numbers(&frontend).await, frontend.values("t").await.len()), (vec![1, 2, 3], 2));
     configure(&frontend, "table.mode", "columns").await;

@@ -130,7 +130,7 @@ pub async fn stored_numbers(frontend: &Frontend) -> Value {
     column(&rows_in(frontend, &stored_files(frontend).await).await, "n")
 }
 
-async fn get(frontend: &Frontend, key: &str) -> Bytes {
+pub async fn get(frontend: &Frontend, key: &str) -> Bytes {
     frontend.store.inner().get(key, GetRange::WholeUpTo(u64::MAX)).await.unwrap().0
 }
 
