@@ -260,7 +260,7 @@ async fn write_node(
     state: State,
 ) -> Result<(), RestoreError> {
     let RestoreComponents { clock, object_store, disk, .. } = components;
-    carnax_metadata_raft::seed(disk.raft(), identity.node, address, state).await?;
+    Box::pin(carnax_metadata_raft::seed(disk.raft(), identity.node, address, state)).await?;
     disk.finish_restore(disk_id, identity)?;
     let document =
         bootstrap::restored_document(identity.cluster, identity.incarnation, address, clock.wall());

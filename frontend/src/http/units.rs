@@ -153,9 +153,8 @@ mod tests {
 
     #[test]
     fn an_error_names_the_field_and_the_form() {
-        let error = parse_document::<std::collections::BTreeMap<String, u32>>(br#"{"wait_ms":"soon"}"#)
-            .unwrap_err()
-            .to_string();
+        let error =
+            parse_document::<BTreeMap<String, u32>>(br#"{"wait_ms":"soon"}"#).unwrap_err().to_string();
         assert!(error.contains(r#"field "wait_ms""#) && error.contains(r#"such as "30s""#), "{error}");
         assert!(parse_document::<Value>(b"{} x").is_err());
     }

@@ -47,7 +47,7 @@ impl StoreBuilder<Types, Log, StateMachine, TempDir> for Builder {
 #[tokio::test]
 async fn both_logs_pass_the_suite_of_openraft() {
     for is_on_disk in [true, false] {
-        Suite::test_all(Builder(is_on_disk)).await.unwrap();
+        Box::pin(Suite::test_all(Builder(is_on_disk))).await.unwrap();
     }
 }
 

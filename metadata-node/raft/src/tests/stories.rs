@@ -179,8 +179,8 @@ async fn a_node_with_a_seeded_state_leads_and_others_can_join() {
         let mut state = State::default();
         state.apply(LogIndex(1 << 32), &command_entry());
         let address = free_address();
-        crate::seed(testbed.storage(7), NodeId(7), &address, state.clone()).await.unwrap();
-        let again = crate::seed(testbed.storage(7), NodeId(7), &address, state).await;
+        Box::pin(crate::seed(testbed.storage(7), NodeId(7), &address, state.clone())).await.unwrap();
+        let again = Box::pin(crate::seed(testbed.storage(7), NodeId(7), &address, state)).await;
         assert!(again.is_err(), "an existing state must not be overwritten");
         let first = testbed.start_at(7, &address).await;
         wait_until("the only voter leads", || first.raft.leadership().leads).await;
