@@ -154,7 +154,8 @@ fn a_trim_inside_a_manifest_page_is_erased_before_the_slices_are_paged_out_again
         log.merge(offset, START);
         pages.push(log.page_out(offset));
     }
-    log.writer.alter_settings(&[("page.slices", Some("2"))]).unwrap();
+    // With this grace period, the sources of the merges are due after the page.
+    log.writer.alter_settings(&[("page.slices", Some("2")), ("delete.grace.ms", Some("172800000"))]).unwrap();
     log.run(trim("t", 0, 4));
     let due = |log: &Log| answer::pages_to_erase(&log.writer.cluster.state, at(log.writer.cluster.now));
     assert!(log.erase_after(DAY - 1).is_empty() && due(&log).is_empty());
