@@ -64,7 +64,7 @@ const FEATURES: [(&str, &[&str]); 6] = [
 const FEATURE_SEEDS: u64 = 12_000_000;
 
 /// Seeds with a pipeline.
-const PIPELINES: [u64; 3] = [13_000_004, 13_000_006, 13_000_012];
+const PIPELINES: [u64; 4] = [13_000_004, 13_000_006, 13_000_012, 13_000_020];
 /// One with a restore, which is run twice.
 const REPEATED_PIPELINE: u64 = 13_000_011;
 /// Events that must occur in the seeds above.
@@ -197,7 +197,7 @@ const BUGS: [Bug; 37] = [
     // In tables.
     Bug { first_seed: 14_000_001, ..bug_with("retain-past-export", "T1", "tables") },
     Bug { first_seed: 14_000_001, ..bug_with("share-older-export", "T2", "tables") },
-    Bug { first_seed: 14_000_074, ..bug_with("sweep-young-files", "T4", "tables") },
+    Bug { first_seed: 14_000_095, ..bug_with("sweep-young-files", "T4", "tables") },
     // Where features meet.
     Bug { first_seed: 15_000_016, ..bug_with("keep-dead-bytes", "erasure", "erasure") },
     Bug { first_seed: 15_000_004, ..bug_with("leak-dead-letters", "access", "tokens") },
