@@ -3,7 +3,7 @@
 //! Method: each folder next to this file contains the data of `carnax dev` of a release, and requests with the
 //! responses of that release (both written by `write.sh`). A metadata node and a frontend in this process open a copy.
 //! Their clocks start at the time of writing, because groups, producers and idempotency keys expire. Responses may have
-//! additional fields.
+//! additional fields. They are compared before and after the feature level is raised.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -54,7 +54,8 @@ async fn requests_get_the_same_responses_as_in_each_release() -> Result<()> {
 
 async fn check_release(release: &Path) -> Result<()> {
     let exchanges = std::fs::read_to_string(release.join("answers.ndjson"))?;
-    let exchanges: Vec<Exchange> = exchanges.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let mut exchanges: Vec<Exchange> =
+        exchanges.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let written = exchanges.iter().filter_map(|exchange| last_append_time(&exchange.answer)).max();
     let clock = PastClock::new(Timestamp::from_millis(written.context("no append in the exchanges")?));
 
@@ -65,9 +66,18 @@ async fn check_release(release: &Path) -> Result<()> {
 
     let address = start(&copy.path().join("data"), &Arc::new(clock)).await?;
     let api = Api::new([address]);
-    for exchange in &exchanges {
+    compare(&api, &exchanges).await?;
+    let upgrade = send(&api, Call::post("/v1/cluster/upgrade", &serde_json::json!({}))?).await?;
+    ensure!(upgrade["raised"] == true, "the feature level was not raised: {upgrade}");
+    // Defaults depend on the level.
+    exchanges.retain(|exchange| exchange.path != "/v1/cluster/settings");
+    compare(&api, &exchanges).await.context("after the upgrade")
+}
+
+async fn compare(api: &Api, exchanges: &[Exchange]) -> Result<()> {
+    for exchange in exchanges {
         let Exchange { method, path, answer: expected, .. } = exchange;
-        let actual = send_again(&api, exchange).await?;
+        let actual = send_again(api, exchange).await?;
         ensure!(contains(&actual, expected), "{method} {path}\nexpected: {expected}\nactual: {actual}");
     }
     Ok(())
@@ -83,8 +93,12 @@ async fn send_again(api: &Api, exchange: &Exchange) -> Result<Value> {
         "GET" => Call::get(&exchange.path),
         _ => Call::post(&exchange.path, &exchange.body)?.header("idempotency-key", &exchange.key),
     };
+    send(api, call).await.with_context(|| exchange.path.clone())
+}
+
+async fn send(api: &Api, call: Call) -> Result<Value> {
     let call = call.header("authorization", format!("Bearer {TOKEN}"));
-    wait::until(&exchange.path, async || match api.call(0, &call).await {
+    wait::until("a response", async || match api.call(0, &call).await {
         Ok(response) => Ok(Some(response)),
         // There may be no leader yet.
         Err(failure) if failure.retryable() => Ok(None),

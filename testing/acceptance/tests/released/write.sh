@@ -36,10 +36,11 @@ change() {
   call "$@" >>"$scratch/log"
 }
 
-# Writes one line per request, with its response.
+# Writes one line per request, with its response. FILTER removes what depends on the time or the folder.
 record() {
   local answer
   answer=$(call "$@")
+  [[ -z ${FILTER:-} ]] || answer=$(jq --compact-output "$FILTER" <<<"$answer")
   printf '{"method":"%s","path":"%s","body":%s,"key":"%s","answer":%s}\n' "$1" "$2" "${3:-null}" "${4:-}" "$answer" >>"$out/answers.ndjson"
 }
 
@@ -81,7 +82,9 @@ change POST /v1/append "$unit" order-1
 "$carnax" group commit billing codecs/0=70 many/0=9 >/dev/null
 "$carnax" token create --description reader --grant 'read:topic/codecs' >/dev/null 2>&1
 
-change PUT /v1/topics/kafka '{"partitions":1,"config":{"retention.ms":"-1"}}'
+for topic in kafka paid jobs dead; do
+  change PUT "/v1/topics/$topic" '{"partitions":1,"config":{"retention.ms":"-1"}}'
+done
 python3 - "$(sed -n 's/^Kafka clients: bootstrap.servers=//p' "$scratch/log")" <<'PYTHON'
 import os, sys
 from confluent_kafka import Consumer, Producer
@@ -97,7 +100,28 @@ for protocol in ["classic", "consumer"]:
     consumer.subscribe(["kafka"])
     assert len(consumer.consume(7, 60)) == 7
     consumer.close()
+payer = Producer({**settings, "transactional.id": "payer", "transaction.timeout.ms": 3_600_000})
+payer.init_transactions()
+for value, end in [("first", payer.commit_transaction), ("aborted", payer.abort_transaction), ("last", payer.commit_transaction), ("open", payer.flush)]:
+    payer.begin_transaction()
+    payer.produce("paid", value)
+    assert payer.flush(60) == 0
+    end()
+os._exit(0)
 PYTHON
+
+# One message each is acknowledged, dead, leased and waiting.
+change POST /v1/topics/jobs/records '{"records":[{"value":"a"},{"value":"b"},{"value":"c"},{"value":"d"}]}'
+change PUT /v1/queues/work '{"topics":["jobs"],"start":"earliest","config":{"dead.letter.topic":"dead"}}'
+settlement=$(call POST /v1/queues/work/receive '{"max":3,"lease_ms":3600000}' | jq '.messages | {ack: [.[0].receipt], reject: [.[1].receipt]}')
+change POST /v1/queues/work/settle "$settlement"
+change GET '/v1/topics/dead/partitions/0/records?offset=0&wait_ms=20000'
+
+change POST /registry/subjects/orders-value/versions \
+  "$(jq --null-input '{schema: {type: "record", name: "Order", fields: [{name: "item", type: "string"}]} | tojson}')"
+change PUT /v1/topics/orders '{"partitions":1,"config":{"retention.ms":"-1","table.mode":"columns"}}'
+change POST '/v1/topics/orders/records?encoding=schema' '{"records":[{"value":{"item":"belt"}},{"value":{"item":"hat"}}]}'
+change GET /iceberg/v1/namespaces/topics/tables/orders
 
 for job in merge compact_keys page_out collect_dead; do
   until has_finished "$job"; do sleep 0.2; done
@@ -106,10 +130,10 @@ done
 change PUT /v1/topics/small '{"partitions":1,"config":{"retention.ms":"-1","append.durability":"quorum"}}'
 change POST /v1/topics/small/records '{"records":[{"value":"small"}]}'
 
-for topic in codecs bytes table many kafka small; do
+for topic in codecs bytes table many kafka small paid orders; do
   record GET "/v1/topics/$topic"
 done
-for partition in codecs/partitions/0 bytes/partitions/0 table/partitions/0 table/partitions/1 many/partitions/0 {kafka,small}/partitions/0; do
+for partition in codecs/partitions/0 bytes/partitions/0 table/partitions/0 table/partitions/1 many/partitions/0 {kafka,small,paid,dead}/partitions/0; do
   record GET "/v1/topics/$partition/records?at=earliest&max_records=1000&encoding=base64"
 done
 record GET /v1/topics/bytes/partitions/0/fencing-token
@@ -118,6 +142,12 @@ record GET '/v1/groups/billing/offsets?limit=100'
 record GET /v1/groups/classic/offsets
 record GET /v1/groups/consumer/offsets
 record GET /v1/producers/writer-zstd
+FILTER='del(.open_ms)' record GET /v1/transactions/payer
+record GET /v1/queues/work
+record GET /registry/subjects/orders-value/versions/1
+record GET '/v1/topics/orders/partitions/0/records?at=earliest&encoding=schema'
+FILTER='{metadata: .metadata | {"table-uuid", schemas, snapshots: [.snapshots[] | {summary}]}}' \
+  record GET /iceberg/v1/namespaces/topics/tables/orders
 record GET /v1/tokens
 record GET /v1/cluster/settings
 # A duplicate: the response must have the first offsets.
