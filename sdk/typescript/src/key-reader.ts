@@ -49,7 +49,8 @@ export async function checkOtherPartitions(
   const query = new URLSearchParams({ key, max_records: '1', encoding: 'base64' });
   const path = `/topics/${encodeURIComponent(topic)}/records?${query.toString()}`;
   try {
-    await transport.send({ method: 'GET', path, signal });
+    const { warning } = await transport.send<{ warning?: string }>({ method: 'GET', path, signal });
+    if (warning !== undefined) console.warn(`carnax: no value of a key in topic ${topic}, but ${warning}`);
   } catch (error) {
     if (!isUnknownParameter(error)) throw error;
   }

@@ -1,5 +1,6 @@
 // Appends under conditions and to several topics; reads of one partition or key.
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { after, before, test } from 'node:test';
 
 import { Carnax, type ReadRecord } from '../src/index.js';
@@ -114,12 +115,20 @@ test('one key is read and followed, until it moves to another partition', async 
   assert.deepEqual(await values(topic.read({ key, partition: 0 })), [0, 2, 4]);
 });
 
-test('a key in another partition is not reported as missing', async () => {
+test('a key in another partition is not reported as missing', async t => {
   const topic = carnax.topic<number>('elsewhere');
   await topic.create({ partitions: 2 });
   const partition = 1 - partitionOf('k', 2);
   await topic.append({ key: 'k', value: 1, partition });
   await assert.rejects(values(topic.read({ key: 'k' })), { code: 'conflict' });
   assert.deepEqual(await values(topic.read({ key: 'k', partition })), [1]);
+  const warn = t.mock.method(console, 'warn', () => undefined);
   assert.deepEqual(await values(topic.read({ key: 'absent' })), []);
+  assert.equal(warn.mock.callCount(), 0);
+
+  // More than the frontend searches.
+  const filler = { value: randomBytes(600_000).toString('base64'), partition: 1 - partitionOf('absent', 2) };
+  for (let count = 0; count < 20; count++) await carnax.topic<string>('elsewhere').append(filler);
+  assert.deepEqual(await values(topic.read({ key: 'absent' })), []);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /not searched completely/);
 });
