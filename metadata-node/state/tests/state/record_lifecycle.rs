@@ -17,7 +17,7 @@ use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::{AlterTopic, FetchFrom, FindDead, PlannedSlice};
 use proptest::prelude::ProptestConfig;
-use proptest::test_runner::TestRunner;
+use proptest::test_runner::{RngSeed, TestRunner};
 
 use self::coverage::{Coverage, Event};
 use self::simulation::{COMPACTED, LogSimulation, RETENTION, topic_partition};
@@ -31,10 +31,15 @@ const SIMULATIONS: u32 = 150;
 
 #[test]
 fn records_stay_unchanged_until_they_expire() {
-    let config =
-        ProptestConfig { cases: SIMULATIONS, failure_persistence: None, ..ProptestConfig::default() };
+    let config = ProptestConfig {
+        cases: SIMULATIONS,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    };
     let coverage = RefCell::new(Coverage::default());
-    let levels = proptest::sample::select(vec![FeatureLevel::INLINE, FeatureLevel::CURRENT]);
+    let levels =
+        proptest::sample::select(vec![FeatureLevel::INLINE, FeatureLevel::V0_3, FeatureLevel::CURRENT]);
     let result = TestRunner::new(config).run(&(levels, steps()), |(level, steps)| {
         let mut simulation = LogSimulation::of_level(level);
         for step in &steps {
