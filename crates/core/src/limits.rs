@@ -66,8 +66,9 @@ pub const COMMIT_SEGMENTS_MAX: usize = 64;
 pub const SEGMENT_COMMIT_BYTES_MAX: usize = 1_536 * KIB;
 /// Bytes that one unit adds to the commit command.
 pub const UNIT_COMMIT_BYTES_MAX: usize = 256 * KIB;
-/// Bytes that a frontend puts into one commit command, including inline segments. Other commands wait behind it.
-pub const COMMIT_BYTES_MAX: usize = 4 * MIB;
+/// Bytes that a frontend puts into one commit command, including inline segments. Other commands wait behind it, so it
+/// is no more than the largest segment needs.
+pub const COMMIT_BYTES_MAX: usize = SEGMENT_COMMIT_BYTES_MAX + INLINE_SEGMENT_BYTES_MAX;
 
 /// Bytes of an object that the metadata nodes can store until it is moved to the object store (inline segment).
 pub const INLINE_SEGMENT_BYTES_MAX: usize = 128 * KIB;
@@ -385,7 +386,6 @@ const _: () = {
     assert!(REQUEST_BODY_BYTES_MAX as u64 * 2 <= SEGMENT_BYTES_MAX);
     assert!(REQUEST_BODY_BYTES_MAX < REJECTED_BODY_BYTES_MAX);
     assert!(UNIT_COMMIT_BYTES_MAX <= SEGMENT_COMMIT_BYTES_MAX);
-    assert!(SEGMENT_COMMIT_BYTES_MAX + INLINE_SEGMENT_BYTES_MAX <= COMMIT_BYTES_MAX);
     assert!(COMMIT_BYTES_MAX * 2 <= COMMAND_BYTES_MAX);
     assert!(COMMAND_BYTES_MAX < RPC_MESSAGE_BYTES_MAX);
     // The plans of several partitions end after `FETCH_BYTES_MAX` of inline bytes.

@@ -58,11 +58,11 @@ impl AppendPipeline {
             let follows = |earlier: &InFlightSegment| segment.subjects.overlaps(&earlier.subjects);
             let is_next = passed == 0 || segment.is_inline() && !self.in_flight.range(..passed).any(follows);
             let bytes = segment.commit_bytes;
-            if is_next && bytes > room {
+            if is_next && bytes > room && !segments.is_empty() {
                 break;
             }
             if is_next && self.in_flight[passed].make_ready(context) {
-                room -= bytes;
+                room = room.saturating_sub(bytes);
                 segments.extend(self.in_flight.remove(passed));
             } else {
                 passed += 1;

@@ -1,6 +1,7 @@
 //! Slices, up to the share of one topic in `slices.max`.
 
 use carnax_core::id::PartitionIndex;
+use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, FeatureLevel};
 use carnax_rpc::TrimPartition;
@@ -33,8 +34,10 @@ fn wide_topic() {
     for _ in 0..927 {
         cluster.append(units());
     }
-    let commit = cluster.commit((0..3).flat_map(|_| units()));
-    cluster.measure("segment commit, 30,000 slices", commit);
+    // A frontend counts 136 bytes for each slice.
+    let thousands = limits::COMMIT_BYTES_MAX.div_ceil(136 * 1_000);
+    let commit = cluster.commit(units().cycle().take(thousands));
+    cluster.measure(&format!("segment commit, {thousands},000 slices"), commit);
     let retain = Command::Retain { partitions: (0..10_000).map(|index| partition(topic, index)).collect() };
     cluster.month_later().measure("retention, 10,000 partitions", retain);
     cluster.measure("delete a topic, 9.3 million slices in 10,000 partitions", deletion("t"));
