@@ -15,7 +15,7 @@ use crate::{SchemaVersion, StoredSchema, SubjectChanged, SubjectConfig};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterSchema {
     pub subject: SubjectName,
-    /// The [revision](SubjectDescription::revision) against which the schema was checked.
+    /// The [revision](crate::SubjectDescription::revision) against which the schema was checked.
     pub revision: LogIndex,
     pub schema: Arc<StoredSchema>,
     /// The id of an imported schema.
@@ -32,7 +32,7 @@ pub struct RegisterSchema {
 pub struct ConfigureSubject {
     /// None for the defaults of all subjects.
     pub subject: Option<SubjectName>,
-    /// The [revision](SubjectDescription::revision) of the configuration that is replaced.
+    /// The [revision](crate::SubjectDescription::revision) of the configuration that is replaced.
     pub revision: LogIndex,
     pub config: SubjectConfig,
     /// The token of the caller, for its share of the cluster's limits. Removed below feature level 13.
