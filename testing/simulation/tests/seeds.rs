@@ -105,8 +105,8 @@ const TABLE_EVENTS: [&str; 8] = [
     "schemas registered",
 ];
 
-/// Seeds that combine many features.
-const COMBINED: [u64; 2] = [15_002_920, 15_003_853];
+/// Seeds that combine many features. In the last two, an append acknowledges a message that may have expired, beside valid ones.
+const COMBINED: [u64; 4] = [15_002_920, 15_003_853, 15_005_947, 15_007_915];
 /// One that is run twice.
 const REPEATED_COMBINED: u64 = 15_005_158;
 /// Events that must occur in the seeds above.

@@ -92,15 +92,25 @@ impl<'a> Checker<'a> {
     /// A lease is not lost before its deadline. A release or rejection that a frontend repeats finds its own effect.
     fn check_refusals(&mut self, lease: &Lease) {
         // Retention also removes leased messages.
-        if lease.message.log == TABLE && self.pipeline.retention.is_some() {
+        let may_expire = |lease: &Lease| lease.message.log == TABLE && self.pipeline.retention.is_some();
+        if may_expire(lease) {
             return;
         }
+        // An append is refused as a whole if one of its messages is gone.
+        let includes_expired = |it: &Settlement| {
+            let mut siblings =
+                self.pipeline.queue.leases.iter().filter(|other| other.response == lease.response);
+            matches!(it.action, Action::Append(_))
+                && siblings
+                    .any(|other| may_expire(other) && other.settlements.iter().any(|own| own.sent == it.sent))
+        };
         let is_early = |it: &Settlement| {
             it.outcome == Settled::LeaseLost
                 && !matches!(it.action, Action::Release(_) | Action::Reject)
                 && self.is_answered_by_lessor(lease, it)
                 && it.sent <= given_up(lease)
                 && it.ended + LOG_TIME_LAG_MAX < self.deadline(lease)
+                && !includes_expired(it)
         };
         if lease.settlements.iter().any(is_early) {
             self.report(Promise::Leases, format!("a valid lease was lost: {lease:?}"));
