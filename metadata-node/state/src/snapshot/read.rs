@@ -210,6 +210,10 @@ fn begin(head: &Head) -> State {
 impl StateReader {
     #[expect(clippy::too_many_lines, reason = "an exhaustive match of the frames")]
     fn add(&mut self, frame: Frame) -> Checked {
+        // Any later frame may be the first that refers to the last topic.
+        if !matches!(frame, Frame::Partitions(_) | Frame::Slices(_) | Frame::Tokens(_) | Frame::Pages(_)) {
+            self.end_topic()?;
+        }
         match frame {
             Frame::Head(_) | Frame::End(_) => Err("a second head"),
             Frame::Nodes(nodes) => self.add_nodes(nodes),
@@ -231,22 +235,19 @@ impl StateReader {
                 ids.into_iter().for_each(|id| self.state.segments.restore_recent(id));
                 Ok(())
             }
-            Frame::Groups(head) => {
-                self.end_topic()?;
-                self.groups.begin(&mut self.state, &head)
-            }
+            Frame::Groups(head) => self.groups.begin(&mut self.state, &head),
             Frame::Group(head) => self.groups.begin_group(&mut self.state, head),
             Frame::Member(row) => self.groups.add_member(&self.state, *row),
             Frame::ClassicGroup(row) => self.groups.add_classic(row),
             Frame::ClassicMember(row) => self.groups.add_classic_member(&self.state, *row),
             Frame::Offsets(rows) => self.groups.add_offsets(&self.state, rows),
-            Frame::Wakeups(rows) => self.add_rows_after_topics(rows, wakeup::add),
+            Frame::Wakeups(rows) => self.add_rows(rows, wakeup::add),
             Frame::Jobs(row) => job::read(&mut self.state, row),
             Frame::Seats(rows) => self.add_rows(rows, job::read_seat),
             Frame::Leases(rows) => {
                 self.add_rows(rows, |state, (kind, row)| job::read_lease(state, kind, row))
             }
-            Frame::Compactions(rows) => self.add_rows_after_topics(rows, compact::add),
+            Frame::Compactions(rows) => self.add_rows(rows, compact::add),
             Frame::Rewritten(rows) => rows.into_iter().try_for_each(|(number, only)| {
                 let added = self.state.segments.restore_rewritten(SegmentNumber(number), only);
                 require(added, "a rewritten segment twice or with an unassigned number")
@@ -259,10 +260,7 @@ impl StateReader {
             Frame::AccessTokens(rows) => self.add_rows(rows, token::add),
             Frame::Principals(rows) => self.add_rows(rows, token::add_principal),
             Frame::ConfiguredTokens(rows) => self.add_rows(rows, token::add_configured),
-            Frame::Usage(row) => {
-                self.end_topic()?;
-                usage::add_totals(&mut self.state, &row)
-            }
+            Frame::Usage(row) => usage::add_totals(&mut self.state, &row),
             Frame::TopicUsage(rows) => self.add_rows(rows, usage::add_topic),
             Frame::TokenUsage(rows) => self.add_rows(rows, usage::add_token),
             Frame::UsageReporters(rows) => self.add_rows(rows, usage::add_reporter),
@@ -272,10 +270,10 @@ impl StateReader {
             }
             Frame::LastKafkaProducerAtDeletion(id) => kafka::add_last_id_at_deletion(&mut self.state, id),
             Frame::KafkaProducers(rows) => self.add_rows(rows, kafka::add_producer),
-            Frame::KafkaBatches(rows) => self.add_rows_after_topics(rows, kafka::add_batches),
+            Frame::KafkaBatches(rows) => self.add_rows(rows, kafka::add_batches),
             Frame::Inline(rows) => self.add_rows(rows, inline::add),
             Frame::InlineWindow(row) => inline::add_window(&mut self.state, &row),
-            Frame::Transactions(rows) => self.add_rows_after_topics(rows, transaction::add),
+            Frame::Transactions(rows) => self.add_rows(rows, transaction::add),
             Frame::TransactionParts(rows) => self.add_rows(rows, transaction::add_part),
             Frame::OpenRanges(rows) => self.add_rows(rows, transaction::add_range),
             Frame::PendingOffsets(rows) => {
@@ -288,7 +286,7 @@ impl StateReader {
             }
             Frame::Queues(last_version) => {
                 self.state.groups.queues.last_version = last_version;
-                self.end_topic()
+                Ok(())
             }
             Frame::Queue(head) => queue::add(&mut self.state, *head),
             Frame::QueueMembers(rows) => self.add_rows(rows, queue::add_member),
@@ -302,14 +300,14 @@ impl StateReader {
             Frame::PastMarks(row) => queue::add_past_marks(&mut self.state, row),
             Frame::QueueSchedule(rows) => self.add_rows(rows, queue::add_scheduled),
             Frame::Holes(row) => queue::add_holes(&mut self.state, row),
-            Frame::Tables(rows) => self.add_rows_after_topics(rows, table::add),
-            Frame::Mirrors(rows) => self.add_rows_after_topics(rows, mirror::add),
+            Frame::Tables(rows) => self.add_rows(rows, table::add),
+            Frame::Mirrors(rows) => self.add_rows(rows, mirror::add),
             Frame::Registry(head) => registry::set_head(&mut self.state, head),
             Frame::Schemas(rows) => self.add_rows(rows, registry::add_schema),
             Frame::Subjects(rows) => self.add_rows(rows, registry::add_subject),
             Frame::SchemaVersions(rows) => self.add_rows(rows, registry::add_version),
-            Frame::Erasure(rows) => self.add_rows_after_topics(rows, erasure::add),
-            Frame::Releases(rows) => self.add_rows_after_topics(rows, erasure::add_release),
+            Frame::Erasure(rows) => self.add_rows(rows, erasure::add),
+            Frame::Releases(rows) => self.add_rows(rows, erasure::add_release),
             Frame::DiscardedSlices(rows) => self.add_rows(rows, backlog::add_slice),
             Frame::TopicChanges(rows) => {
                 self.state.backlog.topics.extend(rows);
@@ -320,7 +318,7 @@ impl StateReader {
             }
             Frame::Owners(rows) => {
                 self.groups.end(&mut self.state)?;
-                self.add_rows_after_topics(rows, token::add_owner)
+                self.add_rows(rows, token::add_owner)
             }
             Frame::Former(former) => self.add_former(former),
             Frame::Topic(head) => self.begin_topic(head),
@@ -343,12 +341,6 @@ impl StateReader {
 
     fn add_rows<R>(&mut self, rows: Vec<R>, add: fn(&mut State, R) -> Checked) -> Checked {
         rows.into_iter().try_for_each(|row| add(&mut self.state, row))
-    }
-
-    /// Adds rows that refer to topics.
-    fn add_rows_after_topics<R>(&mut self, rows: Vec<R>, add: fn(&mut State, R) -> Checked) -> Checked {
-        self.end_topic()?;
-        self.add_rows(rows, add)
     }
 
     fn close_before(&mut self, time: Timestamp) -> Checked {
@@ -400,7 +392,6 @@ impl StateReader {
 
     fn begin_topic(&mut self, head: TopicHead) -> Checked {
         require(!self.groups.begun(), "a topic after groups")?;
-        self.end_topic()?;
         let TopicHead {
             id, name, created, config, partitions, former_types, deletion, closed_before, ..
         } = head;

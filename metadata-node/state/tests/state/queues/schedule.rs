@@ -20,9 +20,9 @@ use carnax_rpc::{
 use super::administration::{reset, wakeup};
 use super::{Workers, leased, name, on, put, range, settlement};
 use crate::support::{
-    Cluster, START, commit, refusal, segment, slice, snapshot_bytes, topic_id, topic_ref, unit,
+    Cluster, START, commit, read_snapshot, refusal, segment, slice, snapshot_bytes, topic_id, topic_ref, unit,
 };
-use crate::writer::at;
+use crate::writer::{Writer, at};
 
 const DAY: i64 = 86_400_000;
 
@@ -140,6 +140,17 @@ fn marked_unit(jobs: &[Job]) -> UnitCommit {
 /// A random number below a bound, for each seed.
 fn random(seed: u64, bound: i64) -> i64 {
     KeyHashes::hash(&seed.to_le_bytes()).cast_signed().rem_euclid(bound)
+}
+
+#[test]
+fn a_snapshot_is_readable_if_the_newest_topic_has_scheduled_records_and_no_queue_yet() {
+    let mut cluster = Cluster::of_level(FeatureLevel::CURRENT);
+    let session = cluster.open_session();
+    cluster.create("t", 1, 1);
+    let mut writer = Writer { cluster, session, number: 0 };
+    writer.accepted(marked_unit(&[job(DAY)]));
+    let bytes = snapshot_bytes(&writer.cluster.state);
+    assert_eq!(snapshot_bytes(&read_snapshot(&bytes).unwrap()), bytes);
 }
 
 #[test]
