@@ -4,7 +4,7 @@
 //! | connection | carries |
 //! |--|--|
 //! | append | one pipelined stream of appends, with replies in the order of the requests |
-//! | urgent | heartbeats, votes, read indexes, leadership transfers |
+//! | urgent | heartbeats, votes, read indexes, leadership transfers, checks of the leader |
 //! | snapshot | the chunks of one snapshot, and one reply |
 //!
 //! Every message is an [`Envelope`](envelope::Envelope) with the target node and its cluster. Nodes reject messages for
@@ -18,6 +18,7 @@ mod messages;
 mod read_index;
 mod server;
 mod snapshot;
+pub(crate) mod takeover;
 mod wire;
 
 pub(crate) use append::PurgeFloor;

@@ -23,7 +23,7 @@ use crate::applied_log::ArchiveProgress;
 use crate::log_erasure::LogErasure;
 use crate::log_limit::LogLimit;
 use crate::log_store::{Flushes, LogSize};
-use crate::network::{Connections, Envelopes, PeerClock, router};
+use crate::network::{Connections, Envelopes, PeerClock, router, takeover};
 use crate::proposer::{Applied, Proposer, Stamper};
 use crate::read::Reader;
 use crate::settings::{Components, RaftSettings};
@@ -43,6 +43,7 @@ struct Inner {
     node: NodeId,
     raft: Raft,
     envelopes: Envelopes,
+    connections: Connections,
     store: SnapshotStore,
     watches: Watches,
     observer: Observer,
@@ -119,6 +120,7 @@ impl RaftNode {
         let node = Inner {
             node: settings.node,
             envelopes,
+            connections: connections.clone(),
             store,
             observer: observer.clone(),
             log_size: log_size.clone(),
@@ -136,6 +138,8 @@ impl RaftNode {
         let until_stopped = |work: BoxFuture<'static, ()>| stop.clone().run_until_cancelled_owned(work);
         tasks.spawn(until_stopped(Box::pin(tasks::heartbeats(raft.clone(), settings.heartbeat))));
         tasks.spawn(until_stopped(Box::pin(monitor::run(observer, connections.clone()))));
+        let takeover = takeover::run(raft.clone(), connections.clone(), settings.heartbeat);
+        tasks.spawn(until_stopped(Box::pin(takeover)));
         tasks.spawn(tasks::vital("proposer", propose, fatal.clone()));
         tasks.spawn(tasks::vital("reader", read, fatal.clone()));
         tasks.spawn(until_stopped(Box::pin(erasure.run())));
@@ -176,7 +180,7 @@ impl RaftNode {
     /// The calls of its peers, for the server of this node. When `stop` is cancelled, the streams of the leader end,
     /// which otherwise stay open as long as it leads.
     pub fn router(&self, stop: &CancellationToken) -> Router {
-        router(&self.0.raft, &self.0.envelopes, &self.0.store, &self.0.observer.flushes, stop)
+        router(&self.0.raft, &self.0.connections, &self.0.store, &self.0.observer.flushes, stop)
     }
 
     /// Creates a cluster with this node as its only member. Idempotent.

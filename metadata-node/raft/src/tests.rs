@@ -8,3 +8,4 @@ mod log_size;
 mod reachability;
 mod skipped_snapshot;
 mod stories;
+mod takeover;

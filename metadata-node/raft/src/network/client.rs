@@ -42,7 +42,7 @@ enum Kind {
 #[derive(Debug, Clone)]
 pub(crate) struct Connections {
     pub(super) envelopes: Envelopes,
-    network: Arc<dyn Network>,
+    pub(super) network: Arc<dyn Network>,
     channels: Arc<Mutex<BTreeMap<(NodeId, Kind), Channel>>>,
     /// The current membership: openraft keeps the client of a peer when the address of the peer changes.
     members: Arc<Mutex<Arc<StoredMembership>>>,
@@ -54,6 +54,8 @@ pub(crate) struct Connections {
     pub(crate) purge_floor: PurgeFloor,
     /// Notified when a follower has found the snapshot of this node damaged.
     pub(crate) snapshot_refused: Arc<Notify>,
+    /// Notified when a stream of appends to this node has ended.
+    pub(super) appends_ended: Arc<Notify>,
 }
 
 impl Connections {
@@ -67,6 +69,7 @@ impl Connections {
             append_idle_max,
             purge_floor: PurgeFloor::default(),
             snapshot_refused: Arc::default(),
+            appends_ended: Arc::default(),
         }
     }
 
@@ -77,10 +80,22 @@ impl Connections {
         address: &str,
         deadline: Duration,
     ) -> Result<LogIndex, CallError> {
+        self.ask(leader, address, ReadIndex, (), deadline).await
+    }
+
+    /// Makes an urgent call that does not come from openraft.
+    pub(super) async fn ask<C: Call<Reply = Envelope<R>>, Q, R>(
+        &self,
+        peer: NodeId,
+        address: &str,
+        call: fn(Envelope<Q>) -> C,
+        request: Q,
+        deadline: Duration,
+    ) -> Result<R, CallError> {
         let channel = self
-            .channel(leader, address, Kind::Urgent)
+            .channel(peer, address, Kind::Urgent)
             .map_err(|error| CallError::NotSent { address: address.to_owned(), reason: error.to_string() })?;
-        let reply = channel.call(ReadIndex(self.envelopes.seal(leader, ())), deadline).await?;
+        let reply = channel.call(call(self.envelopes.seal(peer, request)), deadline).await?;
         Ok(self.envelopes.open(reply)?.1)
     }
 

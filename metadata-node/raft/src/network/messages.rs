@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::envelope::Envelope;
 use super::wire::{
-    AppendReply, AppendRequest, HeartbeatReply, SnapshotPart, SnapshotReply, TransferReply, TransferRequest,
-    VoteReply, VoteRequest,
+    AppendReply, AppendRequest, HeartbeatReply, LeaderCheck, SnapshotPart, SnapshotReply, TransferReply,
+    TransferRequest, VoteReply, VoteRequest,
 };
+use crate::format::Vote;
 
 macro_rules! calls {
     ($($(#[$meta:meta])* $name:ident($request:ty) => $reply:ty;)*) => {
@@ -37,6 +38,8 @@ calls! {
     TransferLeader(TransferRequest) => TransferReply;
     /// Requests the index that a read starting now must include.
     ReadIndex(()) => LogIndex;
+    /// Asks a voter to connect to the leader with this vote. Nodes up to version 0.3 lack the call.
+    CheckLeader(Vote) => LeaderCheck;
 }
 
 /// A stream of appends.

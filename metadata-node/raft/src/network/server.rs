@@ -11,16 +11,18 @@ use carnax_platform::rpc::{RequestStream, Router};
 use carnax_rpc::Call;
 use futures::stream::{self, BoxStream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use super::client::Connections;
 use super::envelope::{Envelope, Envelopes};
 use super::messages::{
-    Append, Heartbeat, ReadIndex, RequestPreVote, RequestVote, SendSnapshot, TransferLeader,
+    Append, CheckLeader, Heartbeat, ReadIndex, RequestPreVote, RequestVote, SendSnapshot, TransferLeader,
 };
 use super::read_index::leader_read_index;
-use super::snapshot;
 use super::wire::{AppendReply, AppendRequest, TransferRequest, VoteRequest};
+use super::{snapshot, takeover};
+use crate::format::Vote;
 use crate::log_store::Flushes;
 use crate::problems::stopped_by;
 use crate::snapshot_store::SnapshotStore;
@@ -30,23 +32,24 @@ use crate::types::Types;
 /// The calls between nodes, for the server of this node. Streams end when `stop` is cancelled.
 pub(crate) fn router(
     raft: &Raft,
-    envelopes: &Envelopes,
+    connections: &Connections,
     store: &SnapshotStore,
     flushes: &Flushes,
     stop: &CancellationToken,
 ) -> Router {
-    let calls = Calls { raft: raft.clone(), envelopes: envelopes.clone(), stop: stop.clone() };
+    let Connections { envelopes, appends_ended, .. } = connections.clone();
+    let calls = Calls { raft: raft.clone(), envelopes: envelopes.clone(), appends_ended, stop: stop.clone() };
+    let connections = connections.clone();
     let append = calls.clone();
     let install = calls.clone();
     let store = store.clone();
     let flushes = flushes.clone();
-    let heartbeats = envelopes.clone();
     Router::new()
         .unary(calls.handle(
             |call: Heartbeat| call.0,
             move |raft, request: AppendRequest| {
                 let request = AppendEntriesRequest::<Types>::from(request);
-                heartbeats.record_leader(NodeId(request.vote.leader_id.node_id));
+                envelopes.record_leader(NodeId(request.vote.leader_id.node_id));
                 async move { reply(raft.append_entries(request).await) }
             },
         ))
@@ -67,6 +70,13 @@ pub(crate) fn router(
         .unary(calls.handle(
             |call: ReadIndex| call.0,
             |raft, ()| async move { leader_read_index(&raft).await.map(LogIndex) },
+        ))
+        .unary(calls.handle(
+            |call: CheckLeader| call.0,
+            move |raft, vote: Vote| {
+                let connections = connections.clone();
+                async move { Ok(takeover::check(&raft, &connections, vote.into()).await) }
+            },
         ))
         .bidirectional::<Append, _, _>(move |requests| {
             let calls = append.clone();
@@ -90,6 +100,7 @@ fn reply<T, R: From<T>>(response: Result<T, impl Display>) -> Result<R, Problem>
 struct Calls {
     raft: Raft,
     envelopes: Envelopes,
+    appends_ended: Arc<Notify>,
     stop: CancellationToken,
 }
 
@@ -135,6 +146,7 @@ impl Calls {
             refused: Some(refused),
             envelopes: self.envelopes.clone(),
             leader: Arc::clone(&leader),
+            ended: self.appends_ended,
         };
         let opened = stream::unfold(input, |mut input| async move { Some((input.next().await?, input)) });
         let envelopes = self.envelopes;
@@ -155,6 +167,13 @@ struct Input {
     envelopes: Envelopes,
     /// The id of the leader, after its first request.
     leader: Arc<AtomicU64>,
+    ended: Arc<Notify>,
+}
+
+impl Drop for Input {
+    fn drop(&mut self) {
+        self.ended.notify_one();
+    }
 }
 
 impl Input {

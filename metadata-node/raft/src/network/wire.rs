@@ -61,6 +61,14 @@ pub(super) enum AppendRefusal {
     HigherVote(Vote),
 }
 
+/// Whether the port of the leader refuses a voter.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum LeaderCheck {
+    /// With the end of the voter's log.
+    Refused(Option<LogId>),
+    NotRefused,
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct VoteRequest {
     vote: Vote,

@@ -188,6 +188,8 @@ async fn acknowledged_entries_survive_a_simultaneous_crash_of_all_disks() {
             leader(&nodes).await.raft.propose(super::cluster::command("lost"), Duration::from_millis(100));
         assert_eq!(lost.await.unwrap_err().code, ErrorCode::OutcomeUnknown);
 
+        // Otherwise the others would replace the first one, and wait for the fsync of their votes.
+        nodes.iter().for_each(TestNode::isolate);
         let mut addresses = Vec::new();
         for node in nodes.drain(..) {
             let disk = testbed.memory(node.raft.id().0);

@@ -163,6 +163,21 @@ impl TestNode {
         self.network.stop_serving.cancel();
     }
 
+    /// Closes all connections, and refuses new ones like a process that has ended. The node still runs.
+    pub(super) fn close_port(&self) {
+        self.server.abort();
+        self.isolate();
+    }
+
+    /// Refuses the new connections of this node to another one, as a firewall could.
+    pub(super) fn be_refused_by(&self, other: &Self) {
+        self.network.refused.send_replace((other.address.clone(), 0));
+    }
+
+    pub(super) async fn wait_for_refusals(&self, count: u32) {
+        wait_until("connections are refused", || self.network.refused.borrow().1 >= count).await;
+    }
+
     /// Closes all connections of the node and prevents new ones.
     pub(super) fn isolate(&self) {
         self.network.disconnect();
@@ -238,6 +253,8 @@ struct TestNetwork {
     connected: watch::Sender<bool>,
     /// Closes the accepted connections, also future ones.
     stop_serving: CancellationToken,
+    /// An address that refuses new connections, and how often it has.
+    refused: watch::Sender<(String, u32)>,
     link: Arc<Link>,
 }
 
@@ -254,6 +271,7 @@ impl Default for TestNetwork {
         Self {
             connected: watch::Sender::new(true),
             stop_serving: CancellationToken::new(),
+            refused: watch::Sender::default(),
             link: Arc::default(),
         }
     }
@@ -328,6 +346,10 @@ impl Network for TestNetwork {
         Box::pin(async move {
             if !*self.connected.borrow() {
                 return Err(io::ErrorKind::NetworkUnreachable.into());
+            }
+            if self.refused.borrow().0 == address {
+                self.refused.send_modify(|(_, count)| *count += 1);
+                return Err(io::ErrorKind::ConnectionRefused.into());
             }
             Ok(self.wrap(TcpNetwork.connect(address).await?, CancellationToken::new()))
         })

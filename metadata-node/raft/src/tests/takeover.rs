@@ -1,0 +1,54 @@
+//! The election timeout is a minute here, so each election is caused by refused connections.
+
+use std::time::Duration;
+
+use super::cluster::{DEADLINE, TestBed, TestNode, leader, propose_to_any, retry};
+
+/// Three voters, the leader first.
+async fn patient_cluster(testbed: &mut TestBed) -> Vec<TestNode> {
+    testbed.adjust = |settings| {
+        (settings.election_min, settings.election_max) = (Duration::from_secs(60), Duration::from_secs(61));
+    };
+    let nodes = testbed.cluster().await;
+    assert_eq!(leader(&nodes).await.raft.id(), nodes[0].raft.id());
+    nodes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_longest_log_replaces_a_killed_leader_without_a_timeout() {
+    let mut testbed = TestBed::in_memory();
+    let mut nodes = patient_cluster(&mut testbed).await;
+    // With equal logs, the third node would stand for election.
+    nodes[2].isolate();
+    let before = nodes[0].propose("before").await.unwrap();
+    nodes.remove(0).kill().await;
+    nodes[1].reconnect();
+
+    assert!(propose_to_any(&nodes, "after").await.index > before.index);
+    assert_eq!(leader(&nodes).await.raft.id(), nodes[0].raft.id());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_is_taken_for_dead_answers_no_stale_read() {
+    let mut testbed = TestBed::in_memory();
+    let mut nodes = patient_cluster(&mut testbed).await;
+    let former = nodes.remove(0);
+    retry("the leader reads", || former.raft.linearizable(DEADLINE)).await;
+    former.close_port();
+
+    let written = propose_to_any(&nodes, "after").await;
+    let read = former.raft.linearizable(Duration::from_millis(500)).await;
+    assert!(read.is_err() || read.is_ok_and(|view| view.applied >= written.index));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_stays_if_it_refuses_one_voter_or_is_silent() {
+    let mut testbed = TestBed::in_memory();
+    let nodes = patient_cluster(&mut testbed).await;
+    let term = nodes[0].raft.leadership().term;
+    nodes[0].delay(Duration::from_secs(1));
+    nodes[2].be_refused_by(&nodes[0]);
+
+    nodes[2].wait_for_refusals(4).await;
+    assert!(nodes.iter().all(|node| node.raft.leadership().term == term));
+}
