@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use carnax_core::hash::mix;
+
 use super::row::{Acl, Operation, Pattern, Permission, Resource, ResourceType, WILDCARD};
 
 /// An immutable set of ACLs with the same principal.
@@ -12,8 +14,37 @@ pub struct Rules {
     rows: Vec<Arc<Acl>>,
     /// A lookup takes one binary search for each of these.
     prefix_lengths: BTreeSet<usize>,
+    names: NameFilter,
     admin: Option<Arc<Acl>>,
     has_denies: bool,
+}
+
+/// One bit for the hash of each name. Nearly all lookups find nothing, and this spares them the binary search.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct NameFilter(Vec<u64>);
+
+impl NameFilter {
+    /// At most one bit in 64 is set.
+    fn new(rows: &[Arc<Acl>]) -> Self {
+        let mut filter = Self(vec![0; rows.len()]);
+        for acl in rows {
+            let (word, bit) = filter.position(&acl.name);
+            filter.0[word] |= bit;
+        }
+        filter
+    }
+
+    fn may_contain(&self, name: &str) -> bool {
+        let (word, bit) = self.position(name);
+        self.0.get(word).is_some_and(|word| word & bit != 0)
+    }
+
+    fn position(&self, name: &str) -> (usize, u64) {
+        let hash =
+            mix(name.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(131).wrapping_add(byte.into())));
+        let word = (hash / 64).checked_rem(self.0.len() as u64).and_then(|word| word.try_into().ok());
+        (word.unwrap_or(0), 1 << (hash % 64))
+    }
 }
 
 impl Rules {
@@ -35,6 +66,7 @@ impl Rules {
         let prefixed = rows.iter().filter(|acl| acl.pattern == Pattern::Prefixed);
         Self {
             prefix_lengths: prefixed.map(|acl| acl.name.len()).collect(),
+            names: NameFilter::new(&rows),
             admin: rows.iter().find(|acl| acl.operation == Operation::Admin).cloned(),
             has_denies: rows.iter().any(|acl| acl.permission == Permission::Deny),
             rows,
@@ -68,7 +100,7 @@ impl Rules {
         let prefixes = self.prefix_lengths.range(..=name.len()).filter_map(|length| name.get(..*length));
         let literals = [(Pattern::Literal, name), (Pattern::Literal, WILDCARD)];
         let keys = literals.into_iter().chain(prefixes.map(|prefix| (Pattern::Prefixed, prefix)));
-        keys.flat_map(move |(pattern, name)| {
+        keys.filter(|(_, name)| self.names.may_contain(name)).flat_map(move |(pattern, name)| {
             self.starting_at(resource.resource_type(), pattern, name).take_while(move |acl| acl.name == name)
         })
     }
