@@ -1,16 +1,23 @@
 """Groups without members, queues, schemas and ACLs follow a source, move by hand, and are free after a forced promotion."""
 
+import base64
+import contextlib
+import http.server
 import json
 import pathlib
+import re
+import threading
 import urllib.error
+from collections.abc import Iterator
 from typing import Any
 
 import clusters
 from failover import Load, assert_refused, status, wait_for_copy
-from harness.servers import TOKEN, Cluster, Server
+from harness.servers import Cluster, Server
 from harness.waiting import wait_for
 
-TOPIC = "owned-orders"
+TOPIC, DEAD_LETTERS = "owned-orders", "dead.letter.topic"
+LOGIN = "mirror:secret"
 GROUP, QUEUE, SUBJECT = "/v1/groups/owned-billing/offsets", "/v1/queues/owned-jobs", "/registry/subjects/owned-value/versions"
 
 
@@ -39,6 +46,25 @@ def record(name: str, kind: str) -> dict[str, Any]:
     return {"schema": json.dumps({"type": "record", "name": name, "fields": [{"name": "a", "type": kind}]})}
 
 
+def foreign(old: Server, path: str) -> bytes:
+    """The answer of a registry that calculates other GUIDs."""
+    return re.sub(r'"guid": "\w{8}', '"guid": "00000000', json.dumps(old.call("GET", path))).encode()
+
+
+@contextlib.contextmanager
+def foreign_registry(old: Server) -> Iterator[dict[str, str]]:
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            assert self.headers["authorization"] == f"Basic {base64.b64encode(LOGIN.encode()).decode()}"
+            body = foreign(old, self.path)
+            self.wfile.write(b"HTTP/1.0 200 OK\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body))
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield {"schema.registry.url": f"http://127.0.0.1:{server.server_port}/registry", "basic.auth.user.info": LOGIN}
+        server.shutdown()
+
+
 def move_groups(old: Server, new: Cluster) -> None:
     here = new.frontends[0]
     wait_for("copy of the group", lambda: is_at(here, 3))
@@ -53,30 +79,33 @@ def move_groups(old: Server, new: Cluster) -> None:
     assert_refused(new, "not among the --groups", "mirror", "take", "old", "other")
 
     assert "active at the source" in refusal(here, f"{QUEUE}/receive", {})
+    old.call("PUT", QUEUE, {"config": {"backoff.ms": 7}})
     done = old.call("POST", f"{QUEUE}/receive", {"max": 4})["messages"]
     old.call("POST", f"{QUEUE}/settle", {"ack": [message["receipt"] for message in done]})
     new.carnax("mirror", "take", "old", "owned-jobs")
     assert done and here.call("GET", QUEUE)["backlog"] == 30 - len(done) and not refusal(here, f"{QUEUE}/receive", {})
+    assert here.call("GET", QUEUE)["config"] == {name: value for name, value in old.call("GET", QUEUE)["config"].items() if name != DEAD_LETTERS}
 
 
-def run(programs: pathlib.Path, source: clusters.Source, _short: bool) -> None:
+def run(programs: pathlib.Path, source: clusters.Source, short: bool) -> None:
     if source.cluster is None:
         print("belongings: left out, because it needs the HTTP API of its source")
         return
     old = source.cluster.frontends[0]
     source.cluster.carnax("topic", "create", TOPIC, "--partitions", "3")
     Load(source.settings, TOPIC).write(30)
+    source.cluster.carnax("topic", "create", "dead")
     old.call("POST", GROUP, commit(3))
-    old.call("PUT", QUEUE, {"topics": [TOPIC], "start": "earliest"})
+    old.call("PUT", QUEUE, {"topics": [TOPIC], "start": "earliest", "config": {"order": "partition", "lease.ms": 9_000, DEAD_LETTERS: "dead"}})
     old.call("POST", "/registry/subjects/owned-z/versions", record("Part", "int"))
     old.call("POST", SUBJECT, record("Order", "int"))
     old.call("DELETE", f"{SUBJECT}/1")
-    last = old.call("POST", SUBJECT, record("Order", "Part") | {"references": [{"name": "Part", "subject": "owned-z", "version": 1}]})
+    order = record("Order", "Part") | {"references": [{"name": "Part", "subject": "owned-z", "version": 1}]}
+    last = old.call("POST", SUBJECT, order)
     old.call("PUT", "/registry/config/owned-value", {"compatibility": "NONE"})
     wide, denied, local = acl("a", "*"), acl("b", "own", "write", "deny", "prefixed"), acl("c", TOPIC)
     old.call("POST", "/v1/acls", {"add": [wide, denied, acl("a", "salaries"), acl("*", TOPIC), acl("*", TOPIC, "write", "deny")]})
-    registry = {"schema.registry.url": f"http://{old.http_address}/registry", "basic.auth.user.info": f"token:{TOKEN}"}
-    with clusters.destination(programs, {"old": source.settings | registry}) as new:
+    with foreign_registry(old) as registry, clusters.destination(programs, {"old": source.settings | registry}) as new:
         here = new.frontends[0]
         here.call("POST", "/v1/acls", {"add": [local]})
         new.carnax("mirror", "create", "old", "--topics", TOPIC, "--groups", "owned-*", "--acls")
@@ -85,11 +114,19 @@ def run(programs: pathlib.Path, source: clusters.Source, _short: bool) -> None:
         wait_for("copy of ACLs", lambda: here.call("GET", "/v1/acls")["acls"] == rows)
         old.call("POST", "/v1/acls", {"remove": [wide]})
         paths = ["/registry/schemas?deleted=true", "/registry/schemas", f"{SUBJECT}/2", "/registry/config/owned-value"]
-        wait_for("copy of schemas", lambda: all(here.call("GET", path) == old.call("GET", path) for path in paths))
+        wait_for("copy of schemas", lambda: all(here.call("GET", path) == json.loads(foreign(old, path)) for path in paths))
+        guid = json.loads(foreign(old, f"{SUBJECT}/2"))["guid"]
+        assert guid != last["guid"] and here.call("GET", f"/registry/schemas/guids/{guid}")["id"] == last["id"]
+        assert here.call("POST", SUBJECT, order) == last | {"guid": guid}, "a serializer registers its schema again"
         assert "follows mirror old" in refusal(here, SUBJECT, record("New", "int"))
         move_groups(old, new)
         wait_for("removal of an ACL", lambda: here.call("GET", "/v1/acls")["acls"] == rows[1:])
-        new.carnax("mirror", "verify", "old")
+        assert f"{DEAD_LETTERS} is dead only in the source" in new.carnax("mirror", "verify", "old")
+        if not short:
+            new.carnax("mirror", "pause", "old")
+            old.call("POST", "/v1/acls", {"add": [wide]})
+            assert_refused(new, "an ACL of User:a is missing here", "mirror", "verify", "old")
+            new.carnax("mirror", "resume", "old")
 
         new.carnax("mirror", "promote", "old", "--force")
         here.call("POST", GROUP, commit(9))

@@ -2,6 +2,7 @@
 
 pub(super) mod acls;
 mod groups;
+pub(super) mod queues;
 mod schemas;
 
 use std::time::Duration;

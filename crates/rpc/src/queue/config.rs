@@ -89,6 +89,17 @@ impl QueueConfig {
         Self::PRIORITIES,
         Self::RETENTION_WAIT_MS,
     ];
+    /// The settings that share groups have too, by Kafka's names.
+    pub const KAFKA_NAMES: [(&str, &str); 2] = [
+        ("share.delivery.count.limit", Self::DELIVERIES_MAX),
+        ("share.record.lock.duration.ms", Self::LEASE_MS),
+    ];
+
+    /// The name of a setting in the configuration of a group. Those that Kafka lacks have a prefix, and are read-only.
+    pub fn kafka_name(name: &str) -> String {
+        let known = Self::KAFKA_NAMES.into_iter().find(|(_, own)| *own == name);
+        known.map_or_else(|| format!("carnax.{name}"), |(of_kafka, _)| of_kafka.to_owned())
+    }
 
     /// Whether a setting exists, and needs feature level 13.
     pub fn needs_level_13(name: &str) -> bool {

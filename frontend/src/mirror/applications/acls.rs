@@ -19,6 +19,25 @@ const ACLS_PER_COMMAND: usize = 1_000;
 
 /// Adds what the source has, and removes the mirror's own rows that it no longer has.
 pub(super) async fn copy(mirrors: &Mirrors, mirror: &Mirror, source: &Source) -> Result<(), Problem> {
+    let ChangeAcls { mut add, mut remove } = differences(mirrors, mirror, source).await?;
+    let (denies, allows) = (take(&mut add, Permission::Deny), take(&mut remove, Permission::Allow));
+    // No step allows more than the states before and after.
+    for (rows, adds) in [(denies, true), (allows, false), (add, true), (remove, false)] {
+        for rows in rows.chunks(ACLS_PER_COMMAND) {
+            let (add, remove) = if adds { (rows.to_vec(), Vec::new()) } else { (Vec::new(), rows.to_vec()) };
+            mirrors.change(MirrorChange::Acls(mirror.id, ChangeAcls { add, remove })).await?;
+            tracing::info!(mirror = mirror.name, rows = rows.len(), adds, "ACLs copied");
+        }
+    }
+    Ok(())
+}
+
+/// The change that the next copy makes.
+pub(in crate::mirror) async fn differences(
+    mirrors: &Mirrors,
+    mirror: &Mirror,
+    source: &Source,
+) -> Result<ChangeAcls, Problem> {
     let id = mirror.id;
     let mut copied = list(mirrors, |after| ListCopiedAcls { mirror: id, after }).await?;
     let existing = list(mirrors, |after| ListAcls { filter: AclFilter::default(), after }).await?;
@@ -38,18 +57,8 @@ pub(super) async fn copy(mirrors: &Mirrors, mirror: &Mirror, source: &Source) ->
     groups.retain(|name| name != WILDCARD && mirror.options.selects_group(name));
 
     let wanted = narrowed(&theirs, &topics, &groups)?;
-    let mut add = Vec::from_iter(wanted.difference(&existing).cloned());
-    let mut remove = Vec::from_iter(copied.difference(&wanted).cloned());
-    let (denies, allows) = (take(&mut add, Permission::Deny), take(&mut remove, Permission::Allow));
-    // No step allows more than the states before and after.
-    for (rows, adds) in [(denies, true), (allows, false), (add, true), (remove, false)] {
-        for rows in rows.chunks(ACLS_PER_COMMAND) {
-            let (add, remove) = if adds { (rows.to_vec(), Vec::new()) } else { (Vec::new(), rows.to_vec()) };
-            mirrors.change(MirrorChange::Acls(id, ChangeAcls { add, remove })).await?;
-            tracing::info!(mirror = mirror.name, rows = rows.len(), adds, "ACLs copied");
-        }
-    }
-    Ok(())
+    let add = wanted.difference(&existing).cloned().collect();
+    Ok(ChangeAcls { add, remove: copied.difference(&wanted).cloned().collect() })
 }
 
 /// The row with the pattern of the source, or why it is not copied. A deny for one host applies to all.

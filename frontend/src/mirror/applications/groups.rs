@@ -20,7 +20,7 @@ use carnax_rpc::mirror::{
 };
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 
-use super::conflict;
+use super::{conflict, queues};
 use crate::mirror::Mirrors;
 use crate::mirror::source::{GroupPosition, Source};
 
@@ -247,7 +247,7 @@ impl<'a> Groups<'a> {
         })
     }
 
-    /// Writes the positions that differ.
+    /// Writes the positions that differ, and the settings of a queue.
     async fn store(&self, group: &mut Group<'_>, positions: &[GroupPosition]) -> Result<(), Problem> {
         let is_queue = self.is_queue(&group.name);
         let known = BTreeMap::from_iter(group.status.positions.drain(..).map(|one| (one.on, one)));
@@ -255,6 +255,9 @@ impl<'a> Groups<'a> {
         changed.retain(|one| known.get(&one.on) != Some(one));
         for positions in changed.chunks(limits::GROUP_COMMIT_OFFSETS_MAX) {
             group.change(GroupChange::Copy { is_queue, positions: positions.to_vec() }).await?;
+        }
+        if is_queue {
+            Box::pin(queues::copy(self.mirrors, &self.source, &group.name)).await?;
         }
         Ok(())
     }

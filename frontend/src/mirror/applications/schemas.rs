@@ -1,4 +1,4 @@
-//! Imports the schemas of the source with their ids and versions. Deleted versions too, because old records have their ids.
+//! Imports the schemas of the source with their ids, GUIDs and versions. Deleted versions too, because old records have their ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use carnax_core::name::SubjectName;
 use carnax_core::problem::Problem;
 use carnax_rpc::{
     CompatibilityLevel, ConfigureSubject, DeleteSchemas, DescribeSubject, RegisterSchema, SchemaFormat,
-    SchemaKey, SchemaReference, SchemasFound, StoredSchema, SubjectConfig, SubjectDescription,
+    SchemaGuid, SchemaKey, SchemaReference, SchemasFound, StoredSchema, SubjectConfig, SubjectDescription,
     SubjectVersion, VersionFilter,
 };
 
@@ -94,7 +94,15 @@ async fn parse(mirrors: &Mirrors, theirs: &RegisteredVersion) -> Result<StoredSc
         found.schemas.extend(more.schemas);
     }
     let parsed = run_blocking(|| Dependencies::prepare(format, &theirs.schema, references, &found));
-    parsed.map(|(_, stored)| stored).map_err(conflict)
+    let (_, mut stored) = parsed.map_err(conflict)?;
+    // Records can name their schema by the GUID of the source. An id that is already here keeps the one that it has.
+    let own = mirrors.accept.schemas.find([SchemaKey::Id(SchemaId(theirs.id))]).await?;
+    let guid = match own.schemas.get(&SchemaId(theirs.id)) {
+        Some(known) => (!theirs.is_taken(&own)).then_some(known.guid),
+        None => theirs.guid.as_deref().and_then(SchemaGuid::parse),
+    };
+    stored.guid = guid.unwrap_or(stored.guid);
+    Ok(stored)
 }
 
 /// Finds ids that name other schemas here, even though subject and version may be equal.

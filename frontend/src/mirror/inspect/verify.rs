@@ -10,7 +10,7 @@ use carnax_core::problem::Problem;
 use carnax_core::topic::{ConfigEntries, TopicName, nearest_entries};
 use carnax_kafka::KafkaError;
 use carnax_kafka::client::cluster::Topic;
-use carnax_rpc::mirror::{MirrorOptions, READ_ONLY, TopicStatus};
+use carnax_rpc::mirror::{DescribeMirroredGroup, Mirror, READ_ONLY, TopicStatus};
 use carnax_rpc::{FetchOffsets, TopicConfig};
 use futures::future::{try_join, try_join_all};
 
@@ -18,8 +18,9 @@ use super::findings::{Findings, MirrorFinding};
 use super::records::MirrorRange;
 use super::schemas;
 use crate::fetch::Fetch;
+use crate::mirror::applications::{acls, queues};
 use crate::mirror::config::translate;
-use crate::mirror::source::{Bound, Source};
+use crate::mirror::source::{Bound, GroupPosition, Source};
 use crate::mirror::{Mirrors, topics};
 
 const CONCURRENT_REQUESTS: usize = 32;
@@ -68,7 +69,10 @@ pub(crate) async fn verify(
     // After its promotion, a topic has a configuration and positions of its own.
     comparison.copies.retain(|_, copy| !copy.stored.phase.is_promoted());
     comparison.configs().await?;
-    comparison.groups(&mirror.options).await?;
+    Box::pin(comparison.groups(&mirror)).await?;
+    if mirror.options.acls && !comparison.copies.is_empty() {
+        Box::pin(comparison.acls(&mirror)).await?;
+    }
     if mirror.options.schemas && !comparison.copies.is_empty() {
         schemas::compare(&source, &fetch.schemas, true, &mut comparison.findings).await?;
     }
@@ -87,6 +91,13 @@ fn is_comparable(copy: &TopicStatus, original: Option<&Topic>, findings: &mut Fi
         Some(_) => return true,
     }
     false
+}
+
+fn by_partition(positions: Vec<GroupPosition>) -> Positions {
+    let entry = |one: GroupPosition| {
+        ((one.topic, one.partition.unsigned_abs()), (Offset(one.offset.unsigned_abs()), one.metadata))
+    };
+    positions.into_iter().map(entry).collect()
 }
 
 impl Comparison<'_> {
@@ -161,7 +172,36 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    async fn groups(&mut self, options: &MirrorOptions) -> Result<(), Problem> {
+    async fn acls(&mut self, mirror: &Mirror) -> Result<(), Problem> {
+        let change = acls::differences(self.mirrors, mirror, self.source).await?;
+        for (rows, text) in [(change.add, "is missing here"), (change.remove, "is removed in the source")] {
+            for acl in rows {
+                self.findings.error(&acl.name, format!("an ACL of {} {text}", acl.principal));
+            }
+        }
+        Ok(())
+    }
+
+    async fn queue(&mut self, mirror: &Mirror, name: &GroupName) -> Result<(), Problem> {
+        let expected = by_partition(self.source.share_positions(name.as_str()).await?);
+        let query = DescribeMirroredGroup { mirror: mirror.id, group: name.clone() };
+        let topics = BTreeMap::from_iter(self.copies.iter().map(|(name, copy)| (copy.id, name.clone())));
+        let own = self.mirrors.client.query(query).await?.positions.into_iter();
+        let own = own.filter_map(|one| {
+            Some(((topics.get(&one.on.topic)?.clone(), one.on.partition.0), (one.offset, one.metadata)))
+        });
+        self.group(name.as_str(), Some(expected), &own.collect());
+        for (setting, value) in queues::differences(self.mirrors, self.source, name).await? {
+            self.findings.warn(
+                name.as_str(),
+                format!("{setting} is {value} only in the source: set it with `carnax queue alter`"),
+            );
+        }
+        Ok(())
+    }
+
+    async fn groups(&mut self, mirror: &Mirror) -> Result<(), Problem> {
+        let options = &mirror.options;
         if options.groups.is_empty() || self.copies.is_empty() {
             return Ok(());
         }
@@ -169,9 +209,7 @@ impl Comparison<'_> {
         for group in self.source.groups().await?.iter().filter(|group| options.selects_group(&group.group_id))
         {
             match group.group_id.parse::<GroupName>() {
-                Ok(_) if group.is_share() => {
-                    self.findings.note(&group.group_id, "share groups are not compared")
-                }
+                Ok(name) if group.is_share() => self.queue(mirror, &name).await?,
                 Ok(name) => names.push(name),
                 Err(error) => self.findings.error(&group.group_id, error),
             }
@@ -211,20 +249,10 @@ impl Comparison<'_> {
 
     /// `None` while they are part of a transaction.
     async fn source_positions(&self, group: &GroupName) -> Result<Option<Positions>, Problem> {
-        let positions = match self.source.positions(group.as_str()).await {
-            Err(error) if error.code() == Some(KafkaError::UnstableOffsetCommit.into()) => return Ok(None),
-            result => result?.into_iter(),
-        };
-        Ok(Some(
-            positions
-                .map(|one| {
-                    (
-                        (one.topic, one.partition.unsigned_abs()),
-                        (Offset(one.offset.unsigned_abs()), one.metadata),
-                    )
-                })
-                .collect(),
-        ))
+        match self.source.positions(group.as_str()).await {
+            Err(error) if error.code() == Some(KafkaError::UnstableOffsetCommit.into()) => Ok(None),
+            result => Ok(Some(by_partition(result?))),
+        }
     }
 
     async fn own_positions(&self, group: &GroupName) -> Result<Positions, Problem> {

@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use carnax_kafka::KafkaError;
-use carnax_kafka::client::cluster::{Acl, AclEntry, AclFilter, AclResource};
+use carnax_kafka::client::cluster::{
+    Acl, AclEntry, AclFilter, AclResource, ConfigEntry, DescribeConfigs, WantedConfig,
+};
 use carnax_kafka::client::groups::{
     CommitOffsets, DescribeGroups, FetchOffsets, FetchShareOffsets, ListGroups, ListedGroup, NewOffset,
 };
+use carnax_kafka::message::configs::ConfigResource;
 
 use super::client::{Result, Source, Target};
 
@@ -86,6 +89,15 @@ impl Source {
         }
         positions.retain(|position| position.offset >= 0);
         Ok(positions)
+    }
+
+    /// The effective values, including the defaults of the brokers.
+    pub(crate) async fn group_config(&self, group: &str) -> Result<Vec<ConfigEntry>> {
+        let wanted = WantedConfig { resource_type: ConfigResource::GROUP, name: group.to_owned() };
+        let described =
+            self.call(Target::Any, &DescribeConfigs { resources: vec![wanted] }).await?.results.pop();
+        let (resource, entries) = described.ok_or_else(|| self.incomplete::<DescribeConfigs>())?;
+        self.check(resource.outcome.error, format_args!("configuration of group {group}")).map(|()| entries)
     }
 
     /// Sets the offsets of a group without members. After an error, some may be set.

@@ -87,7 +87,8 @@ impl Candidate {
         run_blocking(|| self.schema.check_as_new()).map_err(invalid)
     }
 
-    /// The newest of the `versions` that has this schema, or else one that differs only in the order in which Java prints it.
+    /// The newest of the `versions` that has this schema, or else one that differs only in the order in which Java prints it, or
+    /// in a GUID that it has brought from another registry.
     pub(super) async fn find(
         &self,
         request: &Request,
@@ -96,13 +97,13 @@ impl Candidate {
         if let Some(same) = versions.iter().rfind(|version| version.guid == self.stored.guid) {
             return Ok(Some(*same));
         }
-        let ordered = run_blocking(|| self.schema.in_java_order());
+        let (hash, ordered) = run_blocking(|| (self.schema.hash(), self.schema.in_java_order()));
         let has_same_references = |other: &StoredSchema| {
             let own = &self.stored.references;
             own.len() == other.references.len()
                 && own.iter().all(|reference| other.references.contains(reference))
         };
-        while ordered.is_some() && !versions.is_empty() {
+        while !versions.is_empty() {
             let found = request
                 .schemas()
                 .find(versions.iter().rev().map(|version| SchemaKey::Id(version.id)))
@@ -110,7 +111,10 @@ impl Candidate {
             for version in versions.iter().rev().take(found.ids.len()) {
                 if found.schemas.get(&version.id).is_some_and(|stored| has_same_references(stored))
                     && let Some(known) = request.schemas().parsed(&found, version.id)
-                    && run_blocking(|| known.schema.in_java_order()) == ordered
+                    && run_blocking(|| {
+                        known.schema.hash() == hash
+                            || (ordered.is_some() && known.schema.in_java_order() == ordered)
+                    })
                 {
                     return Ok(Some(*version));
                 }

@@ -18,11 +18,7 @@ use crate::kafka::server::KafkaServer;
 /// The start of the names of all entries.
 pub(crate) const PREFIX: &str = "share.";
 const AUTO_OFFSET_RESET: &str = "share.auto.offset.reset";
-/// Kafka's names of the entries of a queue.
-const ENTRIES: [(&str, &str); 2] = [
-    ("share.delivery.count.limit", QueueConfig::DELIVERIES_MAX),
-    ("share.record.lock.duration.ms", QueueConfig::LEASE_MS),
-];
+const ENTRIES: [(&str, &str); 2] = QueueConfig::KAFKA_NAMES;
 
 /// The settings of a queue. The default is that of one that does not exist.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -108,7 +104,22 @@ impl Settings {
         let numbers = ENTRIES.into_iter().map(|(name, of_queue)| {
             entry(name, self.config.get(of_queue).map(String::as_str), &defaults[of_queue], ConfigType::Int)
         });
-        [entry(AUTO_OFFSET_RESET, start, "latest", ConfigType::String)].into_iter().chain(numbers).collect()
+        // For mirrors. A share group that only Kafka clients have configured has none.
+        let others = self.config.iter().filter(|(name, _)| ENTRIES.iter().all(|(_, known)| known != name));
+        let others = others.map(|(name, value)| DescribedConfig {
+            read_only: true,
+            ..entry(
+                &QueueConfig::kafka_name(name),
+                Some(value),
+                defaults.get(name).map_or("", String::as_str),
+                ConfigType::String,
+            )
+        });
+        [entry(AUTO_OFFSET_RESET, start, "latest", ConfigType::String)]
+            .into_iter()
+            .chain(numbers)
+            .chain(others)
+            .collect()
     }
 
     fn apply(&mut self, change: ConfigChange, fixed: &[DescribedConfig]) -> Result<(), String> {
