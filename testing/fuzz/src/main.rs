@@ -6,6 +6,7 @@ mod append_envelope;
 mod archive;
 mod batch;
 mod kafka_request;
+mod kafka_response;
 mod log_entry;
 mod manifest_page;
 #[cfg(not(fuzzing))]
@@ -23,11 +24,12 @@ mod topic_config;
 
 type Target = fn(&[u8]);
 
-const TARGETS: [(&str, Target); 18] = [
+const TARGETS: [(&str, Target); 19] = [
     ("append_envelope", append_envelope::fuzz),
     ("archive", archive::fuzz),
     ("batch", batch::fuzz),
     ("kafka_request", kafka_request::fuzz),
+    ("kafka_response", kafka_response::fuzz),
     ("log_entry", log_entry::fuzz),
     ("manifest_page", manifest_page::fuzz),
     ("partition_frames", partition_frames::fuzz),
