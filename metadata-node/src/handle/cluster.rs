@@ -49,6 +49,7 @@ impl Handle {
         let level = view.state.feature_level();
         let has_slice_limit = level.is_some_and(|level| level >= FeatureLevel::SLICE_LIMIT);
         let checksums = raft.checksums().into_iter();
+        let voters = status.members.iter().filter(|member| member.voter).count();
         ClusterStatus {
             cluster: Some(self.cluster()),
             incarnation: Some(self.incarnation()),
@@ -57,7 +58,7 @@ impl Handle {
             term: status.leadership.term,
             applied: view.applied,
             log_time: state.log_time,
-            voters_wanted: state.voters_wanted,
+            voters_wanted: voters_expected(state.voters_wanted, voters, state.appends_open),
             nodes: self.node_statuses(),
             topics: state.topics,
             partitions: state.partitions,
@@ -127,6 +128,12 @@ impl Handle {
     }
 }
 
+/// A cluster that was complete and has since been reduced to another odd size, at least three, lacks no voter.
+fn voters_expected(at_first: u32, voters: usize, was_complete: bool) -> u32 {
+    let is_reduced = |voters: &u32| was_complete && voters % 2 == 1 && (3..at_first).contains(voters);
+    u32::try_from(voters).ok().filter(is_reduced).unwrap_or(at_first)
+}
+
 fn seconds(gauge: &IntGauge) -> u64 {
     u64::try_from(gauge.get()).unwrap_or_default()
 }
@@ -147,6 +154,12 @@ fn silence(last_heard: Option<Duration>, leads_for: Option<Duration>) -> Option<
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cluster_that_was_reduced_from_five_to_three_lacks_no_voter() {
+        assert_eq!([1, 2, 3, 4, 5, 7].map(|voters| voters_expected(5, voters, true)), [5, 5, 3, 5, 5, 5]);
+        assert_eq!(voters_expected(5, 3, false), 5, "it is still forming");
+    }
 
     #[test]
     fn a_node_that_a_new_leader_never_heard_counts_as_silent_after_a_while() {
