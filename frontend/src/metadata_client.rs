@@ -162,11 +162,11 @@ impl MetadataClient {
         let is_responsive = self.nodes().responsive.as_ref().map(Channel::address) == Some(node.address());
         if !is_responsive
             && let Err(CallError::NotSent { address, reason } | CallError::NoAnswer { address, reason, .. }) =
-                self.send(index, &node, DescribeCluster {}, self.try_timeout(end)).await
+                self.learn(index, &node, node.call(DescribeCluster {}, self.try_timeout(end)).await)
         {
             return Err(CallError::NotSent { address, reason });
         }
-        self.send(index, &node, command, end.duration_since(Instant::now())).await
+        self.learn(index, &node, node.call(command, end.duration_since(Instant::now())).await)
     }
 
     /// Sends an idempotent command, with retries until the deadline. It is also retried after an attempt without a
@@ -180,12 +180,21 @@ impl MetadataClient {
         &self,
         command: C,
     ) -> Result<C::Reply, CommandError> {
+        self.repeat(C::NAME, move |timeout| self.try_command(command.clone(), timeout)).await
+    }
+
+    /// Repeats the attempts of an [idempotent command](Self::idempotent_command). Each one gets its timeout.
+    pub(crate) async fn repeat<T, F: Future<Output = Result<T, CallError>>>(
+        &self,
+        call: &'static str,
+        attempt: impl Fn(Duration) -> F,
+    ) -> Result<T, CommandError> {
         let end = Instant::now() + self.settings.deadline;
         let mut retries = Retries::new(self.nodes().configured.len());
         // The error of the last attempt that may have taken effect.
         let mut unknown = None;
         loop {
-            let error = match self.try_command(command.clone(), self.try_timeout(end)).await {
+            let error = match attempt(self.try_timeout(end)).await {
                 Ok(reply) => return Ok(reply),
                 Err(CallError::Refused(problem)) if is_final(&problem) => {
                     return Err(match unknown {
@@ -195,7 +204,7 @@ impl MetadataClient {
                 }
                 Err(error) => error,
             };
-            tracing::debug!(%error, call = C::NAME, "metadata command failed, retrying");
+            tracing::debug!(%error, call, "metadata command failed, retrying");
             match &error {
                 CallError::NoAnswer { .. } => {
                     unknown = Some(Problem::new(ErrorCode::OutcomeUnknown, &error));
@@ -208,7 +217,7 @@ impl MetadataClient {
             if !retries.wait_until(end).await {
                 return Err(match unknown {
                     Some(problem) => CommandError::Unknown(problem),
-                    None => CommandError::NotDone(no_quorum(C::NAME, &error)),
+                    None => CommandError::NotDone(no_quorum(call, &error)),
                 });
             }
         }
@@ -223,19 +232,20 @@ impl MetadataClient {
         command: C,
         timeout: Duration,
     ) -> Result<C::Reply, CallError> {
-        let (index, node) = self.command_node();
-        self.send(index, &node, command, timeout).await
+        self.try_at_leader(move |node| async move { node.call(command, timeout).await }).await
     }
 
-    /// Makes a call at the [`command_node`](Self::command_node) and learns from the result where to send the next one.
-    async fn send<C: Call>(
+    /// As [`try_command`](Self::try_command), for any exchange with the node.
+    pub(crate) async fn try_at_leader<T, F: Future<Output = Result<T, CallError>>>(
         &self,
-        index: usize,
-        node: &Channel,
-        call: C,
-        timeout: Duration,
-    ) -> Result<C::Reply, CallError> {
-        let result = node.call(call, timeout).await;
+        exchange: impl FnOnce(Channel) -> F,
+    ) -> Result<T, CallError> {
+        let (index, node) = self.command_node();
+        self.learn(index, &node, exchange(node.clone()).await)
+    }
+
+    /// Learns from the result of a call at the [`command_node`](Self::command_node) where to send the next one.
+    fn learn<T>(&self, index: usize, node: &Channel, result: Result<T, CallError>) -> Result<T, CallError> {
         self.nodes().responsive = matches!(result, Ok(_) | Err(CallError::Refused(_))).then(|| node.clone());
         match &result {
             Err(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {

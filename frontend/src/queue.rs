@@ -10,6 +10,7 @@
 //! response is given back without counting a delivery, unless it can never be read. A receive that finds no message
 //! causes no commit and no request to the object store.
 
+mod combine;
 mod leases;
 pub(crate) mod read;
 pub(crate) mod receipt;
@@ -40,6 +41,7 @@ use crate::metadata_client::feed::CommitFeed;
 use crate::metadata_client::topics::Topics;
 use crate::metrics::Metrics;
 use crate::quota::QuotaLimiter;
+use combine::Combiner;
 pub(crate) use leases::Leases;
 use read::LeasedRecords;
 use refill::Refills;
@@ -49,6 +51,7 @@ use waiters::Waiters;
 #[derive(Debug)]
 pub(crate) struct QueueEngine {
     components: QueueComponents,
+    combiner: Arc<Combiner>,
     scopes: Scopes,
     waiters: Waiters,
     refills: Refills,
@@ -107,12 +110,14 @@ pub(crate) struct Received {
 
 impl QueueEngine {
     pub(crate) fn new(components: QueueComponents) -> Self {
+        let tasks = TaskTracker::new();
         Self {
+            combiner: Arc::new(Combiner::new(Arc::clone(&components.client), tasks.clone())),
             scopes: Scopes::new(Arc::clone(&components.client), Arc::clone(&components.topics)),
             components,
             waiters: Waiters::default(),
             refills: Refills::default(),
-            tasks: TaskTracker::new(),
+            tasks,
             dead_letters: Notify::new(),
         }
     }

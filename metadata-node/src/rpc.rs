@@ -115,6 +115,8 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
     let status_handle = handle.clone();
     let router =
         router.unary(move |_: DescribeCluster| std::future::ready(Ok(status_handle.cluster_status())));
+    let queues = handle.clone();
+    let router = router.server_stream(move |calls| std::future::ready(queues.serve_workers(calls)));
     feeds(router.merge(released::router(handle)), handle, shutdown)
 }
 
@@ -149,6 +151,10 @@ fn feeds(router: Router, handle: &Handle, shutdown: &CancellationToken) -> Route
         let notices = feeds.watch_commits().take_until(stop.clone().cancelled_owned());
         std::future::ready(feeds.while_current(notices))
     });
+    let brokers = handle.clone();
+    let stop = shutdown.clone();
+    let router =
+        router.server_stream(move |request| std::future::ready(brokers.watch_brokers(request, &stop)));
     let feeds = handle.clone();
     let stop = shutdown.clone();
     router.bidirectional::<WatchPartitions, _, _>(move |changes| {

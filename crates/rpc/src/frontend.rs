@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::RankedFrontends;
+use crate::{Callers, RankedFrontends, StreamCall};
 
 /// Reports the state of a frontend to a leader that hears most voters. Each part counts for
 /// [`ANNOUNCE_EXPIRY`](carnax_core::limits::ANNOUNCE_EXPIRY); an absent part changes nothing.
@@ -47,6 +47,24 @@ pub struct FrontendReported {
     /// Whether another frontend can take over the clients; `None` while a new leader may not have heard all frontends.
     pub others_work: Option<bool>,
     pub brokers: Option<RankedFrontends>,
+}
+
+/// Reports each change of the list of brokers, for as long as the node leads. If the caller closes the stream or its
+/// connection ends, its process is removed from the list at once. Nodes up to version 0.3 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WatchBrokers {
+    /// As in the reports of the broker.
+    pub process: u64,
+}
+
+/// The next [`ReportFrontend`] returns another list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrokersChanged {}
+
+impl StreamCall for WatchBrokers {
+    const NAME: &'static str = "WatchBrokers";
+    const CALLERS: Callers = Callers::Frontends;
+    type Item = BrokersChanged;
 }
 
 calls! {

@@ -54,13 +54,16 @@ pub use self::erasure::{
     TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX,
 };
 pub use self::fetch::{FetchPlans, PlanFetches};
-pub use self::frontend::{BrokerState, FrontendHealth, FrontendReported, ReportFrontend};
+pub use self::frontend::{
+    BrokerState, BrokersChanged, FrontendHealth, FrontendReported, ReportFrontend, WatchBrokers,
+};
 pub use self::group::{CommitOffsets, JoinClassicGroup, JoinGroup};
 pub use self::merge::{MergePlan, PlanMerge};
 pub use self::mirror::ChangeMirror;
 pub use self::missing::{MissingObject, MissingObjects, MissingRecords};
 pub use self::offsets::{FetchOffsets, OffsetPage};
 pub use self::producer::{OpenTransactionalProducer, RaiseProducerEpoch};
+pub use self::queue::combined::{COMBINED_CALLS_MAX, CombinedCalls, WorkerCall, WorkerReply};
 pub use self::queue::config::{InvalidQueueConfig, QueueConfig};
 pub use self::queue::messages::{
     ALL_ERRORS_BYTES_MAX, ALL_KEPT_MAX, ChangedMessages, ClaimMessages, DEAD_LETTER_ERROR, DeadLetters,

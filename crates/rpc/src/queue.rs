@@ -1,5 +1,6 @@
 //! The definitions of queues.
 
+pub(crate) mod combined;
 pub(crate) mod config;
 pub(crate) mod messages;
 pub(crate) mod settlement;

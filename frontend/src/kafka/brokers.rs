@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use carnax_core::limits::ANNOUNCE_INTERVAL;
-use carnax_rpc::{BrokerState, LiveFrontend, ReportFrontend};
-use futures::TryFutureExt;
-use tokio::sync::watch;
+use carnax_rpc::{BrokerState, LiveFrontend, ReportFrontend, WatchBrokers};
+use futures::{StreamExt, TryFutureExt};
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -23,6 +23,8 @@ use crate::services::Services;
 
 /// Timeout of an announcement.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The least time between two announcements that changes cause. All frontends make one after each change.
+const CHANGE_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of the last announcement of a frontend that knows no others.
 const LAST_ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a connection lasts while the frontend is withdrawn because of the object store. Meanwhile, the client can ask
@@ -108,15 +110,47 @@ impl Brokers {
 
     /// Repeats the announcement until `leaving` is cancelled. A withdrawn frontend is not listed.
     pub(crate) async fn run(&self, services: &Services, leaving: &CancellationToken) {
-        let mut meter = LoadMeter::default();
-        while !leaving.is_cancelled() {
-            let mut health = self.health.changes();
-            let is_withdrawn = self.health.get(Status::withdrawn).is_some();
-            self.announce(&services.client, is_withdrawn, meter.read(services)).await;
-            tokio::select! {
-                _ = health.changed() => {}
-                () = sleep(ANNOUNCE_INTERVAL) => {}
-                () = leaving.cancelled() => {}
+        let changed = Notify::new();
+        let announce = async {
+            let mut meter = LoadMeter::default();
+            while !leaving.is_cancelled() {
+                let mut health = self.health.changes();
+                let is_withdrawn = self.health.get(Status::withdrawn).is_some();
+                self.announce(&services.client, is_withdrawn, meter.read(services)).await;
+                tokio::select! {
+                    _ = health.changed() => {}
+                    () = changed.notified() => {}
+                    () = sleep(ANNOUNCE_INTERVAL) => {}
+                    () = leaving.cancelled() => {}
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = announce => {}
+            () = self.watch(&services.client, &changed) => {}
+        }
+    }
+
+    /// Keeps a stream to the metadata leader open, by which it notices the end of this process and reports that of others.
+    /// Never returns.
+    async fn watch(&self, client: &MetadataClient, changed: &Notify) {
+        // The first announcement finds the leader.
+        self.get().await;
+        loop {
+            let request = WatchBrokers { process: self.process };
+            let opened =
+                client.try_at_leader(|node| async move { node.stream(request, ANNOUNCE_TIMEOUT).await });
+            let Ok(mut changes) = opened.await else {
+                sleep(ANNOUNCE_INTERVAL).await;
+                continue;
+            };
+            let mut is_open = true;
+            while is_open {
+                is_open = matches!(changes.next().await, Some(Ok(_)));
+                // If the connection was lost, the leader may have removed this process.
+                changed.notify_one();
+                sleep(CHANGE_INTERVAL).await;
             }
         }
     }

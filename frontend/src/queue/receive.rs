@@ -16,7 +16,6 @@ use tokio::time::{Instant, timeout_at};
 use super::read::{LeasedRead, Times, read_keys, read_leased};
 use super::{Leases, QueueComponents, QueueEngine, ReceiveOptions, Received, named};
 use crate::access::Caller;
-use crate::metadata_client::CommandError;
 
 /// After this many attempts that only read keys or passed holes, a receive ends if its wait is over. The next one
 /// continues there.
@@ -160,10 +159,10 @@ impl QueueEngine {
 
     /// Makes one attempt. It runs as a task, which gives the messages back if the client has gone meanwhile.
     async fn lease(&self, command: ReceiveMessages) -> Result<(MessagesReceived, Leases), Problem> {
-        let client = Arc::clone(&self.components.client);
+        let combiner = Arc::clone(&self.combiner);
         let mut leases = self.leases(command.queue.clone(), command.lease, Vec::new());
         let task = self.tasks.spawn(async move {
-            let reply = client.idempotent_command(command).await.map_err(CommandError::into_problem)?;
+            let reply = combiner.receive(command).await?;
             leases.ranges = reply.leased.iter().map(|leased| leased.messages.range).collect();
             Ok::<_, Problem>((reply, leases))
         });

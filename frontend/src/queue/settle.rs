@@ -34,8 +34,8 @@ impl QueueEngine {
         while let Some((first, settlements)) = parts.next() {
             let release = release.clone().filter(|_| parts.as_slice().is_empty());
             let command = SettleMessages { queue: queue.clone(), settlements, release };
-            let settled = self.components.client.idempotent_command(command).await;
-            for part in settled.map_err(|error| named(&queue, error.into_problem()))?.unsettled {
+            let settled = self.combiner.settle(command).await;
+            for part in settled.map_err(|problem| named(&queue, problem))?.unsettled {
                 unsettled.push(Unsettled { settlement: first + part.settlement, ..part });
             }
         }

@@ -2,6 +2,7 @@
 
 mod acknowledging;
 mod administration;
+mod combining;
 mod dead_letters;
 mod failures;
 mod leases;

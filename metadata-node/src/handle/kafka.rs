@@ -4,10 +4,30 @@ use carnax_core::problem::Problem;
 use carnax_metadata_state::FeatureLevel;
 use carnax_platform::log_repeated;
 use carnax_rpc::{
-    ExchangeNotices, FrontendList, FrontendNotices, FrontendReported, ListFrontends, ReportFrontend,
+    BrokersChanged, ExchangeNotices, FrontendList, FrontendNotices, FrontendReported, ListFrontends,
+    ReportFrontend, WatchBrokers,
 };
+use futures::stream::{BoxStream, StreamExt};
+use tokio_util::sync::CancellationToken;
 
 use super::Handle;
+
+/// The open stream of a broker, which is evidence that its process runs.
+struct Presence {
+    handle: Handle,
+    process: u64,
+    term: u64,
+    shutdown: CancellationToken,
+}
+
+impl Drop for Presence {
+    fn drop(&mut self) {
+        // Otherwise this node has ended the stream.
+        if !self.shutdown.is_cancelled() && self.handle.live_term() == Ok(self.term) {
+            self.handle.0.parts.frontends.remove(self.process);
+        }
+    }
+}
 
 impl Handle {
     /// Records a frontend and describes the others. Only the leader knows them.
@@ -33,6 +53,23 @@ impl Handle {
             broker.leaving = true;
         }
         self.counted(self.0.parts.frontends.report(term, report))
+    }
+
+    /// Reports changes of the brokers until this leadership ends or `shutdown` is cancelled.
+    pub(crate) fn watch_brokers(
+        &self,
+        WatchBrokers { process }: WatchBrokers,
+        shutdown: &CancellationToken,
+    ) -> Result<BoxStream<'static, Result<BrokersChanged, Problem>>, Problem> {
+        let term = self.counted(self.live_term())?;
+        let presence = Presence { handle: self.clone(), process, term, shutdown: shutdown.clone() };
+        let mut leadership = self.raft().watch_leadership();
+        let end = async move {
+            let presence = presence;
+            let is_over = leadership.wait_for(|leadership| leadership.term > term);
+            presence.shutdown.run_until_cancelled(is_over).await;
+        };
+        self.while_current(self.0.parts.frontends.changes().map(|()| Ok(BrokersChanged {})).take_until(end))
     }
 
     pub(crate) fn note_released_frontend(&self) {

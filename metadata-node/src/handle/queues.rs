@@ -8,11 +8,12 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_rpc::{
-    ChangedMessages, DeadLettersTaken, DeleteQueue, DeletedQueue, DescribeQueue, HeartbeatQueue, JoinQueue,
-    ListMessages, ListQueues, MemberAssignment, MessagePage, MessagesReceived, MessagesSettled, PauseQueue,
-    PutQueue, QueueDescription, QueuePage, ReceiveMessages, RedriveMessages, ResetQueue, SettleMessages,
-    TakeDeadLetters,
+    COMBINED_CALLS_MAX, ChangedMessages, CombinedCalls, DeadLettersTaken, DeleteQueue, DeletedQueue,
+    DescribeQueue, HeartbeatQueue, JoinQueue, ListMessages, ListQueues, MemberAssignment, MessagePage,
+    MessagesReceived, MessagesSettled, PauseQueue, PutQueue, QueueDescription, QueuePage, ReceiveMessages,
+    RedriveMessages, ResetQueue, SettleMessages, StreamCall, TakeDeadLetters, WorkerCall, WorkerReply,
 };
+use futures::stream::{BoxStream, FuturesUnordered, StreamExt};
 use prometheus::proto::MetricFamily;
 
 use super::{Handle, unexpected_reply};
@@ -70,6 +71,31 @@ impl Handle {
             Reply::MessagesRedriven { redriven, .. } => Ok(redriven),
             other => Err(unexpected_reply(&other)),
         }
+    }
+
+    /// Starts all calls together, so that their commands share a log entry.
+    pub(crate) fn serve_workers(
+        &self,
+        CombinedCalls { calls }: CombinedCalls,
+    ) -> Result<BoxStream<'static, Result<<CombinedCalls as StreamCall>::Item, Problem>>, Problem> {
+        self.counted(self.check_leadership())?;
+        if calls.len() > COMBINED_CALLS_MAX {
+            let detail = format_args!("too many combined calls: {}, limit {COMBINED_CALLS_MAX}", calls.len());
+            return self.counted(Err(Problem::new(ErrorCode::TooLarge, detail)));
+        }
+        let serve = |(position, call)| {
+            let handle = self.clone();
+            async move {
+                let reply = match call {
+                    WorkerCall::Receive(call) => {
+                        handle.receive_messages(call).await.map(WorkerReply::Received)
+                    }
+                    WorkerCall::Settle(call) => handle.settle_messages(call).await.map(WorkerReply::Settled),
+                };
+                Ok((position, reply))
+            }
+        };
+        Ok(calls.into_iter().enumerate().map(serve).collect::<FuturesUnordered<_>>().boxed())
     }
 
     /// Proposes the receive only if it changes the state, so that idle workers write nothing to the log.

@@ -13,6 +13,8 @@ use carnax_core::limits::ANNOUNCE_INTERVAL;
 use carnax_core::problem::Problem;
 use carnax_platform::clock::Clock;
 use carnax_rpc::{FrontendReported, ListedFrontend, ReportFrontend};
+use futures::{Stream, stream};
+use tokio::sync::watch;
 
 use self::notices::RecentNotices;
 use self::table::FrontendTable;
@@ -21,7 +23,7 @@ use self::working::WorkingFrontends;
 /// The frontends that have announced themselves. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct Frontends {
-    table: Arc<Mutex<FrontendTable>>,
+    table: watch::Sender<FrontendTable>,
     working: Arc<Mutex<WorkingFrontends>>,
     notices: Arc<Mutex<RecentNotices>>,
     /// When a frontend from before version 0.4 last reported, by the monotonic clock.
@@ -32,7 +34,7 @@ pub(crate) struct Frontends {
 impl Frontends {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
-            table: Arc::default(),
+            table: watch::Sender::default(),
             working: Arc::default(),
             notices: Arc::default(),
             last_released: Arc::default(),
@@ -46,8 +48,9 @@ impl Frontends {
         let now = self.clock.monotonic();
         let mut reported = FrontendReported::default();
         if let Some(broker) = broker {
-            let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
-            reported.brokers = Some(table.announce(term, process, broker, now)?);
+            let mut brokers = None;
+            self.change(|table| brokers = Some(table.announce(term, process, broker, now)));
+            reported.brokers = brokers.transpose()?;
         }
         if let Some(health) = health {
             let mut working = self.working.lock().unwrap_or_else(PoisonError::into_inner);
@@ -56,13 +59,33 @@ impl Frontends {
         Ok(reported)
     }
 
+    /// Removes a broker before its announcement expires.
+    pub(crate) fn remove(&self, process: u64) {
+        self.change(|table| table.remove(process));
+    }
+
+    /// One item after any number of added or removed brokers.
+    pub(crate) fn changes(&self) -> impl Stream<Item = ()> + use<> {
+        stream::unfold(self.table.subscribe(), |mut table| async move {
+            Some((table.changed().await.ok()?, table))
+        })
+    }
+
+    fn change(&self, change: impl FnOnce(&mut FrontendTable)) {
+        self.table.send_if_modified(|table| {
+            let before = table.version();
+            change(table);
+            table.version() != before
+        });
+    }
+
     pub(crate) fn list(&self) -> Vec<ListedFrontend> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner).list(self.clock.monotonic())
+        self.table.borrow().list(self.clock.monotonic())
     }
 
     /// The addresses of live frontends from before version 0.3.
     pub(crate) fn outdated(&self) -> Vec<String> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner).outdated(self.clock.monotonic())
+        self.table.borrow().outdated(self.clock.monotonic())
     }
 
     pub(crate) fn note_released(&self) {

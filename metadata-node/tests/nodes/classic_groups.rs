@@ -9,11 +9,12 @@ use carnax_core::problem::Problem;
 use carnax_rpc::released::ReportLoad;
 use carnax_rpc::{
     AnnounceFrontend, BrokerState, ClassicGeneration, ClassicProtocol, DescribeGroup, HeartbeatClassicGroup,
-    JoinClassicGroup, OpenKafkaProducer, ReportFrontend, SyncClassicGroup,
+    JoinClassicGroup, OpenKafkaProducer, ReportFrontend, SyncClassicGroup, WatchBrokers,
 };
+use futures::StreamExt;
 use futures::future::join_all;
 
-use crate::cluster::TestCluster;
+use crate::cluster::{TIMEOUT, TestCluster};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -141,4 +142,29 @@ async fn frontends_of_kafka_clients_know_each_other_and_get_producer_ids() {
     let first = cluster.call(OpenKafkaProducer {}).await.unwrap().producer;
     let second = cluster.call(OpenKafkaProducer {}).await.unwrap().producer;
     assert!(second > first);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frontend_whose_connection_ends_is_removed_and_reported_to_the_others() {
+    let cluster = TestCluster::start(1).await;
+    let announce = async |process, address: &str| {
+        let broker = BrokerState {
+            address: address.to_owned(),
+            zone: None,
+            leaving: false,
+            load: Some(0),
+            ranks: None,
+        };
+        let reported = cluster.call(ReportFrontend { process, health: None, broker: Some(broker) }).await;
+        reported.unwrap().brokers.unwrap().live.frontends.len()
+    };
+    announce(1, "a:9092").await;
+    announce(2, "b:9092").await;
+    let watch = async |process| cluster.channel(0).stream(WatchBrokers { process }, TIMEOUT).await.unwrap();
+    let (mut surviving, killed) = (watch(1).await, watch(2).await);
+    drop(killed);
+
+    // Only an announcement would make the silent one expire.
+    tokio::time::timeout(TIMEOUT, surviving.next()).await.unwrap().unwrap().unwrap();
+    assert_eq!(announce(1, "a:9092").await, 1);
 }

@@ -6,10 +6,12 @@ use std::time::Instant;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
 use carnax_rpc::{
-    AlterSettings, CreateTopic, DeadReason, DescribeQueue, HeartbeatQueue, JobAnnouncement, JobKind,
-    JoinQueue, LeaseId, LeaseRef, MessageRange, PutQueue, PutQueueWakeup, PutWakeup, QueueStart,
+    AlterSettings, CombinedCalls, CreateTopic, DeadReason, DescribeQueue, HeartbeatQueue, JobAnnouncement,
+    JobKind, JoinQueue, LeaseId, LeaseRef, MessageRange, PutQueue, PutQueueWakeup, PutWakeup, QueueStart,
     ReceiveMessages, ReceiveScope, SettleAction, SettleMessages, Settlement, TakeDeadLetters, TopicRef,
+    WorkerCall, WorkerReply,
 };
+use futures::TryStreamExt;
 
 use crate::cluster::{MAINTENANCE_QUEUE, TIMEOUT, TestCluster};
 use crate::writer::Writer;
@@ -76,6 +78,32 @@ async fn leases_survive_their_leader_and_idle_workers_write_nothing() {
     assert!(after.0 < before.0 + 10, "idle workers must write nothing: {before} to {after}");
     let settle = SettleMessages { queue: name(), settlements: acknowledge(messages.range), release: None };
     assert_eq!(cluster.call(settle).await.unwrap().unsettled, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn combined_calls_share_log_entries_and_fail_alone() {
+    let cluster = TestCluster::start(1).await;
+    let receive = ReceiveMessages { max_messages: 1, ..fill(&cluster, &[]).await };
+    let mut calls: Vec<_> = (0..10)
+        .map(|id| WorkerCall::Receive(ReceiveMessages { lease: LeaseId(id), ..receive.clone() }))
+        .collect();
+    let missing =
+        SettleMessages { queue: "missing".parse().unwrap(), settlements: Vec::new(), release: None };
+    calls.insert(5, WorkerCall::Settle(missing));
+    let before = cluster.wait("quiet", |_| true).await.applied;
+
+    let replies = cluster.channel(0).stream(CombinedCalls { calls }, TIMEOUT).await.unwrap();
+    let mut offsets = Vec::new();
+    for (position, reply) in replies.try_collect::<Vec<_>>().await.unwrap() {
+        match reply {
+            Ok(WorkerReply::Received(received)) => offsets.push(received.leased[0].messages.range.from.0),
+            other => assert_eq!((position, other.unwrap_err().code), (5, ErrorCode::QueueNotFound)),
+        }
+    }
+    offsets.sort_unstable();
+    assert_eq!(offsets, Vec::from_iter(0..10));
+    let after = cluster.wait("quiet", |_| true).await.applied;
+    assert!(after.0 < before.0 + 10, "{before} to {after}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

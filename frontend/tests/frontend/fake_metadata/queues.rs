@@ -1,21 +1,46 @@
 //! Queues, as the leader serves them: a receive that changes nothing is not applied.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_platform::rpc::Router;
 use carnax_rpc::{
-    ClaimMessages, DeadLettersTaken, DeleteQueue, DeletedQueue, DescribeQueue, JoinQueue, LeaveQueue,
-    MessagesReceived, MessagesSettled, PauseQueue, PutQueue, PutQueueWakeup, QueueDescription,
+    ClaimMessages, CombinedCalls, DeadLettersTaken, DeleteQueue, DeletedQueue, DescribeQueue, JoinQueue,
+    LeaveQueue, MessagesReceived, MessagesSettled, PauseQueue, PutQueue, PutQueueWakeup, QueueDescription,
     ReceiveMessages, RedriveMessages, RefillSchedule, ResetQueue, SettleMessages, TakeDeadLetters,
+    WorkerCall, WorkerReply,
 };
+use futures::stream::{FuturesUnordered, StreamExt};
+use tokio::sync::{RwLock, RwLockWriteGuard};
 
 use super::{FakeMetadata, Inner, command, handler, query, timed_query};
 
+#[derive(Debug, Default)]
+pub(super) struct Workers {
+    combined_calls: AtomicU64,
+    is_released_version: AtomicBool,
+    /// Replies to plain settlements wait for it.
+    gate: RwLock<()>,
+}
+
 impl FakeMetadata {
+    pub fn combined_calls(&self) -> u64 {
+        self.inner.workers.combined_calls.load(Ordering::SeqCst)
+    }
+
+    pub fn disable_combined_calls(&self) {
+        self.inner.workers.is_released_version.store(true, Ordering::SeqCst);
+    }
+
+    /// Holds back the replies to plain settlements until the result is dropped.
+    pub async fn hold_settlements(&self) -> RwLockWriteGuard<'_, ()> {
+        self.inner.workers.gate.write().await
+    }
+
     /// The number of applied commands.
     pub fn applied(&self) -> u64 {
         self.inner.log().applied.0
@@ -35,7 +60,22 @@ impl FakeMetadata {
 pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
     let receiving = Arc::clone(inner);
     let settling = Arc::clone(inner);
+    let combining = Arc::clone(inner);
     router
+        .server_stream(move |CombinedCalls { calls }| {
+            let inner = Arc::clone(&combining);
+            async move {
+                if inner.workers.is_released_version.load(Ordering::SeqCst) {
+                    return Err(Problem::new(ErrorCode::RouteNotFound, "unknown call"));
+                }
+                inner.workers.combined_calls.fetch_add(1, Ordering::SeqCst);
+                let replies = calls.into_iter().enumerate().map(|(position, call)| {
+                    let inner = Arc::clone(&inner);
+                    async move { Ok((position, serve(&inner, call).await)) }
+                });
+                Ok(replies.collect::<FuturesUnordered<_>>().boxed())
+            }
+        })
         .unary(handler(inner, |inner, request: &PutQueue| {
             change(inner, &request.queue, Command::PutQueue(request.clone()))
         }))
@@ -65,7 +105,11 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         })
         .unary(move |request: SettleMessages| {
             let inner = Arc::clone(&settling);
-            async move { settled_by(&inner, Command::SettleMessages(request)).await }
+            async move {
+                let settled = settled_by(&inner, Command::SettleMessages(request)).await;
+                drop(inner.workers.gate.read().await);
+                settled
+            }
         })
         .unary(handler(inner, take_dead_letters))
         .unary(command!(inner, JoinQueue => GroupJoined))
@@ -81,6 +125,15 @@ fn change(inner: &Inner, queue: &GroupName, command: Command) -> Result<QueueDes
     let log = inner.log();
     let request = DescribeQueue { queue: queue.clone(), with_details: true };
     Ok(QueueDescription { newly_created, ..answer::describe_queue(&log.state, &request, log.time)? })
+}
+
+async fn serve(inner: &Inner, call: WorkerCall) -> Result<WorkerReply, Problem> {
+    match call {
+        WorkerCall::Receive(request) => receive(inner, &request).await.map(WorkerReply::Received),
+        WorkerCall::Settle(request) => {
+            settled_by(inner, Command::SettleMessages(request)).await.map(WorkerReply::Settled)
+        }
+    }
 }
 
 async fn receive(inner: &Inner, request: &ReceiveMessages) -> Result<MessagesReceived, Problem> {

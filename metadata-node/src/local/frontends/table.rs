@@ -18,6 +18,8 @@ pub(crate) struct FrontendTable {
     /// By address and process.
     frontends: BTreeMap<(String, u64), Heard>,
     ranks: Ranks,
+    /// Increases when a process is added or removed.
+    version: u64,
 }
 
 #[derive(Debug)]
@@ -46,17 +48,17 @@ impl FrontendTable {
         let since = match self.leadership {
             Some((known, since)) if known == term => since,
             _ => {
-                *self = Self::default();
+                *self = Self { version: self.version, ..Self::default() };
                 now
             }
         };
         self.leadership = Some((term, since));
-        self.frontends.retain(|_, heard| now.saturating_sub(heard.at) < limits::ANNOUNCE_EXPIRY);
+        self.remove_if(|_, heard| now.saturating_sub(heard.at) >= limits::ANNOUNCE_EXPIRY);
         let key = (address, process);
         if leaving {
-            self.frontends.remove(&key);
+            self.version += u64::from(self.frontends.remove(&key).is_some());
         } else if self.frontends.contains_key(&key) || self.frontends.len() < limits::FRONTENDS_MAX {
-            self.frontends.insert(key, Heard { at: now, zone, load });
+            self.version += u64::from(self.frontends.insert(key, Heard { at: now, zone, load }).is_none());
         } else {
             let detail = format_args!("too many frontends: limit {}", limits::FRONTENDS_MAX);
             return Err(Problem::new(ErrorCode::TooManyRequests, detail));
@@ -65,6 +67,20 @@ impl FrontendTable {
         let inherited = ranks.filter(|_| !complete).unwrap_or(1);
         let ranks = self.needed_ranks().map(|needed| self.ranks.update(needed.max(inherited), now));
         Ok(RankedFrontends { live: LiveFrontends { frontends: self.by_address(), complete }, ranks })
+    }
+
+    pub(crate) fn remove(&mut self, process: u64) {
+        self.remove_if(|other, _| other == process);
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    fn remove_if(&mut self, is_gone: impl Fn(u64, &Heard) -> bool) {
+        let before = self.frontends.len();
+        self.frontends.retain(|(_, process), heard| !is_gone(*process, heard));
+        self.version += u64::from(self.frontends.len() < before);
     }
 
     /// The addresses of live frontends that report no load, as all before version 0.3 do.
@@ -192,6 +208,21 @@ mod tests {
         assert_eq!(report(&mut table, 1, 8, (1, "z1"), 0, Some(5)), Some(2), "the released frontend is gone");
         assert_eq!(report(&mut table, 2, 9, (1, "z1"), 0, Some(2)), Some(2), "a new leader");
         assert_eq!(report(&mut table, 2, 609, (1, "z1"), 0, Some(2)), Some(1));
+    }
+
+    #[test]
+    fn only_additions_and_removals_change_the_version() {
+        let mut table = FrontendTable::default();
+        announce(&mut table, 1, 0, "1@a");
+        announce(&mut table, 1, 0, "2@b");
+        announce(&mut table, 1, 1, "1@a");
+        announce(&mut table, 1, 1, "-3@c");
+        table.remove(3);
+        assert_eq!(table.version(), 2);
+        table.remove(2);
+        assert_eq!((announce(&mut table, 1, 2, "1@a").0, table.version()), (vec!["a".to_owned()], 3));
+        announce(&mut table, 1, 8, "-3@c");
+        assert_eq!(table.version(), 4, "a has expired");
     }
 
     #[test]
