@@ -32,6 +32,7 @@ mod incoming;
 mod lanes;
 mod memory;
 mod reply;
+mod response_pace;
 mod server;
 mod session;
 mod throttle;

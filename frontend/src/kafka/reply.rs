@@ -1,5 +1,7 @@
 //! Responses on their way to the client.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use carnax_kafka::message::Response;
 use carnax_kafka::{ApiKey, frame};
@@ -22,6 +24,8 @@ pub(crate) enum Reply {
 #[derive(Debug)]
 pub(crate) struct EncodedResponse {
     pub(crate) parts: Vec<Bytes>,
+    /// How long its request has waited for the PUT budget, if its client gains from spaced responses.
+    pub(crate) budget_wait: Duration,
     records: Option<MemoryPermit>,
     _rest: Option<Reservation>,
 }
@@ -43,11 +47,15 @@ impl Envelope {
 
 impl EncodedResponse {
     pub(crate) fn new(parts: Vec<Bytes>) -> Self {
-        Self { parts, records: None, _rest: None }
+        Self { parts, budget_wait: Duration::ZERO, records: None, _rest: None }
     }
 
     pub(crate) fn bytes(&self) -> usize {
         self.parts.iter().map(Bytes::len).sum()
+    }
+
+    pub(crate) fn with_budget_wait(self, budget_wait: Duration) -> Self {
+        Self { budget_wait, ..self }
     }
 
     /// Adds the memory of fetched records, and releases what the response does not need of it.

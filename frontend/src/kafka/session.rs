@@ -307,12 +307,16 @@ impl Session {
         let Some(produced) = submitted else { return Reply::Abandoned };
         let throttle_time_ms = self.state.append_throttle.time_ms();
         let state = Arc::clone(&self.state);
+        let has_lanes = self.lanes.software.is_librdkafka();
         Reply::Pending(Box::pin(async move {
-            let mut response = produced.await;
+            let (mut response, budget_wait) = produced.await;
+            let budget_wait = if has_lanes { Duration::ZERO } else { budget_wait };
             state.failed_appends.hide_gaps(&mut response);
             let response = Throttled { response, throttle_time_ms };
             match expects_response {
-                true => Ok(Some(envelope.reply(&response).with_reservation(reservation))),
+                true => Ok(Some(
+                    envelope.reply(&response).with_reservation(reservation).with_budget_wait(budget_wait),
+                )),
                 false => produce::reason_to_close(&response.response).map_or(Ok(None), Err),
             }
         }))

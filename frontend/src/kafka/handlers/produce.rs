@@ -75,7 +75,8 @@ struct Failures {
 }
 
 /// Submits all batches to the append pipeline, except those that belong to another lane. The returned future waits for the
-/// results.
+/// results. It also returns their wait for the PUT budget, unless a full batch shows that the client needs its responses at
+/// once to keep up.
 pub(crate) async fn submit(
     server: &Arc<KafkaServer>,
     caller: &Caller,
@@ -84,7 +85,7 @@ pub(crate) async fn submit(
     version: i16,
     request: ProduceRequest,
     mut memory: OwnedSemaphorePermit,
-) -> impl Future<Output = ProduceResponse> + Send + use<> {
+) -> impl Future<Output = (ProduceResponse, Duration)> + Send + use<> {
     let mut failures = Failures { server: Arc::clone(server), version, detail_bytes_left: DETAIL_BYTES_MAX };
     let bytes_max = server.services.settings.http.body_bytes_max.saturating_add(PRODUCE_OVERHEAD_BYTES);
     let transactional_id = match &request.transactional_id {
@@ -166,7 +167,9 @@ async fn results(
     submitted: Vec<Result<SubmittedAppend, RefusedAppend>>,
     mut failures: Failures,
     sender: Sender,
-) -> ProduceResponse {
+) -> (ProduceResponse, Duration) {
+    let is_behind = pending.iter().any(|topic| topic.has_full_batch);
+    let mut longest_wait = Duration::ZERO;
     let mut submitted = submitted.into_iter();
     let mut topics = Vec::with_capacity(pending.len());
     for PendingTopic { name, topic_id, found, has_full_batch, partitions: pending } in pending {
@@ -202,9 +205,10 @@ async fn results(
             BudgetWait { address, client, token: None, topic, arrived: sender.arrived, wait, has_full_batch }
                 .observe(&failures.server.services.accept.context);
         }
+        longest_wait = longest_wait.max(wait);
         topics.push(ProducedTopic { name, topic_id, partitions });
     }
-    ProduceResponse { topics }
+    (ProduceResponse { topics }, if is_behind { Duration::ZERO } else { longest_wait })
 }
 
 fn produced(index: i32, appended: &AppendedPartition) -> ProducedPartition {
