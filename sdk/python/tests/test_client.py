@@ -10,10 +10,12 @@ import signal
 import socket
 import threading
 import unittest
+import unittest.mock
 from datetime import UTC, datetime
-from typing import assert_type
+from typing import Any, assert_type
 
 from carnax import AppendResult, AsyncCarnax, Carnax, CarnaxError, Condition, Message, Record, Reject, StoredRecord
+from carnax._transport import Request, Transport
 
 from harness.network import Loopback
 from harness.servers import HTTP_PORT, TOKEN, Cluster
@@ -117,6 +119,23 @@ class ClientTest(unittest.TestCase):
         self.queue.work(handle, stop=stop)
         for error, message in zip(errors, sorted(self.queue.messages("dead"), key=lambda message: message.offset), strict=True):
             self.assertIn(type(error).__name__, str(message.error))
+
+    def test_acknowledgements_travel_in_the_next_receive_and_are_settled_if_that_fails(self) -> None:
+        stop, send, settlements = threading.Event(), Transport.send, []
+        failures = [OSError("injected by the test")]
+
+        async def observe(transport: Transport, request: Request) -> Any:
+            if request.path.endswith("/settle"):
+                settlements.append(request)
+            elif "'ack'" in str(request.body) and failures:
+                raise failures.pop()
+            return await send(transport, request)
+
+        self.topic.append(Record(number, partition=0) for number in range(10))
+        with unittest.mock.patch.object(Transport, "send", observe):
+            self.queue.work(lambda message: stop.set() if message.value == 9 else None, stop=stop)
+        description = self.queue.describe()
+        self.assertEqual((len(settlements), description.backlog, description.leased), (2, 0, 0), "those of the first and the last job")
 
     def test_the_largest_settlement_is_accepted_and_listed_in_pages(self) -> None:
         self.topic.append(Record(number, partition=0) for number in range(1_000))

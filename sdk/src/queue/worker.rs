@@ -6,6 +6,7 @@
 //!
 //! At most one receive and one settlement are in flight, so both carry more messages as the load grows. A message
 //! occupies one of the `concurrency` places until its outcome is sent, and a receive asks only for the free places.
+//! Acknowledgements travel in a receive that starts anyway, so a worker with a backlog needs one request for each job.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::http::{ReceivedMessage, SettleResponse, SettleResult};
+use carnax_core::http::{ReceiptResult, ReceivedMessage, SettleResponse, SettleResult};
 use carnax_core::limits;
 use carnax_core::metadata::{QueueConfig, QueueOrder};
 use carnax_core::time::Backoff;
@@ -42,6 +43,13 @@ const REFUSALS: [ErrorCode; 4] =
 
 type Handler = dyn Fn(ReceivedMessage) -> BoxFuture<'static, HandlerResult> + Send + Sync;
 type Request<T> = BoxFuture<'static, Result<T, RequestError>>;
+
+/// The result of a receive.
+enum Received {
+    Messages(Vec<ReceivedMessage>),
+    /// It has failed or was too slow, so a settlement must repeat its acknowledgements.
+    Unacknowledged(Vec<String>),
+}
 
 impl Queue {
     /// Like [`work`](Self::work), but also stops at SIGTERM and Ctrl-C. These signals then no longer end the process, so
@@ -145,6 +153,7 @@ impl Queue {
             tasks: JoinSet::new(),
             running: BTreeMap::new(),
             outcomes: Vec::new(),
+            unacknowledged: Vec::new(),
             is_renewal_due: false,
             stopping: CancellationToken::new(),
             error: None,
@@ -166,6 +175,8 @@ struct Worker {
     running: BTreeMap<task::Id, ReceivedMessage>,
     /// The results of handlers that are not sent yet.
     outcomes: Vec<(ReceivedMessage, HandlerResult)>,
+    /// The receipts of a [failed receive](Received::Unacknowledged).
+    unacknowledged: Vec<String>,
     is_renewal_due: bool,
     stopping: CancellationToken,
     /// The result of the worker.
@@ -178,6 +189,7 @@ impl Worker {
         renewals.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut receiving, mut settling) = (None, None);
         loop {
+            receiving = receiving.or_else(|| self.next_receive_with_acks());
             settling = settling.or_else(|| self.next_settlement());
             receiving = receiving.or_else(|| self.next_receive());
             // Only a worker that stops leaves its places free.
@@ -203,7 +215,8 @@ impl Worker {
                 Some(result) = OptionFuture::from(receiving.as_mut()) => {
                     receiving = None;
                     match result {
-                        Ok(messages) => messages.into_iter().for_each(|message| self.start(message)),
+                        Ok(Received::Messages(messages)) => messages.into_iter().for_each(|message| self.start(message)),
+                        Ok(Received::Unacknowledged(receipts)) => self.unacknowledged = receipts,
                         Err(error) => self.fail("receive", error),
                     }
                 }
@@ -211,10 +224,43 @@ impl Worker {
         }
     }
 
-    fn next_receive(&self) -> Option<Request<Vec<ReceivedMessage>>> {
-        let occupied = u32::try_from(self.running.len() + self.outcomes.len()).unwrap_or(u32::MAX);
-        let max = self.concurrency.saturating_sub(occupied).min(self.receive_max);
-        if max == 0 || self.stopping.is_cancelled() {
+    fn free_places(&self, unsent: usize) -> u32 {
+        let occupied = u32::try_from(self.running.len() + unsent).unwrap_or(u32::MAX);
+        if self.stopping.is_cancelled() {
+            0
+        } else {
+            self.concurrency.saturating_sub(occupied).min(self.receive_max)
+        }
+    }
+
+    /// A frontend that hangs must not use up the leases.
+    fn settlement_timeout(&self) -> Duration {
+        (self.lease / RENEWALS_PER_LEASE).max(LEASE_MIN)
+    }
+
+    /// A receive that replaces a settlement, if all outcomes are acknowledgements. It does not wait for messages, so that a
+    /// failure shows in time.
+    fn next_receive_with_acks(&mut self) -> Option<Request<Received>> {
+        let max = self.free_places(0);
+        let are_acks = self.outcomes.iter().all(|(_, result)| matches!(result, Ok(Outcome::Ack)));
+        if max == 0 || self.outcomes.is_empty() || !are_acks || !self.unacknowledged.is_empty() {
+            return None;
+        }
+        let receipts: Vec<String> = self.outcomes.drain(..).map(|(message, _)| message.receipt).collect();
+        let receive = self.queue.receive().max(max).lease(self.lease).ack(&receipts);
+        let (queue, timeout) = (self.queue.name.clone(), self.settlement_timeout().min(LAST_RECEIVE_TIMEOUT));
+        Some(Box::pin(async move {
+            let Ok(Ok(received)) = tokio::time::timeout(timeout, receive.send()).await else {
+                return Ok(Received::Unacknowledged(receipts));
+            };
+            warn_of_lost_leases(&queue, &received.results);
+            Ok(Received::Messages(received.messages))
+        }))
+    }
+
+    fn next_receive(&self) -> Option<Request<Received>> {
+        let max = self.free_places(self.outcomes.len() + self.unacknowledged.len());
+        if max == 0 {
             return None;
         }
         let receive = self.queue.receive().max(max).wait(RECEIVE_WAIT).lease(self.lease);
@@ -226,7 +272,7 @@ impl Worker {
             };
             tokio::select! {
                 received = receive.send() => match received {
-                    Ok(received) => Ok(received.messages),
+                    Ok(received) => Ok(Received::Messages(received.messages)),
                     Err(error) => {
                         // The client does not wait after its last attempt, which can be the only one.
                         if error.retryable() {
@@ -236,7 +282,7 @@ impl Worker {
                         Err(error)
                     }
                 },
-                () = abandoned => Ok(Vec::new()),
+                () = abandoned => Ok(Received::Messages(Vec::new())),
             }
         }))
     }
@@ -259,7 +305,8 @@ impl Worker {
     }
 
     fn next_settlement(&mut self) -> Option<Request<()>> {
-        let mut settle = self.queue.settle().lease(self.lease);
+        let mut settle =
+            self.unacknowledged.drain(..).fold(self.queue.settle().lease(self.lease), Settle::ack);
         for (message, result) in self.outcomes.drain(..) {
             settle = settle.result(message, result, self.backoff);
         }
@@ -269,22 +316,12 @@ impl Worker {
         if settle.request.is_empty() {
             return None;
         }
-        let queue = self.queue.name.clone();
-        // A frontend that hangs must not use up the leases.
-        let timeout = (self.lease / RENEWALS_PER_LEASE).max(LEASE_MIN);
+        let (queue, timeout) = (self.queue.name.clone(), self.settlement_timeout());
         // A renewal also fails if the handler has acknowledged its message in an append.
         let acknowledged = settle.request.ack.len();
         Some(Box::pin(async move {
             let results = send_to_any_version(settle, timeout).await?.results;
-            let lost = results.iter().take(acknowledged).filter(|ack| ack.result == SettleResult::LeaseLost);
-            let messages = lost.count();
-            if messages > 0 {
-                tracing::warn!(
-                    queue,
-                    messages,
-                    "leases ended before the acknowledgement, messages may be repeated"
-                );
-            }
+            warn_of_lost_leases(&queue, results.get(..acknowledged).unwrap_or_default());
             Ok(())
         }))
     }
@@ -298,6 +335,13 @@ impl Worker {
             self.error.get_or_insert(error);
             self.stopping.cancel();
         }
+    }
+}
+
+fn warn_of_lost_leases(queue: &str, acks: &[ReceiptResult]) {
+    let messages = acks.iter().filter(|ack| ack.result == SettleResult::LeaseLost).count();
+    if messages > 0 {
+        tracing::warn!(queue, messages, "leases ended before the acknowledgement, messages may be repeated");
     }
 }
 

@@ -34,7 +34,11 @@ struct State {
 
 impl State {
     fn acknowledged(&self) -> Vec<&str> {
-        self.settlements.iter().flat_map(|settle| &settle.ack).map(String::as_str).collect()
+        let in_receives = self.receives.iter().flat_map(|receive| &receive.ack);
+        in_receives
+            .chain(self.settlements.iter().flat_map(|settle| &settle.ack))
+            .map(String::as_str)
+            .collect()
     }
 }
 
@@ -104,10 +108,10 @@ async fn serve(state: watch::Sender<State>, order: &'static str, request: Receiv
     }
     assert_eq!((request.path.as_str(), request.query.as_str()), ("/v1/queues/q/receive", "encoding=base64"));
     let receive: ReceiveRequest = serde_json::from_slice(&request.body).unwrap();
-    let max = receive.max.unwrap() as usize;
+    let (max, waits) = (receive.max.unwrap() as usize, receive.wait_ms.is_some());
     state.send_modify(|state| state.receives.push(receive));
     let can_respond =
-        |state: &State| state.ends_polls || !state.messages.is_empty() || !state.errors.is_empty();
+        |state: &State| !waits || state.ends_polls || !state.messages.is_empty() || !state.errors.is_empty();
     drop(state.subscribe().wait_for(can_respond).await);
     let mut reply = Reply::Disconnect;
     state.send_modify(|state| {
@@ -189,6 +193,24 @@ async fn a_worker_leases_only_what_it_can_start_and_renews_what_still_runs() {
     assert_eq!(state.acknowledged().len(), 4);
     assert!(state.receives.iter().all(|receive| receive.lease_ms == Some(1_000)));
     assert!(state.settlements.iter().all(|settle| settle.lease_ms == Some(1_000)));
+}
+
+#[tokio::test]
+async fn acknowledgements_travel_in_the_next_receive_and_are_settled_if_that_fails() {
+    let fixture = Fixture::start("none", &[("a", 1), ("b", 1), ("c", 1)]).await;
+    let (worker, permits) = fixture.start_worker(1);
+    permits.add_permits(1);
+    fixture.wait_until(|state| state.started.len() == 2).await;
+    fixture.state.send_modify(|state| state.errors.push_back(ErrorCode::Forbidden));
+    permits.add_permits(2);
+    fixture.wait_until(|state| state.receives.len() == 6).await;
+    fixture.stop();
+    in_time(worker).await.unwrap().unwrap();
+
+    let state = fixture.state.borrow();
+    let in_receives: Vec<String> = state.receives.iter().map(|receive| receive.ack.concat()).collect();
+    assert_eq!(in_receives, ["", "a", "b", "", "c", ""]);
+    assert!(state.settlements.iter().flat_map(|settle| &settle.ack).eq(["b"]));
 }
 
 #[tokio::test]

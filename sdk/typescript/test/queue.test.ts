@@ -97,6 +97,21 @@ test('a handler that outlasts its lease keeps its message, also while the worker
   assert.deepEqual([others, backlog, leased], [[0], 0, 0]);
 });
 
+test('acknowledgements travel in the next receive, and are settled if that fails', async context => {
+  const queue = await filled('cheap', 10);
+  const { fetch } = globalThis;
+  let [settlements, failures] = [0, 1];
+  context.mock.method(globalThis, 'fetch', (url: string | URL, init?: RequestInit) => {
+    if (url.toString().endsWith('/settle')) settlements++;
+    else if (typeof init?.body === 'string' && init.body.includes('"ack"') && failures-- > 0)
+      return Promise.resolve(Response.json({ code: 'forbidden', retryable: false }, { status: 403 }));
+    return fetch(url, init);
+  });
+  const handled: number[] = [];
+  await drain(queue, signal => queue.work(({ value }) => pause(1).then(() => handled.push(value ?? -1)), { signal }));
+  assert.deepEqual([handled, settlements], [range(10), 1]);
+});
+
 test('keys and partitions keep their order despite failures', async () => {
   for (const [order, streams] of [
     ['key', 10],

@@ -79,9 +79,10 @@ class Leases:
     def __init__(self, transport: Transport, path: str) -> None:
         self._transport, self._path = transport, path
 
-    async def receive(self, count: int, wait: float, lease: float | None) -> list[Message]:
-        body = present(max=count, wait_ms=millis(wait), lease_ms=millis(lease))
+    async def receive(self, count: int, wait: float, lease: float | None, ack: list[str] | None = None) -> list[Message]:
+        body = present(max=count, wait_ms=millis(wait), lease_ms=millis(lease), ack=ack)
         response = await self._transport.send(Request("POST", f"{self._path}/receive?encoding=base64", body, wait=wait))
+        warn_of_repeats(lost_receipts(response) if ack else set())
         return [Message(**decode(message), deliveries=message["deliveries"], receipt=message["receipt"]) for message in response["messages"]]
 
     async def settle(self, settlement: Settlement, lease: float | None, attempt_seconds: float = ATTEMPT_SECONDS) -> set[str]:
@@ -99,7 +100,16 @@ class Leases:
             response = await send(settlement.body_of_version_0_3())
             if settlement.postpone:
                 LOG.warning("the cluster cannot postpone messages before its upgrade, so their deliveries count")
-        return {entry["receipt"] for entry in response["results"] if entry["result"] != "done"}
+        return lost_receipts(response)
+
+
+def lost_receipts(response: Any) -> set[str]:
+    return {entry["receipt"] for entry in response["results"] if entry["result"] != "done"}
+
+
+def warn_of_repeats(lost_acks: set[str]) -> None:
+    if lost_acks:
+        LOG.warning("%d leases ended before the acknowledgement, messages may be repeated", len(lost_acks))
 
 
 def default_delay_ms(deliveries: int) -> int:

@@ -1,7 +1,8 @@
 """Calls a handler for each message of a queue.
 
 At most one receive and one settlement are in flight, so both carry more messages as the load grows. A message occupies one of the
-`concurrency` places until its outcome is sent, and a receive asks only for the free places.
+`concurrency` places until its outcome is sent, and a receive asks only for the free places. Acknowledgements travel in a receive that
+starts anyway, so a worker with a backlog needs one request for each job.
 """
 
 import asyncio
@@ -10,7 +11,7 @@ from typing import Any, Protocol
 
 from carnax._error import CarnaxError
 from carnax._handler import HandlerRunner
-from carnax._leases import LOG, Leases, Message, Postpone, Settlement
+from carnax._leases import LOG, Leases, Message, Postpone, Settlement, warn_of_repeats
 
 # Short, because a worker that stops completes its last receive: a cancelled one could lease messages for no handler.
 RECEIVE_WAIT_SECONDS = 2.0
@@ -32,6 +33,10 @@ class Worker:
         self._concurrency, self._receive_max, self._lease = concurrency, receive_max, lease
         self._running: dict[asyncio.Task[BaseException | None], Message] = {}
         self._unsent = Settlement()
+        # Whether it has the acknowledgements of a receive that has failed.
+        self._must_settle = False
+        # A frontend that hangs must not use up the leases.
+        self._attempt_seconds = max(lease / RENEWALS_PER_LEASE, 1)
         self._receiving: asyncio.Task[None] | None = None
         self._settling: asyncio.Task[None] | None = None
         self._renewed = time.monotonic()
@@ -44,6 +49,8 @@ class Worker:
                 if stop.is_set():
                     self._stop()
                 self._collect_outcomes()
+                if not self._receiving or self._receiving.done():
+                    self._receiving = self._next_receive_with_acks()
                 if not self._settling or self._settling.done():
                     self._settling = self._next_settlement()
                 if not self._receiving or self._receiving.done():
@@ -70,21 +77,41 @@ class Worker:
                 LOG.warning("delivery %d of %s/%d/%d failed", message.deliveries, message.topic, message.partition, message.offset, exc_info=error)
             self._unsent.add(message, error)
 
+    def _next_receive_with_acks(self) -> asyncio.Task[None] | None:
+        """A receive that replaces a settlement, if all outcomes are acknowledgements."""
+        if self._stopped or self._must_settle or not 0 < len(self._unsent.ack) == len(self._unsent):
+            return None
+        receipts, self._unsent = self._unsent.ack, Settlement()
+        return asyncio.create_task(self._receive_with_acks(min(self._concurrency - len(self._running), self._receive_max), receipts))
+
+    async def _receive_with_acks(self, count: int, receipts: list[str]) -> None:
+        """Does not wait for messages, so that a failure shows in time."""
+        try:
+            receive = self._leases.receive(count, 0, self._lease, receipts)
+            self._start(await asyncio.wait_for(receive, min(self._attempt_seconds, LAST_RECEIVE_SECONDS)))
+        except Exception:
+            # The next requests report an error that lasts.
+            self._unsent.ack += receipts
+            self._must_settle = True
+
+    def _start(self, messages: list[Message]) -> None:
+        for message in messages:
+            self._running[asyncio.create_task(self._handler.run(message))] = message
+
     def _next_receive(self) -> asyncio.Task[None] | None:
         free = min(self._concurrency - len(self._running) - len(self._unsent), self._receive_max)
         return asyncio.create_task(self._receive(free)) if free and not self._stopped else None
 
     async def _receive(self, count: int) -> None:
         try:
-            for message in await self._leases.receive(count, RECEIVE_WAIT_SECONDS, self._lease):
-                self._running[asyncio.create_task(self._handler.run(message))] = message
+            self._start(await self._leases.receive(count, RECEIVE_WAIT_SECONDS, self._lease))
         except Exception as error:
             self._fail(error)
             # The transport does not wait after its last attempt, which can be the only one.
             await asyncio.sleep(0 if self._stopped else RECEIVE_WAIT_SECONDS)
 
     def _next_settlement(self) -> asyncio.Task[None] | None:
-        settlement, self._unsent = self._unsent, Settlement()
+        settlement, self._unsent, self._must_settle = self._unsent, Settlement(), False
         if time.monotonic() - self._renewed >= self._lease / RENEWALS_PER_LEASE:
             settlement.renew = [message.receipt for message in self._running.values()]
             self._renewed = time.monotonic()
@@ -92,11 +119,9 @@ class Worker:
 
     async def _settle(self, settlement: Settlement) -> None:
         try:
-            # A frontend that hangs must not use up the leases.
-            lost = await self._leases.settle(settlement, self._lease, attempt_seconds=max(self._lease / RENEWALS_PER_LEASE, 1))
+            lost = await self._leases.settle(settlement, self._lease, attempt_seconds=self._attempt_seconds)
             # A renewal also fails if the handler has acknowledged its message in an append.
-            if repeated := lost.intersection(settlement.ack):
-                LOG.warning("%d leases ended before the acknowledgement, messages may be repeated", len(repeated))
+            warn_of_repeats(lost.intersection(settlement.ack))
         except Exception as error:
             self._fail(error)
 

@@ -81,7 +81,8 @@ type Settings<T> = WorkOptions<T> & { concurrency: number; leaseMs: number; rece
 
 /**
  * At most one receive and one settlement are in flight, so both carry more messages as the load grows. A message occupies a
- * place until its outcome is sent, and a receive asks only for the free places.
+ * place until its outcome is sent, and a receive asks only for the free places. Acknowledgements travel in a receive that starts
+ * anyway, so a worker with a backlog needs one request for each job.
  */
 class Worker<T> {
   readonly #requests: QueueRequests<T>;
@@ -95,9 +96,11 @@ class Worker<T> {
   #isReceiving = true;
   #isStopping = false;
   #isRenewalDue = false;
+  /** Whether the outcomes have the acknowledgements of a receive that has failed. */
+  #mustSettle = false;
   #failure: { error: unknown } | undefined;
-  /** The loops that wait for a change. */
-  #waiting: (() => void)[] = [];
+  /** The loops that wait for a change. That of receives sees it first, and can take the acknowledgements. */
+  readonly #waiting: { receive?: () => void; settle?: () => void } = {};
 
   constructor(requests: QueueRequests<T>, handler: MessageHandler<T>, settings: Settings<T>) {
     this.#requests = requests;
@@ -135,9 +138,13 @@ class Worker<T> {
     const { signal } = this.#lastReceive;
     const waitMs = Math.min(RECEIVE_WAIT_MS, this.#requests.pollMs);
     while (!this.#isStopping) {
+      if (this.#hasOnlyAcks()) {
+        await this.#receiveWithAcks();
+        continue;
+      }
       const max = Math.min(receiveMax, concurrency - this.#running.size - this.#outcomes.length);
       if (max <= 0) {
-        await this.#change();
+        await this.#change('receive');
         continue;
       }
       try {
@@ -149,6 +156,32 @@ class Worker<T> {
     }
     this.#isReceiving = false;
     this.#notify();
+  }
+
+  #hasOnlyAcks(): boolean {
+    return !this.#mustSettle && this.#outcomes.length > 0 && this.#outcomes.every(({ kind }) => kind === 'ack');
+  }
+
+  /** Replaces a settlement. It does not wait for messages, so that a failure shows in time. */
+  async #receiveWithAcks(): Promise<void> {
+    const { concurrency, receiveMax, leaseMs } = this.#settings;
+    const max = Math.min(receiveMax, concurrency - this.#running.size);
+    const outcomes = this.#outcomes.splice(0);
+    const ack = outcomes.map(({ receipt }) => receipt);
+    const signal = AbortSignal.timeout(Math.ceil(Math.min(this.#attemptMs, LAST_RECEIVE_MS)));
+    try {
+      for (const message of await this.#requests.receive({ max, leaseMs, ack, signal })) void this.#handle(message);
+    } catch {
+      // The next requests report an error that lasts.
+      this.#outcomes.push(...outcomes);
+      this.#mustSettle = true;
+      this.#notify();
+    }
+  }
+
+  /** A frontend that hangs must not use up the leases. */
+  get #attemptMs(): number {
+    return Math.max(this.#settings.leaseMs / RENEWALS_PER_LEASE, LEASE_MIN_MS);
   }
 
   async #handle(message: Message<T>): Promise<void> {
@@ -195,9 +228,9 @@ class Worker<T> {
     while (this.#isReceiving || this.#running.size > 0 || this.#outcomes.length > 0) {
       const renew = this.#isRenewalDue ? [...this.#running] : [];
       const outcomes = this.#outcomes.splice(0);
-      this.#isRenewalDue = false;
+      this.#isRenewalDue = this.#mustSettle = false;
       if (renew.length + outcomes.length === 0) {
-        await this.#change();
+        await this.#change('settle');
         continue;
       }
       this.#notify();
@@ -211,8 +244,7 @@ class Worker<T> {
   }
 
   async #settle(settlement: Settlement): Promise<void> {
-    // A frontend that hangs must not use up the leases.
-    const attemptMs = Math.max(this.#settings.leaseMs / RENEWALS_PER_LEASE, LEASE_MIN_MS);
+    const attemptMs = this.#attemptMs;
     try {
       await this.#requests.settle(settlement, attemptMs);
     } catch (error) {
@@ -245,12 +277,13 @@ class Worker<T> {
     this.#stop();
   }
 
-  #change(): Promise<void> {
-    return new Promise(resolve => this.#waiting.push(resolve));
+  #change(loop: 'receive' | 'settle'): Promise<void> {
+    return new Promise(resolve => (this.#waiting[loop] = resolve));
   }
 
   #notify(): void {
-    for (const resolve of this.#waiting.splice(0)) resolve();
+    this.#waiting.receive?.();
+    this.#waiting.settle?.();
   }
 }
 
