@@ -16,7 +16,8 @@ use tokio_util::sync::CancellationToken;
 use crate::bucket::RemoteStore;
 use crate::scenario::{BACKUP_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT, NODES, Scenario};
 use crate::sqs::host::RemoteQueues;
-use crate::world::{SeededEntropy, SimulatedClock, SimulatedNetwork, admin_token};
+use crate::world::resets::ServerNetwork;
+use crate::world::{SeededEntropy, SimulatedClock, admin_token};
 
 /// The ingest setting: messages of the queue `inbox.fifo` become records.
 const INGEST: &str = r#"[{"queue": "arn:aws:sqs:us-east-1:000000000000:inbox.fifo", "topic": "carried"}]"#;
@@ -89,7 +90,7 @@ impl NodeHost {
         let components = carnax_metadata_node::Components {
             clock: Arc::new(self.clock.clone()),
             entropy: Arc::clone(&self.entropy) as Arc<dyn Entropy>,
-            network: Arc::new(SimulatedNetwork),
+            network: Arc::new(ServerNetwork(self.name)),
             object_store: Arc::new(RemoteStore::new()?),
             queues: Arc::new(RemoteQueues),
             disk: Disk::Memory(Box::new(self.disk())),
@@ -100,7 +101,7 @@ impl NodeHost {
             carnax_metadata_node::run(settings.clone(), components.clone(), never_cancelled.clone(), |_| ())
                 .await
         {
-            tracing::info!(node = self.name, %error, "node failed, restarting");
+            tracing::info!(node = self.name, ?error, "node failed, restarting");
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         Ok(())
@@ -184,7 +185,7 @@ impl FrontendHost {
         let components = carnax_frontend::Components {
             clock: Arc::new(SimulatedClock::default()),
             entropy: self.entropy as Arc<dyn Entropy>,
-            network: Arc::new(SimulatedNetwork),
+            network: Arc::new(ServerNetwork(self.name)),
             object_store: Arc::new(RemoteStore::new()?),
             queues: Arc::new(RemoteQueues),
         };

@@ -1,5 +1,7 @@
 //! The environment of a simulated host: network, clocks and random numbers.
 
+pub(crate) mod resets;
+
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

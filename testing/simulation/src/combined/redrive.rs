@@ -112,8 +112,18 @@ async fn operate(user: &mut User, recorder: &Recorder) -> Result<Option<Vec<u64>
     if !is_empty || user.send(Call::get(path(""))).await? != before {
         return Ok(None);
     }
-    let results = user.send(Call::get(format!("/v1/topics/{RESULTS}/partitions/0/records"))).await?;
-    Ok(Some(items(&results["records"]).filter_map(|record| record["value"].as_str()?.parse().ok()).collect()))
+    let (mut results, mut offset) = (Vec::new(), json!(0));
+    loop {
+        let path = format!("/v1/topics/{RESULTS}/partitions/0/records?offset={offset}");
+        let page = user.send(Call::get(path)).await?;
+        results.extend(
+            items(&page["records"]).filter_map(|record| record["value"].as_str()?.parse::<u64>().ok()),
+        );
+        if page["caught_up"] == true {
+            return Ok(Some(results));
+        }
+        offset = page["next_offset"].clone();
+    }
 }
 
 fn items(array: &Json) -> impl Iterator<Item = &Json> {

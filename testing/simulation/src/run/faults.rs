@@ -7,6 +7,7 @@ use carnax_object_store::FaultRates;
 
 use super::Simulation;
 use crate::scenario::{FRONTENDS, Fault, LEAP, LEAP_INTERVAL_MIN, NODES};
+use crate::world::resets;
 
 /// The size that simulated disks report.
 const DISK_BYTES: u64 = 1 << 30;
@@ -20,6 +21,10 @@ pub(super) struct PendingRecovery {
 #[derive(Debug)]
 pub(super) enum Recovery {
     RepairLink {
+        from: &'static str,
+        to: &'static str,
+    },
+    Accept {
         from: &'static str,
         to: &'static str,
     },
@@ -63,6 +68,10 @@ impl Simulation<'_> {
                     self.sim.partition(from, to);
                     ("partitions", recovery)
                 }
+            }
+            Fault::Reset { from, to, duration } => {
+                resets::refuse(from, to);
+                ("one-way resets", Some((duration, Recovery::Accept { from, to })))
             }
             Fault::CrashNode { node, downtime, writes_kept } => {
                 let Some(restart) = self.crash(NODES[node]) else { return };
@@ -182,6 +191,7 @@ impl Simulation<'_> {
         match recovery {
             Recovery::CorrectClock { node } => self.nodes[*node].clock.set_skew(0),
             Recovery::RepairLink { from, to } => self.sim.repair(*from, *to),
+            Recovery::Accept { from, to } => resets::accept(from, to),
             Recovery::Reconnect { host, others } => {
                 others.iter().for_each(|other| self.sim.repair(*host, *other));
             }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::Scenario;
 use super::operations::PlannedFault;
-use super::pipeline::{Cleanup, Pipeline, draw_fault, millis};
+use super::pipeline::{Cleanup, Pipeline, SET_UP, draw_fault, millis};
 use super::tables::Tables;
+use super::{FRONTENDS, Fault, NODES, Scenario};
 use crate::world::SplitMix;
 
 /// From this seed on, three of four pipelines become combined seeds.
@@ -16,6 +16,8 @@ const REDRIVE_SEEDS: u64 = 15_500_000;
 const SCHEDULED_SEEDS: u64 = 16_000_000;
 /// From this seed on, there may be a mirror.
 const MIRROR_SEEDS: u64 = 17_000_000;
+/// From this seed on, connections may be reset and refused.
+const RESET_SEEDS: u64 = 18_000_000;
 /// The limit of unfinished messages in all queues.
 pub(crate) const UNFINISHED_TOTAL_MAX: u64 = 200;
 
@@ -145,10 +147,40 @@ impl Scenario {
                 let at = random.between(self.faults_end, faults_end);
                 operations.planned.push(PlannedFault { at, fault: draw_fault(random) });
             }
-            operations.planned.sort_by_key(|planned| planned.at);
         }
+        if self.seed >= RESET_SEEDS {
+            operations.planned.extend(draw_resets(random, &operations.planned, faults_end));
+        }
+        operations.planned.sort_by_key(|planned| planned.at);
         Some(Self { faults_end, operations, pipeline, tables, combined: Some(combined), ..self.clone() })
     }
+}
+
+/// A node refuses one server, or all other nodes. They then replace it, although it may still serve frontends as the leader.
+fn draw_resets(random: &mut SplitMix, planned: &[PlannedFault], end: Duration) -> Vec<PlannedFault> {
+    let mut resets = Vec::new();
+    let mut refuse = |at, servers: &[&'static str], to, duration| {
+        let others = servers.iter().filter(|from| **from != to);
+        resets.extend(others.map(|from| PlannedFault { at, fault: Fault::Reset { from, to, duration } }));
+    };
+    // A crashed host is silent, unless only its process has ended.
+    for PlannedFault { at, fault } in planned {
+        if let Fault::CrashNode { node, downtime, .. } = *fault
+            && random.chance(500)
+        {
+            refuse(*at, &[&NODES[..], &FRONTENDS].concat(), NODES[node], downtime);
+        }
+    }
+    for _ in 0..random.below(6) {
+        let (at, to) = (random.between(SET_UP, end), NODES[random.index(NODES.len())]);
+        let servers = match random.below(4) {
+            0 => &NODES[random.index(NODES.len())..][..1],
+            1 => &FRONTENDS[random.index(FRONTENDS.len())..][..1],
+            _ => &NODES,
+        };
+        refuse(at, servers, to, millis(random, 10, 1_500));
+    }
+    resets
 }
 
 fn draw_cleanup(random: &mut SplitMix) -> Cleanup {

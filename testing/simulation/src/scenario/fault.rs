@@ -10,6 +10,12 @@ pub(crate) enum Fault {
         one_way: bool,
         duration: Duration,
     },
+    /// The connections between two servers are reset, and new ones are refused in one direction.
+    Reset {
+        from: &'static str,
+        to: &'static str,
+        duration: Duration,
+    },
     CrashNode {
         node: usize,
         downtime: Duration,

@@ -61,6 +61,8 @@ pub enum Feature {
     Redrives,
     /// The same with a mirror that forwards writes and is promoted
     Mirrors,
+    /// The same with connections that are reset, and refused in one direction
+    Resets,
 }
 
 impl Feature {
@@ -72,6 +74,7 @@ impl Feature {
             return match self {
                 Self::Erasure => features.awaits_erasure,
                 Self::Mirrors => features.has_mirror,
+                Self::Resets => scenario.plans(|fault| matches!(fault, Fault::Reset { .. })),
                 Self::Redrives => features.has_redrives,
                 Self::Scheduled => features.has_scheduled_jobs,
                 Self::Tokens => features.has_tokens,
