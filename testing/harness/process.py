@@ -1,5 +1,6 @@
 """A child process with a log."""
 
+import contextlib
 import os
 import pathlib
 import re
@@ -8,6 +9,11 @@ import subprocess
 import threading
 
 from harness.waiting import DEADLINE_SECONDS
+
+
+def status(pid: int | str) -> list[str]:
+    """The fields of /proc/PID/stat after the name."""
+    return pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
 
 
 class Process:
@@ -53,9 +59,20 @@ class Process:
             self.process.kill()
             self.process.wait()
 
-    def cpu_seconds(self) -> float:
-        fields = pathlib.Path(f"/proc/{self.running().pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    def family(self) -> list[int]:
+        """Its process id, followed by those of its descendants."""
+        parents = {}
+        for folder in pathlib.Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                parents[int(folder.name)] = int(status(folder.name)[1])
+        pids = [self.running().pid]
+        for pid in pids:
+            pids += [child for child, parent in parents.items() if parent == pid]
+        return pids
+
+    def cpu_seconds(self, with_children: bool = False) -> float:
+        pids = self.family() if with_children else [self.running().pid]
+        return sum(int(ticks) for pid in pids for ticks in status(pid)[11:13]) / os.sysconf("SC_CLK_TCK")
 
     def sample_memory(self) -> None:
         """Updates `peak_mib`. Some sandboxes do not keep the peak, so this is called repeatedly."""

@@ -24,6 +24,12 @@ HERE = pathlib.Path(__file__).resolve().parent
 INSTALLED = (HERE.parents[2] / os.environ.get("CARGO_TARGET_DIR", "target") / "ci-clients").resolve()
 
 
+def installed(part: str) -> pathlib.Path:
+    if not (INSTALLED / part / "installed").exists():
+        raise FileNotFoundError(f"missing programs in {INSTALLED}: run testing/kafka/interop/install.sh {part}")
+    return INSTALLED / part
+
+
 @dataclasses.dataclass(frozen=True)
 class Load:
     topic: str
@@ -51,8 +57,7 @@ class Program:
     mode: str
 
     def command(self) -> list[str]:
-        if not (INSTALLED / self.part / "installed").exists():
-            raise FileNotFoundError(f"missing Kafka clients in {INSTALLED}: run testing/kafka/interop/install.sh python python_old java")
+        installed(self.part)
         if self.part != "java":
             return [sys.executable, "-B", str(HERE / "load.py"), self.mode]
         # These options save CPU time, which the clients share with the servers.

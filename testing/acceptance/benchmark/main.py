@@ -1,10 +1,11 @@
 """Measures Kafka clients with their default settings on a store with the latency of Amazon S3: `carnax-acceptance benchmark --parts kafka`.
 
 A lost, duplicated or reordered record and a failed call fail the run; a missed target is only marked.
-The clients come from `testing/kafka/interop/install.sh python python_old java`.
+The clients come from `testing/kafka/interop/install.sh python python_old java`, and the peers of the row `jobs` from its part `peers`.
 """
 
 import argparse
+import asyncio
 import dataclasses
 import pathlib
 import sys
@@ -13,12 +14,22 @@ import traceback
 from collections.abc import Callable
 
 import report
-from clients import JAVA, OLD_LIBRDKAFKA
+from clients import JAVA, OLD_LIBRDKAFKA, installed
 from cluster import Plan
+from failover import frontend_killed, leader_killed
 from run import Run
 from throughput import kafka_throughput, throughput
 from transactions import commit_time, transactional_producer
 from workloads import QUORUM_FLAGS, Pipeline, idle_partitions, merge_rate, quorum_producers, restarts, waiting_loop, wide_producer
+
+
+def jobs(run: Run) -> None:
+    # The other rows need no peers.
+    sys.path.append(str(installed("peers")))
+    from jobs.compare import compare
+
+    asyncio.run(compare(run, installed("peers")))
+
 
 # Too short for a steady number of GETs, which come in bursts with each merge.
 VARIANT = Pipeline(share_of_seconds=1 / 4, gets_max=None)
@@ -29,6 +40,7 @@ ROWS: dict[str, Callable[[Run], None]] = {
     "pipeline-100": Pipeline(replay_mb_per_second_min=40),
     "pipeline-2000": Pipeline(partitions=2_000, p50_ms_max=500, p99_ms_max=1_500, replay_mb_per_second_min=20),
     "pipeline-restarts": restarts,
+    "frontend-killed": frontend_killed,
     "pipeline-9-frontends": Pipeline(Plan(frontends=9)),
     "pipeline-tls": dataclasses.replace(VARIANT, plan=Plan(tls=True)),
     "pipeline-balancer": dataclasses.replace(VARIANT, plan=Plan(balancer=True), puts_max=None),
@@ -40,6 +52,8 @@ ROWS: dict[str, Callable[[Run], None]] = {
     "transaction-producer": transactional_producer,
     "java-1500": wide_producer,
     "merges": merge_rate,
+    "jobs": jobs,
+    "leader-killed": leader_killed,
     "throughput": throughput,
     "throughput-kafka": kafka_throughput,
 }
