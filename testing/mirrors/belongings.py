@@ -17,6 +17,7 @@ from harness.servers import Cluster, Server
 from harness.waiting import wait_for
 
 TOPIC, DEAD_LETTERS = "owned-orders", "dead.letter.topic"
+QUEUE_CONFIG = {"order": "partition", "lease.ms": 9_000, DEAD_LETTERS: "dead"}
 LOGIN = "mirror:secret"
 GROUP, QUEUE, SUBJECT = "/v1/groups/owned-billing/offsets", "/v1/queues/owned-jobs", "/registry/subjects/owned-value/versions"
 
@@ -79,12 +80,13 @@ def move_groups(old: Server, new: Cluster) -> None:
     assert_refused(new, "not among the --groups", "mirror", "take", "old", "other")
 
     assert "active at the source" in refusal(here, f"{QUEUE}/receive", {})
-    old.call("PUT", QUEUE, {"config": {"backoff.ms": 7}})
+    old.call("PUT", QUEUE, {"topics": [TOPIC], "config": QUEUE_CONFIG | {"backoff.ms": 7}})
     done = old.call("POST", f"{QUEUE}/receive", {"max": 4})["messages"]
     old.call("POST", f"{QUEUE}/settle", {"ack": [message["receipt"] for message in done]})
     new.carnax("mirror", "take", "old", "owned-jobs")
     assert done and here.call("GET", QUEUE)["backlog"] == 30 - len(done) and not refusal(here, f"{QUEUE}/receive", {})
-    assert here.call("GET", QUEUE)["config"] == {name: value for name, value in old.call("GET", QUEUE)["config"].items() if name != DEAD_LETTERS}
+    copied, original = here.call("GET", QUEUE)["config"], old.call("GET", QUEUE)["config"]
+    assert copied == original | {DEAD_LETTERS: ""}, (copied, original)
 
 
 def run(programs: pathlib.Path, source: clusters.Source, short: bool) -> None:
@@ -96,7 +98,7 @@ def run(programs: pathlib.Path, source: clusters.Source, short: bool) -> None:
     Load(source.settings, TOPIC).write(30)
     source.cluster.carnax("topic", "create", "dead")
     old.call("POST", GROUP, commit(3))
-    old.call("PUT", QUEUE, {"topics": [TOPIC], "start": "earliest", "config": {"order": "partition", "lease.ms": 9_000, DEAD_LETTERS: "dead"}})
+    old.call("PUT", QUEUE, {"topics": [TOPIC], "start": "earliest", "config": QUEUE_CONFIG})
     old.call("POST", "/registry/subjects/owned-z/versions", record("Part", "int"))
     old.call("POST", SUBJECT, record("Order", "int"))
     old.call("DELETE", f"{SUBJECT}/1")

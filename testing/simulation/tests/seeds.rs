@@ -269,6 +269,11 @@ fn forwarded_producers_with_old_timestamps_continue_after_a_promotion() {
 }
 
 #[test]
+fn one_way_resets_keep_all_promises_and_repeat_byte_for_byte() {
+    run_selected(&[], &[18_002_629], &["one-way resets"]);
+}
+
+#[test]
 fn pipelines_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
     run_selected(&PIPELINES, &[REPEATED_PIPELINE], &PIPELINE_EVENTS);
 }
