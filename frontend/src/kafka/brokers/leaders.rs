@@ -63,13 +63,25 @@ impl<'a> Leaders<'a> {
     pub(crate) fn brokers(&self) -> Vec<Broker> {
         let active: Vec<&Broker> = self.list.active(self.zone).collect();
         let lanes = (self.frontends..self.frontends * self.lanes_per_frontend).zip(active.iter().cycle());
+        let frontends = self.list.brokers();
+        let spares = self.spare_lanes(&frontends, &active);
+        let lanes = lanes.map(|(lane, frontend)| (lane, *frontend)).chain(spares);
         let lanes = lanes.map(|(lane, frontend)| Broker {
             node_id: node_id(lane),
             host: self.hosts.spell(&frontend.host, lane),
             port: frontend.port,
             rack: frontend.rack.clone(),
         });
-        self.list.brokers().into_iter().chain(lanes).collect()
+        frontends.iter().cloned().chain(lanes).collect()
+    }
+
+    /// Lanes of the other frontends, which lead nothing. When librdkafka has lost all connections, it tries two to four
+    /// random brokers per second. If one frontend had all 32 lanes, it would need up to 16 s to find another one.
+    fn spare_lanes<'b>(&self, frontends: &'b [Broker], active: &[&Broker]) -> Vec<(u32, &'b Broker)> {
+        let [only] = active else { return Vec::new() };
+        let lanes = self.lanes_per_frontend..(self.lanes_per_frontend * 3 / 2).min(LANES_MAX.into());
+        let others = frontends.iter().filter(|frontend| frontend.node_id != only.node_id);
+        lanes.zip(others.cycle()).filter(|(lane, other)| *lane < self.hosts.spellings(&other.host)).collect()
     }
 
     /// The node id of the leader of a partition.
@@ -189,6 +201,20 @@ mod tests {
         assert!(of_many.len() >= 30, "{of_many:?}");
     }
 
+    #[test]
+    fn a_third_of_the_lanes_are_spare_if_one_of_several_frontends_leads() {
+        let counts = |ranks| {
+            let list = list(&["a", "b", "c"], Some(ranks));
+            let brokers = Leaders::new(&list, None, Lanes { count: 32, hosts: Hosts::Equal }).brokers();
+            let count = |host| brokers.iter().filter(|broker| broker.host == host).count();
+            let mut counts = ["a", "b", "c"].map(count);
+            counts.sort_unstable();
+            counts
+        };
+        assert_eq!(counts(1), [9, 9, 32]);
+        assert_eq!(counts(2), [1, 16, 16]);
+    }
+
     proptest! {
         #[test]
         fn each_leader_is_listed_and_is_a_lane_of_the_frontend_that_readers_use(
@@ -203,7 +229,7 @@ mod tests {
             prop_assert_eq!(hosts.values().collect::<BTreeSet<_>>().len(), brokers.len());
             let (frontends, lanes) = brokers.split_at(names.len());
             prop_assert_eq!(frontends.to_vec(), list.brokers());
-            prop_assert!(lanes.len() < usize::from(count) && lanes.iter().all(|lane| is_lane(lane.node_id)));
+            prop_assert!(lanes.len() < usize::from(count) * 3 / 2 && lanes.iter().all(|lane| is_lane(lane.node_id)));
             for partition in 0..200 {
                 let host = hosts[&leaders.leader(topic(7), partition)].to_ascii_lowercase();
                 prop_assert_eq!(host.as_str(), hosts[&list.leader(topic(7), partition, None)]);

@@ -154,7 +154,7 @@ async fn lanes_are_divided_among_the_ranks_and_keep_their_ids_when_a_frontend_le
     let mut second = start_in("a", Some(&first)).await;
     let mut kafka = KafkaClient::connect(&first).await;
     wait_until("one of two frontends leads", async || counts(&mut kafka, "").await == [2, 1, 1]).await;
-    assert_eq!(counts(&mut kafka, "carnax_lanes=4").await, [5, 1, 4]);
+    assert_eq!(counts(&mut kafka, "carnax_lanes=4").await, [7, 1, 4], "two lanes are spare");
 
     first.metadata.rank_frontends(2);
     wait_until("both lead", async || counts(&mut kafka, "").await == [2, 1, 2]).await;
