@@ -32,7 +32,7 @@ mod incoming;
 mod lanes;
 mod memory;
 mod reply;
-mod response_pace;
+mod response_spacing;
 mod server;
 mod session;
 mod throttle;

@@ -29,7 +29,7 @@ use super::handlers::groups::share::session::ShareSession;
 use super::incoming::Incoming;
 use super::memory::IDLE_MEMORY_TIMEOUT;
 use super::reply::Reply;
-use super::response_pace::ResponsePace;
+use super::response_spacing::ResponseSpacing;
 use super::server::KafkaServer;
 use super::session::{CloseReason, Session};
 use crate::access::Evidence;
@@ -192,7 +192,7 @@ async fn write(
     writer: &mut (impl AsyncWrite + Unpin),
     mut replies: mpsc::Receiver<Queued>,
 ) -> io::Result<()> {
-    let mut pace = ResponsePace::default();
+    let mut spacing = ResponseSpacing::default();
     while let Some(Queued { reply, _sent }) = replies.recv().await {
         let response = match reply {
             Reply::Complete(response) => Some(response),
@@ -202,7 +202,7 @@ async fn write(
             Reply::Abandoned => None,
         };
         let Some(response) = response else { continue };
-        pace.wait(response.budget_wait, || 1 + replies.len()).await;
+        spacing.wait(response.budget_wait, || 1 + replies.len()).await;
         for part in &response.parts {
             for chunk in part.chunks(PROGRESS_BYTES) {
                 unless_stalled(server, writer.write_all(chunk)).await?;

@@ -307,10 +307,11 @@ impl Session {
         let Some(produced) = submitted else { return Reply::Abandoned };
         let throttle_time_ms = self.state.append_throttle.time_ms();
         let state = Arc::clone(&self.state);
-        let has_lanes = self.lanes.software.is_librdkafka();
+        // librdkafka gets lanes instead of spaced responses.
+        let is_librdkafka = self.lanes.software.is_librdkafka();
         Reply::Pending(Box::pin(async move {
             let (mut response, budget_wait) = produced.await;
-            let budget_wait = if has_lanes { Duration::ZERO } else { budget_wait };
+            let budget_wait = if is_librdkafka { Duration::ZERO } else { budget_wait };
             state.failed_appends.hide_gaps(&mut response);
             let response = Throttled { response, throttle_time_ms };
             match expects_response {

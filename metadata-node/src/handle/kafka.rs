@@ -12,15 +12,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::Handle;
 
-/// The open stream of a broker, which is evidence that its process runs.
-struct Presence {
+/// Removes a broker from the list when its stream ends.
+struct BrokerStream {
     handle: Handle,
     process: u64,
     term: u64,
     shutdown: CancellationToken,
 }
 
-impl Drop for Presence {
+impl Drop for BrokerStream {
     fn drop(&mut self) {
         // Otherwise this node has ended the stream.
         if !self.shutdown.is_cancelled() && self.handle.live_term() == Ok(self.term) {
@@ -62,12 +62,12 @@ impl Handle {
         shutdown: &CancellationToken,
     ) -> Result<BoxStream<'static, Result<BrokersChanged, Problem>>, Problem> {
         let term = self.counted(self.live_term())?;
-        let presence = Presence { handle: self.clone(), process, term, shutdown: shutdown.clone() };
+        let stream = BrokerStream { handle: self.clone(), process, term, shutdown: shutdown.clone() };
         let mut leadership = self.raft().watch_leadership();
         let end = async move {
-            let presence = presence;
+            let stream = stream;
             let is_over = leadership.wait_for(|leadership| leadership.term > term);
-            presence.shutdown.run_until_cancelled(is_over).await;
+            stream.shutdown.run_until_cancelled(is_over).await;
         };
         self.while_current(self.0.parts.frontends.changes().map(|()| Ok(BrokersChanged {})).take_until(end))
     }

@@ -4,7 +4,7 @@
 //! the stream of appends ends ─▶ the leader's port refuses ─▶ it refuses most voters ─▶ the longest log stands for election
 //! ```
 //!
-//! Silence is no evidence: a slow, paused or unreachable leader is left to the timeouts. A wrong verdict costs one
+//! A slow, paused or unreachable leader is replaced only after the timeouts. A false detection costs one
 //! election and nothing else, because no read or write relies on a lease.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const CHECK_TIMEOUT: Duration = Duration::from_millis(750);
 
 /// The voters that the leader refuses, with the ends of their logs.
-type Witnesses = BTreeMap<u64, Option<LogId>>;
+type RefusedVoters = BTreeMap<u64, Option<LogId>>;
 
 /// Checks the leader when a stream of appends ends, and while it misses heartbeats. Never returns.
 pub(crate) async fn run(raft: Raft, connections: Connections, heartbeat: Duration) {
@@ -62,9 +62,9 @@ async fn replace_if_gone(raft: &Raft, connections: &Connections, vote: Vote) {
         }
     };
     let others = members.voter_ids().filter(|voter| ![this, leader].contains(voter));
-    let mut witnesses: Witnesses = join_all(others.map(ask)).await.into_iter().flatten().collect();
-    witnesses.insert(this, own_log.map(Into::into));
-    if successor(members.get_joint_config(), &witnesses) == Some(this) {
+    let mut refused: RefusedVoters = join_all(others.map(ask)).await.into_iter().flatten().collect();
+    refused.insert(this, own_log.map(Into::into));
+    if successor(members.get_joint_config(), &refused) == Some(this) {
         tracing::info!(leader, "leader refuses connections, starting an election");
         // As in a transfer, the voters do not wait for their timeouts. It has no effect if the vote has changed.
         let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, this, None)).await;
@@ -101,12 +101,11 @@ async fn refuses(connections: &Connections, address: &str) -> bool {
     false
 }
 
-/// The one witness that all others can vote for, if they are a majority of each set of voters.
-fn successor(voters: &[BTreeSet<u64>], witnesses: &Witnesses) -> Option<u64> {
-    let is_majority = |set: &BTreeSet<u64>| {
-        set.iter().filter(|voter| witnesses.contains_key(voter)).count() > set.len() / 2
-    };
-    let longest = witnesses.iter().max_by_key(|(voter, log)| (**log, **voter))?;
+/// The refused voter that all others can vote for, if they are a majority of each set of voters.
+fn successor(voters: &[BTreeSet<u64>], refused: &RefusedVoters) -> Option<u64> {
+    let is_majority =
+        |set: &BTreeSet<u64>| set.iter().filter(|voter| refused.contains_key(voter)).count() > set.len() / 2;
+    let longest = refused.iter().max_by_key(|(voter, log)| (**log, **voter))?;
     voters.iter().all(is_majority).then_some(*longest.0)
 }
 
@@ -117,10 +116,10 @@ mod tests {
 
     #[test]
     fn the_longest_log_succeeds_if_most_voters_are_refused() {
-        let chosen = |voters: &[&[u64]], witnesses: &[(u64, u64, u64)]| {
+        let chosen = |voters: &[&[u64]], refused: &[(u64, u64, u64)]| {
             let voters: Vec<_> = voters.iter().map(|set| set.iter().copied().collect()).collect();
             let log = |term, index| Some(LogId::new(LeaderId { term, node_id: 1 }, index));
-            successor(&voters, &witnesses.iter().map(|&(id, term, index)| (id, log(term, index))).collect())
+            successor(&voters, &refused.iter().map(|&(id, term, index)| (id, log(term, index))).collect())
         };
         assert_eq!(chosen(&[&[1, 2, 3]], &[(2, 1, 9)]), None, "one voter may be behind a firewall");
         assert_eq!(chosen(&[&[1, 2, 3]], &[(2, 1, 9), (3, 1, 8)]), Some(2));

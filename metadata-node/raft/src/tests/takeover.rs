@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::cluster::{DEADLINE, TestBed, TestNode, leader, propose_to_any, retry};
 
 /// Three voters, the leader first.
-async fn patient_cluster(testbed: &mut TestBed) -> Vec<TestNode> {
+async fn cluster_without_timeouts(testbed: &mut TestBed) -> Vec<TestNode> {
     testbed.adjust = |settings| {
         (settings.election_min, settings.election_max) = (Duration::from_secs(60), Duration::from_secs(61));
     };
@@ -17,7 +17,7 @@ async fn patient_cluster(testbed: &mut TestBed) -> Vec<TestNode> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_longest_log_replaces_a_killed_leader_without_a_timeout() {
     let mut testbed = TestBed::in_memory();
-    let mut nodes = patient_cluster(&mut testbed).await;
+    let mut nodes = cluster_without_timeouts(&mut testbed).await;
     // With equal logs, the third node would stand for election.
     nodes[2].isolate();
     let before = nodes[0].propose("before").await.unwrap();
@@ -31,7 +31,7 @@ async fn the_longest_log_replaces_a_killed_leader_without_a_timeout() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_is_taken_for_dead_answers_no_stale_read() {
     let mut testbed = TestBed::in_memory();
-    let mut nodes = patient_cluster(&mut testbed).await;
+    let mut nodes = cluster_without_timeouts(&mut testbed).await;
     let former = nodes.remove(0);
     retry("the leader reads", || former.raft.linearizable(DEADLINE)).await;
     former.close_port();
@@ -44,7 +44,7 @@ async fn a_leader_that_is_taken_for_dead_answers_no_stale_read() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_stays_if_it_refuses_one_voter_or_is_silent() {
     let mut testbed = TestBed::in_memory();
-    let nodes = patient_cluster(&mut testbed).await;
+    let nodes = cluster_without_timeouts(&mut testbed).await;
     let term = nodes[0].raft.leadership().term;
     nodes[0].delay(Duration::from_secs(1));
     nodes[2].be_refused_by(&nodes[0]);

@@ -19,12 +19,12 @@ const WINDOW: usize = KAFKA_BATCHES;
 const REFILL_TIME: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
-pub(super) struct ResponsePace {
+pub(super) struct ResponseSpacing {
     /// When the last response was sent, and the gap that follows it, if the window was full.
     last: Option<(Instant, Duration)>,
 }
 
-impl ResponsePace {
+impl ResponseSpacing {
     /// Waits until a complete response is due. `in_flight` counts the requests without a response, including this one.
     pub(super) async fn wait(&mut self, budget_wait: Duration, in_flight: impl Fn() -> usize) {
         let gap = match self.last.take() {
@@ -50,9 +50,9 @@ mod tests {
 
     /// The milliseconds at which the responses of one segment are sent, each with its number of requests in flight.
     async fn times(budget_wait_ms: u64, in_flight: &[usize]) -> Vec<u128> {
-        let (mut pace, start, mut times) = (ResponsePace::default(), Instant::now(), Vec::new());
+        let (mut spacing, start, mut times) = (ResponseSpacing::default(), Instant::now(), Vec::new());
         for &requests in in_flight {
-            pace.wait(Duration::from_millis(budget_wait_ms), || requests).await;
+            spacing.wait(Duration::from_millis(budget_wait_ms), || requests).await;
             times.push(start.elapsed().as_millis());
         }
         times
