@@ -22,11 +22,11 @@ dev:
 bench *ARGS:
     cargo run --release --bin carnax -- bench {{ARGS}}
 
-# Runs acceptance scenarios at full size: `just prove --input flights.ndjson.gz` (docs/reference/tests.md).
+# Runs acceptance scenarios at full size: `just prove --input flights.ndjson.gz` (docs/dev/tests.md).
 prove *ARGS:
     cargo run --release -p carnax-acceptance -- {{ARGS}}
 
-# Runs random seeds of the simulation for this time (docs/reference/tests.md).
+# Runs random seeds of the simulation for this time (docs/dev/tests.md).
 simulate SECONDS="600":
     cargo run --release -p carnax-simulation -- --count 1000000 --seconds {{SECONDS}} --jobs 2 --all
 

@@ -1,4 +1,4 @@
-# docs/reference/operations/chart.md has the details.
+# docs/operate/chart.md has the details.
 
 objectStore:
   # Required: s3://bucket/prefix, gs://… or az://…
@@ -39,7 +39,7 @@ serviceAccount:
   # For a cloud role, such as eks.amazonaws.com/role-arn.
   annotations: {}
 
-# Variables of all servers (docs/settings.md).
+# Variables of all servers (docs/reference/settings.md).
 settings: {}
 
 metadata:

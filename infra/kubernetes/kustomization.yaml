@@ -1,5 +1,5 @@
 # Three metadata nodes and two frontends WITHOUT ENCRYPTION, for clusters that were created from the manifests of version 0.3 or earlier.
-# For new ones, use the chart or the folder tls: docs/reference/operations/chart.md.
+# For new ones, use the chart or the folder tls: docs/operate/chart.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: carnax
@@ -27,5 +27,5 @@ configMapGenerator:
       # For Kafka clients outside Kubernetes, with the address of a load balancer for the port kafka-external:
       # - CARNAX_KAFKA_EXTERNAL_LISTEN=0.0.0.0:9094
       # - CARNAX_KAFKA_EXTERNAL_ADVERTISE=kafka.example.com:9094
-      # A network policy keeps other pods away from the metadata nodes. For encryption, see docs/security.md.
+      # A network policy keeps other pods away from the metadata nodes. For encryption, see docs/security/README.md.
       - CARNAX_PLAINTEXT_BETWEEN_MACHINES=true

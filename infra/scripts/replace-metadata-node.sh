@@ -7,7 +7,7 @@
 #
 # NODE is 1, 2 or 3. Run the script in the root module of the cluster (environments/aws), with the same arguments as
 # `terraform plan` (-var-file=…). It needs `terraform`, `jq` and `carnax`, and in CARNAX_ENDPOINT a single frontend that does
-# not run on this node (docs/deployment.md). A failed run can be repeated.
+# not run on this node (docs/operate/deployment.md). A failed run can be repeated.
 #
 #   CARNAX_REPLACE_DEADLINE   time limit in seconds for the node to be up to date again (default: 1200)
 set -euo pipefail

@@ -79,7 +79,7 @@ def main() -> None:
     stored = LISTING.read_text(encoding="utf-8")
     current, released = set(describe_workspace()), released_in(stored)
     if found := list(violations(current, released)):
-        sys.exit("\n".join([*found, "See docs/compatibility.md."]))
+        sys.exit("\n".join([*found, "See docs/operate/compatibility.md."]))
     text = format_listing(current, current if options.release else released)
     if options.update or options.release:
         LISTING.write_text(text, encoding="utf-8")

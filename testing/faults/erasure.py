@@ -24,7 +24,7 @@ TOPICS = {
     "customers": {"cleanup.policy": "compact", "max.compaction.lag.ms": "1000"},
     "history": {"retention.ms": "-1"},
 }
-# As in docs/operate/retention.md: the compaction lag, erase.delay.ms and delete.grace.ms, and three minutes.
+# As in docs/log/retention.md: the compaction lag, erase.delay.ms and delete.grace.ms, and three minutes.
 DOCUMENTED_SECONDS = 1 + 1 + 1 + 180
 # Longer than the pause of a worker.
 SILENT_SECONDS = 15

@@ -9,7 +9,7 @@ from shell import run
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-TEXT = "".join((ROOT / "docs" / page).read_text() for page in ("operate/kubernetes.md", "reference/operations/chart.md"))
+TEXT = "".join((ROOT / "docs" / page).read_text() for page in ("operate/kubernetes.md", "operate/chart.md"))
 
 
 def block(heading: str, language: str = "sh") -> str:

@@ -133,7 +133,8 @@ impl Doctor {
         let started = Instant::now();
         let result = check_conditional_writes(&*store, SystemEntropy.next_u128()).await;
         let detail = |()| format!("honored, checked in {} ms", started.elapsed().as_millis());
-        let advice = "do not create a cluster in this object store (docs/deployment.md, \"Object store\")";
+        let advice =
+            "do not create a cluster in this object store (docs/operate/deployment.md, \"Object store\")";
         findings.add(CONDITIONAL_CHECK, result.map(detail).map_err(Into::into), advice)
     }
 
@@ -150,7 +151,7 @@ impl Doctor {
             Ok(Ok(NoncurrentVersions::KeptForever)) => findings.warn(
                 CHECK,
                 "stay readable and are billed for ever: the bucket has versioning, but noncurrent versions do not expire",
-                "add a lifecycle rule that expires all noncurrent versions (docs/deployment.md, \"Object store\")",
+                "add a lifecycle rule that expires all noncurrent versions (docs/operate/deployment.md, \"Object store\")",
             ),
             Ok(Err(_)) | Err(_) => {
                 findings.skip(CHECK, "versioning and lifecycle rules are not readable, which Carnax does not need")

@@ -1,7 +1,7 @@
 //! Hashes of requests, used to distinguish a retry from another request with the same sequence or idempotency key.
 //!
 //! They cover only what the client sent, not how a frontend routed it, so every frontend computes the same hash. The
-//! format is described in `docs/reference/formats.md`.
+//! format is described in `docs/dev/formats.md`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Checks the section of the function in `docs/settings.md`.
+//! Checks the section of the function in `docs/reference/settings.md`.
 
 use carnax_frontend::Settings;
 use clap::{Args, Command, CommandFactory};

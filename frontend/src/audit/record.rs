@@ -1,4 +1,4 @@
-//! A record of the audit log. `docs/reference/security/audit.md` describes its fields, which programs read.
+//! A record of the audit log. `docs/security/audit.md` describes its fields, which programs read.
 
 use std::fmt::Display;
 use std::net::IpAddr;

@@ -31,7 +31,7 @@ variable "lambda_zip" {
 }
 
 variable "low_latency" {
-  description = "Whether new topics get append.durability=quorum, with up to 2 MiB per second of small appends per frontend. Their traffic between zones has a price (docs/deployment.md)."
+  description = "Whether new topics get append.durability=quorum, with up to 2 MiB per second of small appends per frontend. Their traffic between zones has a price (docs/operate/deployment.md)."
   type        = bool
   default     = false
 }

@@ -1,4 +1,4 @@
-# Three metadata nodes and two frontends. Create the namespace and the Secrets first: docs/reference/operations/chart.md.
+# Three metadata nodes and two frontends. Create the namespace and the Secrets first: docs/operate/chart.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: carnax

@@ -1,4 +1,4 @@
-//! Crates depend only on the crates that the table in `docs/internals.md` allows.
+//! Crates depend only on the crates that the table in `docs/dev/internals.md` allows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use crate::manifest::{self, Manifest};
 use crate::tables::{Row, code_spans, rows_under};
 use crate::tree::{TextFile, Violation, assert_none, file};
 
-const DOCUMENT: &str = "docs/internals.md";
+const DOCUMENT: &str = "docs/dev/internals.md";
 const TABLE: &[&str] = &["folder", "crate", "may depend on"];
 
 /// One row of the table.

@@ -163,7 +163,7 @@ fn error_codes_are_current() {
     let rows = rows_of(&file("crates/core/src/error_code.rs"), parse_error_code);
     assert!(rows.len() > 30, "only {} error codes were recognized", rows.len());
     let header = ["code", "status", "retryable", "side effects", "meaning"];
-    page::check("docs/errors.md", |page| update(page, &header, &rows));
+    page::check("docs/reference/errors.md", |page| update(page, &header, &rows));
 }
 
 #[test]

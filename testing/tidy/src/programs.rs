@@ -6,7 +6,7 @@ use clap::{Arg, Command};
 use crate::page::{check, replace_section};
 use crate::quantity::in_larger_unit;
 
-/// Checks that `docs/settings.md` lists the options of a server, in the section with its name. With `UPDATE_DOCS=1`,
+/// Checks that `docs/reference/settings.md` lists the options of a server, in the section with its name. With `UPDATE_DOCS=1`,
 /// updates the section.
 ///
 /// # Panics
@@ -15,7 +15,7 @@ use crate::quantity::in_larger_unit;
 pub fn check_settings(mut program: Command) {
     program.build();
     let name = program.get_name().to_owned();
-    check("docs/settings.md", |page| replace_section(page, &name, &settings(&program)));
+    check("docs/reference/settings.md", |page| replace_section(page, &name, &settings(&program)));
 }
 
 /// Checks that `docs/reference/cli.md` describes all commands of the program. With `UPDATE_DOCS=1`, updates the page.

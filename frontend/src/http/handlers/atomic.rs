@@ -47,7 +47,7 @@ use crate::services::Services;
         ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
         ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),
         ("idempotency-key" = Option<String>, Header, description = "Cannot be combined with a producer id")),
-    request_body(description = "JSON, or record batches with a head (`docs/reference/formats.md`)", content(
+    request_body(description = "JSON, or record batches with a head (`docs/dev/formats.md`)", content(
         (schemas::AtomicAppendRequest = "application/json"), (schemas::RecordBatches = "application/vnd.carnax.append"))),
     responses((status = 200, description = "All records are stored", body = AtomicAppendResponse))
 )]

@@ -27,7 +27,7 @@ const SLOW_INTERVAL: Duration = Duration::from_millis(200);
 const CHUNK_BYTES: usize = 64 << 10;
 /// The uncompressed size of the record in a decompression bomb, and of records that are large in JSON.
 pub(super) const VALUE_BYTES: usize = 7 << 20;
-/// The length and the checksum in the header of a batch (`docs/reference/formats.md`).
+/// The length and the checksum in the header of a batch (`docs/dev/formats.md`).
 const BATCH_LENGTH: Range<usize> = 8..12;
 const BATCH_CHECKSUM: Range<usize> = 17..21;
 /// Streams that are reset immediately after they were opened.
