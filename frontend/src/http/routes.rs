@@ -451,7 +451,7 @@ impl fmt::Display for Permission {
             Self::Checked => f.write_str("depends on the request"),
             Self::Topic(operation) => write!(f, "`{operation}` on the topic"),
             Self::ReadUrl => {
-                f.write_str("`Read` on the topic, or a [signed URL](../security/README.md#signed-urls)")
+                f.write_str("`Read` on the topic, or a [signed URL](../security/tokens.md#signed-urls)")
             }
             Self::Subject(operation) => write!(f, "`{operation}` on the topic of the subject"),
             Self::SomeTopic(operation) => write!(f, "`{operation}` on any topic"),

@@ -73,7 +73,7 @@ pub struct IncompleteTls {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "unencrypted traffic between machines: {address} ({what}) is not on this machine; configure {remedy} \
-     (docs/security/README.md), or set --plaintext-between-machines (CARNAX_PLAINTEXT_BETWEEN_MACHINES=true) in a trusted network"
+     (docs/security/tls.md), or set --plaintext-between-machines (CARNAX_PLAINTEXT_BETWEEN_MACHINES=true) in a trusted network"
 )]
 pub struct PlaintextRefused {
     /// The address.
@@ -171,7 +171,7 @@ mod tests {
             );
         }
         let error = plain.check_cluster("to dial", ["node-1:7001"]).unwrap_err().to_string();
-        for word in ["node-1:7001", "--tls-ca", "--plaintext-between-machines", "docs/security/README.md"] {
+        for word in ["node-1:7001", "--tls-ca", "--plaintext-between-machines", "docs/security/tls.md"] {
             assert!(error.contains(word), "{error}");
         }
     }
