@@ -7,8 +7,8 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, NodeId};
 use carnax_core::problem::Problem;
-use carnax_metadata_state::Command;
 use carnax_metadata_state::archive::ArchivedEntry;
+use carnax_metadata_state::{Command, FeatureLevel};
 use carnax_platform::rpc::Router;
 use carnax_rpc::DiskUsage;
 use futures::future::BoxFuture;
@@ -240,7 +240,12 @@ impl RaftNode {
             return Ok(entry);
         }
         let late = |_| Problem::new(ErrorCode::OutcomeUnknown, format!("no checkpoint within {deadline:?}"));
-        tokio::time::timeout(deadline, proposer::write_checkpoint(&self.0.raft)).await.map_err(late)?
+        let written = async {
+            // The local state of a new leader may lack the entry that raised the level.
+            let level = self.linearizable(deadline).await?.state.feature_level();
+            proposer::write_checkpoint(&self.0.raft, level.unwrap_or(FeatureLevel::UNRECORDED)).await
+        };
+        tokio::time::timeout(deadline, written).await.map_err(late)?
     }
 
     /// The newest checksums of this node's state, with their log entries.

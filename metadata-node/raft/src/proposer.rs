@@ -226,9 +226,12 @@ pub(crate) async fn write_bare(raft: &Raft, commands: Vec<Command>) -> Result<()
 }
 
 /// Writes an entry without commands. Each node computes the checksum of its state at this entry.
-pub(crate) async fn write_checkpoint(raft: &Raft) -> Result<LogIndex, Problem> {
-    // Every version can apply the first level, and the minimum timestamp leaves log time unchanged.
-    let entry = Entry { level: FeatureLevel(1), log_time: Timestamp::MIN, commands: Vec::new() };
+///
+/// `level` must be the level of the cluster. Every entry continues the work that earlier entries left unfinished, and an
+/// entry of a lower level would finish it under other rules than those that began it.
+pub(crate) async fn write_checkpoint(raft: &Raft, level: FeatureLevel) -> Result<LogIndex, Problem> {
+    // The minimum timestamp leaves log time unchanged.
+    let entry = Entry { level, log_time: Timestamp::MIN, commands: Vec::new() };
     Ok(write(raft, EncodedEntry(Bytes::from(entry.encode()))).await?.index)
 }
 
