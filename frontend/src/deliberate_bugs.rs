@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use carnax_rpc::DELIBERATE_BUGS;
+
 /// The enabled bug; none by default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DeliberateBugs {
-    #[cfg(feature = "deliberate-bugs")]
     enabled: Option<DeliberateBug>,
-    #[cfg(feature = "deliberate-bugs")]
     job_pause_max: Option<Duration>,
 }
 
@@ -33,36 +33,20 @@ pub enum DeliberateBug {
 
 impl DeliberateBugs {
     /// Enables one bug.
-    #[cfg(feature = "deliberate-bugs")]
     pub const fn only(bug: DeliberateBug) -> Self {
         Self { enabled: Some(bug), job_pause_max: None }
     }
 
     /// Limits the pauses of maintenance workers, so that a short simulation has maintenance.
-    #[cfg(feature = "deliberate-bugs")]
     pub const fn with_job_pause_max(self, max: Duration) -> Self {
         Self { job_pause_max: Some(max), ..self }
     }
 
-    #[cfg(feature = "deliberate-bugs")]
     pub(crate) fn job_pause(self, pause: Duration) -> Duration {
-        self.job_pause_max.map_or(pause, |max| pause.min(max))
+        self.job_pause_max.filter(|_| DELIBERATE_BUGS).map_or(pause, |max| pause.min(max))
     }
 
-    #[cfg(not(feature = "deliberate-bugs"))]
-    #[expect(clippy::unused_self, reason = "the same signature with and without the feature")]
-    pub(crate) const fn job_pause(self, pause: Duration) -> Duration {
-        pause
-    }
-
-    #[cfg(feature = "deliberate-bugs")]
     pub(crate) fn makes(self, bug: DeliberateBug) -> bool {
-        self.enabled == Some(bug)
-    }
-
-    #[cfg(not(feature = "deliberate-bugs"))]
-    #[expect(clippy::unused_self, reason = "the same signature with and without the feature")]
-    pub(crate) const fn makes(self, _: DeliberateBug) -> bool {
-        false
+        DELIBERATE_BUGS && self.enabled == Some(bug)
     }
 }

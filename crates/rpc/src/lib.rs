@@ -96,6 +96,9 @@ pub use self::topic_config::{
 pub use self::user::{AlterUsers, RecordLogin};
 pub use self::wakeup::{ListWakeups, PutWakeup, WakeupList, check_wakeup};
 
+/// Whether the simulation can enable deliberate bugs in the servers. One switch below both servers spares their crates a
+/// second build for the tests.
+pub const DELIBERATE_BUGS: bool = cfg!(feature = "deliberate-bugs");
 /// The feature level of version 0.4.
 pub const LEVEL_0_4: u32 = 13;
 /// The fact `expected` of a refusal that keeps room in a limit of the cluster for others. The fact `actual` names the limit.

@@ -37,7 +37,6 @@ use crate::budget::Budget;
 use crate::command::{Command, Outcome};
 use crate::entry::Entry;
 use crate::feature_level::FeatureLevel;
-#[cfg(feature = "deliberate-bugs")]
 use crate::invariant;
 use crate::log::segment::Moment;
 use crate::state::State;
@@ -73,7 +72,6 @@ impl State {
     /// Deterministic, and never panics. Before [`Command::Bootstrap`], every other command is refused with
     /// `unavailable`.
     pub fn apply(&mut self, index: LogIndex, entry: &Entry) -> Vec<Outcome> {
-        #[cfg(feature = "deliberate-bugs")]
         let before = invariant::before(self, index);
         self.applied = self.applied.max(index);
         let time_was_known = is_time_known(self.log_time);
@@ -87,7 +85,6 @@ impl State {
         let outcomes = entry.commands.iter().map(|command| self.decide(at, command)).collect();
         self.purge_expired_topics(at, Budget::of(at.level));
         self.work_off_backlog(at, Budget::of(at.level));
-        #[cfg(feature = "deliberate-bugs")]
         invariant::after(before, self);
         outcomes
     }

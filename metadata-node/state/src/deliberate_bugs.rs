@@ -3,13 +3,12 @@
 //! A bug is enabled for the whole process instead of one state, so that code that creates or restores states does not
 //! depend on it.
 
-#[cfg(feature = "deliberate-bugs")]
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use carnax_core::limits;
+use carnax_rpc::DELIBERATE_BUGS;
 
-#[cfg(feature = "deliberate-bugs")]
 static MADE: OnceLock<DeliberateBug> = OnceLock::new();
 
 /// A bug that can be enabled. Each proves a different check.
@@ -78,72 +77,55 @@ pub enum DeliberateBug {
 }
 
 /// Enables a bug in this process. Only the first call has an effect.
-#[cfg(feature = "deliberate-bugs")]
 pub fn make(bug: DeliberateBug) {
     let _ = MADE.set(bug);
 }
 
 /// Whether a bug is enabled.
-#[cfg(feature = "deliberate-bugs")]
 pub fn makes(bug: DeliberateBug) -> bool {
-    MADE.get() == Some(&bug)
+    DELIBERATE_BUGS && MADE.get() == Some(&bug)
 }
 
-/// Always false without the feature.
-#[cfg(not(feature = "deliberate-bugs"))]
-pub const fn makes(_: DeliberateBug) -> bool {
-    false
-}
-
-#[cfg(feature = "deliberate-bugs")]
 static INLINE_OFFSETS_MAX: OnceLock<u64> = OnceLock::new();
 
 /// Lowers [`INLINE_OFFSETS_MAX`](limits::INLINE_OFFSETS_MAX), so that a short simulation reaches it.
-#[cfg(feature = "deliberate-bugs")]
 pub fn lower_inline_offsets_max(to: u64) {
     let _ = INLINE_OFFSETS_MAX.set(to);
 }
 
 /// The number of inline offsets that the archive may lack.
 pub(crate) fn inline_offsets_max() -> u64 {
-    #[cfg(feature = "deliberate-bugs")]
-    if let Some(lowered) = INLINE_OFFSETS_MAX.get() {
+    if DELIBERATE_BUGS && let Some(lowered) = INLINE_OFFSETS_MAX.get() {
         return *lowered;
     }
     limits::INLINE_OFFSETS_MAX
 }
 
-#[cfg(feature = "deliberate-bugs")]
 static EXPIRY_DELAY: OnceLock<Duration> = OnceLock::new();
 
 /// Lowers [`TRANSACTION_EXPIRY_DELAY`](limits::TRANSACTION_EXPIRY_DELAY), so that a short simulation outlasts it.
-#[cfg(feature = "deliberate-bugs")]
 pub fn lower_expiry_delay(to: Duration) {
     let _ = EXPIRY_DELAY.set(to);
 }
 
 /// The time for which a new leader aborts no transaction.
 pub fn expiry_delay() -> Duration {
-    #[cfg(feature = "deliberate-bugs")]
-    if let Some(lowered) = EXPIRY_DELAY.get() {
+    if DELIBERATE_BUGS && let Some(lowered) = EXPIRY_DELAY.get() {
         return *lowered;
     }
     limits::TRANSACTION_EXPIRY_DELAY
 }
 
-#[cfg(feature = "deliberate-bugs")]
 static UNFINISHED_MESSAGES_MAX: OnceLock<u64> = OnceLock::new();
 
 /// Lowers [`UNFINISHED_MESSAGES_MAX`](limits::UNFINISHED_MESSAGES_MAX), so that a short simulation reaches it.
-#[cfg(feature = "deliberate-bugs")]
 pub fn lower_unfinished_messages_max(to: u64) {
     let _ = UNFINISHED_MESSAGES_MAX.set(to);
 }
 
 /// The number of unfinished messages that all queues share.
 pub(crate) fn unfinished_messages_max() -> u64 {
-    #[cfg(feature = "deliberate-bugs")]
-    if let Some(lowered) = UNFINISHED_MESSAGES_MAX.get() {
+    if DELIBERATE_BUGS && let Some(lowered) = UNFINISHED_MESSAGES_MAX.get() {
         return *lowered;
     }
     limits::UNFINISHED_MESSAGES_MAX

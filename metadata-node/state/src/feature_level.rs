@@ -28,9 +28,12 @@ impl FeatureLevel {
     /// | 11 | Kafka clients: the first batch of a producer is stored first, also in a topic that is newer than the producer; lookups by timestamp find records in manifest pages whose timestamps are ahead of their append |
     /// | 12 | all changes of version 0.3 (`docs/operate/upgrades.md`) |
     /// | 13 | all changes of version 0.4 |
+    /// | 14 | all changes of version 0.5 |
     ///
     /// Each release has one level. What `apply` decides at the level of a release never changes again.
-    pub const CURRENT: Self = Self(13);
+    pub const CURRENT: Self = Self::V0_5;
+    /// Introduced all changes of version 0.5.
+    pub const V0_5: Self = Self(14);
     /// Introduced all changes of version 0.4.
     pub const V0_4: Self = Self(13);
     /// Introduced all changes of version 0.3.

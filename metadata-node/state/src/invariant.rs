@@ -26,12 +26,9 @@ mod queue;
 mod registry;
 mod table;
 mod transaction;
-#[cfg(feature = "deliberate-bugs")]
 mod watch;
 
-#[cfg(feature = "deliberate-bugs")]
 pub(crate) use watch::{after, before, merge_reads_inline, merged_twice, round_planned};
-#[cfg(feature = "deliberate-bugs")]
 pub use watch::{broken, merge_rounds, watch};
 
 /// Returns the names of the given predicates that are false for a value.

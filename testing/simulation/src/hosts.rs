@@ -81,7 +81,7 @@ impl NodeHost {
             http_listen: format!("{}:7101", self.name),
             bootstrap: node_addresses(),
             backup: self.backup.clone(),
-            feature_level_max: self.is_old.load(Ordering::Relaxed).then_some(FeatureLevel::CURRENT.0 - 1),
+            feature_level_max: self.is_old.load(Ordering::Relaxed).then_some(FeatureLevel::V0_3.0),
             tls: plaintext(),
             log: self.log,
             admin_token: admin_token().map(str::parse).transpose()?,

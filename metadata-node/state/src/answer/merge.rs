@@ -63,8 +63,7 @@ impl MergePlanner {
         let mut parts: Vec<MergePart> = runs.iter().map(|run| part(state, run)).collect();
         parts.sort_by_key(|part| (part.on, part.slices.first().map(|first| first.slice.base_offset)));
         let log_starts = runs.iter().filter(|_| state.erases()).filter_map(log_start_in).collect();
-        #[cfg(feature = "deliberate-bugs")]
-        {
+        if carnax_rpc::DELIBERATE_BUGS {
             let sources = parts.iter().flat_map(|part| &part.slices);
             let inline = sources.filter(|source| state.segments.inline().contains(source.segment));
             crate::invariant::merge_reads_inline(inline.count());
@@ -116,7 +115,6 @@ impl MergePlanner {
             round = self.due_round(state, now, false);
         }
         let Some(Round { runs, end, .. }) = round else { return Vec::new() };
-        #[cfg(feature = "deliberate-bugs")]
         crate::invariant::round_planned();
         self.claims.add(lease, Some(SegmentNumber(self.next_round)), &runs);
         self.next_round = end.0;

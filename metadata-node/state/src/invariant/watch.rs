@@ -45,7 +45,7 @@ pub fn broken() -> Vec<String> {
 /// Returns a copy of the state before an entry that is to be checked.
 pub(crate) fn before(state: &State, entry: LogIndex) -> Option<State> {
     let every = EVERY.load(Ordering::Relaxed);
-    let is_due = entry.0.checked_rem(every) == Some(0);
+    let is_due = carnax_rpc::DELIBERATE_BUGS && entry.0.checked_rem(every) == Some(0);
     (is_due && (is_new(state, entry) || is_on_all(entry))).then(|| state.clone())
 }
 

@@ -37,8 +37,9 @@ impl Claims {
         for run in runs {
             let (Some(first), Some(last)) = (run.slices.first(), run.slices.last()) else { continue };
             let claimed = self.offsets.entry(run.on).or_default();
-            #[cfg(feature = "deliberate-bugs")]
-            if claimed.iter().any(|(_, other)| run.slices.iter().any(|slice| other.contains(&slice.base))) {
+            if carnax_rpc::DELIBERATE_BUGS
+                && claimed.iter().any(|(_, other)| run.slices.iter().any(|slice| other.contains(&slice.base)))
+            {
                 crate::invariant::merged_twice(run.on);
             }
             claimed.push((lease, first.base..last.end()));
