@@ -20,36 +20,49 @@
 //!
 //! The feature `deliberate-bugs` (off by default, for the simulation only) enables the bugs in [`deliberate_bugs`].
 
-mod access;
-mod append;
-mod audit;
-pub mod config;
-mod cpu_bound;
-pub mod deliberate_bugs;
-mod fetch;
-mod health;
-mod http;
-pub mod ingest;
-mod kafka;
-pub mod maintenance;
-mod metadata_client;
-mod metrics;
-mod mirror;
-mod offset_commit;
-mod queue;
-mod quota;
-mod read_cache;
+mod console;
 mod run;
-mod services;
-mod table;
-pub mod verify;
+
+pub use carnax_frontend_http::{Permission, Route, routes};
+pub use carnax_frontend_kafka::InvalidAddress;
+pub use carnax_frontend_log::fetch::respond::ResponseLimit;
+pub use carnax_frontend_services::{Deadline, Peer};
 
 pub use config::{
     AccessRule, CorsSettings, HttpsSettings, KafkaSettings, MirrorSettings, Options, Role, Settings,
 };
-pub use fetch::respond::ResponseLimit;
-pub use kafka::InvalidAddress;
 pub use run::{Components, Frontend, Listening, RunError, run};
 
-pub use http::{Permission, Route, routes};
-pub use services::{Deadline, Peer};
+/// The settings of a frontend.
+pub mod config {
+    pub use carnax_frontend_base::config::{
+        AccessRule, AppendSettings, CallSettings, CorsSettings, FetchSettings, HttpSettings, HttpsSettings,
+        KafkaSettings, MemorySettings, MirrorSettings, Options, Role, Settings,
+    };
+}
+
+/// Bugs that the checker of the simulation must detect.
+pub mod deliberate_bugs {
+    pub use carnax_frontend_base::deliberate_bugs::{DeliberateBug, DeliberateBugs};
+}
+
+/// Appends the messages of SQS queues to topics.
+pub mod ingest {
+    pub use carnax_frontend_services::ingest::{
+        FailedMessage, Ingest, IngestMessage, IngestRule, IngestRules, InvalidMessage, InvalidRules,
+        KeySource, PollSettings,
+    };
+}
+
+/// Leases due jobs from the metadata cluster and runs them.
+pub mod maintenance {
+    pub use carnax_frontend_maintenance::{JobTotals, Maintenance, MaintenanceError};
+}
+
+/// Compares the manifests with the objects in the bucket.
+pub mod verify {
+    pub use carnax_frontend_tables::verify::{
+        Checked, Depth, ObjectTotals, Problem, ProblemKind, Progress, Records, Report, Step, Unreferenced,
+        VerifyError, VerifySettings, verify,
+    };
+}

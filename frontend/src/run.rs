@@ -12,6 +12,23 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use carnax_frontend_base::access::admission::RequestLimiter;
+use carnax_frontend_base::config::{AppendSettings, Role, Settings, TokenRequirement};
+use carnax_frontend_base::health::{Health, ObservedStore};
+use carnax_frontend_base::metadata_client::MetadataClient;
+use carnax_frontend_base::metadata_client::feed::CommitFeed;
+use carnax_frontend_base::metadata_client::topics::Topics;
+use carnax_frontend_base::metrics::Metrics;
+use carnax_frontend_base::quota::QuotaLimiter;
+use carnax_frontend_base::quota::usage::Usage;
+use carnax_frontend_http::body::DOCUMENT_MEMORY_BYTES;
+use carnax_frontend_http::server::Server;
+use carnax_frontend_http::{Api, router};
+use carnax_frontend_log::append::{Accept, AppendContext, SplitKeys, UploadLoad, run_pipeline, submissions};
+use carnax_frontend_log::read_cache::ReadCache;
+use carnax_frontend_maintenance::{AppendLoad, DeadLetterWorker, Maintenance, run_workers};
+use carnax_frontend_services::ingest::{Ingest, IngestRules, Pollers, queue_url};
+use carnax_frontend_services::{Auditing, Services};
 use carnax_object_store::ObjectStore;
 use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
@@ -27,23 +44,7 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use self::engines::{access, fetch, queue_engine, tables};
 use self::monitor::Monitor;
-use crate::access::admission::RequestLimiter;
-use crate::append::{Accept, AppendContext, SplitKeys, UploadLoad, run_pipeline, submissions};
-use crate::config::{AppendSettings, Role, Settings, TokenRequirement};
-use crate::health::{Health, ObservedStore};
-use crate::http::body::DOCUMENT_MEMORY_BYTES;
-use crate::http::router;
-use crate::http::server::Server;
-use crate::ingest::{Ingest, IngestRules, Pollers, queue_url};
-use crate::maintenance::{AppendLoad, DeadLetterWorker, Maintenance, run_workers};
-use crate::metadata_client::MetadataClient;
-use crate::metadata_client::feed::CommitFeed;
-use crate::metadata_client::topics::Topics;
-use crate::metrics::Metrics;
-use crate::quota::QuotaLimiter;
-use crate::quota::usage::Usage;
-use crate::read_cache::ReadCache;
-use crate::services::{Auditing, Services};
+use crate::console::ASSETS;
 
 pub use error::RunError;
 
@@ -320,7 +321,7 @@ impl Frontend {
 
     /// The HTTP API.
     pub fn router(&self) -> axum::Router {
-        router(Arc::clone(&self.services))
+        router(Arc::new(Api { services: Arc::clone(&self.services), console: ASSETS }))
     }
 
     /// Appends queue messages to topics according to the rules.

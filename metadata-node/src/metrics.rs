@@ -20,7 +20,7 @@ const TLS: TlsMetricNames = TlsMetricNames {
 
 carnax_platform::metrics! {
     /// The metrics of one node, in a separate registry because a process may contain several nodes.
-    struct Metrics {
+    pub(crate) struct Metrics {
         registry: Registry();
         /// Time from a proposal to its reply.
         commit: Histogram("carnax_metadata_commit_seconds", seconds());
@@ -60,7 +60,7 @@ carnax_platform::metrics! {
         rpc_connections_refused: IntCounter("carnax_metadata_rpc_connections_refused_total");
     }
 
-    struct BackupMetrics {
+    pub(crate) struct BackupMetrics {
         /// Time since this leader last wrote the backup; -1 if it never did.
         age: IntGauge("carnax_metadata_backup_age_seconds");
         /// Time for which log entries have waited to be archived; 0 if there are none.
@@ -73,7 +73,7 @@ carnax_platform::metrics! {
         failures: IntCounter("carnax_metadata_backup_failures_total");
     }
 
-    struct DiskMetrics {
+    pub(crate) struct DiskMetrics {
         /// Bytes of Raft log on this disk.
         log: IntGauge("carnax_metadata_log_bytes");
         /// Free space on the disk of the Raft log.
@@ -84,14 +84,14 @@ carnax_platform::metrics! {
         full: IntGauge("carnax_metadata_disk_full");
     }
 
-    struct WakeupMetrics {
+    pub(crate) struct WakeupMetrics {
         /// Attempts of this leader to notify a queue of commits, sent or failed.
         attempts: IntCounterVec("carnax_metadata_wakeups_total", ["result"]);
         /// Age of the oldest wake-up in progress; 0 if there is none.
         age: IntGauge("carnax_metadata_wakeup_age_seconds");
     }
 
-    struct JobMetrics {
+    pub(crate) struct JobMetrics {
         /// Attempts of this leader to wake maintenance workers through a queue, sent or failed.
         announcements: IntCounterVec("carnax_metadata_job_announcements_total", ["result"]);
         /// Time since a maintenance job last succeeded; -1 if it never did. Measured while leading.
@@ -113,7 +113,7 @@ carnax_platform::metrics! {
     }
 
     /// The size of the state.
-    struct StateGauges {
+    pub(crate) struct StateGauges {
         /// Topics in the state.
         topics: IntGauge("carnax_metadata_topics");
         /// Partitions in the state.

@@ -8,13 +8,13 @@ use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, 
 /// arguments, and its documentation is the help text. Each structure implements [`Register`] without arguments.
 #[macro_export]
 macro_rules! metrics {
-    ($($(#[$meta:meta])* struct $name:ident {
+    ($($(#[$meta:meta])* $visibility:vis struct $name:ident {
         $($(#[doc = $help:literal])* $field:ident: $type:ident($($argument:expr),*);)*
     })*) => {$(
         $(#[$meta])*
         #[derive(Debug, Clone)]
-        pub(crate) struct $name {
-            $(pub(crate) $field: $type,)*
+        $visibility struct $name {
+            $($visibility $field: $type,)*
         }
 
         impl $crate::metrics::Register<()> for $name {

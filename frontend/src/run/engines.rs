@@ -2,31 +2,30 @@
 
 use std::sync::Arc;
 
+use carnax_frontend_base::access::Access;
+use carnax_frontend_base::access::identity::Providers;
+use carnax_frontend_base::config::{Settings, TokenRequirement};
+use carnax_frontend_base::metadata_client::feed::CommitFeed;
+use carnax_frontend_base::metadata_client::schemas::Schemas;
+use carnax_frontend_base::metadata_client::topics::Topics;
+use carnax_frontend_log::append::{Accept, AppendContext};
+use carnax_frontend_log::fetch::Fetch;
+use carnax_frontend_log::fetch::idle::IdleLimit;
+use carnax_frontend_log::fetch::memory::FetchMemory;
+use carnax_frontend_log::fetch::pages::PageCache;
+use carnax_frontend_log::fetch::read_ahead::ReadAhead;
+use carnax_frontend_log::queue::{QueueComponents, QueueEngine};
+use carnax_frontend_log::read_cache::ReadCache;
+use carnax_frontend_mirror::Mirrors;
+use carnax_frontend_mirror::source::{SourceFiles, Sources};
+use carnax_frontend_tables::table::files::TableFiles;
+use carnax_frontend_tables::table::{Tables, Turns};
+use carnax_platform::network::Network;
 use carnax_platform::tls::Certificates;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::error::RunError;
-use carnax_platform::network::Network;
-use tokio::sync::Semaphore;
-
-use crate::access::Access;
-use crate::access::identity::Providers;
-use crate::append::{Accept, AppendContext};
-use crate::config::{Settings, TokenRequirement};
-use crate::fetch::Fetch;
-use crate::fetch::idle::IdleLimit;
-use crate::fetch::memory::FetchMemory;
-use crate::fetch::pages::PageCache;
-use crate::fetch::read_ahead::ReadAhead;
-use crate::metadata_client::feed::CommitFeed;
-use crate::metadata_client::schemas::Schemas;
-use crate::metadata_client::topics::Topics;
-use crate::mirror::Mirrors;
-use crate::mirror::source::{SourceFiles, Sources};
-use crate::queue::{QueueComponents, QueueEngine};
-use crate::read_cache::ReadCache;
-use crate::table::files::TableFiles;
-use crate::table::{Tables, Turns};
 
 /// Identity providers are kept current until `stop`.
 pub(super) fn access(

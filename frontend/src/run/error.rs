@@ -2,9 +2,8 @@
 
 use std::io;
 
+use carnax_frontend_kafka::InvalidAddress;
 use carnax_platform::tls::TlsError;
-
-use crate::kafka::InvalidAddress;
 
 /// An error while starting a frontend.
 #[derive(Debug, thiserror::Error)]

@@ -4,13 +4,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use carnax_frontend_base::config::{Role, Settings, TokenRequirement};
+use carnax_frontend_kafka::{AdvertisedAddress, KafkaServer, Shutdown, serve};
 use carnax_platform::network::{Listener, Network};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{Frontend, RunError, log_task_failure};
-use crate::config::{Role, Settings, TokenRequirement};
-use crate::kafka::{self, AdvertisedAddress, KafkaServer, Shutdown};
 
 /// The listeners for Kafka clients.
 pub(super) struct Listeners {
@@ -96,7 +96,7 @@ impl Frontend {
             tracing::info!(address = %port.address, "serving external Kafka clients");
             (server.external(&port.advertised, port.requirement), self.tls.listener(port.listener))
         });
-        let task = tokio::spawn(kafka::serve(server, self.tls.listener(main.listener), external));
+        let task = tokio::spawn(serve(server, self.tls.listener(main.listener), external));
         Serving { address: main.address, leaving, task }
     }
 }

@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
+use carnax_frontend_base::config::{CallSettings, Role};
+use carnax_frontend_base::deliberate_bugs::DeliberateBug;
+use carnax_frontend_base::health::{NodesOutage, ObservedStore, Status};
+use carnax_frontend_base::metadata_client::is_node_error;
+use carnax_frontend_services::Services;
 use carnax_platform::rpc::CallError;
 use carnax_rpc::{DescribeCluster, FrontendHealth, ReportFrontend};
 use futures::StreamExt;
 use tokio::time::{sleep, timeout};
-
-use crate::config::{CallSettings, Role};
-use crate::deliberate_bugs::DeliberateBug;
-use crate::health::{NodesOutage, ObservedStore, Status};
-use crate::metadata_client::is_node_error;
-use crate::services::Services;
 
 /// Time between two reports to the metadata leader.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use carnax_frontend_base::config::Settings;
 use carnax_platform::clock::Clock;
 use carnax_platform::tls::{Certificates, ClusterTls, HttpVersions, Part, ServerTls, TlsError};
-
-use crate::config::Settings;
 
 pub(super) fn open(settings: &Settings, clock: &Arc<dyn Clock>) -> Result<Certificates, TlsError> {
     let nodes = settings.metadata.iter().map(String::as_str);

@@ -12,7 +12,7 @@ use super::signed;
 pub(crate) const SERIES_MAX: usize = 10_000;
 
 carnax_platform::metrics! {
-    struct LagMetrics {
+    pub(crate) struct LagMetrics {
         /// Records that a consumer group has not read yet. Measured while leading.
         records: IntGaugeVec("carnax_metadata_group_lag_records", ["group", "topic", "partition"]);
         /// Partitions without a series for their lag, because there are too many. Measured while leading.

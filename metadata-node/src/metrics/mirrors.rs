@@ -12,7 +12,7 @@ use super::signed;
 const SERIES_MAX: usize = 100;
 
 carnax_platform::metrics! {
-    struct MirrorMetrics {
+    pub(crate) struct MirrorMetrics {
         /// Time for which records of the source may be missing, in the slowest topic. Measured while leading.
         lag: IntGaugeVec("carnax_metadata_mirror_lag_seconds", ["mirror"]);
         /// Offsets of the source that are not copied yet. Measured while leading.

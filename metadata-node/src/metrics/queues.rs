@@ -14,7 +14,7 @@ use super::signed;
 const SERIES_MAX: usize = 1_000;
 
 carnax_platform::metrics! {
-    struct QueueMetrics {
+    pub(crate) struct QueueMetrics {
         /// Messages that wait for a worker. Measured while leading.
         backlog: IntGaugeVec("carnax_metadata_queue_backlog_messages", ["queue"]);
         /// Messages whose delivery time has not come. Measured while leading.

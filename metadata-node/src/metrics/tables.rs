@@ -13,7 +13,7 @@ use super::signed;
 const SERIES_MAX: usize = 1_000;
 
 carnax_platform::metrics! {
-    struct TableMetrics {
+    pub(crate) struct TableMetrics {
         /// Offsets that are not exported to the table yet. Measured while leading.
         backlog: IntGaugeVec("carnax_metadata_table_backlog_records", ["topic"]);
         /// Time for which the table has been behind its topic. Measured while leading.

@@ -121,7 +121,8 @@ fn all_metrics_are_documented() {
         let folder = manifest.folder();
         for path in paths.iter().filter(|path| path.ends_with(".rs") && defines_metrics(path, folder)) {
             sources.push(file(path));
-            folders.insert(folder.to_owned());
+            // The table names the folder of a server, also for a metric in one of its layers.
+            folders.extend(folder.match_indices('/').map(|(slash, _)| folder[..=slash].to_owned()));
         }
     }
     assert_none(&check_metrics(&sources, &folders, &file("docs/reference/metrics.md")));

@@ -1,0 +1,185 @@
+//! The identity providers of `--identity`: issuers of JWTs, and authorities of client certificates.
+//!
+//! ```text
+//! Evidence ──▶ Issuer (signature, claims) or Authority (chain, revocation) ──▶ Principal, cached by hash
+//! ```
+//!
+//! Connections and streams keep their evidence, which is verified again and again. A removed provider, a withdrawn key and
+//! a revoked certificate therefore end them too. Only the file and the providers' own documents choose URLs.
+
+mod authority;
+mod file;
+mod issuer;
+mod jwk;
+mod jwt;
+mod key_store;
+mod names;
+mod remote;
+pub mod sign_in;
+mod subject;
+
+use std::collections::HashMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use carnax_core::problem::Problem;
+use carnax_platform::clock::Clock;
+use carnax_platform::log_repeated;
+use carnax_platform::tls::ServerTls;
+use futures::future::join_all;
+use prometheus::IntCounterVec;
+use tokio::time::sleep;
+
+use super::caller::Principal;
+use super::evidence::{Evidence, Kind};
+use super::unauthenticated;
+use authority::Authority;
+use file::IdentityFile;
+use jwt::Jwt;
+use sign_in::SignIn;
+
+/// How long the result of a verification is used, unless the files change.
+const VERIFIED_TTL: Duration = Duration::from_secs(60);
+/// Memory for these results.
+const VERIFIED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+pub struct Providers {
+    source: PathBuf,
+    clock: Arc<dyn Clock>,
+    tls: Option<ServerTls>,
+    trust: Mutex<Arc<Trust>>,
+}
+
+/// One version of the files, and what was verified with it.
+struct Trust {
+    file: IdentityFile,
+    verified: Mutex<Verified>,
+}
+
+#[derive(Default)]
+struct Verified {
+    /// With the monotonic time of the verification.
+    principals: HashMap<[u8; 32], (Arc<Principal>, Duration)>,
+    bytes: usize,
+}
+
+impl Providers {
+    /// Reads the identity file; blocking.
+    pub fn open(source: &Path, clock: Arc<dyn Clock>, tls: Option<ServerTls>) -> anyhow::Result<Self> {
+        let trust = Trust::new(IdentityFile::read(source, &[])?, tls.as_ref())?;
+        Ok(Self { source: source.to_owned(), clock, tls, trust: Mutex::new(trust) })
+    }
+
+    /// The principal that a JWT or a certificate proves. The caller must check its expiry.
+    ///
+    /// # Errors
+    /// `unauthenticated`; `unavailable` if the key of a JWT is unknown and its provider does not answer.
+    pub async fn verify(&self, evidence: &Evidence) -> Result<Arc<Principal>, Problem> {
+        let (trust, now) = (self.trust(), self.clock.monotonic());
+        let verified = || trust.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((principal, time)) = verified().principals.get(&evidence.hash)
+            && now < *time + VERIFIED_TTL
+        {
+            return Ok(Arc::clone(principal));
+        }
+        let principal = Arc::new(match &evidence.kind {
+            Kind::Certificates(chain) => {
+                authority::verify(&trust.file.authorities, chain, self.clock.wall())?
+            }
+            Kind::Jwt(text) => {
+                let jwt = Jwt::parse(text)?;
+                let name = jwt.text("iss")?;
+                let issuer = trust.file.issuers.iter().find(|issuer| issuer.name == name);
+                let unknown = || unauthenticated(&format!("issuer of the JWT is not trusted: {name:.200}"));
+                Box::pin(issuer.ok_or_else(unknown)?.verify(&jwt, &*self.clock)).await?
+            }
+        });
+        verified().insert(evidence.hash, Arc::clone(&principal), now);
+        Ok(principal)
+    }
+
+    /// The provider at which people sign in, if any.
+    pub fn sign_in(&self) -> Option<Arc<SignIn>> {
+        self.trust().file.sign_in.clone()
+    }
+
+    /// Reloads changed files and old keys. Never returns.
+    pub async fn keep_fresh(self: Arc<Self>, every: Duration, failures: IntCounterVec) {
+        let [file_failures, key_failures] = ["file", "keys"].map(|of| failures.with_label_values(&[of]));
+        let files = async {
+            loop {
+                sleep(every).await;
+                let providers = Arc::clone(&self);
+                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || providers.reload()).await {
+                    file_failures.inc();
+                    log_repeated!(
+                        error,
+                        error = format!("{error:#}"),
+                        "identity file is invalid, continuing with the old one"
+                    );
+                }
+            }
+        };
+        let keys = async {
+            loop {
+                let trust = self.trust();
+                let refreshes =
+                    trust.file.issuers.iter().map(|issuer| issuer.keys.refresh_if_old(&*self.clock));
+                key_failures
+                    .inc_by(join_all(refreshes).await.iter().filter(|result| result.is_err()).count() as u64);
+                sleep(every).await;
+            }
+        };
+        tokio::join!(files, keys);
+    }
+
+    fn reload(&self) -> anyhow::Result<()> {
+        let old = self.trust();
+        let file = IdentityFile::read(&self.source, &old.file.issuers)?;
+        if file.hash != old.file.hash {
+            let trust = Trust::new(file, self.tls.as_ref())?;
+            *self.trust.lock().unwrap_or_else(PoisonError::into_inner) = trust;
+            tracing::info!("identity file reloaded");
+        }
+        Ok(())
+    }
+
+    fn trust(&self) -> Arc<Trust> {
+        Arc::clone(&self.trust.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Trust {
+    fn new(file: IdentityFile, tls: Option<&ServerTls>) -> anyhow::Result<Arc<Self>> {
+        match tls {
+            Some(tls) => {
+                tls.ask_for_certificates(file.authorities.iter().flat_map(Authority::subjects).collect())
+            }
+            None => anyhow::ensure!(
+                file.authorities.is_empty(),
+                "client_ca needs TLS: set --https-cert and --https-key"
+            ),
+        }
+        Ok(Arc::new(Self { file, verified: Mutex::default() }))
+    }
+}
+
+impl Verified {
+    fn insert(&mut self, hash: [u8; 32], principal: Arc<Principal>, now: Duration) {
+        if self.bytes >= VERIFIED_BYTES_MAX {
+            *self = Self::default();
+        }
+        let names = principal.groups.iter().chain([&principal.name, &principal.provider]);
+        self.bytes += 2 * size_of::<Principal>()
+            + names.map(|name| size_of::<String>() + name.capacity()).sum::<usize>();
+        self.principals.insert(hash, (principal, now));
+    }
+}
+
+impl fmt::Debug for Providers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Providers").field("source", &self.source).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,62 @@
+//! Changes of ACLs and users for both protocols, which apply to this frontend at once, and their explanation.
+
+use carnax_core::access::TokenId;
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use carnax_rpc::acl::{self, ChangeAcls, FindRights, Permissions, REQUEST_ACLS_MAX, USER_PREFIX};
+use carnax_rpc::user::{AlterUsers, REQUEST_USERS_MAX, UserRefusal};
+use carnax_rpc::{FindToken, LEVEL_0_4};
+
+use crate::access::Access;
+use crate::metadata_client::CommandError;
+
+impl Access {
+    /// # Errors
+    /// `invalid_value`, `too_large`, `feature_level_too_low`, and those of a command.
+    pub async fn change_acls(&self, command: ChangeAcls) -> Result<(), Problem> {
+        check_count("ACLs", command.add.len() + command.remove.len(), REQUEST_ACLS_MAX)?;
+        let checked = command.add.iter().chain(&command.remove).try_for_each(acl::Acl::check);
+        checked.map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
+        self.client.check_level(LEVEL_0_4, "an ACL").await?;
+        let changed = self.client.idempotent_command(command).await.map_err(CommandError::into_problem)?;
+        self.rights.note_change(changed.revision);
+        Ok(())
+    }
+
+    /// # Errors
+    /// `too_large`, `feature_level_too_low`, and those of a command.
+    pub async fn alter_users(&self, command: AlterUsers) -> Result<Vec<Option<UserRefusal>>, Problem> {
+        check_count("users", command.changes.len(), REQUEST_USERS_MAX)?;
+        self.client.check_level(LEVEL_0_4, "a user").await?;
+        let altered = self.client.command(command).await.map_err(CommandError::into_problem)?;
+        self.rights.note_change(altered.revision);
+        Ok(altered.refusals)
+    }
+
+    /// The current permissions of any principal, and the groups of its last login, which they include.
+    ///
+    /// # Errors
+    /// `feature_level_too_low`, `no_quorum`.
+    pub async fn permissions_of(&self, principal: &str) -> Result<(Permissions, Vec<String>), Problem> {
+        self.client.check_level(LEVEL_0_4, "an ACL").await?;
+        let mut found = self.client.query(FindRights { principals: vec![principal.to_owned()] }).await?;
+        let groups =
+            found.rights.pop().and_then(|rights| rights.login).map_or_else(Vec::new, |login| login.groups);
+        let rules = self.rights.rules(principal, &groups, found.revision).await?;
+        let id = principal.strip_prefix(USER_PREFIX).and_then(|name| name.parse::<TokenId>().ok());
+        let token = self.client.query(FindToken::new(id)).await?.token;
+        Ok((
+            Permissions { grants: token.map_or_else(Vec::new, |token| token.description.grants), rules },
+            groups,
+        ))
+    }
+}
+
+fn check_count(name: &str, count: usize, max: usize) -> Result<(), Problem> {
+    if count <= max {
+        return Ok(());
+    }
+    let problem =
+        Problem::new(ErrorCode::TooLarge, format!("too many {name} in a request: {count}, limit {max}"));
+    Err(problem.with(|facts| facts.limit = Some(max as u64)))
+}

@@ -1,0 +1,209 @@
+//! Derives the default budgets of a frontend from its memory. `docs/reference/limits.md` lists the parts of the sum.
+
+mod limit;
+
+use std::thread::available_parallelism;
+
+use carnax_core::limits;
+use clap::Args;
+
+use super::{Role, Settings, parse_bytes};
+
+const MIB: u64 = 1024 * 1024;
+/// The range of the defaults for appends, fetches and the cache.
+pub(super) const POOL_BYTES_MAX: u64 = 256 * MIB;
+const POOL_BYTES_MIN: u64 = 64 * MIB;
+/// The program, small requests, free buffers, mirrors, audit events, and the caches of tables and schemas.
+const FIXED_BYTES: u64 = 536 * MIB;
+const KAFKA_REQUEST_BYTES: u64 = 64 * MIB;
+const LARGE_REQUEST_BYTES: u64 = 256 * MIB;
+/// With the default of `merge.bytes`.
+const MERGE_BYTES: u64 = 300 * MIB;
+/// Of a large table with keys.
+const EXPORT_BYTES: u64 = 528 * MIB;
+/// Concurrent exports for requests, and as many in the background.
+pub const EXPORTS_MAX: u64 = 4;
+
+/// The options for memory. They take effect in [`Settings::fit_server`] or [`Settings::fit_function`].
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Memory")]
+pub struct MemorySettings {
+    /// Memory from which the other defaults are derived [default: the limit of the container, at most 90 % of the machine]
+    #[arg(long, env = "CARNAX_MEMORY_BYTES", value_name = "BYTES", value_parser = parse_bytes)]
+    pub memory_bytes: Option<u64>,
+    /// Memory for appends in progress; above it, new ones are rejected with status 429 [default: 64 to 256 MiB]
+    #[arg(long, env = "CARNAX_APPEND_MEMORY_BYTES", value_name = "BYTES", value_parser = parse_bytes)]
+    pub append_memory_bytes: Option<u64>,
+    /// Memory for fetches in progress; above it, new ones are rejected with status 429 [default: 64 to 256 MiB]
+    #[arg(long, env = "CARNAX_FETCH_MEMORY_BYTES", value_name = "BYTES", value_parser = parse_bytes)]
+    pub fetch_memory_bytes: Option<u64>,
+    /// Size of the read cache for objects [default: 64 to 256 MiB]
+    #[arg(long, env = "CARNAX_CACHE_BYTES", value_name = "BYTES", value_parser = parse_bytes)]
+    pub cache_bytes: Option<u64>,
+    /// Exports of tables that run for requests at the same time.
+    #[arg(skip = EXPORTS_MAX)]
+    pub request_exports: u64,
+}
+
+/// The values for everything that has no explicit setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Defaults {
+    pool_bytes: u64,
+    large_requests: u64,
+    merge_workers: u64,
+    request_exports: u64,
+}
+
+impl Settings {
+    /// Sets the budgets of a server so that their sum fits into its memory, and logs them. Call it once in a process.
+    pub fn fit_server(&mut self) {
+        let cores = available_parallelism().map_or(1, |cores| cores.get() as u64);
+        let detect = || limit::memory_bytes(|path| std::fs::read_to_string(path).ok());
+        let memory_bytes = self.memory.memory_bytes.or_else(detect);
+        let defaults = match memory_bytes {
+            Some(bytes) => Defaults::fitting(self, cores, bytes),
+            None => Defaults { merge_workers: 1, ..Defaults::largest(cores) },
+        };
+        self.set_pools(defaults.pool_bytes, defaults.pool_bytes);
+        self.merge_workers.get_or_insert(defaults.merge_workers);
+        self.memory.request_exports = defaults.request_exports;
+        crate::cpu_bound::limit_tasks(defaults.large_requests);
+
+        let budgets_bytes = defaults.needed_bytes(self);
+        tracing::info!(
+            memory_bytes,
+            budgets_bytes,
+            append_memory_bytes = self.append.append_memory_bytes,
+            fetch_memory_bytes = self.fetch.fetch_memory_bytes,
+            cache_bytes = self.fetch.cache_bytes,
+            merge_workers = self.merge_workers,
+            large_requests = defaults.large_requests,
+            request_exports = defaults.request_exports,
+            "memory budgets set"
+        );
+        if memory_bytes.is_some_and(|bytes| bytes < budgets_bytes) {
+            tracing::warn!(
+                memory_bytes,
+                budgets_bytes,
+                "budgets exceed the memory: large requests or tables can exhaust it; add memory"
+            );
+        }
+    }
+
+    /// Sets the budgets of a function. It handles one event at a time, so they are not all in use at once.
+    pub fn fit_function(&mut self, memory_bytes: Option<u64>) {
+        match self.memory.memory_bytes.or(memory_bytes) {
+            Some(bytes) => self.set_pools((bytes / 4).max(32 * MIB), (bytes / 8).max(MIB)),
+            None => self.set_pools(POOL_BYTES_MAX, POOL_BYTES_MAX),
+        }
+    }
+
+    fn set_pools(&mut self, request_bytes: u64, cache_bytes: u64) {
+        self.append.append_memory_bytes = self.memory.append_memory_bytes.unwrap_or(request_bytes);
+        self.fetch.fetch_memory_bytes = self.memory.fetch_memory_bytes.unwrap_or(request_bytes);
+        self.fetch.cache_bytes = self.memory.cache_bytes.unwrap_or(cache_bytes);
+    }
+}
+
+impl Defaults {
+    fn largest(cores: u64) -> Self {
+        Self {
+            pool_bytes: POOL_BYTES_MAX,
+            large_requests: cores,
+            merge_workers: (cores * 2 / 3).clamp(1, limits::MERGE_WORKERS_MAX as u64),
+            request_exports: EXPORTS_MAX,
+        }
+    }
+
+    /// The largest defaults that fit, or else the smallest. Concurrency is reduced first: it only makes work wait,
+    /// whereas a full pool refuses requests.
+    fn fitting(settings: &Settings, cores: u64, memory_bytes: u64) -> Self {
+        let mut defaults = Self::largest(cores);
+        while defaults.needed_bytes(settings) > memory_bytes {
+            if defaults.large_requests > 2 * defaults.merge_workers {
+                defaults.large_requests -= 1;
+            } else if defaults.request_exports > defaults.merge_workers {
+                defaults.request_exports -= 1;
+            } else if defaults.merge_workers > 1 {
+                defaults.merge_workers -= 1;
+            } else if defaults.pool_bytes > POOL_BYTES_MIN {
+                defaults.pool_bytes -= 16 * MIB;
+            } else if defaults.large_requests > 1 {
+                defaults.large_requests -= 1;
+            } else {
+                break;
+            }
+        }
+        defaults
+    }
+
+    /// The memory of a frontend that uses all of its budgets at once.
+    fn needed_bytes(self, settings: &Settings) -> u64 {
+        let mut parts = vec![
+            FIXED_BYTES,
+            self.large_requests * LARGE_REQUEST_BYTES,
+            settings.memory.append_memory_bytes.unwrap_or(self.pool_bytes),
+            settings.memory.cache_bytes.unwrap_or(self.pool_bytes),
+        ];
+        // Fetches, streams and Kafka requests each have this much.
+        let fetch_bytes = settings.memory.fetch_memory_bytes.unwrap_or(self.pool_bytes);
+        parts.push(fetch_bytes);
+        if settings.roles.contains(&Role::Serve) {
+            parts.extend([fetch_bytes, self.request_exports * EXPORT_BYTES]);
+        }
+        if settings.kafka.kafka_listen.is_some() {
+            let session_bytes = fetch_bytes / 4;
+            parts.extend([fetch_bytes, session_bytes, KAFKA_REQUEST_BYTES]);
+        }
+        if settings.roles.contains(&Role::Maintain) {
+            let workers = settings.merge_workers.unwrap_or(self.merge_workers);
+            parts.extend([workers * MERGE_BYTES, workers.min(EXPORTS_MAX) * EXPORT_BYTES]);
+        }
+        parts.into_iter().fold(0, u64::saturating_add)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::config::Options;
+
+    const GIB: u64 = 1024 * MIB;
+
+    fn settings(flags: &str) -> Settings {
+        let line = format!("frontend --metadata a:1 --object-store memory://a --kafka-listen a:2 {flags}");
+        Options::parse_from(line.split_whitespace()).settings
+    }
+
+    /// The templates in `infra/` give a frontend at least 3 GiB, on machines of any size.
+    #[test]
+    fn the_budgets_fit_from_three_gibibytes_with_any_number_of_cores() {
+        let settings = settings("");
+        for cores in [1, 2, 3, 8, 64, 192] {
+            for bytes in (12..128).map(|quarters| quarters * GIB / 4) {
+                assert!(Defaults::fitting(&settings, cores, bytes).needed_bytes(&settings) <= bytes);
+            }
+            assert_eq!(Defaults::fitting(&settings, cores, 128 * GIB), Defaults::largest(cores));
+        }
+        assert_eq!(Defaults::fitting(&settings, 64, 4 * GIB), Defaults::fitting(&settings, 2, 4 * GIB));
+    }
+
+    #[test]
+    fn explicit_budgets_are_kept_and_the_others_make_room() {
+        let mut settings = settings("--memory-bytes 4GiB --cache-bytes 2GiB --fetch-memory-bytes 256MiB");
+        settings.merge_workers = Some(3);
+        settings.fit_server();
+        assert_eq!((settings.fetch.cache_bytes, settings.fetch.fetch_memory_bytes), (2 * GIB, 256 * MIB));
+        assert_eq!(settings.merge_workers, Some(3));
+        assert_eq!(settings.append.append_memory_bytes, POOL_BYTES_MIN);
+    }
+
+    #[test]
+    fn the_largest_body_fits_into_the_default_for_appends() {
+        let mut settings = settings("");
+        settings.fit_function(Some(MIB));
+        assert_eq!(settings.append.append_memory_bytes, settings.append_memory_bytes_min());
+    }
+}

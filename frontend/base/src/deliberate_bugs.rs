@@ -1,0 +1,52 @@
+//! Bugs that the checker of the simulation must detect. They can only be enabled with the feature `deliberate-bugs`.
+
+use std::time::Duration;
+
+use carnax_rpc::DELIBERATE_BUGS;
+
+/// The enabled bug; none by default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DeliberateBugs {
+    enabled: Option<DeliberateBug>,
+    job_pause_max: Option<Duration>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeliberateBug {
+    /// A segment commit with an unknown outcome is reported as failed.
+    TakeUnknownForFailure,
+    /// Key compaction removes some records that are the newest of their keys.
+    CompactionLosesNewest,
+    /// An offset commit is applied after its Kafka client has closed the connection, over a newer one.
+    ApplyAbandonedCommit,
+    /// The commit feed stays on a metadata node that is isolated from the others.
+    FeedStaysOnIsolatedNode,
+    /// A frontend stays in the broker list although it cannot reach the object store or the metadata nodes.
+    StayBrokerWhenCutOff,
+    /// The load of a table is answered from an export that was planned before the load arrived.
+    ShareOlderExport,
+    /// The export of a compacted partition drops the rows whose records are no longer in the log.
+    RebuildFromExpiredRecords,
+    /// A forwarded write is acknowledged without asking whether its topic still follows.
+    TrustForwardedWrites,
+}
+
+impl DeliberateBugs {
+    /// Enables one bug.
+    pub const fn only(bug: DeliberateBug) -> Self {
+        Self { enabled: Some(bug), job_pause_max: None }
+    }
+
+    /// Limits the pauses of maintenance workers, so that a short simulation has maintenance.
+    pub const fn with_job_pause_max(self, max: Duration) -> Self {
+        Self { job_pause_max: Some(max), ..self }
+    }
+
+    pub fn job_pause(self, pause: Duration) -> Duration {
+        self.job_pause_max.filter(|_| DELIBERATE_BUGS).map_or(pause, |max| pause.min(max))
+    }
+
+    pub fn makes(self, bug: DeliberateBug) -> bool {
+        DELIBERATE_BUGS && self.enabled == Some(bug)
+    }
+}

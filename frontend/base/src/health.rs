@@ -1,0 +1,112 @@
+//! Whether this frontend reaches the metadata nodes and the object store, and whether it sends its clients away.
+//!
+//! A frontend with an outage *withdraws* if another frontend works:
+//!
+//! | outage | `/readyz` | Kafka connections | event streams | other HTTP requests |
+//! |---|---|---|---|---|
+//! | the object store | 503 | closed after a moment | end | fail at once if they need the store |
+//! | no metadata node answers | 503 | closed at once | end | fail at once |
+//! | nodes answer, but no leader | 503 | closed at once | continue | fail at their deadlines |
+//!
+//! Without a leader, the other frontends probably have none either, and a browser gives up an event stream for good if it
+//! cannot reconnect. If no other frontend works, nothing is gained by a withdrawal: requests are tried as usual.
+
+mod observed_store;
+
+use carnax_core::problem::Problem;
+use tokio::sync::watch;
+
+pub use observed_store::ObservedStore;
+
+/// The status that the monitor has found. Without a monitor, there is never an outage. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Health(watch::Sender<Status>);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Status {
+    pub nodes: Option<NodesOutage>,
+    pub store: Option<Problem>,
+    /// Whether another frontend can take over the clients, according to the last answer of the metadata leader.
+    pub others_work: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodesOutage {
+    pub problem: Problem,
+    /// Whether no node has answered at all.
+    pub is_silent: bool,
+}
+
+/// One of the methods of [`Status`]. It returns the error for clients while the condition holds.
+pub type Condition = fn(&Status) -> Option<&Problem>;
+
+impl Health {
+    pub fn get(&self, condition: Condition) -> Option<Problem> {
+        condition(&self.0.borrow()).cloned()
+    }
+
+    /// Waits until a condition holds.
+    pub async fn when(&self, condition: Condition) -> Problem {
+        let mut changes = self.changes();
+        loop {
+            if let Some(problem) = self.get(condition) {
+                return problem;
+            }
+            // The channel never closes, because `self` holds the sender.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// Reports the changes from now on.
+    pub fn changes(&self) -> watch::Receiver<Status> {
+        self.0.subscribe()
+    }
+
+    /// Changes the status and returns the previous one.
+    pub fn update(&self, change: impl FnOnce(&mut Status)) -> Status {
+        let mut before = Status::default();
+        self.0.send_if_modified(|status| {
+            before.clone_from(status);
+            change(status);
+            *status != before
+        });
+        before
+    }
+}
+
+impl Status {
+    /// No metadata leader is reachable.
+    pub fn leader_lost(&self) -> Option<&Problem> {
+        self.nodes.as_ref().map(|outage| &outage.problem)
+    }
+
+    /// No metadata node answers.
+    pub fn nodes_lost(&self) -> Option<&Problem> {
+        self.nodes.as_ref().filter(|outage| outage.is_silent).map(|outage| &outage.problem)
+    }
+
+    /// The object store does not answer.
+    pub fn store_lost(&self) -> Option<&Problem> {
+        self.store.as_ref()
+    }
+
+    /// Clients should use another frontend, for any reason.
+    pub fn withdrawn(&self) -> Option<&Problem> {
+        self.leader_lost().or(self.store_lost()).filter(|_| self.others_work)
+    }
+
+    /// Withdrawn because no metadata node answers.
+    pub fn cut_off_from_nodes(&self) -> Option<&Problem> {
+        self.nodes_lost().filter(|_| self.others_work)
+    }
+
+    /// Withdrawn because the object store does not answer.
+    pub(crate) fn cut_off_from_store(&self) -> Option<&Problem> {
+        self.store_lost().filter(|_| self.others_work)
+    }
+
+    /// Withdrawn for a reason that the other frontends probably do not share.
+    pub fn cut_off(&self) -> Option<&Problem> {
+        self.cut_off_from_nodes().or(self.cut_off_from_store())
+    }
+}

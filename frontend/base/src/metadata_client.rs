@@ -1,0 +1,439 @@
+//! The client for metadata nodes.
+//!
+//! Any node answers queries: the client uses one node until it fails, then the next. Commands are sent to the leader,
+//! if it is known. Each attempt has a shorter timeout than the whole call, so that an unresponsive node does not use up
+//! the deadline. The commit feed uses the same node as the queries.
+//!
+//! This module never decides what an error means for an append; `append::commit` does.
+
+mod acls;
+pub mod feed;
+mod level;
+mod limit;
+mod released;
+pub mod schemas;
+pub mod topics;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use carnax_core::error_code::{ErrorCode, SideEffects};
+use carnax_core::problem::Problem;
+use carnax_core::time::Backoff;
+use carnax_platform::network::Network;
+use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use carnax_rpc::{Call, DescribeCluster};
+use futures::stream::{FuturesUnordered, Stream};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+pub use self::limit::{described, is_at_limit, is_at_source};
+use crate::config::CallSettings;
+use crate::health::{Health, Status};
+
+/// Maximum number of nodes that are not configured but were reported by other nodes.
+const DISCOVERED_MAX: usize = 64;
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_millis(500) };
+
+#[derive(Debug, Clone)]
+pub enum CommandError {
+    /// The command had no effect and will have none.
+    NotDone(Problem),
+    /// A retry was rejected after an attempt with an unknown outcome, which may have taken effect.
+    RefusedRetry(Problem),
+    /// The command may have taken effect or may still take effect.
+    Unknown(Problem),
+}
+
+/// Calls metadata nodes. Shared by all parts of a frontend.
+#[derive(Debug)]
+pub struct MetadataClient {
+    network: Arc<dyn Network>,
+    settings: CallSettings,
+    health: Health,
+    nodes: Mutex<Nodes>,
+    /// The highest feature level that a check of names has seen.
+    level_seen: AtomicU32,
+}
+
+#[derive(Debug)]
+struct Nodes {
+    configured: Vec<Channel>,
+    /// Nodes that are not configured, by address.
+    discovered: BTreeMap<String, Channel>,
+    /// Index of the configured node for queries, and for commands if the leader is unknown.
+    current: watch::Sender<usize>,
+    leader: Option<Channel>,
+    /// The node that has answered the last command.
+    responsive: Option<Channel>,
+}
+
+impl MetadataClient {
+    /// Creates a client without connecting.
+    ///
+    /// # Errors
+    /// `addresses` is empty or contains an invalid address.
+    pub fn new(
+        network: Arc<dyn Network>,
+        addresses: &[String],
+        settings: CallSettings,
+        health: Health,
+    ) -> std::io::Result<Self> {
+        if addresses.is_empty() {
+            return Err(std::io::Error::new(
+                std::io::ErrorKind::InvalidInput,
+                "no metadata nodes configured",
+            ));
+        }
+        let connect = |address: &String| channel(&network, address);
+        let configured = addresses.iter().map(connect).collect::<Result<_, _>>()?;
+        let current = watch::Sender::new(0);
+        let nodes =
+            Nodes { configured, discovered: BTreeMap::new(), current, leader: None, responsive: None };
+        Ok(Self { network, settings, health, nodes: Mutex::new(nodes), level_seen: AtomicU32::new(0) })
+    }
+
+    /// The time for a call, including its retries.
+    pub fn deadline(&self) -> Duration {
+        self.settings.deadline
+    }
+
+    /// Sends a query, with retries until the deadline, or until the frontend withdraws because no node answers.
+    ///
+    /// # Errors
+    /// The error of the query itself, or `no_quorum` if no node answered in time.
+    pub async fn query<C: Call + Clone>(&self, query: C) -> Result<C::Reply, Problem> {
+        let end = Instant::now() + self.settings.deadline;
+        let mut retries = Retries::new(self.nodes().configured.len());
+        loop {
+            if let Some(problem) = self.health.get(Status::cut_off_from_nodes) {
+                return Err(problem);
+            }
+            let (index, node) = self.current();
+            let error = match node.call(query.clone(), self.try_timeout(end)).await {
+                Ok(answer) => return Ok(answer),
+                Err(CallError::Refused(problem)) if is_final(&problem) => return Err(problem),
+                Err(error) => error,
+            };
+            tracing::debug!(%error, call = C::NAME, "metadata query failed, retrying");
+            self.switch_from(index);
+            if !retries.wait_until(end).await {
+                return Err(no_quorum(C::NAME, &error));
+            }
+        }
+    }
+
+    /// Sends a command, with retries until the deadline. After an attempt without a response, it is not retried,
+    /// because it could take effect twice.
+    ///
+    /// Cancellation: the outcome is unknown.
+    ///
+    /// # Errors
+    /// See [`CommandError`].
+    pub async fn command<C: Call + Clone>(&self, command: C) -> Result<C::Reply, CommandError> {
+        let end = Instant::now() + self.settings.deadline;
+        let mut retries = Retries::new(self.nodes().configured.len());
+        loop {
+            let error = match Box::pin(self.try_at_responsive_node(command.clone(), end)).await {
+                Ok(reply) => return Ok(reply),
+                Err(CallError::Refused(problem)) if problem.code.side_effects() == SideEffects::Possible => {
+                    return Err(CommandError::Unknown(problem));
+                }
+                Err(CallError::Refused(problem)) if is_final(&problem) => {
+                    return Err(CommandError::NotDone(problem));
+                }
+                Err(error @ CallError::NoAnswer { .. }) => {
+                    return Err(CommandError::Unknown(Problem::new(ErrorCode::OutcomeUnknown, &error)));
+                }
+                Err(error) => error,
+            };
+            if !retries.wait_until(end).await {
+                return Err(CommandError::NotDone(no_quorum(C::NAME, &error)));
+            }
+        }
+    }
+
+    /// Sends a command once, to a node that has answered before. A node that is starting or paused accepts connections
+    /// but does not answer, which would leave the outcome unknown.
+    async fn try_at_responsive_node<C: Call>(&self, command: C, end: Instant) -> Result<C::Reply, CallError> {
+        let (index, node) = self.command_node();
+        let is_responsive = self.nodes().responsive.as_ref().map(Channel::address) == Some(node.address());
+        if !is_responsive
+            && let Err(CallError::NotSent { address, reason } | CallError::NoAnswer { address, reason, .. }) =
+                self.learn(index, &node, node.call(DescribeCluster {}, self.try_timeout(end)).await)
+        {
+            return Err(CallError::NotSent { address, reason });
+        }
+        self.learn(index, &node, node.call(command, end.duration_since(Instant::now())).await)
+    }
+
+    /// Sends an idempotent command, with retries until the deadline. It is also retried after an attempt without a
+    /// response.
+    ///
+    /// Cancellation: the outcome is unknown.
+    ///
+    /// # Errors
+    /// See [`CommandError`].
+    pub async fn idempotent_command<C: Call + Clone>(&self, command: C) -> Result<C::Reply, CommandError> {
+        self.repeat(C::NAME, move |timeout| self.try_command(command.clone(), timeout)).await
+    }
+
+    /// Repeats the attempts of an [idempotent command](Self::idempotent_command). Each one gets its timeout.
+    pub async fn repeat<T, F: Future<Output = Result<T, CallError>>>(
+        &self,
+        call: &'static str,
+        attempt: impl Fn(Duration) -> F,
+    ) -> Result<T, CommandError> {
+        let end = Instant::now() + self.settings.deadline;
+        let mut retries = Retries::new(self.nodes().configured.len());
+        // The error of the last attempt that may have taken effect.
+        let mut unknown = None;
+        loop {
+            let error = match attempt(self.try_timeout(end)).await {
+                Ok(reply) => return Ok(reply),
+                Err(CallError::Refused(problem)) if is_final(&problem) => {
+                    return Err(match unknown {
+                        Some(_) => CommandError::RefusedRetry(problem),
+                        None => CommandError::NotDone(problem),
+                    });
+                }
+                Err(error) => error,
+            };
+            tracing::debug!(%error, call, "metadata command failed, retrying");
+            match &error {
+                CallError::NoAnswer { .. } => {
+                    unknown = Some(Problem::new(ErrorCode::OutcomeUnknown, &error));
+                }
+                CallError::Refused(problem) if problem.code.side_effects() == SideEffects::Possible => {
+                    unknown = Some(problem.clone());
+                }
+                _ => {}
+            }
+            if !retries.wait_until(end).await {
+                return Err(match unknown {
+                    Some(problem) => CommandError::Unknown(problem),
+                    None => CommandError::NotDone(no_quorum(call, &error)),
+                });
+            }
+        }
+    }
+
+    /// Sends a command once, to the leader if it is known. After a failure, the next call uses another node.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn try_command<C: Call>(&self, command: C, timeout: Duration) -> Result<C::Reply, CallError> {
+        self.try_at_leader(move |node| async move { node.call(command, timeout).await }).await
+    }
+
+    /// As [`try_command`](Self::try_command), for any exchange with the node.
+    pub async fn try_at_leader<T, F: Future<Output = Result<T, CallError>>>(
+        &self,
+        exchange: impl FnOnce(Channel) -> F,
+    ) -> Result<T, CallError> {
+        let (index, node) = self.command_node();
+        self.learn(index, &node, exchange(node.clone()).await)
+    }
+
+    /// Learns from the result of a call at the [`command_node`](Self::command_node) where to send the next one.
+    fn learn<T>(&self, index: usize, node: &Channel, result: Result<T, CallError>) -> Result<T, CallError> {
+        self.nodes().responsive = matches!(result, Ok(_) | Err(CallError::Refused(_))).then(|| node.clone());
+        match &result {
+            Err(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {
+                self.update_leader(problem.facts.leader_address.as_deref(), node.address(), index);
+            }
+            Err(CallError::Refused(problem)) if is_final(problem) => {}
+            Err(_) => self.update_leader(None, node.address(), index),
+            Ok(_) => {}
+        }
+        match result {
+            Err(CallError::Refused(problem)) => Err(CallError::Refused(described(problem))),
+            result => result,
+        }
+    }
+
+    /// Sends a query to one node, without retries.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn query_node<C: Call>(&self, address: &str, query: C) -> Result<C::Reply, CallError> {
+        let node = self.channel_to(&mut self.nodes(), address);
+        let Some(node) = node else {
+            let reason = "invalid address".to_owned();
+            return Err(CallError::NotSent { address: address.to_owned(), reason });
+        };
+        node.call(query, self.settings.try_timeout).await
+    }
+
+    /// Sends a query to all configured nodes at once, without retries. The results come in the order of their arrival, each
+    /// with the address of its node.
+    pub fn query_all<C: Call + Clone>(
+        &self,
+        query: &C,
+    ) -> impl Stream<Item = (String, Result<C::Reply, CallError>)> + Unpin + use<C> {
+        let timeout = self.settings.try_timeout;
+        let call = |node: Channel| {
+            let query = query.clone();
+            async move { (node.address().to_owned(), node.call(query, timeout).await) }
+        };
+        let nodes = self.nodes().configured.clone();
+        nodes.into_iter().map(call).collect::<FuturesUnordered<_>>()
+    }
+
+    fn current(&self) -> (usize, Channel) {
+        let nodes = self.nodes();
+        let index = *nodes.current.borrow();
+        (index, nodes.configured[index].clone())
+    }
+
+    /// The index of the current node, and the node for commands.
+    fn command_node(&self) -> (usize, Channel) {
+        let (index, current) = self.current();
+        (index, self.nodes().leader.clone().unwrap_or(current))
+    }
+
+    /// Waits until another node than this one is the current one.
+    async fn switched_from(&self, index: usize) {
+        let mut current = self.nodes().current.subscribe();
+        // The channel never closes, because `self` holds the sender.
+        let _ = current.wait_for(|current| *current != index).await.map(drop);
+    }
+
+    /// Makes the next node the current one, unless another call already did.
+    fn switch_from(&self, index: usize) {
+        self.nodes().switch_from(index);
+    }
+
+    /// Sets the leader after a call to `failed` failed. `address` is the leader that the failed node reported, if any.
+    fn update_leader(&self, address: Option<&str>, failed: &str, index: usize) {
+        let mut nodes = self.nodes();
+        let leader = nodes.leader.as_ref().map(Channel::address);
+        // Another call has already found a new leader.
+        if leader.is_some_and(|leader| leader != failed) {
+            return;
+        }
+        nodes.leader = address
+            .filter(|address| *address != failed)
+            .and_then(|address| self.channel_to(&mut nodes, address));
+        if nodes.leader.is_none() {
+            nodes.switch_from(index);
+            // The former leader may be the next node.
+            if let Some(failed) = nodes.configured.iter().position(|node| node.address() == failed) {
+                nodes.switch_from(failed);
+            }
+        }
+    }
+
+    fn channel_to(&self, nodes: &mut Nodes, address: &str) -> Option<Channel> {
+        if let Some(node) = nodes.configured.iter().find(|node| node.address() == address) {
+            return Some(node.clone());
+        }
+        if let Some(node) = nodes.discovered.get(address) {
+            return Some(node.clone());
+        }
+        let node = channel(&self.network, address).ok()?;
+        if nodes.discovered.len() >= DISCOVERED_MAX {
+            nodes.discovered.clear();
+        }
+        nodes.discovered.insert(address.to_owned(), node.clone());
+        Some(node)
+    }
+
+    fn try_timeout(&self, end: Instant) -> Duration {
+        end.duration_since(Instant::now()).min(self.settings.try_timeout)
+    }
+
+    fn nodes(&self) -> MutexGuard<'_, Nodes> {
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Nodes {
+    fn switch_from(&self, index: usize) {
+        if *self.current.borrow() == index {
+            self.current.send_replace((index + 1) % self.configured.len());
+        }
+    }
+}
+
+impl CommandError {
+    pub fn into_problem(self) -> Problem {
+        match self {
+            Self::NotDone(problem) | Self::RefusedRetry(problem) | Self::Unknown(problem) => problem,
+        }
+    }
+}
+
+impl From<Problem> for CommandError {
+    fn from(problem: Problem) -> Self {
+        Self::NotDone(problem)
+    }
+}
+
+impl From<CommandError> for Problem {
+    fn from(error: CommandError) -> Self {
+        error.into_problem()
+    }
+}
+
+/// The retries of a call. Delays start after each node has been tried once.
+#[derive(Debug)]
+pub struct Retries {
+    immediate_retries: usize,
+    delays: u32,
+}
+
+impl Retries {
+    pub fn new(nodes: usize) -> Self {
+        Self { immediate_retries: nodes.saturating_sub(1), delays: 0 }
+    }
+
+    /// Waits before the next attempt. Returns `false` if there is no time for another attempt before `end`.
+    pub async fn wait_until(&mut self, end: Instant) -> bool {
+        if self.immediate_retries > 0 {
+            self.immediate_retries -= 1;
+            return Instant::now() < end;
+        }
+        self.delays += 1;
+        let delay = BACKOFF.delay(self.delays);
+        if Instant::now() + delay >= end {
+            return false;
+        }
+        tokio::time::sleep(delay).await;
+        true
+    }
+}
+
+/// Whether every node would refuse the call.
+fn is_final(problem: &Problem) -> bool {
+    !is_node_error(problem.code) || waits_for_table(problem) || is_at_limit(problem) || is_at_source(problem)
+}
+
+/// Whether a trim was refused because its records are not exported yet. An overloaded node uses the same code.
+pub fn waits_for_table(problem: &Problem) -> bool {
+    problem.code == ErrorCode::TooManyRequests && problem.facts.next_offset.is_some()
+}
+
+/// Whether an error is caused by the state of the node, so that another node may succeed.
+pub fn is_node_error(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotLeader
+            | ErrorCode::NoQuorum
+            | ErrorCode::Unavailable
+            | ErrorCode::Draining
+            | ErrorCode::OutcomeUnknown
+            | ErrorCode::TooManyRequests
+    )
+}
+
+fn channel(network: &Arc<dyn Network>, address: &str) -> std::io::Result<Channel> {
+    Channel::new(Arc::clone(network), address, &ChannelSettings::default())
+}
+
+pub fn no_quorum(call: &str, error: &CallError) -> Problem {
+    Problem::new(ErrorCode::NoQuorum, format!("{call} failed on all metadata nodes; last error: {error}"))
+        .with(|facts| facts.retry_after_seconds = Some(1))
+}

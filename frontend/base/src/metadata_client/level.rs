@@ -1,0 +1,82 @@
+//! Keeps what needs a feature level away from clusters below it.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::name::GroupName;
+use carnax_core::problem::Problem;
+use carnax_rpc::DescribeCluster;
+
+use super::MetadataClient;
+
+/// The feature level with any text as the name of a group, classes in topic patterns, and larger inline segments.
+const LEVEL: u32 = 12;
+/// The time between two queries while the level is lower or unknown.
+const QUERY_INTERVAL: Duration = Duration::from_secs(10);
+
+impl MetadataClient {
+    /// # Errors
+    /// `feature_level_too_low`, or `no_quorum` while the level is unknown.
+    pub async fn check_group_name(&self, group: &GroupName) -> Result<(), Problem> {
+        if group.is_plain() {
+            return Ok(());
+        }
+        self.check_level(LEVEL, "a group name with other characters than A-Z a-z 0-9 . _ : -").await
+    }
+
+    /// # Errors
+    /// `feature_level_too_low`, or `no_quorum` while the level is unknown.
+    pub async fn check_queues(&self) -> Result<(), Problem> {
+        if self.has_level_12().await? {
+            return Ok(());
+        }
+        let detail = format!("queues need feature level {LEVEL}: run `carnax cluster upgrade`");
+        Err(Problem::new(ErrorCode::FeatureLevelTooLow, detail))
+    }
+
+    /// The highest level that [`has_level_12`](Self::has_level_12) has seen; 0 before its first answer.
+    pub fn level_seen(&self) -> u32 {
+        self.level_seen.load(Ordering::Relaxed)
+    }
+
+    /// Returns when the cluster is known to have the level, which may be never.
+    pub async fn wait_for_level_12(&self) {
+        while !self.has_level_12().await.unwrap_or(false) {
+            tokio::time::sleep(QUERY_INTERVAL).await;
+        }
+    }
+
+    /// Whether the cluster has the level.
+    ///
+    /// # Errors
+    /// `no_quorum` while the level is unknown.
+    pub async fn has_level_12(&self) -> Result<bool, Problem> {
+        self.has_level(LEVEL).await
+    }
+
+    /// # Errors
+    /// `feature_level_too_low`, or `no_quorum` while the level is unknown.
+    pub async fn check_level(&self, needed: u32, feature: &str) -> Result<(), Problem> {
+        if self.has_level(needed).await? {
+            return Ok(());
+        }
+        let detail = format!("{feature} needs feature level {needed}: run `carnax cluster upgrade`");
+        Err(Problem::new(ErrorCode::FeatureLevelTooLow, detail))
+    }
+
+    /// # Errors
+    /// `no_quorum` while the level is unknown.
+    pub async fn has_level(&self, needed: u32) -> Result<bool, Problem> {
+        if self.level_seen() >= needed {
+            return Ok(true);
+        }
+        let status = self.query(DescribeCluster {}).await?;
+        // A node with an empty state does not know the level. Versions without levels report no maximum either.
+        let Some(level) = status.feature_level.or(status.feature_level_max.is_none().then_some(0)) else {
+            return Err(Problem::new(ErrorCode::NoQuorum, "feature level of the cluster unknown"));
+        };
+        self.level_seen.fetch_max(level, Ordering::Relaxed);
+        Ok(level >= needed)
+    }
+}

@@ -1,0 +1,32 @@
+//! The state of the router.
+
+use std::sync::Arc;
+
+use axum::extract::FromRef;
+use carnax_frontend_services::Services;
+
+use crate::Asset;
+
+/// The components that the handlers use.
+#[derive(Debug)]
+pub struct Api {
+    pub services: Arc<Services>,
+    /// The files of the web console.
+    pub console: &'static [Asset],
+}
+
+/// Handlers extract the component that they need from this state. It is one pointer, because each request clones it.
+#[derive(Debug, Clone)]
+pub(crate) struct ApiState(pub(crate) Arc<Api>);
+
+impl FromRef<ApiState> for Arc<Api> {
+    fn from_ref(state: &ApiState) -> Self {
+        Self::clone(&state.0)
+    }
+}
+
+impl FromRef<ApiState> for Arc<Services> {
+    fn from_ref(state: &ApiState) -> Self {
+        Self::clone(&state.0.services)
+    }
+}

@@ -1,0 +1,163 @@
+//! `POST …/records`: appends to a topic or to one partition.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, Request, State};
+use axum::{Extension, Json};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::http::{AppendResponse, AppendResult, content_type};
+use carnax_core::id::PartitionIndex;
+use carnax_core::problem::Problem;
+use carnax_core::request_hash::{RequestHasher, RequestTarget};
+use carnax_core::topic::TopicName;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::access::memory::reserve_more;
+use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
+use carnax_frontend_base::metadata_client::topics::TopicsByName;
+use carnax_frontend_log::append::accept::route::{AppendBody, TopicAppend};
+use carnax_frontend_log::append::accept::{AppendRecords, AppendRequest};
+use carnax_frontend_log::append::{Appended, draining};
+use carnax_frontend_services::Services;
+use serde::Deserialize;
+
+use super::deduplication;
+use super::deduplication::ArrivalTime;
+use crate::append_timing::{AppendTiming, TimingHeader};
+use crate::problem::Failure;
+use crate::schemas;
+use crate::{body, parameters};
+
+/// JSON records are held twice in memory: as received, because they may have to be routed again, and as batches.
+pub(crate) const COPIES_OF_JSON: u32 = 2;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AppendQuery {
+    #[serde(default)]
+    pub(crate) encoding: RecordEncoding,
+}
+
+/// Appends records to a topic.
+///
+/// The key of a record determines its partition.
+#[utoipa::path(
+    post, path = "/v1/topics/{topic}/records", operation_id = "append_to_topic", tag = "records",
+    params(("topic" = String, Path),
+        ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON"),
+        ("carnax-producer-id" = Option<String>, Header), ("carnax-producer-epoch" = Option<u32>, Header),
+        ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
+        ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),
+        ("idempotency-key" = Option<String>, Header, description = "Cannot be combined with a producer id")),
+    request_body(description = "JSON, NDJSON with one record per line, or record batches", content(
+        (schemas::AppendRequest = "application/json"), (String = "application/x-ndjson"),
+        (schemas::RecordBatches = "application/vnd.carnax.batches"))),
+    responses((status = 200, description = "All records are stored", body = AppendResponse))
+)]
+pub(crate) async fn to_topic(
+    State(services): State<Arc<Services>>,
+    Path(topic): Path<String>,
+    caller: Caller,
+    Extension(arrived): Extension<ArrivalTime>,
+    timing: AppendTiming,
+    request: Request,
+) -> Result<(TimingHeader, Json<AppendResponse>), Failure> {
+    let topic = parameters::topic(&topic)?;
+    append(&services, &caller, arrived, topic, None, timing, request).await
+}
+
+/// Appends records to one partition.
+#[utoipa::path(
+    post, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "append_to_partition", tag = "records",
+    params(("topic" = String, Path), ("partition" = u32, Path),
+        ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON"),
+        ("carnax-producer-id" = Option<String>, Header), ("carnax-producer-epoch" = Option<u32>, Header),
+        ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
+        ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),
+        ("idempotency-key" = Option<String>, Header, description = "Cannot be combined with a producer id")),
+    request_body(description = "JSON, NDJSON with one record per line, or record batches", content(
+        (schemas::AppendRequest = "application/json"), (String = "application/x-ndjson"),
+        (schemas::RecordBatches = "application/vnd.carnax.batches"))),
+    responses((status = 200, description = "All records are stored", body = AppendResponse))
+)]
+pub(crate) async fn to_partition(
+    State(services): State<Arc<Services>>,
+    Path((topic, partition)): Path<(String, String)>,
+    caller: Caller,
+    Extension(arrived): Extension<ArrivalTime>,
+    timing: AppendTiming,
+    request: Request,
+) -> Result<(TimingHeader, Json<AppendResponse>), Failure> {
+    let topic = parameters::topic(&topic)?;
+    let partition = parameters::partition(&partition)?;
+    append(&services, &caller, arrived, topic, Some(partition), timing, request).await
+}
+
+async fn append(
+    services: &Services,
+    caller: &Caller,
+    arrived: ArrivalTime,
+    topic: TopicName,
+    partition: Option<PartitionIndex>,
+    timing: AppendTiming,
+    request: Request,
+) -> Result<(TimingHeader, Json<AppendResponse>), Failure> {
+    if services.draining.is_cancelled() {
+        return Err(draining().into());
+    }
+    let (parts, body) = request.into_parts();
+    let headers = &parts.headers;
+    let AppendQuery { encoding } = parameters::query(&parts.uri)?;
+    let media_type = parameters::media_type(headers, http::header::CONTENT_TYPE);
+    let copies = match media_type.as_str() {
+        content_type::JSON | content_type::NDJSON => COPIES_OF_JSON,
+        content_type::BATCHES => 1,
+        _ => {
+            let supported = [content_type::JSON, content_type::NDJSON, content_type::BATCHES];
+            return Err(body::unsupported_media_type(&media_type, &supported).into());
+        }
+    };
+    let topic_id = parameters::topic_id(headers)?;
+    let partition_count = parameters::partition_count(headers)?;
+    let deduplication = deduplication::read(headers, caller, arrived)?;
+    // Fail early if the topic does not exist. A retry must get the stored response even if the topic was deleted since.
+    if !deduplication.is_some() {
+        services.topics.get(&topic).await?;
+    }
+    let target = match partition {
+        Some(partition) => RequestTarget::Partition(&topic, partition),
+        None => RequestTarget::Topic(&topic),
+    };
+    let hashed_encoding = (copies == COPIES_OF_JSON).then_some(encoding.as_str());
+    let mut hasher =
+        deduplication.is_some().then(|| RequestHasher::new(target, &media_type, hashed_encoding));
+    let (bytes, mut memory) = body::read_append(services, body, headers, copies, hasher.as_mut()).await?;
+    let deduplication = deduplication::with_hash(deduplication, hasher);
+    let body = match media_type.as_str() {
+        content_type::NDJSON => AppendBody::Ndjson(bytes, encoding),
+        content_type::BATCHES => AppendBody::of_batches(bytes, partition)?,
+        _ => AppendBody::Json(bytes, encoding),
+    };
+    reserve_more(&mut memory, body.extra_memory(), services.settings.append.append_memory_bytes)?;
+    let records = AppendRecords::Topic(TopicAppend { topic, topic_id, partition, partition_count, body });
+    let token = caller.account().cloned();
+    let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };
+    let (appended, topics) = Box::pin(services.accept.append(request)).await?;
+    let header = timing.finish(services, caller, &topics, appended.budget_wait);
+    Ok((header, Json(response(appended, &topics)?)))
+}
+
+fn response(appended: Appended, topics: &TopicsByName) -> Result<AppendResponse, Problem> {
+    let Appended { mut slices, append_time, duplicate, .. } = appended;
+    slices.sort_by_key(|slice| slice.partition);
+    let routed = topics.values().next().map(|topic| topic.id);
+    let first = slices.first().map(|slice| slice.topic);
+    let topic_id =
+        first.or(routed).ok_or_else(|| Problem::new(ErrorCode::Internal, "append without a topic"))?;
+    let result = |slice: carnax_rpc::AppendedSlice| AppendResult {
+        partition: slice.partition,
+        base_offset: slice.base_offset,
+        count: slice.records,
+        append_time,
+    };
+    Ok(AppendResponse { results: slices.into_iter().map(result).collect(), duplicate, topic_id })
+}

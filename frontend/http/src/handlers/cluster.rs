@@ -1,0 +1,356 @@
+//! `/v1/cluster`: status, membership and settings of the metadata cluster.
+
+mod states;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::http::{
+    AddNodeRequest, AlterSettingsRequest, ClusterResponse, SettingsResponse, TransferLeadershipRequest,
+    UpgradeClusterRequest,
+};
+use carnax_core::id::NodeId;
+use carnax_core::limits;
+use carnax_core::problem::Problem;
+use carnax_core::topic::ConfigEntries;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::audit::Change;
+use carnax_frontend_base::health::Status;
+use carnax_frontend_base::metadata_client::MetadataClient;
+use carnax_frontend_services::Services;
+use carnax_platform::rpc::CallError;
+use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::{
+    AddNode, AlterSettings, AuditState, ClusterSettings, ClusterStatus, ClusterUpgraded, DescribeCluster,
+    DescribeMaintenance, DescribeSettings, ExchangeNotices, FrontendList, ListFrontends,
+    MaintenanceDescription, MembershipChanged, RemoveNode, SettingsDescription, StateComparison,
+    TransferLeadership, UpgradeCluster,
+};
+use futures::stream::{FuturesUnordered, StreamExt};
+use http::{HeaderMap, Uri};
+use serde::Deserialize;
+
+use super::transactions;
+use crate::body::read_document;
+use crate::problem::Failure;
+use crate::{parameters, units};
+
+/// Time after which all nodes are asked for the status. Waiting for paused nodes in turn would take longer than
+/// `carnax cluster status` and load balancers wait.
+const SLOW_STATUS: Duration = Duration::from_millis(500);
+/// The time for checking the objects that were missing at a restore.
+const MISSING_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Sixty times the default interval of the backup.
+const BACKUP_WAITING_SECONDS_MAX: u64 = 600;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ClusterQuery {
+    checksums: bool,
+}
+
+/// Describes the metadata cluster and this frontend.
+#[utoipa::path(
+    get, path = "/v1/cluster", operation_id = "describe_cluster", tag = "cluster",
+    params(("checksums" = Option<bool>, Query, description = "Compare the states of all metadata nodes at one log entry")),
+    responses((status = 200, description = "The state of the cluster", body = ClusterResponse))
+)]
+pub(crate) async fn describe(
+    State(services): State<Arc<Services>>,
+    uri: Uri,
+) -> Result<Json<ClusterResponse>, Failure> {
+    let ClusterQuery { checksums } = parameters::query(&uri)?;
+    if let Some(problem) = services.health.get(Status::nodes_lost) {
+        return Err(Failure(problem));
+    }
+    let ClusterView { metadata, findings } = view(&services.client).await?;
+    let mut notices = metadata.notices();
+    if findings.is_empty() && metadata.leader.is_some() {
+        let of_transactions = tokio::time::timeout(SLOW_STATUS, transactions::notice(&services.client));
+        let (of_frontends, of_transactions) =
+            tokio::join!(frontend_notices(&services.client), of_transactions);
+        notices.extend(of_transactions.unwrap_or_default());
+        notices.extend(of_frontends.unwrap_or_default());
+    }
+    let mut reasons = metadata.concerns();
+    let store_lost = services.health.get(Status::store_lost);
+    if findings.is_empty() && metadata.leader.is_some() && store_lost.is_none() {
+        reasons.extend(Box::pin(missing_object(&services, &metadata)).await);
+    }
+    reasons.extend(findings);
+    if let Some(seconds) =
+        metadata.backup_waiting_seconds.filter(|seconds| *seconds > BACKUP_WAITING_SECONDS_MAX)
+    {
+        reasons.push(format!(
+            "the backup is {seconds} s behind, which a restore would lose: see the log of the leader"
+        ));
+    }
+    reasons.extend(store_lost.map(|problem| format!("from this frontend, {}", problem.detail)));
+    let states =
+        if checksums { Some(states::compare(&services.client, &metadata.nodes).await?) } else { None };
+    reasons.extend(states.as_ref().and_then(StateComparison::concern));
+    Ok(Json(ClusterResponse {
+        healthy: reasons.is_empty(),
+        reasons,
+        notices,
+        states,
+        metadata,
+        frontend_version: env!("CARGO_PKG_VERSION").to_owned(),
+        object_store: services.settings.object_store.to_string(),
+    }))
+}
+
+/// What any frontend has reported to the leader. `None` if the leader does not answer or has an earlier version.
+async fn frontend_notices(client: &MetadataClient) -> Option<Vec<String>> {
+    let asking = client.idempotent_command(ExchangeNotices { notices: Vec::new() });
+    Some(tokio::time::timeout(SLOW_STATUS, asking).await.ok()?.ok()?.notices)
+}
+
+/// The cluster status of the leader if it is reachable, otherwise of another metadata node.
+pub(crate) struct ClusterView {
+    pub(crate) metadata: ClusterStatus,
+    /// Why the status is not that of the leader: what each node says, or that only this frontend cannot reach it.
+    pub(crate) findings: Vec<String>,
+}
+
+/// Queries the leader, because only the leader knows which nodes are unreachable and whether it has a quorum.
+///
+/// Without a leader, returns the status of the node that answered first.
+pub(crate) async fn view(client: &MetadataClient) -> Result<ClusterView, Problem> {
+    let mut metadata = query_any_node(client).await?;
+    if metadata.leader.is_none() {
+        match query_other_nodes(client, &metadata).await {
+            Ok(with_leader) => metadata = with_leader,
+            Err(findings) => return Ok(ClusterView { metadata, findings }),
+        }
+    }
+    let leader = metadata.nodes.iter().find(|node| metadata.leader == Some(node.node));
+    let Some(leader) = leader.filter(|leader| metadata.answered_by != Some(leader.node)) else {
+        return Ok(ClusterView { metadata, findings: Vec::new() });
+    };
+    match client.query_node(&leader.address, DescribeCluster {}).await {
+        Ok(metadata) => Ok(ClusterView { metadata, findings: Vec::new() }),
+        Err(error) => {
+            let finding = format!(
+                "leader unreachable from this frontend: metadata node {} at {}: {error}",
+                leader.node, leader.address
+            );
+            Ok(ClusterView { metadata, findings: vec![finding] })
+        }
+    }
+}
+
+async fn missing_object(services: &Services, metadata: &ClusterStatus) -> Option<String> {
+    let store = &services.accept.context.object_store;
+    let check = services.missing.concern(&services.client, store, metadata.incarnation?);
+    let failure = match tokio::time::timeout(MISSING_CHECK_TIMEOUT, check).await {
+        Ok(Ok(concern)) => return concern,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "not finished yet, ask again".to_owned(),
+    };
+    Some(format!("failed to check for objects that were missing at the restore: {failure}"))
+}
+
+/// Returns the status of the current node or, if it is slow, of the first one that answers.
+async fn query_any_node(client: &MetadataClient) -> Result<ClusterStatus, Problem> {
+    let first_answer = async {
+        tokio::time::sleep(SLOW_STATUS).await;
+        let mut answers = client.query_all(&DescribeCluster {});
+        while let Some((_, answer)) = answers.next().await {
+            if answer.is_ok() {
+                return answer.ok();
+            }
+        }
+        None
+    };
+    tokio::select! {
+        biased;
+        status = client.query(DescribeCluster {}) => status,
+        Some(status) = first_answer => Ok(status),
+    }
+}
+
+/// Returns the status of the first other node that has a leader: the first node may be partitioned or removed.
+///
+/// # Errors
+/// No node has a leader. The error has a line for each node, in order of their ids.
+async fn query_other_nodes(
+    client: &MetadataClient,
+    first: &ClusterStatus,
+) -> Result<ClusterStatus, Vec<String>> {
+    let queries = first.nodes.iter().map(|node| async move {
+        if first.answered_by == Some(node.node) {
+            return (node, Ok(first.clone()));
+        }
+        (node, client.query_node(&node.address, DescribeCluster {}).await)
+    });
+    let mut answers = queries.collect::<FuturesUnordered<_>>();
+    let mut findings = BTreeMap::new();
+    while let Some((node, answer)) = answers.next().await {
+        let finding = match answer {
+            Ok(status) if status.cluster != first.cluster => "belongs to another cluster".to_owned(),
+            Ok(status) if status.leader.is_some() => return Ok(status),
+            Ok(status) => format!("runs without a leader (term {}, applied {})", status.term, status.applied),
+            Err(CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. }) => {
+                format!("does not answer: {reason}")
+            }
+            Err(CallError::Refused(problem)) => format!("refuses: {problem}"),
+        };
+        findings.insert(node.node, format!("metadata node {} at {} {finding}", node.node, node.address));
+    }
+    Err(findings.into_values().collect())
+}
+
+/// Promotes a metadata node from learner to voter.
+#[utoipa::path(
+    post, path = "/v1/cluster/nodes", operation_id = "add_node", tag = "cluster", request_body = AddNodeRequest,
+    responses((status = 200, description = "The current nodes", body = MembershipChanged))
+)]
+pub(crate) async fn add_node(
+    State(services): State<Arc<Services>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<MembershipChanged>, Failure> {
+    let AddNodeRequest { address, promote } = read_document(&services, body, &headers).await?;
+    let command = AddNode { address, disk: None, promote, level_max: None };
+    Ok(Json(services.client.command(command).await?))
+}
+
+/// Removes a metadata node from the cluster permanently.
+#[utoipa::path(
+    delete, path = "/v1/cluster/nodes/{node}", operation_id = "remove_node", tag = "cluster", params(("node" = u64, Path)),
+    responses((status = 200, description = "The current nodes", body = MembershipChanged))
+)]
+pub(crate) async fn remove_node(
+    State(services): State<Arc<Services>>,
+    Path(node): Path<String>,
+) -> Result<Json<MembershipChanged>, Failure> {
+    let node = node.parse().map(NodeId).map_err(|_| {
+        parameters::invalid(&format!("invalid node id {}: expected a number", parameters::quoted(&node)))
+    })?;
+    Ok(Json(services.client.command(RemoveNode { node }).await?))
+}
+
+/// Transfers the leadership of the metadata cluster to another node.
+#[utoipa::path(
+    post, path = "/v1/cluster/leader", operation_id = "transfer_leadership", tag = "cluster", request_body = TransferLeadershipRequest,
+    responses((status = 200, description = "The current nodes", body = MembershipChanged))
+)]
+pub(crate) async fn transfer_leadership(
+    State(services): State<Arc<Services>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<MembershipChanged>, Failure> {
+    let TransferLeadershipRequest { to } = read_document(&services, body, &headers).await?;
+    let command = TransferLeadership { to };
+    Ok(Json(services.client.command(command).await?))
+}
+
+/// Raises the feature level of the cluster.
+///
+/// All metadata nodes must support the new level.
+#[utoipa::path(
+    post, path = "/v1/cluster/upgrade", operation_id = "upgrade_cluster", tag = "cluster", request_body = UpgradeClusterRequest,
+    responses((status = 200, description = "The previous and the new level", body = ClusterUpgraded))
+)]
+pub(crate) async fn upgrade(
+    State(services): State<Arc<Services>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<ClusterUpgraded>, Failure> {
+    let UpgradeClusterRequest { to, dry_run } = read_document(&services, body, &headers).await?;
+    let upgraded = services.client.idempotent_command(UpgradeCluster { to, dry_run }).await;
+    Ok(Json(upgraded?))
+}
+
+/// Describes maintenance: pending jobs, their workers and the last completion of each kind.
+#[utoipa::path(
+    get, path = "/v1/cluster/maintenance", operation_id = "describe_maintenance", tag = "cluster",
+    responses((status = 200, description = "Jobs and workers", body = MaintenanceDescription))
+)]
+pub(crate) async fn maintenance(
+    State(services): State<Arc<Services>>,
+) -> Result<Json<MaintenanceDescription>, Failure> {
+    Ok(Json(services.client.query(DescribeMaintenance {}).await?))
+}
+
+/// Lists the frontends that serve Kafka clients, with their zones and loads.
+#[utoipa::path(
+    get, path = "/v1/cluster/frontends", operation_id = "list_frontends", tag = "cluster",
+    responses((status = 200, description = "The frontends", body = FrontendList))
+)]
+pub(crate) async fn frontends(State(services): State<Arc<Services>>) -> Result<Json<FrontendList>, Failure> {
+    Ok(Json(services.client.idempotent_command(ListFrontends {}).await?))
+}
+
+/// Returns the settings of the cluster, including defaults.
+#[utoipa::path(
+    get, path = "/v1/cluster/settings", operation_id = "describe_settings", tag = "cluster",
+    responses((status = 200, description = "All settings", body = SettingsResponse))
+)]
+pub(crate) async fn settings(
+    State(services): State<Arc<Services>>,
+) -> Result<Json<SettingsResponse>, Failure> {
+    let described = services.client.query(DescribeSettings {}).await?;
+    Ok(Json(response(&services, described).await))
+}
+
+/// Changes settings of the cluster.
+///
+/// Omitted settings are unchanged; `null` restores the default.
+#[utoipa::path(
+    patch, path = "/v1/cluster/settings", operation_id = "alter_settings", tag = "cluster", request_body = AlterSettingsRequest,
+    responses((status = 200, description = "All settings after the change", body = SettingsResponse))
+)]
+pub(crate) async fn alter_settings(
+    State(services): State<Arc<Services>>,
+    caller: Caller,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<SettingsResponse>, Failure> {
+    let AlterSettingsRequest { settings } = read_document(&services, body, &headers).await?;
+    let entries = units::changes(settings);
+    check_settings(&entries)?;
+    if entries.keys().any(|name| name.starts_with("audit.")) {
+        caller.check(Operation::Admin, Resource::Cluster)?;
+    }
+    let starts_audit = entries.get("audit.enabled").is_some_and(|value| value.as_deref() != Some("0"));
+    if starts_audit && services.query_audit_state().await? == AuditState::Unavailable {
+        services.client.check_level(carnax_rpc::LEVEL_0_4, "the audit log").await?;
+        let detail = "an ordinary topic has the name __audit: copy it to another name, and delete it";
+        return Err(Problem::new(ErrorCode::Conflict, detail).into());
+    }
+    let altered = services.client.command(AlterSettings { entries }).await?;
+    // This request had no attempt, because the log was off.
+    if starts_audit
+        && let Ok(attempt) = services.attempt(&caller, Change::new("audit.start", "cluster")).await
+    {
+        attempt.finish(None);
+    }
+    Ok(Json(response(&services, altered).await))
+}
+
+/// Checks the new values, and that settings to restore to their defaults exist.
+fn check_settings(entries: &BTreeMap<String, Option<String>>) -> Result<(), Problem> {
+    let defaults = ClusterSettings::default_entries();
+    let with_default = |(name, value): (&String, &Option<String>)| {
+        let value = value.as_ref().or_else(|| defaults.get(name));
+        (name.clone(), value.cloned().unwrap_or_default())
+    };
+    let entries: ConfigEntries = entries.iter().map(with_default).collect();
+    ClusterSettings::check_each(&entries).map_err(|error| parameters::invalid(&error))
+}
+
+async fn response(services: &Services, described: SettingsDescription) -> SettingsResponse {
+    let mut settings = ClusterSettings::default_entries();
+    if !services.client.has_level_12().await.unwrap_or(true) {
+        settings.insert("inline.bytes".to_owned(), limits::INLINE_BYTES_V0_2.to_string());
+    }
+    settings.extend(described.entries);
+    SettingsResponse { settings }
+}

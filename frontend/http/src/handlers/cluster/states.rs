@@ -1,0 +1,61 @@
+//! Compares the states of all metadata nodes.
+
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::id::LogIndex;
+use carnax_core::problem::Problem;
+use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
+use carnax_rpc::{
+    CheckpointState, DescribeCluster, NodeChecksum, NodeStatus, StateCheckpoint, StateChecksum,
+    StateComparison,
+};
+use futures::future::join_all;
+use tokio::time::Instant;
+
+/// Time for the nodes to reach the log entry and compute their checksums; shorter than the timeout of clients.
+const TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Collects the checksums that all nodes compute for their state at the same log entry.
+pub(super) async fn compare(
+    client: &MetadataClient,
+    nodes: &[NodeStatus],
+) -> Result<StateComparison, Problem> {
+    let checkpoint = client.idempotent_command(CheckpointState {}).await.map_err(CommandError::into_problem);
+    let StateCheckpoint { applied } = checkpoint.map_err(|problem| match problem.code {
+        ErrorCode::RouteNotFound => {
+            let detail = "state checksums not supported by the version of the metadata leader";
+            Problem::new(ErrorCode::Conflict, detail)
+        }
+        _ => problem,
+    })?;
+    let deadline = Instant::now() + TIMEOUT;
+    let checksums = nodes.iter().map(async |node| NodeChecksum {
+        node: node.node,
+        state: checksum(client, node, applied, deadline).await,
+    });
+    Ok(StateComparison::new(applied, join_all(checksums).await))
+}
+
+/// Polls one node until its checksum is available. Returns `None` at once if the node fails or does not support
+/// checksums.
+async fn checksum(
+    client: &MetadataClient,
+    node: &NodeStatus,
+    applied: LogIndex,
+    deadline: Instant,
+) -> Option<StateChecksum> {
+    loop {
+        let status = client.query_node(&node.address, DescribeCluster {}).await.ok()?;
+        // Another node may have the same address by now.
+        let checksums = status.checksums.filter(|_| status.answered_by == Some(node.node))?;
+        if let Some(state) = checksums.into_iter().find(|state| state.applied == applied) {
+            return Some(state);
+        }
+        if Instant::now() + POLL_INTERVAL >= deadline {
+            return None;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,69 @@
+//! `/healthz`, `/readyz`, `/metrics`.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use carnax_frontend_base::health::Status;
+use carnax_frontend_log::append::draining;
+use carnax_frontend_services::Services;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::cluster;
+use crate::problem::Failure;
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Health {
+    status: &'static str,
+}
+
+/// Reports that the process is running.
+#[utoipa::path(get, path = "/healthz", operation_id = "health", tag = "operations", responses((status = 200, description = "The process is running", body = Health)))]
+pub(crate) async fn health() -> Json<Health> {
+    Json(Health { status: "alive" })
+}
+
+/// Reports whether the frontend can serve requests, or the reason why not.
+///
+/// A frontend that cannot reach the object store is not ready, unless no other one can. Its status is then `degraded`.
+#[utoipa::path(
+    get, path = "/readyz", operation_id = "readiness", tag = "operations",
+    responses((status = 200, description = "The frontend is ready", body = Health), (status = 503, description = "The reason why not", body = carnax_core::problem::ProblemDocument))
+)]
+pub(crate) async fn readiness(State(services): State<Arc<Services>>) -> Result<Json<Health>, Failure> {
+    if services.draining.is_cancelled() {
+        return Err(draining().into());
+    }
+    // The object store is not asked: readiness probes must not cause S3 requests.
+    if let Some(problem) =
+        services.health.get(Status::nodes_lost).or_else(|| services.health.get(Status::cut_off))
+    {
+        return Err(Failure(problem));
+    }
+    let view = cluster::view(&services.client).await?;
+    if view.metadata.cluster.is_none() {
+        let detail = "metadata cluster not initialized";
+        return Err(Failure(Problem::new(ErrorCode::Unavailable, detail)));
+    }
+    if view.metadata.leader.is_none() {
+        let detail = ["metadata cluster has no leader".to_owned()].into_iter().chain(view.findings);
+        return Err(Failure(Problem::new(ErrorCode::NoQuorum, detail.collect::<Vec<_>>().join("; "))));
+    }
+    if let Some(problem) = services.health.get(Status::leader_lost) {
+        return Err(Failure(problem));
+    }
+    let is_degraded = services.health.get(Status::store_lost).is_some();
+    Ok(Json(Health { status: if is_degraded { "degraded" } else { "ready" } }))
+}
+
+/// Returns metrics in the Prometheus text format.
+#[utoipa::path(get, path = "/metrics", operation_id = "metrics", tag = "operations", responses((status = 200, description = "Metrics in the Prometheus text format", body = String, content_type = "text/plain")))]
+pub(crate) async fn metrics(State(services): State<Arc<Services>>) -> Response {
+    services.usage.update_metrics();
+    let headers = [(http::header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
+    (headers, services.metrics.render()).into_response()
+}

@@ -1,0 +1,211 @@
+//! Appends dead letters to the partitions that they came from.
+//!
+//! The append also acknowledges them in a second queue, on the dead-letter topic. `carnax queue redrive` uses the same
+//! one, so each dead letter is sent once, whichever step fails and however many redrives run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::http::dead_letter_header;
+use carnax_core::id::PartitionIndex;
+use carnax_core::json_record::ParsedRecord;
+use carnax_core::limits;
+use carnax_core::name::GroupName;
+use carnax_core::problem::Problem;
+use carnax_core::record::Record;
+use carnax_core::topic::TopicName;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::access::memory::{reserve, reserve_more};
+use carnax_frontend_base::cpu_bound::run_blocking;
+use carnax_frontend_base::metadata_client::CommandError;
+use carnax_frontend_base::metadata_client::topics::TopicsByName;
+use carnax_frontend_log::append::accept::atomic::{AtomicAppend, check_unrouted};
+use carnax_frontend_log::append::accept::deduplication::Deduplication;
+use carnax_frontend_log::append::accept::{AppendRecords, AppendRequest};
+use carnax_frontend_log::append::json_body::atomic::AtomicRecord;
+use carnax_frontend_services::Services;
+use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::{
+    ClaimMessages, DescribeQueue, LeaseId, LeaseRef, ListedRange, MessagePosition, MessageRange, PutQueue,
+    QueueConfig, QueueDescription, QueueOrder, QueueStart, SettleAction, SettleMessages, Settlement,
+    UnitSettlement, redrive_queue,
+};
+
+use super::page::{Content, Entry, Page, containing};
+use crate::parameters;
+
+/// All requests share a lease, so that they do not end each other's. Only the first acknowledgement of a message succeeds.
+const LEASE: LeaseId = LeaseId(0);
+/// Appends of one request that other redrives may overtake.
+const ATTEMPTS_MAX: usize = 4;
+
+#[derive(Debug)]
+pub(super) enum Fate {
+    Sent,
+    /// It was sent back before, has no record, or belongs to another queue.
+    NotDead,
+    Refused(String),
+}
+
+pub(super) struct LetterRedrive<'a> {
+    pub(super) services: &'a Services,
+    pub(super) queue: &'a QueueDescription,
+    pub(super) caller: &'a Caller,
+    /// Whether later redrives also skip the records that this one does not send.
+    pub(super) finishes_skipped: bool,
+}
+
+impl LetterRedrive<'_> {
+    /// Sends the first dead letters of some ranges, and returns their fates. Cancellation: the outcome is unknown.
+    pub(super) async fn send(&self, ranges: &[ListedRange]) -> Result<Vec<(MessagePosition, Fate)>, Problem> {
+        let progress = redrive_queue(&self.queue.queue)
+            .ok_or_else(|| parameters::invalid("queue name too long for the suffix .redrive"))?;
+        self.caller.check(Operation::Read, Resource::Group(progress.as_str()))?;
+        let page = Page::read(self.services, ranges, self.caller).await?;
+        let origins = self.origins(&page.entries).await?;
+        self.put_progress(&progress, &ranges[0].messages.topic).await?;
+        for _ in 0..ATTEMPTS_MAX {
+            match Box::pin(self.attempt(&progress, &page.entries, &origins)).await {
+                Err(problem) if problem.code == ErrorCode::LeaseLost => {}
+                result => return result,
+            }
+        }
+        Err(Problem::new(ErrorCode::TooManyRequests, "another redrive of the queue is running: try again"))
+    }
+
+    async fn attempt(
+        &self,
+        progress: &GroupName,
+        entries: &[Entry],
+        origins: &TopicsByName,
+    ) -> Result<Vec<(MessagePosition, Fate)>, Problem> {
+        let letters: Vec<_> =
+            run_blocking(|| entries.iter().map(|entry| (entry, self.original(entry, origins))).collect());
+        let mut ranges: Vec<MessageRange> = Vec::new();
+        for (Entry { range, .. }, _) in
+            letters.iter().filter(|(_, original)| self.finishes_skipped || original.is_ok())
+        {
+            match ranges.last_mut() {
+                Some(last) if (last.on, last.to) == (range.on, range.from) => last.to = range.to,
+                _ => ranges.push(*range),
+            }
+        }
+        let claim = ClaimMessages { queue: progress.clone(), lease: LEASE, ranges };
+        let claimed =
+            self.services.client.idempotent_command(claim).await.map_err(CommandError::into_problem)?.ranges;
+        let (mut records, mut fates) = (Vec::new(), Vec::new());
+        for (entry, original) in letters {
+            let fate = match original {
+                Ok(record) if containing(&claimed, entry.range).is_some() => {
+                    records.push(record);
+                    Fate::Sent
+                }
+                Ok(_) => Fate::NotDead,
+                Err(fate) => fate,
+            };
+            fates.push((entry.position.clone(), fate));
+        }
+        self.commit(progress.clone(), claimed, records).await?;
+        Ok(fates)
+    }
+
+    async fn commit(
+        &self,
+        queue: GroupName,
+        claimed: Vec<MessageRange>,
+        records: Vec<AtomicRecord>,
+    ) -> Result<(), Problem> {
+        let Services { queues, accept, append_memory, settings, .. } = self.services;
+        if records.is_empty() {
+            let acknowledge = |range| Settlement {
+                range,
+                lease: LeaseRef::Id(LEASE),
+                action: SettleAction::Acknowledge,
+                error: None,
+            };
+            let settlements = claimed.into_iter().map(acknowledge).collect();
+            return queues.settle(SettleMessages { queue, settlements, release: None }).await.map(drop);
+        }
+        let bytes: usize = records.iter().map(|atomic| atomic.record.bytes()).sum();
+        let settlement =
+            UnitSettlement { queue, acknowledged: claimed.into_iter().map(|range| (LEASE, range)).collect() };
+        let append = AtomicAppend::of_records(records, Vec::new(), None)?.acknowledging(Some(settlement));
+        let mut memory = reserve(append_memory, 0)?;
+        reserve_more(&mut memory, 2 * bytes + append.extra_memory(), settings.append.append_memory_bytes)?;
+        let request = AppendRequest {
+            records: AppendRecords::Atomic(Box::new(append)),
+            deduplication: Deduplication::None,
+            memory: Arc::new(memory),
+            token: self.caller.account().cloned(),
+        };
+        accept.append(request).await.map(drop)
+    }
+
+    /// The topics of the queue that the dead letters name. Any writer of the dead-letter topic can name others.
+    async fn origins(&self, entries: &[Entry]) -> Result<TopicsByName, Problem> {
+        let named: Vec<&str> = entries.iter().filter_map(|entry| self.origin(entry)).collect();
+        let mut origins = TopicsByName::new();
+        for topic in self.queue.topics.iter().filter(|topic| named.contains(&topic.name.as_str())) {
+            self.caller.check(Operation::Write, Resource::Topic(topic.name.as_str()))?;
+            origins.insert(topic.name.clone(), self.services.accept.current_topic(&topic.name).await?);
+        }
+        Ok(origins)
+    }
+
+    /// `None` unless it is a dead letter of the queue.
+    fn origin<'a>(&self, entry: &'a Entry) -> Option<&'a str> {
+        let is_own = entry.letter_header(dead_letter_header::QUEUE)? == self.queue.queue.as_str();
+        entry.letter_header(dead_letter_header::TOPIC).filter(|_| is_own)
+    }
+
+    /// The record to append for a dead letter, checked so that it cannot fail the append of the others.
+    fn original(&self, entry: &Entry, origins: &TopicsByName) -> Result<AtomicRecord, Fate> {
+        let refused = |reason: &str| Fate::Refused(reason.to_owned());
+        if matches!(entry.content, Content::Damaged) {
+            return Err(refused("the dead letter is damaged"));
+        }
+        let (record, origin) = entry.record().zip(self.origin(entry)).ok_or(Fate::NotDead)?;
+        if entry.letter_header(dead_letter_header::OMITTED).is_some() {
+            return Err(refused("the dead letter does not contain its message"));
+        }
+        let topic = origins.values().find(|topic| topic.name.as_str() == origin);
+        let topic = topic.ok_or_else(|| refused("its origin is not a topic of the queue"))?;
+        let Record { key, value, mut headers, .. } = record.clone();
+        headers.retain(|header| !header.key.starts_with(dead_letter_header::PREFIX.as_bytes()));
+        let partition =
+            entry.letter_header(dead_letter_header::PARTITION).and_then(|index| index.parse().ok());
+        let record =
+            ParsedRecord { partition: partition.map(PartitionIndex), timestamp: None, key, value, headers }
+                .into();
+        check_unrouted(topic, &record).map_err(|problem| Fate::Refused(problem.described().detail))?;
+        Ok(AtomicRecord { topic: topic.name.clone(), topic_id: Some(topic.id), record })
+    }
+
+    /// Creates the second queue, or moves it to a new dead-letter topic. Its settings are those that the CLI expects.
+    async fn put_progress(&self, queue: &GroupName, topic: &TopicName) -> Result<(), Problem> {
+        let config = BTreeMap::from([
+            (QueueConfig::LEASE_MS, "5000".to_owned()),
+            (QueueConfig::DELIVERIES_MAX, limits::QUEUE_DELIVERIES_MAX.to_string()),
+            (QueueConfig::ORDER, QueueOrder::Partition.as_str().to_owned()),
+        ]);
+        match self.services.client.query(DescribeQueue { queue: queue.clone(), with_details: false }).await {
+            Ok(known) if config.iter().any(|(name, value)| known.config.get(*name) != Some(value)) => {
+                let detail =
+                    format!("queue {queue} exists with other settings, and cannot store the progress");
+                return Err(Problem::new(ErrorCode::Conflict, detail));
+            }
+            Ok(known) if known.topics.iter().any(|known| known.name == *topic) => return Ok(()),
+            Err(problem) if problem.code != ErrorCode::QueueNotFound => return Err(problem),
+            _ => {}
+        }
+        let put = PutQueue {
+            queue: queue.clone(),
+            topics: Some(vec![topic.clone()]),
+            start: Some(QueueStart::Earliest),
+            config: config.into_iter().map(|(name, value)| (name.to_owned(), Some(value))).collect(),
+            token: self.caller.account().cloned(),
+        };
+        self.services.client.idempotent_command(put).await.map(drop).map_err(CommandError::into_problem)
+    }
+}

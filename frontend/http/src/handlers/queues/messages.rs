@@ -1,0 +1,232 @@
+//! `GET /v1/queues/{queue}/messages`: lists messages without leasing them.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use carnax_core::http::{content_type, dead_letter_header};
+use carnax_core::json_record::StoredRecord;
+use carnax_core::name::GroupName;
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
+use carnax_frontend_log::fetch::record_writer::RecordWriter;
+use carnax_frontend_log::fetch::respond::{JsonSpace, ResponseLimit};
+use carnax_frontend_log::queue::named;
+use carnax_frontend_services::Services;
+use carnax_rpc::schedule::delivery_time;
+use carnax_rpc::{
+    DEAD_LETTER_ERROR, DeadReason, DescribeQueue, ErrorTexts, LEVEL_0_4, ListMessages, MessagePosition,
+    MessageSelection, MessageState, QUEUE_ERROR_BYTES_MAX,
+};
+use http::Uri;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::page::{Content, Entry, Page, readable_topics};
+use super::receive::max_messages;
+use crate::problem::Failure;
+use crate::{parameters, schemas};
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MessagesQuery {
+    state: MessageState,
+    max: Option<u32>,
+    after: Option<String>,
+    #[serde(default)]
+    encoding: RecordEncoding,
+}
+
+/// What has happened to a message.
+#[derive(Debug, Default, Serialize, ToSchema)]
+struct MessageStatus {
+    /// The deliveries that count towards `deliveries.max`.
+    deliveries: u32,
+    /// The end of its lease or delay, or its delivery time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_at: Option<Timestamp>,
+    /// Why it is dead: `rejected`, `released` or `lease_expired`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+    /// The last error that a worker has reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    /// Why its content is missing: `too_large` or `damaged`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted: Option<String>,
+}
+
+/// A page of the messages of a queue.
+#[derive(Serialize, ToSchema)]
+struct MessagesResponse {
+    messages: Vec<ListedMessage>,
+    /// Value of `after` for the next page, even if this one is empty; absent on the last page.
+    next_after: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ListedMessage {
+    topic: String,
+    partition: u32,
+    #[serde(flatten)]
+    record: schemas::Record,
+    #[serde(flatten)]
+    status: MessageStatus,
+}
+
+/// Lists the messages in a state, by topic, partition and offset.
+#[utoipa::path(
+    get, path = "/v1/queues/{queue}/messages", operation_id = "list_messages", tag = "queues",
+    params(
+        ("queue" = String, Path), ("state" = String, Query, description = "waiting, scheduled, leased or dead"),
+        ("max" = Option<u32>, Query, description = "1 to 1,000; default 100"), ("after" = Option<String>, Query),
+        ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON")),
+    responses((status = 200, description = "A page of messages", body = MessagesResponse))
+)]
+pub(crate) async fn list(
+    State(services): State<Arc<Services>>,
+    Path(queue): Path<String>,
+    caller: Caller,
+    limit: Option<Extension<ResponseLimit>>,
+    uri: Uri,
+) -> Result<Response, Failure> {
+    let queue = parameters::group(&queue)?;
+    let MessagesQuery { state, max, after, encoding } = parameters::query(&uri)?;
+    let max = max_messages(max.or(Some(100)))?;
+    let selection = selection_after(after.as_deref())?;
+    services.client.check_level(LEVEL_0_4, "listing messages").await?;
+    let description =
+        services.client.query(DescribeQueue { queue: queue.clone(), with_details: false }).await;
+    let topics = readable_topics(&description.map_err(|problem| named(&queue, problem))?, state, &caller)?;
+    let listed =
+        services.client.query(ListMessages { queue: queue.clone(), state, topics, selection, max }).await;
+    let listed = listed.map_err(|problem| named(&queue, problem))?;
+    let Page { entries, is_cut, memory } = Page::read(&services, &listed.ranges, &caller).await?;
+    let writer = RecordWriter::new(encoding, &services.fetch.schemas, |_, used| {
+        entries.iter().filter_map(Entry::record).all(|record| used.add(record));
+    })
+    .await?;
+    let space = JsonSpace::of(limit.map(|Extension(limit)| limit));
+    let statuses = |entry: &Entry| {
+        let status = status(&queue, &listed.errors, entry)?;
+        let Some(now) = entry.history.as_of else { return Some(status) };
+        let Some(record) = entry.record() else { return Some(status) };
+        let due_at = delivery_time(&record.headers).ok().flatten().filter(|time| *time > now);
+        (due_at.is_some() == (state == MessageState::Scheduled)).then_some(MessageStatus { due_at, ..status })
+    };
+    let body = writer.with_records(|_| write_page(&writer, &entries, statuses, space, is_cut || listed.more));
+    let body = services.fetch.memory.hold(body.into(), memory)?;
+    Ok(([(http::header::CONTENT_TYPE, content_type::JSON)], body).into_response())
+}
+
+/// The value of `next_after`.
+pub(super) fn cursor(MessagePosition { topic, partition, offset }: &MessagePosition) -> String {
+    format!("{topic}:{partition}:{offset}")
+}
+
+pub(super) fn selection_after(cursor: Option<&str>) -> Result<MessageSelection, Problem> {
+    let parse = |cursor: &str| {
+        let mut parts = cursor.splitn(3, ':');
+        let (topic, partition) = (parts.next()?.parse().ok()?, parameters::partition(parts.next()?).ok()?);
+        Some(MessagePosition { topic, partition, offset: Offset(parts.next()?.parse().ok()?) })
+    };
+    let invalid = || parameters::invalid("invalid after: expected the next_after of a response");
+    cursor.map(|cursor| parse(cursor).ok_or_else(invalid)).transpose().map(MessageSelection::After)
+}
+
+/// `None` for a hole, and for a record of the dead-letter topic that is not from this queue.
+fn status(queue: &GroupName, errors: &ErrorTexts, entry: &Entry) -> Option<MessageStatus> {
+    // Any writer of the dead-letter topic can set these headers.
+    let header = |name| {
+        entry.letter_header(name).filter(|text| text.len() <= QUEUE_ERROR_BYTES_MAX).map(str::to_owned)
+    };
+    match entry.content {
+        Content::Hole(_) => None,
+        Content::Record(_) if entry.history.is_letter => {
+            (header(dead_letter_header::QUEUE)? == queue.as_str()).then(|| MessageStatus {
+                deliveries: header(dead_letter_header::DELIVERIES)
+                    .and_then(|count| count.parse().ok())
+                    .unwrap_or(0),
+                due_at: None,
+                reason: header(dead_letter_header::REASON),
+                error: header(DEAD_LETTER_ERROR),
+                omitted: header(dead_letter_header::OMITTED),
+            })
+        }
+        Content::Record(_) | Content::Damaged => Some(MessageStatus {
+            deliveries: entry.history.deliveries,
+            due_at: entry.history.due,
+            reason: entry.history.reason.map(DeadReason::as_str).map(str::to_owned),
+            error: errors.get(entry.range.on, entry.range.from).map(str::to_owned),
+            omitted: entry.record().is_none().then(|| "damaged".to_owned()),
+        }),
+    }
+}
+
+fn write_page(
+    writer: &RecordWriter,
+    entries: &[Entry],
+    status: impl Fn(&Entry) -> Option<MessageStatus>,
+    space: JsonSpace,
+    mut more: bool,
+) -> Vec<u8> {
+    let (mut messages, mut last) = (Vec::new(), None);
+    for entry in entries {
+        if let Some(status) = status(entry) {
+            let message = write_message(writer, entry, status, space);
+            if !messages.is_empty() {
+                if messages.len() + message.len() >= space.bytes {
+                    more = true;
+                    break;
+                }
+                messages.push(b',');
+            }
+            messages.extend(message);
+        }
+        last = Some(entry);
+    }
+    let next_after = last.filter(|_| more).map_or_else(String::new, |last| {
+        let offset =
+            if let Content::Hole(end) = last.content { Offset(end.0 - 1) } else { last.position.offset };
+        format!(",\"next_after\":\"{}\"", cursor(&MessagePosition { offset, ..last.position.clone() }))
+    });
+    [b"{\"messages\":[".as_slice(), &messages, b"]", next_after.as_bytes(), b"}"].concat()
+}
+
+fn write_message(
+    writer: &RecordWriter,
+    entry: &Entry,
+    mut status: MessageStatus,
+    space: JsonSpace,
+) -> Vec<u8> {
+    let record = entry.record();
+    let stored = StoredRecord {
+        topic: Some(&entry.position.topic),
+        partition: Some(entry.position.partition),
+        offset: entry.position.offset,
+        timestamp: record.map_or(Timestamp::EPOCH, |record| record.timestamp),
+        key: record.and_then(|record| record.key.as_deref()),
+        value: record.and_then(|record| record.value.as_deref()),
+        headers: record.map_or(&[], |record| &record.headers),
+    };
+    let write = |stored: &StoredRecord<'_>, status: &MessageStatus| {
+        let mut out = Vec::new();
+        writer.write(&mut out, stored);
+        // The status continues the object of the record.
+        out.pop();
+        let brace = out.len();
+        serde_json::to_writer(&mut out, status).expect("a status can be written to memory");
+        out[brace] = b',';
+        out
+    };
+    let whole = write(&stored, &status);
+    if whole.len() <= space.bytes || space.first_may_exceed {
+        return whole;
+    }
+    status.omitted = Some("too_large".to_owned());
+    write(&StoredRecord { key: None, value: None, headers: &[], ..stored }, &status)
+}

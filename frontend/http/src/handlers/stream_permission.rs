@@ -1,0 +1,124 @@
+//! Suspends or ends event streams whose caller may have lost the permission.
+
+use std::pin::pin;
+
+use axum::Error;
+use bytes::Bytes;
+use carnax_core::problem::Problem;
+use carnax_frontend_log::fetch::follow::{heartbeat, problem_event};
+use futures::{Stream, StreamExt};
+use tokio_util::sync::CancellationToken;
+
+/// Passes on the chunks of a stream as long as `checks` reports that its caller has the permission.
+///
+/// When the permission is lost, the stream ends with the reason. While it cannot be verified, the stream sends only
+/// heartbeats. It does not end then, because the client could not reconnect either, and browsers try this only once.
+pub(crate) fn while_permitted(
+    chunks: impl Stream<Item = Result<Bytes, Error>> + Send,
+    checks: impl Stream<Item = Result<(), Problem>> + Send,
+    shutdown: CancellationToken,
+) -> impl Stream<Item = Result<Bytes, Error>> + Send {
+    async_stream::stream! {
+        let mut chunks = pin!(chunks);
+        let mut checks = pin!(checks);
+        let mut is_verified = true;
+        // The chunk that is sent after the next successful check. Until there is one, reading continues: an interrupted
+        // read would delay those of other streams.
+        let mut held = None;
+        loop {
+            tokio::select! {
+                biased;
+                Some(checked) = checks.next() => match checked {
+                    Ok(()) => {
+                        is_verified = true;
+                        if let Some(chunk) = held.take() {
+                            yield chunk;
+                        }
+                    }
+                    Err(problem) if problem.code.retryable() => {
+                        is_verified = false;
+                        yield Ok(heartbeat());
+                    }
+                    Err(problem) => {
+                        tracing::debug!(%problem, "stream closed: permission revoked");
+                        yield Ok(problem_event(&problem));
+                        return;
+                    }
+                },
+                () = shutdown.cancelled(), if held.is_some() => return,
+                chunk = chunks.next(), if held.is_none() => match chunk {
+                    Some(chunk) if is_verified => yield chunk,
+                    Some(chunk) => held = Some(chunk),
+                    None => return,
+                },
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+
+    use carnax_core::error_code::ErrorCode;
+    use futures::FutureExt;
+    use futures::channel::mpsc;
+
+    use super::*;
+
+    /// Returns the next chunk, `Some(None)` at the end of the stream, or `None` if there is nothing to send.
+    fn next(mut stream: Pin<&mut impl Stream<Item = Result<Bytes, Error>>>) -> Option<Option<Bytes>> {
+        stream.next().now_or_never().map(|chunk| chunk.map(Result::unwrap))
+    }
+
+    fn chunk(text: &'static str) -> Bytes {
+        Bytes::from_static(text.as_bytes())
+    }
+
+    fn failed(code: ErrorCode) -> Result<(), Problem> {
+        Err(Problem::new(code, "failed by the test"))
+    }
+
+    #[tokio::test]
+    async fn a_stream_without_a_verified_permission_sends_no_records_and_continues_later() {
+        let (records, chunks) = mpsc::unbounded();
+        let (results, checks) = mpsc::unbounded();
+        let mut stream = pin!(while_permitted(chunks, checks, CancellationToken::new()));
+        for record in ["a", "b"] {
+            records.unbounded_send(Ok(chunk(record))).unwrap();
+            assert_eq!(next(stream.as_mut()), Some(Some(chunk(record))));
+        }
+        records.unbounded_send(Ok(chunk("c"))).unwrap();
+        for _ in 0..5 {
+            results.unbounded_send(failed(ErrorCode::NoQuorum)).unwrap();
+            assert_eq!(next(stream.as_mut()), Some(Some(heartbeat())));
+            assert_eq!(next(stream.as_mut()), None);
+        }
+        results.unbounded_send(Ok(())).unwrap();
+        assert_eq!(next(stream.as_mut()), Some(Some(chunk("c"))));
+        records.unbounded_send(Ok(chunk("d"))).unwrap();
+        assert_eq!(next(stream.as_mut()), Some(Some(chunk("d"))));
+
+        results.unbounded_send(failed(ErrorCode::NoQuorum)).unwrap();
+        results.unbounded_send(failed(ErrorCode::Unauthenticated)).unwrap();
+        records.unbounded_send(Ok(chunk("secret"))).unwrap();
+        assert_eq!(next(stream.as_mut()), Some(Some(heartbeat())));
+        let last = next(stream.as_mut()).unwrap().unwrap();
+        assert!(last.starts_with(b"event: problem\n"), "{last:?}");
+        assert_eq!(next(stream.as_mut()), Some(None));
+    }
+
+    #[tokio::test]
+    async fn a_stream_without_a_verified_permission_ends_at_the_shutdown() {
+        let (records, chunks) = mpsc::unbounded();
+        let (results, checks) = mpsc::unbounded();
+        let shutdown = CancellationToken::new();
+        let mut stream = pin!(while_permitted(chunks, checks, shutdown.clone()));
+        results.unbounded_send(failed(ErrorCode::NoQuorum)).unwrap();
+        records.unbounded_send(Ok(chunk("a"))).unwrap();
+        assert_eq!(next(stream.as_mut()), Some(Some(heartbeat())));
+        assert_eq!(next(stream.as_mut()), None);
+        shutdown.cancel();
+        assert_eq!(next(stream.as_mut()), Some(None));
+    }
+}

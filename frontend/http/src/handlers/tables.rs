@@ -1,0 +1,185 @@
+//! `/v1/tables`: the tables of topics, for operators. Query engines use the [`catalog`].
+
+pub(crate) mod catalog;
+mod listing;
+pub(crate) mod rewrite;
+pub(crate) mod rows;
+pub(crate) mod signing;
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use carnax_core::http::{
+    DroppedTableResponse, TableColumn, TableDetailsResponse, TableResponse, TablesResponse,
+};
+use carnax_core::limits;
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_core::topic::TableMode;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_services::{Deadline, Services};
+use carnax_frontend_tables::table::files::metadata_key;
+use carnax_frontend_tables::table::{Plan, Tables, explain};
+use carnax_rpc::{DropTable, TABLE_MODE_CDC, TableSummary};
+use http::Uri;
+use serde::{Deserialize, Serialize};
+
+use super::topics::PathTopic;
+use crate::parameters;
+use crate::problem::Failure;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct ListQuery {
+    prefix: String,
+    after: Option<String>,
+    limit: Option<u32>,
+}
+
+/// `GET /v1/tables/{topic}/rebuild`.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct RebuildPreview {
+    /// The rows of the table.
+    rows: u64,
+    /// An upper bound of the rows that a rebuild deletes for good, because the topic no longer has their records.
+    lost_rows_max: u64,
+}
+
+/// Lists tables, sorted by the names of their topics.
+#[utoipa::path(
+    get, path = "/v1/tables", operation_id = "list_tables", tag = "tables",
+    params(("prefix" = Option<String>, Query), ("after" = Option<String>, Query), ("limit" = Option<u32>, Query)),
+    responses((status = 200, description = "A page of tables", body = TablesResponse))
+)]
+pub(crate) async fn list(
+    State(services): State<Arc<Services>>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Json<TablesResponse>, Failure> {
+    let ListQuery { prefix, after, limit } = parameters::query(&uri)?;
+    let limit = parameters::limit(limit, limits::TABLES_PAGE_MAX, limits::TABLES_PAGE_MAX)? as usize;
+    let after = after.as_deref().map(parameters::topic).transpose()?;
+    let visible = listing::visible(&services.client, &caller, prefix, after, limit).await?;
+    let tables: Vec<_> = visible.iter().take(limit).map(summary).collect();
+    let next_after = tables.last().filter(|_| visible.len() > limit).map(|last| last.topic.clone());
+    Ok(Json(TablesResponse { tables, next_after }))
+}
+
+/// Describes a table as of its last export.
+#[utoipa::path(
+    get, path = "/v1/tables/{topic}", operation_id = "describe_table", tag = "tables",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The table", body = TableDetailsResponse))
+)]
+pub(crate) async fn describe(
+    State(services): State<Arc<Services>>,
+    PathTopic(topic): PathTopic,
+) -> Result<Json<TableDetailsResponse>, Failure> {
+    let plan = services.tables.plan(&topic).await?;
+    Ok(Json(details(&services.tables, &plan).await?))
+}
+
+/// Shows how many rows a rebuild would delete. Changes nothing.
+#[utoipa::path(
+    get, path = "/v1/tables/{topic}/rebuild", operation_id = "preview_table_rebuild", tag = "tables",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The effect of a rebuild", body = RebuildPreview))
+)]
+pub(crate) async fn preview_rebuild(
+    State(services): State<Arc<Services>>,
+    PathTopic(topic): PathTopic,
+) -> Result<Json<RebuildPreview>, Failure> {
+    let plan = services.tables.plan(&topic).await?;
+    let table = services.tables.metadata(&plan, plan.table.published).await?;
+    let lost_rows_max = services.tables.rows_without_records(&plan, &table).await?;
+    Ok(Json(RebuildPreview { rows: table.visible_totals().rows, lost_rows_max }))
+}
+
+/// Exports a table again from the log, which deletes the rows of deleted and expired records for good.
+///
+/// After 10 s, the response has a backlog, and workers continue. The old rows stay until the new ones have reached them.
+#[utoipa::path(
+    post, path = "/v1/tables/{topic}/rebuild", operation_id = "rebuild_table", tag = "tables",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The table", body = TableDetailsResponse))
+)]
+pub(crate) async fn rebuild(
+    State(services): State<Arc<Services>>,
+    PathTopic(topic): PathTopic,
+    deadline: Option<Extension<Deadline>>,
+) -> Result<Json<TableDetailsResponse>, Failure> {
+    let deadline = deadline.map(|Extension(Deadline(at))| at);
+    let plan = services.tables.rebuild(&topic, deadline).await?;
+    Ok(Json(details(&services.tables, &plan).await?))
+}
+
+/// Continues an export that has stopped at damaged batches. Their offsets get no rows, and are counted in `gap`.
+///
+/// After 10 s, the response has a backlog, and workers continue up to the next damaged batch.
+#[utoipa::path(
+    post, path = "/v1/tables/{topic}/skip-damaged", operation_id = "skip_damaged_table_records", tag = "tables",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The table", body = TableDetailsResponse))
+)]
+pub(crate) async fn skip_damaged(
+    State(services): State<Arc<Services>>,
+    PathTopic(topic): PathTopic,
+    deadline: Option<Extension<Deadline>>,
+) -> Result<Json<TableDetailsResponse>, Failure> {
+    let deadline = deadline.map(|Extension(Deadline(at))| at);
+    let plan = services.tables.skip_damaged(&topic, deadline).await?;
+    Ok(Json(details(&services.tables, &plan).await?))
+}
+
+/// Drops a table and resets `table.mode`. The topic stays; the files are deleted after `table.grace.ms`.
+#[utoipa::path(
+    delete, path = "/v1/tables/{topic}", operation_id = "drop_table", tag = "tables",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The dropped table", body = DroppedTableResponse))
+)]
+pub(crate) async fn drop(
+    State(services): State<Arc<Services>>,
+    PathTopic(topic): PathTopic,
+) -> Result<Json<DroppedTableResponse>, Failure> {
+    let dropped = services.client.command(DropTable { topic: topic.clone() }).await;
+    dropped.map_err(|error| explain(error.into_problem(), &topic.name))?;
+    tracing::info!(topic = %topic.name, "dropped table");
+    Ok(Json(DroppedTableResponse { topic: topic.name }))
+}
+
+fn summary(table: &TableSummary) -> TableResponse {
+    let mode =
+        if table.is_cdc && table.mode != TableMode::Off { TABLE_MODE_CDC } else { table.mode.as_str() };
+    TableResponse {
+        topic: table.topic.clone(),
+        mode: mode.to_owned(),
+        version: table.published.map_or(0, |version| version.number),
+        backlog: table.backlog,
+        backlog_ms: table.backlog_ms,
+    }
+}
+
+async fn details(tables: &Tables, plan: &Plan) -> Result<TableDetailsResponse, Problem> {
+    let version = plan.table.published;
+    let table = tables.metadata(plan, version).await?;
+    let totals = table.visible_totals();
+    let columns = version.map(|_| table.columns().describe()).unwrap_or_default();
+    let columns = columns.into_iter().zip(table.columns().fields());
+    Ok(TableDetailsResponse {
+        summary: summary(&plan.table),
+        reads: plan.config.reads.as_str().to_owned(),
+        compacted: plan.compacted,
+        location: table.location().to_owned(),
+        metadata_location: version.map(|version| tables.url(&metadata_key(plan.table.id, version))),
+        updated: table.committed_ms().map(Timestamp::from_millis),
+        columns: columns
+            .map(|((name, column_type), field)| TableColumn { name, column_type, field })
+            .collect(),
+        rows: totals.rows,
+        errors: totals.errors,
+        files: totals.files,
+        bytes: totals.file_bytes,
+        gap: table.skipped(),
+    })
+}

@@ -1,0 +1,133 @@
+//! `/iceberg/v1`: the part of Iceberg's REST catalog that readers need. Unknown parameters are ignored, and lists have
+//! one page.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_services::{Deadline, Services};
+use carnax_frontend_tables::table::files::metadata_key;
+use carnax_rpc::TopicRef;
+use carnax_rpc::acl::{Operation, Resource};
+use http::header::CACHE_CONTROL;
+use http::{HeaderMap, Method, StatusCode, Uri};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{listing, signing};
+use crate::parameters;
+use crate::problem::Failure;
+
+/// The only namespace.
+const NAMESPACE: &str = "topics";
+/// Separates the levels of a namespace in a path.
+const LEVEL_SEPARATOR: char = '\u{1f}';
+const ENDPOINTS: [&str; 6] = [
+    "GET /v1/{prefix}/namespaces",
+    "GET /v1/{prefix}/namespaces/{namespace}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables",
+    "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+    "HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+];
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct NamespacesQuery {
+    parent: String,
+}
+
+pub(crate) async fn config() -> Json<Value> {
+    Json(json!({"defaults": {}, "overrides": {}, "endpoints": ENDPOINTS}))
+}
+
+pub(crate) async fn namespaces(uri: Uri) -> Result<Json<Value>, Failure> {
+    let NamespacesQuery { parent } = parameters::query(&uri)?;
+    if parent.is_empty() {
+        return Ok(Json(json!({"namespaces": [[NAMESPACE]]})));
+    }
+    check_namespace(&parent)?;
+    Ok(Json(json!({"namespaces": []})))
+}
+
+pub(crate) async fn namespace(method: Method, Path(namespace): Path<String>) -> Result<Response, Failure> {
+    check_namespace(&namespace)?;
+    if method == Method::HEAD {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    Ok(Json(json!({"namespace": [NAMESPACE], "properties": {}})).into_response())
+}
+
+pub(crate) async fn tables(
+    State(services): State<Arc<Services>>,
+    Path(namespace): Path<String>,
+    caller: Caller,
+) -> Result<Json<Value>, Failure> {
+    check_namespace(&namespace)?;
+    let tables = listing::visible(&services.client, &caller, String::new(), None, usize::MAX).await?;
+    let names: Value =
+        tables.iter().map(|table| json!({"namespace": [NAMESPACE], "name": table.topic})).collect();
+    Ok(Json(json!({"identifiers": names})))
+}
+
+pub(crate) async fn load(
+    State(services): State<Arc<Services>>,
+    method: Method,
+    Path((namespace, table)): Path<(String, String)>,
+    deadline: Option<Extension<Deadline>>,
+    headers: HeaderMap,
+    caller: Caller,
+) -> Result<Response, Failure> {
+    let topic = with_upper_case(&services, &caller, topic(&namespace, &table)?).await?;
+    let resource = Resource::Topic(topic.name.as_str());
+    let tables = &services.tables;
+    if method == Method::HEAD {
+        caller.check(Operation::Describe, resource)?;
+        tables.plan(&topic).await?;
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    caller.check(Operation::Read, resource)?;
+    let (plan, version) = tables.load(&topic, deadline.map(|Extension(Deadline(at))| at)).await?;
+    let table = tables.files.metadata(plan.table.id, version).await?;
+    let location = tables.url(&metadata_key(plan.table.id, version));
+    let config = signing::properties(&headers, &topic.name, &location);
+    let mut body = json!({"metadata-location": location, "config": config});
+    body["metadata"] = table.for_readers(plan.log_time.millis(), plan.grace_ms.cast_signed());
+    Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
+}
+
+/// Some clients split the name of a topic at its dots, and send the first parts as levels of the namespace.
+fn topic(namespace: &str, table: &str) -> Result<TopicRef, Problem> {
+    let mut levels = namespace.split([LEVEL_SEPARATOR, '.']);
+    check_namespace(levels.next().unwrap_or_default())?;
+    let name = levels.chain([table]).collect::<Vec<_>>().join(".");
+    let name = name.parse().map_err(|error| Problem::new(ErrorCode::TableNotFound, error))?;
+    Ok(TopicRef { name, id: None })
+}
+
+/// Trino asks for each table in lower case. A name that no topic has stands for the only table that differs from it in case.
+async fn with_upper_case(services: &Services, caller: &Caller, topic: TopicRef) -> Result<TopicRef, Problem> {
+    if !services.topics.get(&topic.name).await.is_err_and(|problem| problem.code == ErrorCode::TopicNotFound)
+    {
+        return Ok(topic);
+    }
+    let mut tables = listing::visible(&services.client, caller, String::new(), None, usize::MAX).await?;
+    tables.retain(|table| table.topic.as_str().to_ascii_lowercase() == topic.name.as_str());
+    Ok(match tables.as_slice() {
+        [only] => TopicRef { name: only.topic.clone(), id: None },
+        _ => topic,
+    })
+}
+
+fn check_namespace(namespace: &str) -> Result<(), Problem> {
+    if namespace == NAMESPACE {
+        return Ok(());
+    }
+    let detail =
+        format!("namespace {} not found: all tables are in {NAMESPACE}", parameters::quoted(namespace));
+    Err(Problem::new(ErrorCode::RouteNotFound, detail))
+}

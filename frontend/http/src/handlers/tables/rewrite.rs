@@ -1,0 +1,72 @@
+//! `/v1/tables/{topic}/rewrite`.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use carnax_core::problem::Problem;
+use carnax_frontend_services::{Deadline, Services};
+use carnax_frontend_tables::table::{Plan, Tables};
+use serde::Serialize;
+
+use crate::handlers::topics::PathTopic;
+use crate::problem::Failure;
+
+/// A table and the progress of its rewrite.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct TableRewrite {
+    /// Whether a rewrite has started and not ended. It rests while the table is paused.
+    running: bool,
+    /// The data files that it has copied; 0 if none is running.
+    copied_files: u64,
+    /// The data files of the table.
+    files: u64,
+    /// The rows of the table.
+    rows: u64,
+    /// The rows with `_error`.
+    errors: u64,
+}
+
+/// Rewrites a table from its own files, with `table.types` and `table.partition`, and without empty inferred columns.
+///
+/// No record is needed. After about 10 s, workers continue. Readers get the former files until the end.
+#[utoipa::path(
+    post, path = "/v1/tables/{topic}/rewrite", operation_id = "rewrite_table", tag = "tables",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The progress", body = TableRewrite))
+)]
+pub(crate) async fn start(
+    State(services): State<Arc<Services>>,
+    PathTopic(topic): PathTopic,
+    deadline: Option<Extension<Deadline>>,
+) -> Result<Json<TableRewrite>, Failure> {
+    let deadline = deadline.map(|Extension(Deadline(at))| at);
+    let plan = services.tables.request_rewrite(&topic, deadline).await?;
+    Ok(Json(progress(&services.tables, &plan).await?))
+}
+
+/// Shows the progress of a rewrite, also of one that a new type has caused.
+#[utoipa::path(
+    get, path = "/v1/tables/{topic}/rewrite", operation_id = "describe_table_rewrite", tag = "tables",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The progress", body = TableRewrite))
+)]
+pub(crate) async fn describe(
+    State(services): State<Arc<Services>>,
+    PathTopic(topic): PathTopic,
+) -> Result<Json<TableRewrite>, Failure> {
+    let plan = services.tables.plan(&topic).await?;
+    Ok(Json(progress(&services.tables, &plan).await?))
+}
+
+async fn progress(tables: &Tables, plan: &Plan) -> Result<TableRewrite, Problem> {
+    let table = tables.metadata(plan, plan.table.version).await?;
+    let totals = table.visible_totals();
+    Ok(TableRewrite {
+        running: table.rewrite().is_some(),
+        copied_files: table.rewrite().map_or(0, |rewrite| rewrite.files as u64),
+        files: table.totals().files,
+        rows: totals.rows,
+        errors: totals.errors,
+    })
+}

@@ -1,0 +1,171 @@
+//! `/v1/deleted-topics`: lists, undeletes and purges deleted topics.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::http::{DeletedTopicResponse, TopicResponse};
+use carnax_core::id::TopicId;
+use carnax_core::problem::Problem;
+use carnax_core::topic::TopicName;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::metadata_client::CommandError;
+use carnax_frontend_services::Services;
+use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::{DeletedTopicSummary, LEVEL_0_4, ListDeletedTopics, PurgeTopic, UndeleteTopic};
+use http::{HeaderMap, Uri};
+use serde::{Deserialize, Serialize};
+
+use super::{PAGE_TOPICS_MAX, response};
+use crate::body::read_document;
+use crate::parameters;
+use crate::problem::Failure;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ListQuery {
+    name: Option<TopicName>,
+    after: Option<TopicId>,
+    limit: Option<u32>,
+}
+
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct DeletedTopicsResponse {
+    topics: Vec<DeletedTopic>,
+    /// The `after` of the next page; absent on the last one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_after: Option<String>,
+}
+
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+struct DeletedTopic {
+    name: String,
+    topic_id: String,
+    partitions: u32,
+    /// The stored size of its records.
+    bytes: u64,
+    has_table: bool,
+    /// The time of the deletion, in milliseconds since 1970.
+    deleted: i64,
+    /// When it is purged, unless `topic.undelete.ms` changes.
+    expires: i64,
+}
+
+#[derive(Debug, Default, Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+struct UndeleteRequest {
+    /// The name that the topic gets; by default its former one.
+    name: Option<String>,
+}
+
+/// Lists the deleted topics that can be undeleted, sorted by id.
+#[utoipa::path(
+    get, path = "/v1/deleted-topics", operation_id = "list_deleted_topics", tag = "topics",
+    params(
+        ("name" = Option<String>, Query, description = "Return only topics that had this name"),
+        ("after" = Option<String>, Query), ("limit" = Option<u32>, Query)),
+    responses((status = 200, description = "A page of deleted topics", body = DeletedTopicsResponse))
+)]
+pub(crate) async fn list(
+    State(services): State<Arc<Services>>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<Json<DeletedTopicsResponse>, Failure> {
+    let ListQuery { name, after, limit } = parameters::query(&uri)?;
+    let limit = parameters::limit(limit, PAGE_TOPICS_MAX, PAGE_TOPICS_MAX)? as usize;
+    let mut query = ListDeletedTopics { name, after, limit: PAGE_TOPICS_MAX };
+    let is_visible =
+        |topic: &DeletedTopicSummary| caller.may(Operation::Describe, Resource::Topic(topic.name.as_str()));
+    let mut topics = Vec::new();
+    let mut more = services.client.has_level(LEVEL_0_4).await?;
+    while more && topics.len() <= limit {
+        let page = services.client.query(query.clone()).await?;
+        query.after = page.topics.last().map(|topic| topic.topic_id);
+        more = page.more;
+        topics.extend(page.topics.into_iter().filter(is_visible).map(listed));
+    }
+    let has_next = topics.len() > limit;
+    topics.truncate(limit);
+    let next_after = topics.last().filter(|_| has_next).map(|topic| topic.topic_id.clone());
+    Ok(Json(DeletedTopicsResponse { topics, next_after }))
+}
+
+/// Brings a deleted topic back, with its id, records, configuration and table.
+///
+/// Returns 409 if another topic has the name. May be repeated.
+#[utoipa::path(
+    post, path = "/v1/deleted-topics/{topic}/{id}/undelete", operation_id = "undelete_topic", tag = "topics",
+    params(("topic" = String, Path), ("id" = String, Path)), request_body = UndeleteRequest,
+    responses((status = 200, description = "The topic", body = TopicResponse))
+)]
+pub(crate) async fn undelete(
+    State(services): State<Arc<Services>>,
+    Path((topic, id)): Path<(String, String)>,
+    caller: Caller,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<TopicResponse>, Failure> {
+    let (name, id) = (parameters::topic(&topic)?, parse_id(&id)?);
+    let request: UndeleteRequest = read_document(&services, body, &headers).await?;
+    let new_name = parameters::topic(request.name.as_ref().unwrap_or(&topic))?;
+    caller.check(Operation::Create, Resource::Topic(new_name.as_str()))?;
+    if new_name != name {
+        // Permissions follow names, so this has the effect of a copy.
+        caller.check(Operation::Read, Resource::Topic(name.as_str()))?;
+        caller.check(Operation::Write, Resource::Topic(new_name.as_str()))?;
+    }
+    services.client.check_level(LEVEL_0_4, "an undeletion").await?;
+    let undeleted =
+        services.client.idempotent_command(UndeleteTopic { id, name, new_name }).await.map_err(explained)?;
+    services.topics.insert(&undeleted);
+    Ok(Json(response(undeleted)))
+}
+
+/// Removes a deleted topic permanently, and starts the erasure of its records and its table.
+#[utoipa::path(
+    delete, path = "/v1/deleted-topics/{topic}/{id}", operation_id = "purge_topic", tag = "topics",
+    params(("topic" = String, Path), ("id" = String, Path)),
+    responses((status = 200, description = "The purged topic", body = DeletedTopicResponse))
+)]
+pub(crate) async fn purge(
+    State(services): State<Arc<Services>>,
+    Path((topic, id)): Path<(String, String)>,
+) -> Result<Json<DeletedTopicResponse>, Failure> {
+    let (name, id) = (parameters::topic(&topic)?, parse_id(&id)?);
+    services.client.check_level(LEVEL_0_4, "a purge").await?;
+    services.client.idempotent_command(PurgeTopic { id, name }).await.map_err(explained)?;
+    Ok(Json(DeletedTopicResponse { topic_id: id }))
+}
+
+fn parse_id(text: &str) -> Result<TopicId, Problem> {
+    text.parse().map_err(|error| parameters::invalid(&format!("topic id: {error}")))
+}
+
+fn explained(error: CommandError) -> Problem {
+    let problem = error.into_problem();
+    let topic = problem.facts.topic.as_deref().unwrap_or_default();
+    let detail = match problem.code {
+        ErrorCode::TopicNotFound => {
+            format!("no deleted topic {topic} has this id: it may have been purged or undeleted")
+        }
+        ErrorCode::TopicExists => {
+            format!("another topic is named {topic}: delete it first, or undelete under another name")
+        }
+        _ => return problem,
+    };
+    Problem { detail, ..problem }
+}
+
+fn listed(topic: DeletedTopicSummary) -> DeletedTopic {
+    DeletedTopic {
+        name: topic.name.into(),
+        topic_id: topic.topic_id.to_string(),
+        partitions: topic.partitions,
+        bytes: topic.bytes,
+        has_table: topic.has_table,
+        deleted: topic.deleted.millis(),
+        expires: topic.expires.millis(),
+    }
+}

@@ -1,0 +1,262 @@
+//! `/v1/topics/{topic}/erasures`: erases keys from a topic and its table. Keys appear only in the body of the request.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::cpu_bound::compute;
+use carnax_frontend_base::metadata_client::schemas::Registered;
+use carnax_frontend_base::metadata_client::schemas::key_digest::Salt;
+use carnax_frontend_services::Services;
+use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::{
+    ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, EraseKeys, ErasureCounts, ErasureDescription, ErasureStage,
+    ErasureWait, LEVEL_0_4, ListDeletedTopics, ListErasures, TopicRef,
+};
+use http::{HeaderMap, StatusCode};
+use serde::{Deserialize, Serialize};
+
+use super::{PathTopic, topic_ref};
+use crate::body::read_document;
+use crate::parameters::invalid;
+use crate::problem::Failure;
+
+/// Copies that the cluster cannot know or change.
+const NEVER_REACHED: [&str; 5] = [
+    "other topics, such as former dead-letter topics",
+    "error texts that workers have given to queues",
+    "mirrors, and what consumers have stored",
+    "versions and replicas of the bucket",
+    "disks of stopped or removed metadata nodes",
+];
+
+/// The keys to erase: 1 to 1,000 in both lists together.
+#[derive(Default, Deserialize, utoipa::ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct EraseRequest {
+    /// Keys as text. A key with a schema is its JSON, as a string.
+    keys: Vec<String>,
+    /// The exact bytes of keys.
+    keys_base64: Vec<String>,
+    /// Whether records and rows are only counted.
+    dry_run: bool,
+}
+
+/// An erasure. Times are milliseconds since 1970.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct ErasureResponse {
+    id: u64,
+    dry_run: bool,
+    /// `log` and `table` while these are searched, `copies` while the bucket may have unreadable copies, and then `done`, or
+    /// `incomplete` if offsets were skipped.
+    state: &'static str,
+    started: Timestamp,
+    /// The share of the log that was searched.
+    percent: u64,
+    /// The records that were found so far.
+    records: u64,
+    /// The rows of the table that were found so far.
+    rows: u64,
+    /// Offsets that could not be searched or rewritten; `error` has the last cause.
+    skipped_offsets: u64,
+    /// What must happen next, for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waits_for: Option<&'static str>,
+    /// In the state `copies`: when the last copy is due for deletion at the latest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expected_by: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    finished: Option<Timestamp>,
+    /// Why the last step failed, or else why offsets were skipped. A failed step is repeated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    /// The places in which copies are not erased, for people.
+    not_reached: Vec<String>,
+}
+
+/// The erasures of a topic.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct ErasuresResponse {
+    /// Oldest first.
+    erasures: Vec<ErasureResponse>,
+}
+
+/// Starts to erase the records and rows that a topic now has with some keys. Later records stay.
+#[utoipa::path(
+    post, path = "/v1/topics/{topic}/erasures", operation_id = "erase_keys", tag = "topics",
+    params(("topic" = String, Path)), request_body = EraseRequest,
+    responses((status = 202, description = "The erasure, which workers continue", body = ErasureResponse))
+)]
+pub(crate) async fn start(
+    State(services): State<Arc<Services>>,
+    PathTopic(topic): PathTopic,
+    caller: Caller,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<(StatusCode, Json<ErasureResponse>), Failure> {
+    let request: EraseRequest = read_document(&services, body, &headers).await?;
+    let keys = request.keys.len() + request.keys_base64.len();
+    if !(1..=ERASURE_KEYS_MAX).contains(&keys) {
+        return Err(invalid(&format!(
+            "number of keys out of range: {keys}, allowed 1 to {ERASURE_KEYS_MAX}"
+        ))
+        .into());
+    }
+    services.client.check_level(LEVEL_0_4, "an erasure").await?;
+    let schemas = if request.keys.is_empty() {
+        Vec::new()
+    } else {
+        services.tables.schemas.of_keys(&topic.name).await?
+    };
+    let (salt, dry_run) = (services.entropy.next_u128(), request.dry_run);
+    let digests = compute(|| digests(&request, Salt(salt), &schemas))?;
+    let erase = EraseKeys { topic: topic.clone(), salt, digests, dry_run };
+    let id =
+        services.client.idempotent_command(erase).await.map_err(|error| error.into_problem().described())?;
+    tracing::info!(topic = %topic.name, erasure = id.number, keys, dry_run, "started erasure");
+    // The erasure runs, so an error must not promise that nothing has happened.
+    let unknown = |problem: Problem| {
+        Problem::new(
+            ErrorCode::OutcomeUnknown,
+            format!("erasure {} started, state unknown: {problem}", id.number),
+        )
+    };
+    Ok((StatusCode::ACCEPTED, Json(find(&services, &caller, topic, id.number).await.map_err(unknown)?)))
+}
+
+/// Lists the erasures of a topic.
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/erasures", operation_id = "list_erasures", tag = "topics",
+    params(("topic" = String, Path)),
+    responses((status = 200, description = "The erasures", body = ErasuresResponse))
+)]
+pub(crate) async fn list(
+    State(services): State<Arc<Services>>,
+    PathTopic(topic): PathTopic,
+    caller: Caller,
+) -> Result<Json<ErasuresResponse>, Failure> {
+    let request = ListErasures { topic, number: None };
+    Ok(Json(ErasuresResponse { erasures: query(&services, &caller, request).await? }))
+}
+
+/// Shows the progress of an erasure.
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/erasures/{erasure}", operation_id = "describe_erasure", tag = "topics",
+    params(("topic" = String, Path), ("erasure" = u64, Path, description = "The id of the erasure")),
+    responses((status = 200, description = "The erasure", body = ErasureResponse))
+)]
+pub(crate) async fn describe(
+    State(services): State<Arc<Services>>,
+    Path((topic, erasure)): Path<(String, String)>,
+    caller: Caller,
+    headers: HeaderMap,
+) -> Result<Json<ErasureResponse>, Failure> {
+    let number = erasure.parse().map_err(|_| invalid("invalid id of an erasure: expected a number"))?;
+    Ok(Json(find(&services, &caller, topic_ref(&topic, &headers)?, number).await?))
+}
+
+/// A text that fits none of the schemas is refused, because its erasure would silently miss the records.
+fn digests(request: &EraseRequest, salt: Salt, schemas: &[Registered]) -> Result<Arc<[u128]>, Problem> {
+    let keys_max = ERASURE_DIGESTS_MAX / (2 + 4 * schemas.len());
+    if request.keys.len() + request.keys_base64.len() > keys_max {
+        return Err(invalid(&format!(
+            "too many keys for {} versions of their schema: limit {keys_max}",
+            schemas.len()
+        )));
+    }
+    let mut digests = BTreeSet::new();
+    for (position, key) in (1..).zip(&request.keys_base64) {
+        let key =
+            BASE64_STANDARD.decode(key).map_err(|_| invalid(&format!("invalid base64 in key {position}")))?;
+        digests.extend(salt.of_bytes(&key));
+    }
+    for (position, key) in (1..).zip(&request.keys) {
+        let encoded: Vec<_> = schemas.iter().map(|schema| salt.of_encoded(key, schema)).collect();
+        if let Some(Err(reason)) = encoded.last().filter(|_| encoded.iter().all(Result::is_err)) {
+            return Err(invalid(&format!(
+                "key {position} matches no schema of the topic's keys: {reason}; give its JSON, or its bytes in base64"
+            )));
+        }
+        digests.extend(salt.of_text(key).chain(encoded.into_iter().flatten().flatten()));
+    }
+    Ok(digests.into_iter().collect())
+}
+
+async fn find(
+    services: &Services,
+    caller: &Caller,
+    topic: TopicRef,
+    number: u64,
+) -> Result<ErasureResponse, Problem> {
+    let missing =
+        Problem::new(ErrorCode::RouteNotFound, format!("topic {} has no erasure {number}", topic.name));
+    query(services, caller, ListErasures { topic, number: Some(number) }).await?.pop().ok_or(missing)
+}
+
+async fn query(
+    services: &Services,
+    caller: &Caller,
+    request: ListErasures,
+) -> Result<Vec<ErasureResponse>, Problem> {
+    services.client.check_level(LEVEL_0_4, "an erasure").await?;
+    let namesakes = ListDeletedTopics { name: Some(request.topic.name.clone()), after: None, limit: 1 };
+    let deleted = services.client.query(namesakes).await?.topics.pop();
+    let deleted = deleted.map(|topic| format!("deleted topics named {}, until they are purged", topic.name));
+    let list = services.client.query(request).await.map_err(Problem::described)?;
+    let dead_letters = list.dead_letter_topics.iter().map(|topic| {
+        if caller.may(Operation::Describe, Resource::Topic(topic.as_str())) {
+            format!("dead-letter topic {topic}")
+        } else {
+            "a dead-letter topic that this token may not describe".to_owned()
+        }
+    });
+    let not_reached: Vec<_> = dead_letters.chain(deleted).chain(NEVER_REACHED.map(str::to_owned)).collect();
+    Ok(list.erasures.into_iter().map(|erasure| response(erasure, not_reached.clone())).collect())
+}
+
+fn response(erasure: ErasureDescription, not_reached: Vec<String>) -> ErasureResponse {
+    let ErasureCounts { records, rows, skipped_offsets } = erasure.counts;
+    ErasureResponse {
+        id: erasure.number,
+        dry_run: erasure.dry_run,
+        state: match erasure.stage {
+            ErasureStage::Log => "log",
+            ErasureStage::Table => "table",
+            ErasureStage::Uploads | ErasureStage::Rewrites | ErasureStage::Deletions => "copies",
+            ErasureStage::Done if skipped_offsets > 0 => "incomplete",
+            ErasureStage::Done => "done",
+        },
+        started: erasure.started,
+        percent: erasure.percent,
+        records,
+        rows,
+        skipped_offsets,
+        waits_for: erasure.waits_for.map(explain),
+        expected_by: erasure.expected_by,
+        finished: (erasure.stage == ErasureStage::Done).then_some(erasure.updated),
+        error: erasure.error,
+        not_reached,
+    }
+}
+
+fn explain(wait: ErasureWait) -> &'static str {
+    match wait {
+        ErasureWait::Flush => "the upload of small appends",
+        ErasureWait::PageIn => "the slices in manifest pages, which must fit into half of slices.max",
+        ErasureWait::Rebuild => "the end of the rebuild of the table, which must not be paused",
+        ErasureWait::CommitDeadline => "the end of earlier merges and exports (commit.deadline.ms)",
+        ErasureWait::Rewrite => "the rewrite of shared objects (erase.delay.ms)",
+        ErasureWait::LogCut => "the removal of small appends from the metadata log (erase.delay.ms)",
+        ErasureWait::DeadObjects => "the deletion of replaced objects (delete.grace.ms)",
+        ErasureWait::TableSweep => "the deletion of old table files (table.grace.ms)",
+        ErasureWait::Orphans => "the search for failed uploads (orphan.age.ms, orphan.scan.interval.ms)",
+        ErasureWait::Backup => "the removal of small appends from the backup",
+    }
+}

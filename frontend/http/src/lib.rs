@@ -1,0 +1,48 @@
+//! The HTTP API: routes, parameters, responses and errors.
+//!
+//! Handlers only translate: they parse parameters, call the append path, the fetch path or a metadata node, and build
+//! the response. Errors are converted to `application/problem+json` only in [`problem`].
+
+mod actions;
+mod api;
+mod append_timing;
+pub mod body;
+mod body_buffer;
+mod confluent;
+mod content_coding;
+mod cors;
+mod handlers;
+mod iceberg;
+mod openapi;
+mod parameters;
+pub(crate) mod problem;
+mod request_memory;
+pub mod routes;
+mod schemas;
+pub mod server;
+mod units;
+mod unread_body;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::middleware;
+
+use self::api::ApiState;
+
+pub use api::Api;
+pub use handlers::console::Asset;
+pub use routes::{Permission, Route, routes};
+
+/// The router for the configured roles.
+pub fn router(api: Arc<Api>) -> Router {
+    let services = &api.services;
+    let mut router = routes::all(services)
+        .fallback(problem::no_such_route)
+        .method_not_allowed_fallback(problem::no_such_method);
+    // Each layer adds several allocations to every request.
+    if !services.settings.cors.cors_origins.is_empty() {
+        router = router.layer(middleware::from_fn_with_state(Arc::clone(services), cors::allow_origins));
+    }
+    router.with_state(ApiState(api))
+}

@@ -1,0 +1,149 @@
+//! Fetch before version 4, whose clients read only the message formats before Kafka 0.11. Each record becomes a message
+//! without headers and compression.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use carnax_core::offset::Offset;
+use carnax_core::record::{Batch, BatchError, MessageFormat};
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::cpu_bound::{Budget, with_records};
+use carnax_frontend_log::fetch::idle::IdlePartitions;
+use carnax_frontend_log::fetch::memory::MemoryPermit;
+use carnax_kafka::KafkaError;
+use carnax_kafka::message::Throttled;
+use carnax_kafka::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchedPartition};
+use futures::FutureExt;
+
+use crate::server::KafkaServer;
+
+/// The size of a response, before and after the conversion. Its first batch and its first message can exceed it.
+pub(crate) const RESPONSE_BYTES_MAX: i32 = 2 * 1024 * 1024;
+/// Reads per request. Messages cannot describe offsets without records, so the next read starts after them.
+const READS_MAX: usize = 8;
+
+/// What the batches of a partition have become.
+enum Converted {
+    Messages(Vec<u8>),
+    /// There are no records up to this offset.
+    Hole(i64),
+}
+
+/// The format for a version of Fetch; `None` for record batches.
+pub(crate) fn format(version: i16) -> Option<MessageFormat> {
+    match version {
+        ..=1 => Some(MessageFormat::V0),
+        2 | 3 => Some(MessageFormat::V1),
+        _ => None,
+    }
+}
+
+/// As [`fetch`](super::fetch), with messages in place of batches.
+pub(crate) async fn fetch(
+    server: &KafkaServer,
+    caller: &Caller,
+    format: MessageFormat,
+    mut request: FetchRequest,
+    interrupt: impl Future<Output = ()>,
+) -> (Throttled<FetchResponse>, Option<MemoryPermit>) {
+    request.max_bytes = request.max_bytes.min(RESPONSE_BYTES_MAX);
+    let interrupt = interrupt.shared();
+    // These clients are rare, so their connections remember nothing.
+    let idle = IdlePartitions::default();
+    let mut reads = 1;
+    loop {
+        let (mut fetched, memory) =
+            super::fetch(server, caller, &idle, request.clone(), interrupt.clone()).await;
+        let has_advanced = convert_response(format, &mut request, &mut fetched.response);
+        if !has_advanced || reads == READS_MAX {
+            return (fetched, memory);
+        }
+        reads += 1;
+    }
+}
+
+/// Replaces the batches. Where they have no records, advances the offset in the request; returns whether there was any.
+fn convert_response(format: MessageFormat, request: &mut FetchRequest, response: &mut FetchResponse) -> bool {
+    let response_bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
+    let mut wanted = BTreeMap::new();
+    for topic in &mut request.topics {
+        for partition in &mut topic.partitions {
+            wanted.entry((topic.topic.as_str(), partition.partition)).or_insert(partition);
+        }
+    }
+    let mut pairs: Vec<(&mut FetchPartition, &mut FetchedPartition)> = Vec::new();
+    for topic in &mut response.topics {
+        for fetched in &mut topic.partitions {
+            let asked = wanted.remove(&(topic.topic.as_str(), fetched.partition_index));
+            pairs.extend(asked.map(|asked| (asked, fetched)));
+        }
+    }
+    let results = with_records(|budget| {
+        let mut used = 0;
+        let mut results = Vec::with_capacity(pairs.len());
+        for (asked, fetched) in &pairs {
+            let bytes_max = usize::try_from(asked.partition_max_bytes).unwrap_or(0);
+            let room =
+                Room { bytes: bytes_max.min(response_bytes_max.saturating_sub(used)), is_first: used == 0 };
+            let result = convert(format, &fetched.records, asked.fetch_offset, room, budget);
+            if let Ok(Converted::Messages(set)) = &result {
+                used += set.len();
+            }
+            results.push(result);
+        }
+        results
+    });
+    let mut has_advanced = false;
+    for ((asked, fetched), result) in pairs.into_iter().zip(results) {
+        fetched.records.clear();
+        match result {
+            Ok(Converted::Messages(set)) => fetched.records.push(set.into()),
+            Ok(Converted::Hole(end)) => (asked.fetch_offset, has_advanced) = (end, true),
+            Err(_) => fetched.error = KafkaError::CorruptMessage,
+        }
+    }
+    has_advanced
+}
+
+/// The space for the messages of a partition.
+#[derive(Clone, Copy)]
+struct Room {
+    bytes: usize,
+    /// Whether the response is still empty, so that one message may be larger.
+    is_first: bool,
+}
+
+fn convert(
+    format: MessageFormat,
+    parts: &[Bytes],
+    start: i64,
+    room: Room,
+    budget: &mut Budget,
+) -> Result<Converted, BatchError> {
+    let mut set = Vec::new();
+    let mut end = start;
+    for batch in Batch::parse_all(parts.concat().into())? {
+        let header = batch.header();
+        end = header.base_offset + i64::from(batch.offset_count());
+        if header.attributes.is_control() {
+            continue;
+        }
+        for record in budget.records(&batch)? {
+            let record = record?;
+            let offset = header.base_offset + i64::from(record.offset_delta);
+            if offset < start {
+                continue;
+            }
+            if set.len() + format.message_bytes(&record) > room.bytes && !(room.is_first && set.is_empty()) {
+                return Ok(Converted::Messages(set));
+            }
+            format.write(
+                &mut set,
+                Offset(offset.unsigned_abs()),
+                &record,
+                header.attributes.is_log_append_time(),
+            );
+        }
+    }
+    Ok(if set.is_empty() && end > start { Converted::Hole(end) } else { Converted::Messages(set) })
+}

@@ -1,0 +1,89 @@
+//! Consumer groups of Kafka clients. The metadata nodes have the state, so that any frontend can serve any member.
+
+pub(crate) mod admin;
+pub(crate) mod consumer;
+pub(crate) mod consumer_describe;
+pub(crate) mod coordinator;
+mod described;
+pub(crate) mod last_commits;
+mod member_id;
+pub(crate) mod membership;
+pub(crate) mod offered_members;
+pub(crate) mod offsets;
+pub(super) mod response_size;
+pub(crate) mod share;
+pub(super) mod topic_regex;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::limits;
+use carnax_core::name::GroupName;
+use carnax_core::problem::Problem;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::metadata_client::is_at_source;
+use carnax_kafka::KafkaError;
+use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::{DescribeGroup, GroupDescription, GroupSummary, ListGroups};
+
+use crate::error;
+use crate::server::{KafkaServer, report};
+
+/// Checks a permission and the name of a group.
+pub(super) async fn check_group(
+    server: &KafkaServer,
+    caller: &Caller,
+    operation: Operation,
+    group: &str,
+) -> Result<GroupName, KafkaError> {
+    possible_group(server, caller, operation, group).await?.ok_or(KafkaError::InvalidGroupId)
+}
+
+/// Checks a permission. Returns none if no group can have the name.
+async fn possible_group(
+    server: &KafkaServer,
+    caller: &Caller,
+    operation: Operation,
+    group: &str,
+) -> Result<Option<GroupName>, KafkaError> {
+    if caller.check(operation, Resource::Group(group)).is_err() {
+        return Err(KafkaError::GroupAuthorizationFailed);
+    }
+    let Ok(name) = group.parse() else { return Ok(None) };
+    let Err(problem) = server.services.client.check_group_name(&name).await else { return Ok(Some(name)) };
+    let error = failure(server, "group request", &problem);
+    if problem.code == ErrorCode::FeatureLevelTooLow { Ok(None) } else { Err(error) }
+}
+
+/// The description of a group, if it exists.
+async fn description(
+    server: &KafkaServer,
+    group: &GroupName,
+) -> Result<Option<GroupDescription>, KafkaError> {
+    match server.services.client.query(DescribeGroup { group: group.clone() }).await {
+        Ok(description) => Ok(Some(description)),
+        Err(problem) if problem.code == ErrorCode::GroupNotFound => Ok(None),
+        Err(problem) => Err(failure(server, "group request", &problem)),
+    }
+}
+
+/// The summary of a group, if it exists. Unlike a description, it does not grow with the members.
+async fn summary(server: &KafkaServer, group: &GroupName) -> Result<Option<GroupSummary>, KafkaError> {
+    let query = ListGroups { prefix: group.to_string(), after: None, limit: 1, topic: None };
+    let page = server
+        .services
+        .client
+        .query(query)
+        .await
+        .map_err(|problem| failure(server, "group request", &problem))?;
+    Ok(page.groups.into_iter().find(|found| found.group == *group))
+}
+
+/// Reports a problem and returns its error.
+fn failure(server: &KafkaServer, api: &str, problem: &Problem) -> KafkaError {
+    report(server, api, problem);
+    if is_at_source(problem) {
+        return KafkaError::CoordinatorLoadInProgress;
+    }
+    let is_full = problem.code == ErrorCode::TooManyRequests
+        && problem.facts.limit == Some(limits::GROUP_MEMBERS_MAX as u64);
+    if is_full { KafkaError::GroupMaxSizeReached } else { error::group(problem.code) }
+}

@@ -1,0 +1,112 @@
+//! FindCoordinator.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use carnax_frontend_base::access::Caller;
+use carnax_kafka::KafkaError;
+use carnax_kafka::message::coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
+use carnax_kafka::message::metadata::Broker;
+use carnax_rpc::acl::{Operation, Resource};
+
+use super::super::producer_id;
+use crate::client;
+use crate::error::Refusal;
+use crate::server::KafkaServer;
+
+/// A client that still asks this long after it was referred to another frontend cannot reach it.
+const CONNECT_TIME: Duration = Duration::from_secs(2);
+/// After this time, a question is a new one. It is longer than a crashed frontend stays listed.
+const REFERRAL_LIFETIME: Duration = Duration::from_secs(15);
+/// The last version of FindCoordinator that librdkafka sends.
+const LIBRDKAFKA_VERSION: i16 = 2;
+
+/// The frontend that a connection was referred to, and since when by the monotonic clock.
+#[derive(Debug, Default)]
+pub(crate) struct LastReferral(Mutex<Option<(i32, Duration)>>);
+
+impl LastReferral {
+    /// Notes a referral. Returns whether the client has had it for long enough to connect.
+    fn has_failed(&self, node_id: i32, now: Duration) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let same =
+            last.filter(|(node, since)| *node == node_id && now.saturating_sub(*since) < REFERRAL_LIFETIME);
+        let (_, since) = *last.insert(same.unwrap_or((node_id, now)));
+        now.saturating_sub(since) >= CONNECT_TIME
+    }
+}
+
+/// Any frontend serves any group, but all name the same one: librdkafka asks several, and reports an error if the answer
+/// changes while it logs in. A client that keeps asking can stay here, so that its session outlasts a crash.
+///
+/// A transactional id always has the same one: kafkajs asks before each request, and does not repeat an EndTxn that
+/// reaches a connection which [does not know its transaction](crate::transaction_numbers).
+pub(crate) async fn find(
+    server: &KafkaServer,
+    caller: &Caller,
+    client_id: &str,
+    last_referral: &LastReferral,
+    version: i16,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
+    let brokers = server.brokers.get().await;
+    let zone = client::id::zone(client_id);
+    let has_transactions = match request.key_type {
+        FindCoordinatorRequest::TRANSACTION => producer_id::check_level(server).await,
+        _ => Ok(()),
+    };
+    let coordinator = |key: String| match request.key_type {
+        FindCoordinatorRequest::GROUP => {
+            if let Err(problem) = caller.check(Operation::Describe, Resource::Group(&key)) {
+                return refused(key, Refusal::new(KafkaError::GroupAuthorizationFailed, &problem.detail));
+            }
+            let mut broker = brokers.coordinator(&key, zone);
+            if last_referral.has_failed(broker.node_id, server.services.clock.monotonic()) {
+                broker = brokers.nearest(server.brokers.node_id(), &key, zone);
+            }
+            found(key, broker)
+        }
+        FindCoordinatorRequest::TRANSACTION => {
+            match has_transactions
+                .clone()
+                .and_then(|()| caller.check(Operation::Describe, Resource::TransactionalId(&key)))
+            {
+                Ok(()) => {
+                    let broker = brokers.coordinator(&key, zone);
+                    found(key, broker)
+                }
+                Err(problem) => refused(key, no_coordinator(&problem, version)),
+            }
+        }
+        other => {
+            refused(key, Refusal::new(KafkaError::InvalidRequest, &format!("unsupported key type {other}")))
+        }
+    };
+    FindCoordinatorResponse { coordinators: request.keys.into_iter().map(coordinator).collect() }
+}
+
+/// Why a transactional id has no coordinator.
+///
+/// librdkafka retries until its timeout after any error but a failed authorization. Other clients stop at once if the
+/// cluster has no transactions, and after that error they would report a missing permission instead of the reason.
+fn no_coordinator(problem: &Problem, version: i16) -> Refusal {
+    let error = match problem.code {
+        ErrorCode::FeatureLevelTooLow if version > LIBRDKAFKA_VERSION => KafkaError::UnsupportedVersion,
+        ErrorCode::FeatureLevelTooLow | ErrorCode::Forbidden => {
+            KafkaError::TransactionalIdAuthorizationFailed
+        }
+        _ => KafkaError::CoordinatorNotAvailable,
+    };
+    Refusal::new(error, &problem.detail)
+}
+
+fn found(key: String, broker: &Broker) -> Coordinator {
+    let Broker { node_id, host, port, .. } = broker.clone();
+    Coordinator { key, node_id, host, port, error: KafkaError::None, error_message: None }
+}
+
+fn refused(key: String, Refusal { error, message }: Refusal) -> Coordinator {
+    Coordinator { key, node_id: -1, host: String::new(), port: -1, error, error_message: Some(message) }
+}

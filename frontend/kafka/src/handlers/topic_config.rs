@@ -1,0 +1,243 @@
+//! The configuration of topics as Kafka clients write and read it.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::limits;
+use carnax_core::problem::Problem;
+use carnax_core::topic::{
+    ConfigEntries, IgnoredEntry, IgnoredValues, KafkaValue, MAX_COMPACTION_LAG, TIMESTAMP_AFTER_MAX,
+    TIMESTAMP_BEFORE_MAX, nearest_entries,
+};
+use carnax_frontend_base::metadata_client::CommandError;
+use carnax_kafka::KafkaError;
+use carnax_kafka::message::configs::{ConfigType, DescribedConfig};
+use carnax_rpc::mirror::{FOLLOWING, ORIGIN, Phase, READ_ONLY};
+use carnax_rpc::{Call, KAFKA_NOTES, REPLICATION_FACTOR, TIMESTAMP_LIMIT_SET, TopicConfig, TopicDescription};
+
+use crate::error::Refusal;
+use crate::server::KafkaServer;
+
+/// Kafka 3's limit of timestamps in both directions.
+const TIMESTAMP_DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
+/// Entries for which Kafka has no −1, and uses the largest number instead.
+const LIMITS: [&str; 3] = [MAX_COMPACTION_LAG, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX];
+const NO_LIMIT: &str = "9223372036854775807";
+
+/// The configuration of a new topic.
+pub(crate) static DEFAULTS: LazyLock<ConfigEntries> = LazyLock::new(|| {
+    let config =
+        TopicConfig { timestamp_after_max: Some(limits::TIMESTAMP_AFTER_MAX), ..TopicConfig::default() };
+    let typed = without_notes(config.to_entries());
+    let ignored = IgnoredEntry::ALL.iter().map(|entry| (entry.name.to_owned(), entry.default.to_owned()));
+    typed.into_iter().map(|(name, value)| (name.clone(), spell(&name, value))).chain(ignored).collect()
+});
+
+/// New values; `None` restores the default.
+pub(crate) type Changes = BTreeMap<String, Option<String>>;
+
+/// Translates Kafka's names. Invalid entries are left for [`apply`] to refuse.
+pub(crate) fn translate(given: impl IntoIterator<Item = (String, Option<String>)>) -> Changes {
+    let mut changes = Changes::new();
+    for (name, value) in given {
+        // As in Kafka, any name can be reset. MirrorMaker resets all that its source knows.
+        if value.is_some() || TopicConfig::level_of(&name).is_some() {
+            changes.insert(name, value.map(|value| value.trim().to_owned()));
+        }
+    }
+    if let Some(both) = changes.remove(TIMESTAMP_DIFFERENCE_MAX) {
+        for name in [TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX] {
+            let own = changes.entry(name.to_owned()).or_default();
+            *own = own.take().or_else(|| both.clone());
+        }
+    }
+    if let Some(value) = changes.get(TIMESTAMP_AFTER_MAX) {
+        let is_default = value.as_ref() == DEFAULTS.get(TIMESTAMP_AFTER_MAX);
+        changes.insert(TIMESTAMP_LIMIT_SET.to_owned(), is_default.then(|| true.to_string()));
+    }
+    // Below feature level 12, a reset would remove the limit.
+    if let Some(reset @ None) = changes.get_mut(TIMESTAMP_AFTER_MAX) {
+        *reset = DEFAULTS.get(TIMESTAMP_AFTER_MAX).cloned();
+    }
+    changes
+}
+
+/// The entries that are set after changes.
+///
+/// # Errors
+/// `InvalidConfig`.
+pub(crate) fn apply(current: &ConfigEntries, changes: &Changes) -> Result<ConfigEntries, Refusal> {
+    let mut entries = current.clone();
+    entries.retain(|name, _| !changes.contains_key(name));
+    entries.extend(values(changes));
+    let mut checked = nearest_entries(&entries);
+    // Only the metadata nodes can check stored entries of a later version.
+    checked.retain(|name, _| changes.contains_key(name) || TopicConfig::level_of(name).is_some());
+    TopicConfig::check(&checked).map_err(|error| Refusal::new(KafkaError::InvalidConfig, &error))?;
+    Ok(entries)
+}
+
+/// The entries that changes set.
+pub(crate) fn values(changes: &Changes) -> ConfigEntries {
+    changes.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect()
+}
+
+/// Sends a command with checked changes. If the cluster refuses it, it is sent again with what clusters of lower feature
+/// levels can store, so that tools keep working during an upgrade.
+pub(crate) async fn send<C: Call<Reply = TopicDescription> + Clone>(
+    server: &KafkaServer,
+    changes: Changes,
+    command: impl Fn(Changes) -> C,
+) -> Result<TopicDescription, Problem> {
+    let below_level_13 = without_notes(changes.clone());
+    let oldest = below_level_12(&below_level_13);
+    let mut forms = vec![changes.clone(), below_level_13, oldest];
+    forms.dedup();
+    let client = &server.services.client;
+    let mut result = client.command(command(changes)).await.map_err(CommandError::into_problem);
+    // Nodes of an earlier version know neither the names nor the values.
+    let is_too_old =
+        |problem: &Problem| matches!(problem.code, ErrorCode::FeatureLevelTooLow | ErrorCode::InvalidValue);
+    for reduced in forms.into_iter().skip(1) {
+        if !result.as_ref().is_err_and(is_too_old) {
+            break;
+        }
+        result = client.command(command(reduced)).await.map_err(CommandError::into_problem);
+    }
+    let topic = result?;
+    server.services.topics.insert(&topic);
+    Ok(topic)
+}
+
+/// All entries of a topic, including defaults, in order of names.
+pub(crate) fn describe(stored: &ConfigEntries) -> Vec<DescribedConfig> {
+    let mut set = without_notes(stored.clone());
+    // This default is stored with each topic, and its absence means no limit.
+    let after_max = set.remove(TIMESTAMP_AFTER_MAX).unwrap_or_else(|| NO_LIMIT.to_owned());
+    if DEFAULTS.get(TIMESTAMP_AFTER_MAX) != Some(&after_max)
+        || stored.get(TIMESTAMP_LIMIT_SET).is_some_and(|is_set| is_set == "true")
+    {
+        set.insert(TIMESTAMP_AFTER_MAX.to_owned(), after_max);
+    }
+    let all: BTreeMap<&String, &String> = DEFAULTS.iter().chain(&set).collect();
+    let entry = |(name, value): (&String, &String)| DescribedConfig {
+        name: name.clone(),
+        value: spell(name, value.clone()),
+        default: DEFAULTS.get(name).cloned().unwrap_or_default(),
+        is_set: set.contains_key(name),
+        read_only: false,
+        config_type: value_type(name),
+    };
+    all.into_iter().map(entry).collect()
+}
+
+/// The entry by which an opposite mirror finds whether it can continue its own topic. Tools do not copy it: it is a default.
+pub(crate) fn origin(phase: Phase) -> DescribedConfig {
+    let value = match phase {
+        Phase::Promoted { origin, .. } => format!("{origin:032x}"),
+        Phase::Following | Phase::Draining { .. } => FOLLOWING.to_owned(),
+    };
+    DescribedConfig {
+        name: ORIGIN.to_owned(),
+        default: value.clone(),
+        value,
+        is_set: false,
+        read_only: true,
+        config_type: ConfigType::String,
+    }
+}
+
+/// The replication factor with which a topic was created.
+pub(crate) fn replication_factor(stored: &ConfigEntries) -> u8 {
+    stored.get(REPLICATION_FACTOR).and_then(|factor| factor.parse::<u8>().ok()).unwrap_or(1).max(1)
+}
+
+fn without_notes<V>(mut entries: BTreeMap<String, V>) -> BTreeMap<String, V> {
+    entries.retain(|name, _| !KAFKA_NOTES.contains(&name.as_str()));
+    entries
+}
+
+/// The type of the values of an entry.
+pub(crate) fn value_type(name: &str) -> ConfigType {
+    match (name, IgnoredEntry::find(name).map(|entry| entry.values)) {
+        ("deletion.protection" | READ_ONLY, _) | (_, Some(IgnoredValues::Boolean)) => ConfigType::Boolean,
+        ("cleanup.policy", _) | (_, Some(IgnoredValues::Replicas)) => ConfigType::List,
+        ("append.durability" | "message.timestamp.type", _)
+        | (
+            "table.mode"
+            | "table.partition"
+            | "table.reads"
+            | "table.types"
+            | "value.schema.validation"
+            | "value.schema.subject.prefix",
+            _,
+        )
+        | (_, Some(IgnoredValues::Word(_) | IgnoredValues::Text)) => ConfigType::String,
+        ("min.cleanable.dirty.ratio", _) => ConfigType::Double,
+        ("max.message.bytes", _) | (_, Some(IgnoredValues::Int(..))) => ConfigType::Int,
+        _ => ConfigType::Long,
+    }
+}
+
+/// A stored value as Kafka writes it.
+fn spell(name: &str, value: String) -> String {
+    if value == "-1" && LIMITS.contains(&name) {
+        return NO_LIMIT.to_owned();
+    }
+    if value_type(name) != ConfigType::Double {
+        return value;
+    }
+    // Java writes at least one decimal place, and small numbers with an exponent.
+    let Ok(ratio) = value.parse::<f64>() else { return value };
+    if ratio == 0.0 || ratio >= 0.001 {
+        return format!("{ratio:?}");
+    }
+    let text = format!("{ratio:E}");
+    if text.contains('.') { text } else { text.replace('E', ".0E") }
+}
+
+/// The changes with their nearest values, and without the new entries that have no effect.
+fn below_level_12(changes: &Changes) -> Changes {
+    let mut reduced = Changes::new();
+    for (name, value) in changes {
+        let is_default = value.clone().is_none_or(|value| DEFAULTS.get(name) == Some(&spell(name, value)));
+        let is_new = TopicConfig::level_of(name) == Some(12);
+        if is_new && (is_default || IgnoredEntry::find(name).is_some()) {
+            continue;
+        }
+        let nearest = value.as_ref().and_then(|value| KafkaValue::parse(name, value));
+        reduced.insert(name.clone(), nearest.map(|value| value.nearest).or_else(|| value.clone()));
+    }
+    reduced
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn changes(entries: &[(&str, Option<&str>)]) -> Changes {
+        entries.iter().map(|(name, value)| ((*name).to_owned(), value.map(str::to_owned))).collect()
+    }
+
+    #[test]
+    fn a_cluster_below_level_12_gets_every_change_that_has_an_effect() {
+        let given = translate(changes(&[
+            ("max.message.bytes", Some("10485760")),
+            ("retention.ms", None),
+            ("segment.bytes", Some("1048576")),
+            ("table.mode", Some("off")),
+            (MAX_COMPACTION_LAG, None),
+            (TIMESTAMP_AFTER_MAX, None),
+            (TIMESTAMP_BEFORE_MAX, Some(NO_LIMIT)),
+        ]));
+        let expected = changes(&[
+            ("max.message.bytes", Some("8388608")),
+            ("retention.ms", None),
+            (TIMESTAMP_AFTER_MAX, Some("3600000")),
+        ]);
+        assert_eq!(below_level_12(&without_notes(given)), expected);
+        let limit = changes(&[(MAX_COMPACTION_LAG, Some("5"))]);
+        assert_eq!(below_level_12(&limit), limit, "a limit is refused, not dropped");
+    }
+}

@@ -1,0 +1,122 @@
+//! Decides which clients see a frontend as several brokers, called lanes.
+//!
+//! With idempotence, librdkafka has five requests in flight per broker, each with one partition. While appends wait for
+//! uploads, that is too little. Other clients gain nothing from lanes, and could repeat or reorder records when these move.
+//!
+//! A Metadata request does not show what its client is, so only a connection that an idempotent producer has used names
+//! lanes. librdkafka asks on a connection that it has used recently. If it still sends the partitions of several lanes on
+//! one connection, an error makes it ask again.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use carnax_core::id::TopicPartition;
+use carnax_core::limits::KAFKA_BATCHES;
+use carnax_core::record::BatchHeader;
+use carnax_frontend_log::append::accept::partitions::PartitionAppend;
+
+use super::brokers::leaders::{Hosts, LANES_MAX, Lanes, Leaders};
+use super::client;
+use super::client::software::Software;
+use super::server::KafkaServer;
+
+/// Lanes for all frontends together. Each costs the client a thread.
+const LANES: u8 = 32;
+/// The first version of librdkafka that accepts several brokers at one address.
+const EQUAL_HOSTS_VERSION: (u32, u32) = (2, 10);
+/// One in this many changes of the lane is refused, so a producer that never learns the lanes still makes progress. It
+/// is odd, so that two alternating topics both get their turn.
+const CHANGES_PER_REFUSAL: u32 = 17;
+
+/// What a connection has shown about its need for lanes.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionLanes {
+    pub(crate) software: Software,
+    is_idempotent: AtomicBool,
+    batches: Mutex<Batches>,
+}
+
+/// The batches of an idempotent producer on a connection.
+#[derive(Debug, Default)]
+struct Batches {
+    last_lane: Option<u32>,
+    lane_changes: u32,
+    refused: Option<Refused>,
+}
+
+/// A batch that was refused and has not come again.
+#[derive(Debug)]
+struct Refused {
+    partition: TopicPartition,
+    sequence: i32,
+    /// How many more batches of the partition may have been sent before the producer learned of the refusal.
+    following: usize,
+}
+
+impl ConnectionLanes {
+    pub(crate) fn note_idempotence(&self) {
+        self.is_idempotent.store(true, Ordering::Relaxed);
+    }
+
+    /// The lanes for a Metadata response. Half of the connections are kept for clients without lanes.
+    pub(crate) fn offered(&self, server: &KafkaServer, client: &str) -> Lanes {
+        let settings = &server.services.settings;
+        let connections = usize::try_from(server.services.metrics.kafka.connections.get()).unwrap_or(0);
+        let is_needed = self.software.is_librdkafka() && self.is_idempotent.load(Ordering::Relaxed);
+        let count = match client::id::lanes(client) {
+            _ if connections > settings.http.connections_max / 2 => 1,
+            Some(count) => u8::try_from(count).unwrap_or(LANES_MAX).min(LANES_MAX),
+            None if is_needed => LANES,
+            None => 1,
+        };
+        let hosts = match self.software {
+            Software::Librdkafka(version) if version < Some(EQUAL_HOSTS_VERSION) => {
+                Hosts::Distinct { allows_suffix: version.is_some() && settings.https.https_cert.is_none() }
+            }
+            Software::Librdkafka(_) | Software::Other => Hosts::Equal,
+        };
+        Lanes { count, hosts }
+    }
+
+    /// Notes a batch. Returns whether to refuse it with `NOT_LEADER_OR_FOLLOWER`, so that its producer asks for its lanes.
+    pub(crate) fn refuses(&self, server: &KafkaServer, client: &str, append: &PartitionAppend) -> bool {
+        if !self.software.is_librdkafka() {
+            return false;
+        }
+        let sequence = match BatchHeader::peek(&append.records) {
+            Ok((header, _)) if header.producer_id >= 0 => header.base_sequence,
+            _ => return false,
+        };
+        self.note_idempotence();
+        let partition = TopicPartition { topic: append.topic.id, partition: append.partition };
+        let lane = server.brokers.current().and_then(|list| {
+            let leaders = Leaders::new(&list, client::id::zone(client), self.offered(server, client));
+            leaders.lane(partition.topic, partition.partition.0)
+        });
+        self.batches.lock().unwrap_or_else(PoisonError::into_inner).refuses(partition, sequence, lane)
+    }
+}
+
+impl Batches {
+    fn refuses(&mut self, partition: TopicPartition, sequence: i32, lane: Option<u32>) -> bool {
+        // The batches behind a refused one must not be stored before it. The metadata nodes would accept them from a
+        // producer that has expired.
+        if let Some(refused) = self.refused.take_if(|refused| refused.partition == partition)
+            && refused.sequence != sequence
+            && refused.following > 0
+        {
+            self.refused = Some(Refused { following: refused.following - 1, ..refused });
+            return true;
+        }
+        let last = std::mem::replace(&mut self.last_lane, lane);
+        if last.zip(lane).is_none_or(|(last, lane)| last == lane) {
+            return false;
+        }
+        let is_refused = self.lane_changes == 0;
+        self.lane_changes = (self.lane_changes + 1) % CHANGES_PER_REFUSAL;
+        if is_refused {
+            self.refused = Some(Refused { partition, sequence, following: KAFKA_BATCHES - 1 });
+        }
+        is_refused
+    }
+}

@@ -1,0 +1,44 @@
+//! The Kafka protocol: existing Kafka clients use the same append path, fetch path and permissions as HTTP clients.
+//!
+//! ```text
+//! accept ──▶ connection ──▶ session ──▶ dispatch ──▶ handlers: metadata, produce, fetch, groups, topics, …
+//!  within     frames in      SASL,
+//!  limits     order, with    one handler
+//!             limits         per API
+//! ```
+//!
+//! All of them share the components in `server`. Bytes are decoded and encoded by `carnax-kafka`.
+//!
+//! Clients see the frontends as brokers, each of which leads some partitions, but any frontend serves any request.
+//!
+//! Invariants: a request is never refused after a later one of the same connection was accepted, as far as memory and
+//! quotas are concerned: the connection waits instead. Responses have the order of the requests.
+
+mod accept;
+mod broker;
+mod brokers;
+mod client;
+mod cluster;
+mod connection;
+mod connection_state;
+mod dispatch;
+mod error;
+mod estimate;
+mod failed_appends;
+mod frame_reader;
+mod hand_over;
+mod handlers;
+mod incoming;
+mod lanes;
+mod memory;
+mod reply;
+mod response_spacing;
+mod server;
+mod session;
+mod throttle;
+mod transaction_numbers;
+
+pub use accept::serve;
+pub use broker::AdvertisedAddress;
+pub use broker::InvalidAddress;
+pub use server::{KafkaServer, Shutdown};

@@ -1,0 +1,125 @@
+//! The components that all Kafka connections and handlers of a frontend share.
+
+use std::sync::Arc;
+
+use carnax_core::problem::Problem;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::config::TokenRequirement;
+use carnax_frontend_services::Services;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use super::broker::AdvertisedAddress;
+use super::brokers::Brokers;
+use super::client::log::ClientLog;
+use super::cluster::{Cluster, Known};
+use super::hand_over::HandOver;
+use super::memory::HandlingMemory;
+
+/// Memory for requests that contain no records.
+const REQUEST_MEMORY_BYTES: usize = 64 * 1024 * 1024;
+/// Bytes of fetch memory for each partition that all share sessions together can have. One needs up to an eighth of that.
+const FETCH_MEMORY_PER_SHARE_PARTITION: u64 = 4 * 1024;
+
+#[derive(Debug)]
+pub struct KafkaServer {
+    pub services: Arc<Services>,
+    pub(crate) brokers: Brokers,
+    pub(crate) token_requirement: TokenRequirement,
+    /// Memory for requests that contain no records, in bytes.
+    pub(crate) request_memory: Arc<Semaphore>,
+    pub(crate) handling_memory: Arc<HandlingMemory>,
+    /// One permit for each partition that share sessions can add.
+    pub(crate) share_partitions: Arc<Semaphore>,
+    pub(crate) client_log: ClientLog,
+    pub(crate) cluster: Cluster,
+    pub(crate) hand_over: HandOver,
+    pub(crate) shutdown: Shutdown,
+}
+
+/// The steps of the shutdown.
+#[derive(Debug, Clone)]
+pub struct Shutdown {
+    /// Clients are [moved](super::hand_over) to the other frontends.
+    pub leaving: CancellationToken,
+    /// No new connections and requests. Each connection is closed after the responses to its last requests.
+    pub closing: CancellationToken,
+    /// The remaining connections are closed immediately.
+    pub abort: CancellationToken,
+}
+
+/// Counts and logs an error that a client gets as a number.
+pub(crate) fn report(server: &KafkaServer, api: &str, problem: &Problem) {
+    server.services.metrics.problems.with_label_values(&[problem.code.as_str()]).inc();
+    tracing::debug!(api, %problem, "Kafka request failed");
+}
+
+impl KafkaServer {
+    pub fn new(
+        services: Arc<Services>,
+        address: &AdvertisedAddress,
+        token_requirement: TokenRequirement,
+        shutdown: Shutdown,
+    ) -> Self {
+        let zone = services.settings.kafka.zone.clone();
+        let brokers = Brokers::new(address, zone, services.entropy.next_u64(), services.health.clone());
+        let request_memory = Arc::new(Semaphore::new(REQUEST_MEMORY_BYTES));
+        let fetch_memory = services.settings.fetch.fetch_memory_bytes;
+        let handling_memory = Arc::new(HandlingMemory::new(fetch_memory));
+        let share_partitions = usize::try_from(fetch_memory / FETCH_MEMORY_PER_SHARE_PARTITION);
+        Self {
+            services,
+            brokers,
+            token_requirement,
+            request_memory,
+            handling_memory,
+            share_partitions: Arc::new(Semaphore::new(share_partitions.unwrap_or(Semaphore::MAX_PERMITS))),
+            client_log: ClientLog::default(),
+            cluster: Cluster::default(),
+            hand_over: HandOver::new(&shutdown.closing),
+            shutdown,
+        }
+    }
+
+    /// The server for a second listener, whose clients reach all frontends at one address. Memory limits are shared.
+    pub fn external(&self, address: &AdvertisedAddress, token_requirement: TokenRequirement) -> Self {
+        Self {
+            services: Arc::clone(&self.services),
+            brokers: Brokers::single(address, self.services.health.clone()),
+            token_requirement,
+            request_memory: Arc::clone(&self.request_memory),
+            handling_memory: Arc::clone(&self.handling_memory),
+            share_partitions: Arc::clone(&self.share_partitions),
+            client_log: ClientLog::default(),
+            cluster: Cluster::default(),
+            hand_over: HandOver::new(&self.shutdown.closing),
+            shutdown: self.shutdown.clone(),
+        }
+    }
+
+    /// What is known about the cluster.
+    pub(crate) async fn cluster(&self) -> Known {
+        self.cluster.get(&self.services.client, &*self.services.clock).await
+    }
+
+    /// Random bits for a member id.
+    pub(crate) fn random(&self) -> [u64; 2] {
+        [self.services.entropy.next_u64(), self.services.entropy.next_u64()]
+    }
+
+    /// The session timeout of members that do not choose one.
+    pub(crate) fn session_timeout_millis(&self) -> u64 {
+        u64::try_from(self.services.settings.kafka.session_timeout.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// The current permissions of a caller, or of clients without SASL authentication.
+    ///
+    /// # Errors
+    /// `unauthenticated`, `no_quorum`.
+    pub(crate) async fn authenticate_again(&self, caller: Option<&Caller>) -> Result<Caller, Problem> {
+        match caller {
+            Some(caller) if !caller.is_anonymous() => self.services.access.reauthenticate(caller).await,
+            _ => self.services.access.authenticate_anonymous(self.token_requirement).await,
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Tracks the incarnation and the log time of the metadata cluster.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use carnax_core::id::Incarnation;
+use carnax_core::time::Timestamp;
+use carnax_platform::clock::Clock;
+
+/// The log time last reported by a metadata node, extrapolated with the local clocks.
+#[derive(Debug, Default)]
+pub struct LogClock(Mutex<Option<Reading>>);
+
+#[derive(Debug, Clone, Copy)]
+struct Reading {
+    incarnation: Incarnation,
+    log_time: Timestamp,
+    /// The local clocks when the log time was received.
+    monotonic: Duration,
+    wall: Timestamp,
+}
+
+impl LogClock {
+    /// Records a log time received from a metadata node. Within an incarnation, log time never decreases.
+    pub fn update(&self, incarnation: Incarnation, log_time: Timestamp, clock: &dyn Clock) {
+        let monotonic = clock.monotonic();
+        let wall = clock.wall();
+        let mut reading = self.lock();
+        let earlier = reading.filter(|reading| reading.incarnation == incarnation);
+        let log_time = earlier.map_or(log_time, |earlier| earlier.log_time.max(log_time));
+        *reading = Some(Reading { incarnation, log_time, monotonic, wall });
+    }
+
+    pub(crate) fn is_known(&self) -> bool {
+        self.lock().is_some()
+    }
+
+    /// Discards the log time, so that a metadata node is called before the next upload.
+    pub(crate) fn reset(&self) {
+        *self.lock() = None;
+    }
+
+    /// The current log time, if known, for the age of requests.
+    ///
+    /// Many monotonic clocks stop while the machine is suspended. The wall clock is therefore used if it has advanced
+    /// further; otherwise, requests after a suspension would get a log time from before it.
+    pub fn log_time(&self, clock: &dyn Clock) -> Option<Timestamp> {
+        let reading = (*self.lock())?;
+        let monotonic = clock.monotonic().saturating_sub(reading.monotonic);
+        let elapsed = monotonic.max(clock.wall().since(reading.wall));
+        Some(reading.log_time.saturating_add(elapsed))
+    }
+
+    /// The incarnation and log time for new segment ids, if known. The wall clock is not used.
+    pub(super) fn segment_time(&self, clock: &dyn Clock) -> Option<(Incarnation, Timestamp)> {
+        let reading = (*self.lock())?;
+        let elapsed = clock.monotonic().saturating_sub(reading.monotonic);
+        Some((reading.incarnation, reading.log_time.saturating_add(elapsed)))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Reading>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The monotonic clock and the wall clock, in seconds.
+    #[derive(Debug)]
+    struct Clocks(u64, u64);
+
+    impl Clock for Clocks {
+        fn wall(&self) -> Timestamp {
+            Timestamp::EPOCH.saturating_add(Duration::from_secs(self.1))
+        }
+
+        fn monotonic(&self) -> Duration {
+            Duration::from_secs(self.0)
+        }
+    }
+
+    #[test]
+    fn log_time_advances_with_the_faster_clock() {
+        let log_clock = LogClock::default();
+        assert_eq!(log_clock.log_time(&Clocks(5, 100)), None);
+        log_clock.update(Incarnation(1), Timestamp::from_millis(1_000_000), &Clocks(5, 100));
+        let elapsed = |clocks: Clocks| log_clock.log_time(&clocks).unwrap().millis() / 1_000 - 1_000;
+        assert_eq!(elapsed(Clocks(7, 102)), 2);
+        assert_eq!(elapsed(Clocks(7, 3_700)), 3_600, "the machine was suspended");
+        assert_eq!(elapsed(Clocks(3_605, 102)), 3_600, "the wall clock was set back");
+    }
+}

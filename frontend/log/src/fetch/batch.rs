@@ -1,0 +1,178 @@
+//! A batch as it is stored, whose bytes can be in several buffers of the read cache.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use carnax_core::record::{BATCH_HEADER_BYTES, Batch, BatchError, BatchHeader, Compression, varint};
+use carnax_core::time::Timestamp;
+
+use crate::read_cache::Buffers;
+
+/// Positions of the fields of the header that depend on the number of records. Each has four bytes.
+const LENGTH_AT: usize = 8;
+const LAST_OFFSET_DELTA_AT: usize = 23;
+const RECORD_COUNT_AT: usize = 57;
+/// The most bytes of the length of a record that fits into a batch.
+const RECORD_LENGTH_BYTES_MAX: usize = 4;
+
+#[derive(Debug, Clone)]
+pub struct StoredBatch {
+    header: BatchHeader,
+    bytes: Buffers,
+}
+
+impl StoredBatch {
+    /// Removes the first batch from concatenated batches; `None` if `input` is empty.
+    ///
+    /// # Errors
+    /// As [`Batch::parse_next`]; `input` is then unchanged.
+    pub(super) fn parse_next(input: &mut Buffers) -> Result<Option<Self>, BatchError> {
+        if input.is_empty() {
+            return Ok(None);
+        }
+        let (header, length) = match input.parts().next() {
+            Some(part) if part.len() >= BATCH_HEADER_BYTES => BatchHeader::peek(part)?,
+            _ => BatchHeader::peek(&input.copy_first(BATCH_HEADER_BYTES))?,
+        };
+        if length > input.len() {
+            return Err(BatchError::Truncated { needed: length, available: input.len() });
+        }
+        Ok(Some(Self { header, bytes: input.split_to(length) }))
+    }
+
+    /// # Errors
+    /// `Checksum`.
+    pub(super) fn verify_checksum(&self) -> Result<(), BatchError> {
+        self.header.verify_checksum(self.bytes.parts())
+    }
+
+    pub fn header(&self) -> &BatchHeader {
+        &self.header
+    }
+
+    pub fn bytes(&self) -> &Buffers {
+        &self.bytes
+    }
+
+    /// Number of records, according to the header.
+    pub fn record_count(&self) -> u32 {
+        u32::try_from(self.header.record_count).unwrap_or(0)
+    }
+
+    pub fn max_timestamp(&self) -> Timestamp {
+        self.header.max_timestamp
+    }
+
+    /// Returns the batch in one buffer, for reading its records. Copies it if it is in several.
+    ///
+    /// # Errors
+    /// None: the header was valid before.
+    pub fn to_batch(&self) -> Result<Batch, BatchError> {
+        let mut bytes: Bytes = self.bytes.to_bytes();
+        let available = bytes.len();
+        let batch = Batch::parse_next(&mut bytes)?;
+        batch.ok_or(BatchError::Truncated { needed: BATCH_HEADER_BYTES, available })
+    }
+
+    /// Returns the records at these positions as a batch, without copying or decoding any record. It is only for reading
+    /// them, because its checksum is wrong.
+    ///
+    /// Returns `None` if the batch is compressed, has offsets without records, or has an invalid record length.
+    pub(super) fn excerpt(&self, records: Range<u32>) -> Option<Self> {
+        let count = self.record_count();
+        let is_plain = self.header.attributes.compression() == Some(Compression::None);
+        if !is_plain || count != self.header.offset_count() || records.is_empty() || records.end > count {
+            return None;
+        }
+        let count = records.end - records.start;
+        let start = self.skip_records(BATCH_HEADER_BYTES, records.start)?;
+        let length = self.skip_records(start, count)? - start;
+        let mut header = self.bytes.copy_first(BATCH_HEADER_BYTES);
+        let batch_length = u32::try_from(BATCH_HEADER_BYTES + length - (LENGTH_AT + 4)).ok()?;
+        for (at, value) in
+            [(LENGTH_AT, batch_length), (LAST_OFFSET_DELTA_AT, count - 1), (RECORD_COUNT_AT, count)]
+        {
+            header[at..at + 4].copy_from_slice(&value.to_be_bytes());
+        }
+        let mut bytes: Buffers =
+            std::iter::once(header.freeze()).chain(self.bytes.slice(start, length)).collect();
+        Self::parse_next(&mut bytes).ok()?
+    }
+
+    /// Returns the position after `count` records, the first of which starts at `position`.
+    fn skip_records(&self, mut position: usize, count: u32) -> Option<usize> {
+        let mut parts = self.bytes.parts();
+        let mut part: &[u8] = &[];
+        let mut part_start = 0;
+        for _ in 0..count {
+            let bytes = std::iter::from_fn(|| {
+                while position >= part_start + part.len() {
+                    part_start += part.len();
+                    part = parts.next()?.as_ref();
+                }
+                let byte = part[position - part_start];
+                position += 1;
+                Some(byte)
+            });
+            let (zigzag, _) = varint::read_unsigned(bytes.take(RECORD_LENGTH_BYTES_MAX))?;
+            // The lowest bit of the length is its sign.
+            if zigzag & 1 == 1 {
+                return None;
+            }
+            position += usize::try_from(zigzag >> 1).ok()?;
+        }
+        (position <= self.bytes.len()).then_some(position)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carnax_core::record::{BatchBuilder, NewRecord};
+
+    use super::*;
+
+    /// A batch of 20 records of growing size, in buffers of this size.
+    fn batch(compression: Compression, part_bytes: usize) -> StoredBatch {
+        let mut builder = BatchBuilder::new(100_000);
+        for number in 0..20_u8 {
+            let value = vec![number; usize::from(number) * 10];
+            let timestamp = Timestamp::from_millis(number.into());
+            builder.push(&NewRecord { timestamp, key: None, value: Some(&value), headers: &[] }).unwrap();
+        }
+        let mut bytes: Buffers =
+            builder.build(compression).chunks(part_bytes).map(Bytes::copy_from_slice).collect();
+        StoredBatch::parse_next(&mut bytes).unwrap().unwrap()
+    }
+
+    fn contents(batch: &StoredBatch) -> Vec<(Timestamp, Option<Bytes>)> {
+        let records = batch.to_batch().unwrap().records().unwrap().map(Result::unwrap);
+        records.map(|record| (record.timestamp, record.value)).collect()
+    }
+
+    #[test]
+    fn an_excerpt_has_the_records_of_its_range_wherever_the_buffers_end() {
+        for part_bytes in [1, 7, 100_000] {
+            let batch = batch(Compression::None, part_bytes);
+            let all = contents(&batch);
+            for (start, end) in [(0, 1), (0, 20), (5, 6), (6, 15), (19, 20)] {
+                let excerpt = batch.excerpt(start..end).unwrap();
+                assert_eq!(contents(&excerpt), all[start as usize..end as usize]);
+                assert_eq!(excerpt.header().offset_count(), end - start);
+            }
+            assert!(batch.excerpt(3..3).is_none() && batch.excerpt(19..21).is_none());
+        }
+    }
+
+    #[test]
+    fn compressed_batches_and_invalid_lengths_have_no_excerpt() {
+        assert!(batch(Compression::Zstd, 100).excerpt(1..2).is_none());
+        let valid = batch(Compression::None, 100).bytes().to_bytes();
+        for length in [[0x01, 0, 0, 0], [0xfe, 0xff, 0xff, 0x7f], [0x80; 4]] {
+            let mut bytes = valid.to_vec();
+            bytes[BATCH_HEADER_BYTES..BATCH_HEADER_BYTES + 4].copy_from_slice(&length);
+            let mut bytes: Buffers = std::iter::once(Bytes::from(bytes)).collect();
+            let damaged = StoredBatch::parse_next(&mut bytes).unwrap().unwrap();
+            assert!(damaged.excerpt(0..1).is_none() && damaged.excerpt(1..2).is_none(), "{length:?}");
+        }
+    }
+}

@@ -1,0 +1,392 @@
+//! The third step of a fetch: reads the planned bytes and splits them into batches.
+//!
+//! A small slice is read as a whole and split by the lengths in the batch headers. In a large slice, the footer of the
+//! object locates the requested batch. If a slice is damaged, the footer is used to find the intact batches.
+
+mod all;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use carnax_core::id::TopicPartition;
+use carnax_core::offset::{ByteRange, Offset};
+use carnax_core::record::BatchError;
+use carnax_core::segment::{Footer, LocatedBatch, SegmentError};
+use carnax_core::time::Timestamp;
+use carnax_core::topic::TimestampType;
+use carnax_rpc::{FetchPlan, PlannedSlice};
+use futures::StreamExt;
+
+use super::batch::StoredBatch;
+use super::failure::ReadFailure;
+use super::read_ahead::Reader;
+use super::{Fetch, FetchRequest, FetchedBatch};
+use crate::read_cache::{BLOCK_BYTES, Buffers, CachedObject, ReadError, ReaderKind};
+
+/// Concurrent slice reads per fetch.
+const CONCURRENT_SLICES: usize = 4;
+/// Slices up to this size are read as a whole.
+const SMALL_SLICE_BYTES: u64 = BLOCK_BYTES;
+/// Bytes at the end of an object that are read to find its footer.
+const TAIL_BYTES: u64 = 64 * 1024;
+
+/// The batches read from a slice or a plan.
+#[derive(Debug)]
+pub(super) struct SliceRead {
+    pub(super) batches: Vec<FetchedBatch>,
+    /// The offset after the examined range, which ends at the first damaged batch.
+    pub(super) next_offset: Offset,
+    pub(super) damage: Option<ReadFailure>,
+}
+
+impl SliceRead {
+    /// No batches up to an offset.
+    fn until(next_offset: Offset) -> Self {
+        Self { batches: Vec::new(), next_offset, damage: None }
+    }
+
+    /// What is known of a plan before it is read. Without slices, there is only a hole up to the high watermark.
+    fn before(plan: &FetchPlan) -> Self {
+        Self::until(if plan.slices.is_empty() { plan.high_watermark.max(plan.start) } else { plan.start })
+    }
+}
+
+/// A slice of a plan, with its bytes if they are in the plan instead of the object store.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SliceSource<'a> {
+    pub(super) slice: &'a PlannedSlice,
+    inline: Option<&'a Bytes>,
+}
+
+impl<'a> SliceSource<'a> {
+    pub(super) fn of(plan: &'a FetchPlan, slice: &'a PlannedSlice) -> Self {
+        Self { slice, inline: plan.inline_bytes(slice) }
+    }
+}
+
+/// The error for a batch with a valid checksum and invalid records.
+pub(super) fn damaged_records(on: TopicPartition, fetched: &FetchedBatch, error: &BatchError) -> ReadFailure {
+    ReadFailure::Damaged {
+        on,
+        from: fetched.base_offset,
+        to: fetched.end_offset(),
+        reason: error.to_string(),
+    }
+}
+
+impl ReaderKind {
+    /// A reader of `max_bytes` is lagging if they do not reach the end of the partition.
+    pub(super) fn of(plan: &FetchPlan, max_bytes: u64) -> Self {
+        match needed_slices(plan, max_bytes).last() {
+            Some(last) if last.end_offset < plan.high_watermark => Self::Lagging,
+            _ => Self::Tail,
+        }
+    }
+}
+
+impl FetchedBatch {
+    /// One past the offset of the last record.
+    pub fn end_offset(&self) -> Offset {
+        Offset(self.base_offset.0.saturating_add(self.batch.header().offset_count().into()))
+    }
+
+    /// Upper bound of the number of records at or after an offset; exact if there are no holes.
+    pub(super) fn records_from(&self, offset: Offset) -> u64 {
+        let offsets = self.end_offset().since(self.base_offset.max(offset));
+        offsets.min(self.batch.header().record_count.unsigned_abs().into())
+    }
+}
+
+impl Fetch {
+    /// Reads batches up to the limits of the request, but at least one. Then reads ahead for the next fetch, if this one
+    /// continued another one.
+    ///
+    /// # Errors
+    /// Only if no batch before the error could be read.
+    async fn read(
+        &self,
+        plan: &FetchPlan,
+        request: &FetchRequest,
+        log_append_time: bool,
+    ) -> Result<SliceRead, ReadFailure> {
+        let on = TopicPartition { topic: plan.topic_id, partition: request.partition };
+        let reader = self.read_ahead.reader(on, plan.start, ReaderKind::of(plan, request.max_bytes));
+        let read = self.read_slices(plan, request, log_append_time, reader).await?;
+        // At the end of a partition, some records are not in the object store yet.
+        if plan.inline.is_empty() {
+            self.read_ahead.continue_at(on, read.next_offset, &plan.slices, request.max_bytes, reader);
+        }
+        Ok(read)
+    }
+
+    async fn read_slices(
+        &self,
+        plan: &FetchPlan,
+        request: &FetchRequest,
+        log_append_time: bool,
+        reader: Reader,
+    ) -> Result<SliceRead, ReadFailure> {
+        let on = TopicPartition { topic: plan.topic_id, partition: request.partition };
+        let mut all = SliceRead::before(plan);
+        let mut bytes = 0;
+        let mut records = 0;
+        let start = plan.start;
+        let max_bytes = request.max_bytes;
+        let mut reads = futures::stream::iter(needed_slices(plan, max_bytes).to_vec())
+            .map(|slice| async move {
+                let source = SliceSource::of(plan, &slice);
+                (slice, self.read_slice(source, on, start, max_bytes, None, reader).await)
+            })
+            .buffered(CONCURRENT_SLICES);
+        while let Some((slice, read)) = reads.next().await {
+            let read = match read {
+                Ok(read) => read,
+                Err(_) if !all.batches.is_empty() => return Ok(all),
+                Err(failure) => return Err(failure),
+            };
+            for mut fetched in read.batches {
+                let length = fetched.batch.bytes().len() as u64;
+                let full = bytes + length > request.max_bytes || records >= u64::from(request.max_records);
+                if full && !all.batches.is_empty() {
+                    return Ok(all);
+                }
+                bytes += length;
+                records += fetched.records_from(plan.start);
+                fetched.append_time = append_time(&slice, log_append_time);
+                all.next_offset = fetched.end_offset();
+                all.batches.push(fetched);
+            }
+            match read.damage {
+                Some(_) if !all.batches.is_empty() => return Ok(all),
+                Some(damage) => return Err(damage),
+                None => all.next_offset = read.next_offset.max(all.next_offset),
+            }
+            // The limits end within the slice. Smaller batches of the next slice could still fit, but must not be
+            // returned before the rest of this one.
+            if read.next_offset < slice.end_offset {
+                return Ok(all);
+            }
+        }
+        Ok(all)
+    }
+
+    /// Reads batches of a slice, starting at an offset and, if `time` is given, at the first batch that may contain a
+    /// record at or after that time. Reads at least one batch, and about `max_bytes` at most.
+    ///
+    /// # Errors
+    /// The bytes cannot be read. Damaged batches are reported in the result.
+    pub(super) async fn read_slice(
+        &self,
+        SliceSource { slice, inline }: SliceSource<'_>,
+        on: TopicPartition,
+        from: Offset,
+        max_bytes: u64,
+        time: Option<Timestamp>,
+        reader: Reader,
+    ) -> Result<SliceRead, ReadFailure> {
+        // A lookup continues until it finds the time, so that it needs all batches.
+        let split_max = if time.is_some() { u64::MAX } else { max_bytes };
+        if let Some(bytes) = inline {
+            let read = split(&Buffers::from_iter([bytes.clone()]), slice, from, split_max);
+            return Ok(read.unwrap_or_else(|| all_damaged(slice, on, from, "invalid batch")));
+        }
+        if is_read_whole(slice, from, if time.is_some() { 0 } else { max_bytes }) {
+            let bytes = self.read_bytes(slice, slice.bytes, reader).await?;
+            if let Some(read) = split(&bytes, slice, from, split_max) {
+                return Ok(read);
+            }
+            let footer = self.footer(slice, reader).await;
+            return Ok(match footer.and_then(|footer| locate(&footer, slice, on, from, u64::MAX, None)) {
+                Ok(located) => extract(&bytes, slice.bytes.start, &located, on),
+                Err(error) => all_damaged(slice, on, from, &unusable(&error)),
+            });
+        }
+        let located = match self.footer(slice, reader).await {
+            Ok(footer) => locate(&footer, slice, on, from, max_bytes, time),
+            Err(error) => Err(error),
+        };
+        let located = match located {
+            Ok(located) => located,
+            Err(FooterFailure::Read(error)) => return Err(error.into()),
+            Err(error) => return Ok(all_damaged(slice, on, from, &unusable(&error))),
+        };
+        let (Some(first), Some(last)) = (located.first(), located.last()) else {
+            return Ok(SliceRead::until(slice.end_offset));
+        };
+        let start = first.bytes.start;
+        let length = last.bytes.start + last.bytes.length - start;
+        let range = ByteRange { start, length };
+        let bytes = self.read_bytes(slice, range, reader).await?;
+        Ok(extract(&bytes, start, &located, on))
+    }
+
+    /// Reads bytes of the object of a slice.
+    async fn read_bytes(
+        &self,
+        slice: &PlannedSlice,
+        range: ByteRange,
+        reader: Reader,
+    ) -> Result<Buffers, ReadError> {
+        self.cache.read(CachedObject::of(slice), range, reader.expected_in(slice), reader.kind).await
+    }
+
+    async fn footer(&self, slice: &PlannedSlice, reader: Reader) -> Result<Arc<Footer>, FooterFailure> {
+        if let Some(footer) = self.cache.footers.get(&slice.segment) {
+            return Ok(footer);
+        }
+        let size = slice.segment_size;
+        let mut tail_bytes = TAIL_BYTES.min(size);
+        loop {
+            let range = ByteRange { start: size - tail_bytes, length: tail_bytes };
+            let tail = self.read_bytes(slice, range, reader).await?;
+            match Footer::parse(&tail.to_bytes(), size) {
+                Ok(footer) => return Ok(self.cache.footers.insert(slice.segment, footer)),
+                Err(SegmentError::TailTooShort { needed }) if needed > tail_bytes && needed <= size => {
+                    tail_bytes = needed;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+}
+
+/// Whether a read of `max_bytes` from an offset on takes all bytes of a slice, without the footer of its object.
+fn is_read_whole(slice: &PlannedSlice, from: Offset, max_bytes: u64) -> bool {
+    slice.bytes.length <= SMALL_SLICE_BYTES || (from <= slice.base_offset && slice.bytes.length <= max_bytes)
+}
+
+/// The timestamp of all records of a slice, if the topic used the append time.
+///
+/// `log_append_time` is the current topic configuration. It is used only if a metadata node of an earlier version does
+/// not report the configuration at the time of the append.
+pub(super) fn append_time(slice: &PlannedSlice, log_append_time: bool) -> Option<Timestamp> {
+    let stamped = slice.timestamp_type.map_or(log_append_time, |kind| kind == TimestampType::LogAppendTime);
+    (stamped && !slice.rewritten).then_some(slice.append_time)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum FooterFailure {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Footer(#[from] SegmentError),
+}
+
+/// Splits a whole slice by the lengths in the batch headers. Returns the batches from an offset on, up to `max_bytes`, but
+/// at least one; `None` if one of them or any length is damaged.
+fn split(bytes: &Buffers, slice: &PlannedSlice, from: Offset, max_bytes: u64) -> Option<SliceRead> {
+    let mut rest = bytes.clone();
+    let mut offset = slice.base_offset;
+    let mut read = SliceRead::until(slice.end_offset);
+    let mut bytes = 0;
+    while let Some(batch) = StoredBatch::parse_next(&mut rest).ok()? {
+        let fetched = FetchedBatch { base_offset: offset, batch, append_time: None };
+        offset = fetched.end_offset();
+        bytes += if offset > from { fetched.batch.bytes().len() as u64 } else { 0 };
+        if offset > from && (bytes <= max_bytes || read.batches.is_empty()) {
+            fetched.batch.verify_checksum().ok()?;
+            read.next_offset = offset;
+            read.batches.push(fetched);
+        }
+    }
+    // The headers of the other batches were not verified. This reveals a wrong number of offsets.
+    (offset == slice.end_offset).then_some(read)
+}
+
+/// The slices of a plan that have `max_bytes` from its start on. The following ones are for reading ahead.
+pub(super) fn needed_slices(plan: &FetchPlan, max_bytes: u64) -> &[PlannedSlice] {
+    let mut bytes = 0_u64;
+    let is_last = |slice: &PlannedSlice| {
+        let offsets = slice.end_offset.since(slice.base_offset).max(1);
+        let offsets_left = slice.end_offset.since(slice.base_offset.max(plan.start));
+        bytes = bytes.saturating_add(slice.bytes.length.saturating_mul(offsets_left) / offsets);
+        bytes >= max_bytes
+    };
+    let count = plan.slices.iter().position(is_last).map_or(plan.slices.len(), |last| last + 1);
+    &plan.slices[..count]
+}
+
+/// Locates the batches from an offset (and time) on, up to `max_bytes`.
+fn locate(
+    footer: &Footer,
+    slice: &PlannedSlice,
+    on: TopicPartition,
+    from: Offset,
+    max_bytes: u64,
+    time: Option<Timestamp>,
+) -> Result<Vec<LocatedBatch>, FooterFailure> {
+    let view = footer.view(on, slice.bytes, slice.base_offset)?;
+    let mut located: Vec<LocatedBatch> = Vec::new();
+    let mut bytes = 0;
+    for batch in view.batches() {
+        let matches =
+            batch.end_offset() > from && time.is_none_or(|time| may_reach(batch.max_timestamp, time));
+        if located.is_empty() && !matches {
+            continue;
+        }
+        if !located.is_empty() && bytes + batch.bytes.length > max_bytes {
+            break;
+        }
+        bytes += batch.bytes.length;
+        located.push(batch);
+    }
+    Ok(located)
+}
+
+/// Extracts located batches from bytes that start at position `start` of the object. Stops at the first damaged batch.
+fn extract(bytes: &Buffers, start: u64, located: &[LocatedBatch], on: TopicPartition) -> SliceRead {
+    let mut read = SliceRead::until(Offset::ZERO);
+    for location in located {
+        let base_offset = location.base_offset;
+        read.next_offset = base_offset;
+        match extract_batch(bytes, start, location) {
+            Ok(batch) => {
+                read.batches.push(FetchedBatch { batch, base_offset, append_time: None });
+                read.next_offset = location.end_offset();
+            }
+            Err(reason) => {
+                let to = location.end_offset();
+                read.damage = Some(ReadFailure::Damaged { on, from: base_offset, to, reason });
+                return read;
+            }
+        }
+    }
+    read
+}
+
+fn extract_batch(bytes: &Buffers, start: u64, location: &LocatedBatch) -> Result<StoredBatch, String> {
+    let index = |position: u64| usize::try_from(position).map_err(|_| "position out of range".to_owned());
+    let expected = index(location.bytes.length)?;
+    let mut rest = bytes.slice(index(location.bytes.start - start)?, expected);
+    if rest.len() < expected {
+        return Err(format!("batch exceeds the slice: {} bytes missing", expected - rest.len()));
+    }
+    let batch = StoredBatch::parse_next(&mut rest).map_err(|error| error.to_string())?;
+    let batch = batch.filter(|_| rest.is_empty()).ok_or_else(|| {
+        format!("batch length mismatch: expected {expected} bytes, actual {}", expected - rest.len())
+    })?;
+    batch.verify_checksum().map_err(|error| error.to_string())?;
+    let expected = location.offset_count;
+    let actual = batch.header().offset_count();
+    if actual == expected {
+        Ok(batch)
+    } else {
+        Err(format!("offset count mismatch: expected {expected}, actual {actual}"))
+    }
+}
+
+fn unusable(error: &FooterFailure) -> String {
+    format!("unusable segment footer: {error}")
+}
+
+fn all_damaged(slice: &PlannedSlice, on: TopicPartition, from: Offset, reason: &str) -> SliceRead {
+    let from = from.max(slice.base_offset);
+    let damage = ReadFailure::Damaged { on, from, to: slice.end_offset, reason: reason.to_owned() };
+    SliceRead { damage: Some(damage), ..SliceRead::until(from) }
+}
+
+/// Whether a batch with this largest timestamp can contain a record of a time or a later one. Some Kafka clients leave it
+/// unset (negative) although their records have timestamps, and frontends before version 0.3 stored such batches unchanged.
+pub(super) fn may_reach(max_timestamp: Timestamp, time: Timestamp) -> bool {
+    max_timestamp >= time || max_timestamp < Timestamp::EPOCH
+}

@@ -1,0 +1,217 @@
+//! Reads ahead for sequential readers: while a client processes a response, the bytes of the next one are read into the
+//! cache.
+//!
+//! A reader is sequential if its fetch starts where another one ended. Its GETs also include the following bytes of its
+//! slice. If readers of other partitions needed most of the previous object too, they will probably do so again, and
+//! one GET serves all of them.
+//!
+//! Nothing is read for a client that stops: each fetch reads ahead once, at most the size of a response or of one GET.
+//! The cache limits the bytes that are read ahead and not yet requested.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use carnax_core::id::TopicPartition;
+use carnax_core::offset::{ByteRange, Offset};
+use carnax_rpc::PlannedSlice;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::read_cache::{CachedObject, ReadCache, ReaderKind};
+
+/// Maximum number of positions at which a fetch is recognized as sequential.
+const POSITIONS_MAX: usize = 10_000;
+
+#[derive(Debug)]
+pub struct ReadAhead {
+    cache: Arc<ReadCache>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+    /// Whether bytes are read in the background. Not if the process can be suspended between requests.
+    in_background: bool,
+    positions: Mutex<Positions>,
+}
+
+/// The ends of recent fetches, with the last slice of each.
+#[derive(Debug, Default)]
+struct Positions {
+    slices: BTreeMap<(TopicPartition, Offset), LastSlice>,
+    /// In the order of insertion.
+    order: VecDeque<(TopicPartition, Offset)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LastSlice {
+    object: CachedObject,
+    bytes: u64,
+}
+
+/// How a fetch reads objects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Reader {
+    pub(super) kind: ReaderKind,
+    expects: Expects,
+}
+
+/// What will probably be read soon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Expects {
+    Unknown,
+    /// The rest of the slice.
+    Slice,
+    /// All slices of the object, by readers of other partitions.
+    Object,
+}
+
+impl Reader {
+    /// A reader that is not known to be sequential.
+    pub(super) fn random(kind: ReaderKind) -> Self {
+        Self { kind, expects: Expects::Unknown }
+    }
+
+    /// The bytes in the object of a slice that will probably be read soon.
+    pub(super) fn expected_in(self, slice: &PlannedSlice) -> Option<ByteRange> {
+        match self.expects {
+            Expects::Unknown => None,
+            Expects::Slice => Some(slice.bytes),
+            Expects::Object => Some(ByteRange { start: 0, length: slice.segment_size }),
+        }
+    }
+}
+
+impl ReadAhead {
+    pub fn new(
+        cache: Arc<ReadCache>,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+        in_background: bool,
+    ) -> Self {
+        Self { cache, tasks, stop, in_background, positions: Mutex::default() }
+    }
+
+    /// Returns how many bytes to plan for a fetch of `max_bytes` that starts at this offset, so that the plan of a
+    /// sequential reader includes the slices after it.
+    pub(super) fn planned_bytes(&self, on: TopicPartition, start: Offset, max_bytes: u64) -> u64 {
+        match self.positions().slices.get(&(on, start)) {
+            // A plan counts whole slices, also those that were partly read.
+            Some(last) => last.bytes.saturating_add(max_bytes.saturating_mul(2)),
+            None => max_bytes,
+        }
+    }
+
+    /// Returns how a fetch reads that starts at this offset.
+    pub(super) fn reader(&self, on: TopicPartition, start: Offset, kind: ReaderKind) -> Reader {
+        let previous = self.positions().slices.get(&(on, start)).copied();
+        let expects = match previous {
+            // At the end of a partition, a larger GET would delay new records.
+            _ if kind == ReaderKind::Tail => Expects::Unknown,
+            None => Expects::Unknown,
+            Some(previous) if self.cache.is_mostly_requested(previous.object) => Expects::Object,
+            Some(_) => Expects::Slice,
+        };
+        Reader { kind, expects }
+    }
+
+    /// Notes that a fetch of these slices ended at `next`. If it was sequential, starts to read the following
+    /// `max_bytes`.
+    pub(super) fn continue_at(
+        &self,
+        on: TopicPartition,
+        next: Offset,
+        slices: &[PlannedSlice],
+        max_bytes: u64,
+        reader: Reader,
+    ) {
+        let Some(last) = slices.iter().rfind(|slice| slice.base_offset < next) else { return };
+        let object = CachedObject::of(last);
+        self.positions().insert((on, next), LastSlice { object, bytes: last.bytes.length });
+        if reader.expects == Expects::Unknown || !self.in_background {
+            return;
+        }
+        let mut reads = Vec::new();
+        let mut bytes = 0;
+        for slice in slices.iter().filter(|slice| slice.end_offset > next) {
+            let rest = rest_of(slice, next, max_bytes - bytes);
+            reads.extend(self.cache.read_ahead(CachedObject::of(slice), rest, reader.expected_in(slice)));
+            bytes += rest.length;
+            if bytes >= max_bytes {
+                break;
+            }
+        }
+        if !reads.is_empty() {
+            // If a read fails, the fetch that needs its bytes tries again.
+            let reads = futures::future::join_all(reads);
+            let stop = self.stop.clone();
+            self.tasks.spawn(async move { stop.run_until_cancelled(reads).await.map(drop) });
+        }
+    }
+
+    fn positions(&self) -> MutexGuard<'_, Positions> {
+        self.positions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Positions {
+    fn insert(&mut self, position: (TopicPartition, Offset), slice: LastSlice) {
+        if self.slices.insert(position, slice).is_none() {
+            self.order.push_back(position);
+        }
+        if self.order.len() > POSITIONS_MAX
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.slices.remove(&oldest);
+        }
+    }
+}
+
+/// Estimates where the records from `next` on are in a slice. Returns up to `max_bytes` of them.
+fn rest_of(slice: &PlannedSlice, next: Offset, max_bytes: u64) -> ByteRange {
+    let offsets = slice.end_offset.since(slice.base_offset).max(1);
+    let skipped = slice.bytes.length.saturating_mul(next.since(slice.base_offset)) / offsets;
+    ByteRange { start: slice.bytes.start + skipped, length: (slice.bytes.length - skipped).min(max_bytes) }
+}
+
+#[cfg(test)]
+mod tests {
+    use carnax_core::id::{Incarnation, PartitionIndex, SegmentId, TopicId};
+    use carnax_core::object_key::SegmentKey;
+    use carnax_core::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn the_rest_of_a_slice_is_estimated_by_its_offsets() {
+        let slice = PlannedSlice {
+            segment: SegmentKey::appended(Incarnation(1), SegmentId::from_bytes([3; 16])),
+            segment_size: 2_000,
+            bytes: ByteRange { start: 100, length: 1_000 },
+            base_offset: Offset(50),
+            end_offset: Offset(60),
+            max_timestamp: Timestamp::EPOCH,
+            append_time: Timestamp::EPOCH,
+            rewritten: false,
+            timestamp_type: None,
+        };
+        for (next, max_bytes, start, length) in
+            [(0, 9_999, 100, 1_000), (55, 9_999, 600, 500), (55, 200, 600, 200), (60, 200, 1_100, 0)]
+        {
+            let rest = rest_of(&slice, Offset(next), max_bytes);
+            assert_eq!(rest, ByteRange { start, length }, "from {next}");
+        }
+    }
+
+    #[test]
+    fn old_positions_are_forgotten() {
+        let on = TopicPartition { topic: TopicId::from_bytes([1; 16]), partition: PartitionIndex(0) };
+        let key = SegmentKey::appended(Incarnation(1), SegmentId::from_bytes([3; 16]));
+        let last = LastSlice { object: CachedObject { key, size: 1 }, bytes: 1 };
+        let mut positions = Positions::default();
+        for offset in 0..=POSITIONS_MAX as u64 {
+            for _ in 0..2 {
+                positions.insert((on, Offset(offset)), last);
+            }
+        }
+        assert_eq!((positions.slices.len(), positions.order.len()), (POSITIONS_MAX, POSITIONS_MAX));
+        assert!(!positions.slices.contains_key(&(on, Offset(0))));
+    }
+}

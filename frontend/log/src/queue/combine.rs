@@ -1,0 +1,190 @@
+//! Lets the receives and settlements that wait at the same time share one call, and so one log entry.
+//!
+//! There is no timer. One call is in flight, and those that arrive meanwhile form the next one, so a lone worker never
+//! waits. Each has its own result, deadline and retries.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use carnax_frontend_base::metadata_client::{MetadataClient, described};
+use carnax_platform::requests::{Cause, Causes};
+use carnax_platform::rpc::{CallError, Channel};
+use carnax_rpc::{
+    COMBINED_CALLS_MAX, Call, CombinedCalls, MessagesReceived, MessagesSettled, ReceiveMessages,
+    ReceiveScope, SettleMessages, StreamCall, WorkerCall, WorkerReply,
+};
+use futures::StreamExt;
+use futures::future::join_all;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::task::TaskTracker;
+
+/// A call with more settlements or partitions is sent alone. It gains little, and would make the shared call too large.
+const ITEMS_MAX: usize = 32;
+
+type Outcome = Result<WorkerReply, CallError>;
+
+#[derive(Debug)]
+pub(super) struct Combiner {
+    client: Arc<MetadataClient>,
+    tasks: TaskTracker,
+    /// `None` while no task sends calls.
+    waiting: Mutex<Option<VecDeque<Attempt>>>,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    call: WorkerCall,
+    end: Instant,
+    cause: Cause,
+    outcome: oneshot::Sender<Outcome>,
+}
+
+impl Combiner {
+    pub(super) fn new(client: Arc<MetadataClient>, tasks: TaskTracker) -> Self {
+        Self { client, tasks, waiting: Mutex::default() }
+    }
+
+    /// Cancellation: the outcome is unknown.
+    pub(super) async fn receive(
+        self: &Arc<Self>,
+        call: ReceiveMessages,
+    ) -> Result<MessagesReceived, Problem> {
+        let listed = if let ReceiveScope::Partitions(listed) = &call.scope { listed.len() } else { 0 };
+        if call.settlements.len() + listed > ITEMS_MAX || !call.keys.is_empty() {
+            return Ok(Box::pin(self.client.idempotent_command(call)).await?);
+        }
+        match self.repeat(ReceiveMessages::NAME, WorkerCall::Receive(call)).await? {
+            WorkerReply::Received(reply) => Ok(reply),
+            WorkerReply::Settled(_) => Err(wrong_reply()),
+        }
+    }
+
+    /// Cancellation: the outcome is unknown.
+    pub(super) async fn settle(self: &Arc<Self>, call: SettleMessages) -> Result<MessagesSettled, Problem> {
+        if call.settlements.len() > ITEMS_MAX || call.release.is_some() {
+            return Ok(Box::pin(self.client.idempotent_command(call)).await?);
+        }
+        match self.repeat(SettleMessages::NAME, WorkerCall::Settle(call)).await? {
+            WorkerReply::Settled(reply) => Ok(reply),
+            WorkerReply::Received(_) => Err(wrong_reply()),
+        }
+    }
+
+    async fn repeat(self: &Arc<Self>, name: &'static str, call: WorkerCall) -> Result<WorkerReply, Problem> {
+        Ok(self.client.repeat(name, |timeout| self.attempt(name, call.clone(), timeout)).await?)
+    }
+
+    async fn attempt(self: &Arc<Self>, name: &'static str, call: WorkerCall, timeout: Duration) -> Outcome {
+        let (outcome, answered) = oneshot::channel();
+        let end = Instant::now() + timeout;
+        let is_idle = {
+            let mut waiting = self.waiting();
+            let is_idle = waiting.is_none();
+            waiting.get_or_insert_default().push_back(Attempt {
+                call,
+                end,
+                cause: Cause::current(),
+                outcome,
+            });
+            is_idle
+        };
+        if is_idle {
+            self.tasks.spawn(Arc::clone(self).send_all());
+        }
+        match timeout_at(end, answered).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) | Err(_) => Err(no_answer("the metadata leader", name)),
+        }
+    }
+
+    async fn send_all(self: Arc<Self>) {
+        while let Some(attempts) = self.next_attempts() {
+            let causes = Causes::of(attempts.iter().map(|attempt| &attempt.cause));
+            let span = tracing::info_span!(parent: causes.parent(), "queue_calls", calls = attempts.len());
+            causes.work(span, Box::pin(self.send(attempts))).await;
+        }
+    }
+
+    /// The next attempts whose callers still wait; at least one. Otherwise, the sending task must end.
+    fn next_attempts(&self) -> Option<Vec<Attempt>> {
+        let mut waiting = self.waiting();
+        let oldest = std::iter::from_fn(|| waiting.as_mut()?.pop_front());
+        let attempts: Vec<Attempt> =
+            oldest.filter(|attempt| !attempt.outcome.is_closed()).take(COMBINED_CALLS_MAX).collect();
+        if attempts.is_empty() {
+            *waiting = None;
+            return None;
+        }
+        Some(attempts)
+    }
+
+    async fn send(&self, attempts: Vec<Attempt>) {
+        let end = attempts.iter().map(|attempt| attempt.end).max().unwrap_or_else(Instant::now);
+        let (calls, mut outcomes): (Vec<_>, Vec<_>) =
+            attempts.into_iter().map(|attempt| (attempt.call, Some(attempt.outcome))).unzip();
+        if calls.len() > 1 {
+            let combined = CombinedCalls { calls: calls.clone() };
+            match self.client.try_at_leader(|node| exchange(node, combined, &mut outcomes, end)).await {
+                Ok(()) => return,
+                // The node has an earlier version.
+                Err(CallError::Refused(problem)) if problem.code == ErrorCode::RouteNotFound => {}
+                Err(error) => {
+                    return outcomes.iter_mut().for_each(|outcome| answer(outcome, Err(error.clone())));
+                }
+            }
+        }
+        let timeout = end.duration_since(Instant::now());
+        let send_alone = async |(call, mut outcome)| {
+            let client = &self.client;
+            let result = match call {
+                WorkerCall::Receive(call) => {
+                    client.try_command(call, timeout).await.map(WorkerReply::Received)
+                }
+                WorkerCall::Settle(call) => client.try_command(call, timeout).await.map(WorkerReply::Settled),
+            };
+            answer(&mut outcome, result);
+        };
+        join_all(calls.into_iter().zip(outcomes).map(send_alone)).await;
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Option<VecDeque<Attempt>>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Passes each reply to its caller when it arrives.
+async fn exchange(
+    node: Channel,
+    calls: CombinedCalls,
+    outcomes: &mut [Option<oneshot::Sender<Outcome>>],
+    end: Instant,
+) -> Result<(), CallError> {
+    let mut replies = node.stream(calls, end.duration_since(Instant::now())).await?;
+    let late = |_| no_answer(node.address(), CombinedCalls::NAME);
+    while let Some(reply) = timeout_at(end, replies.next()).await.map_err(late)? {
+        let (position, result) = reply?;
+        if let Some(outcome) = outcomes.get_mut(position) {
+            answer(outcome, result.map_err(|problem| described(problem).into()));
+        }
+    }
+    Ok(())
+}
+
+fn answer(outcome: &mut Option<oneshot::Sender<Outcome>>, result: Outcome) {
+    if let Some(outcome) = outcome.take() {
+        // Fails if the attempt has timed out.
+        let _ = outcome.send(result);
+    }
+}
+
+fn no_answer(address: &str, call: &'static str) -> CallError {
+    CallError::NoAnswer { address: address.to_owned(), call, reason: "timeout".to_owned() }
+}
+
+fn wrong_reply() -> Problem {
+    Problem::new(ErrorCode::Internal, "reply to another kind of call")
+}

@@ -1,0 +1,192 @@
+//! Leases messages, and waits for them.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::limits;
+use carnax_core::problem::Problem;
+use carnax_frontend_base::access::Caller;
+use carnax_rpc::{
+    KeyHashes, LEVEL_0_4, LeaseId, LeasedRange, MessageRange, MessagesReceived, ReadableRange,
+    ReceiveMessages, SettleAction,
+};
+use tokio::time::{Instant, timeout_at};
+
+use super::read::{LeasedRead, Times, read_keys, read_leased};
+use super::{Leases, QueueComponents, QueueEngine, ReceiveOptions, Received, named};
+
+/// After this many attempts that only read keys or passed holes, a receive ends if its wait is over. The next one
+/// continues there.
+const ATTEMPTS_MAX: usize = 8;
+
+/// What follows an attempt to lease.
+#[derive(Debug)]
+enum Next {
+    Respond,
+    Refuse(Problem),
+    /// The attempt has passed holes, needs keys or delivery times, or has just missed a message.
+    Retry,
+    /// For a commit, or until a message is due.
+    Wait(Option<Duration>),
+}
+
+impl Next {
+    /// The next step if a reply yields no records.
+    fn without_records(reply: &MessagesReceived, may_retry: bool) -> Self {
+        let has_work = !reply.leased.is_empty()
+            || !reply.read_ahead.is_empty()
+            || !reply.unread.is_empty()
+            || reply.due_in_ms == Some(0);
+        match &reply.refusal {
+            _ if has_work && may_retry => Self::Retry,
+            _ if has_work => Self::Respond,
+            Some(refusal) => Self::Refuse(refusal.clone()),
+            None => Self::Wait(reply.due_in_ms.map(Duration::from_millis)),
+        }
+    }
+}
+
+impl QueueEngine {
+    /// Leases messages and reads their records. Waits for the first one for up to `wait`, or until `interrupt` completes.
+    ///
+    /// Cancellation: nothing more is leased, and messages that were leased are given back.
+    ///
+    /// # Errors
+    /// `queue_not_found`, `forbidden`, `too_many_requests` at a quota or a limit of the queue, and the errors of a fetch
+    /// if no message can be read. The settlements may have been applied.
+    pub async fn receive(
+        &self,
+        options: ReceiveOptions<'_>,
+        interrupt: impl Future<Output = ()>,
+    ) -> Result<Received, Problem> {
+        let queue = options.queue.clone();
+        Box::pin(self.poll(options, interrupt)).await.map_err(|problem| named(&queue, problem))
+    }
+
+    async fn poll(
+        &self,
+        options: ReceiveOptions<'_>,
+        interrupt: impl Future<Output = ()>,
+    ) -> Result<Received, Problem> {
+        let QueueComponents { feed, quotas, entropy, draining, .. } = &self.components;
+        let ReceiveOptions { queue, partitions, caller, max_bytes, .. } = options;
+        let end = Instant::now() + options.wait;
+        let mut stop = pin!(timeout_at(end, draining.run_until_cancelled(interrupt)));
+        let mut scope = self.scopes.get(&queue, partitions.as_deref(), caller).await?;
+        quotas.charge_fetch_request(caller.account(), scope.topics.iter().map(|topic| &**topic))?;
+        let mut command = ReceiveMessages {
+            queue: queue.clone(),
+            scope: scope.partitions.clone(),
+            lease: LeaseId(entropy.next_u64()),
+            holder: options.holder,
+            lease_ms: options.lease_ms,
+            max_messages: options.max_messages.clamp(1, limits::RECEIVE_MESSAGES_MAX),
+            max_bytes,
+            settlements: options.settlements,
+            keys: Vec::new(),
+            times: Vec::new(),
+        };
+        let (mut settled, mut waiter, mut attempts) = (None, None, 0);
+        loop {
+            // Watching begins before the attempt, so that no commit is missed.
+            if Instant::now() < end {
+                waiter
+                    .get_or_insert_with(|| self.waiters.join(queue.clone(), scope.listed()))
+                    .watch(feed, &scope.topics);
+            }
+            attempts += 1;
+            let (reply, leases) = match self.lease(command.clone()).await {
+                Err(problem) if problem.code == ErrorCode::StaleRouting && attempts < ATTEMPTS_MAX => {
+                    self.scopes.forget(&queue);
+                    scope = self.scopes.get(&queue, None, caller).await?;
+                    (command.scope, waiter) = (scope.partitions.clone(), None);
+                    continue;
+                }
+                leased => leased?,
+            };
+            command = ReceiveMessages {
+                lease: LeaseId(entropy.next_u64()),
+                settlements: Vec::new(),
+                keys: Vec::new(),
+                times: Vec::new(),
+                ..command
+            };
+            let count: u64 = leases.ranges.iter().map(MessageRange::count).sum();
+            if let Some(waiter) = waiter.take_if(|_| count > 0) {
+                waiter.finish(count >= u64::from(command.max_messages));
+            }
+            let may_retry = !draining.is_cancelled() && (attempts < ATTEMPTS_MAX || Instant::now() < end);
+            let next = Next::without_records(&reply, may_retry);
+            let refill = self.refill(&queue, reply.unread);
+            let settled = settled.get_or_insert(reply.settled);
+            let (LeasedRead { partitions, memory, .. }, leases) =
+                self.read(reply.leased, leases, max_bytes, caller).await?;
+            let continues = match (next, &mut waiter) {
+                _ if !partitions.is_empty() => false,
+                (Next::Respond, _) | (Next::Wait(_), None) => false,
+                (Next::Refuse(problem), _) => return Err(problem),
+                (Next::Retry, _) => {
+                    (command.keys, command.times) = self.read_ahead(reply.read_ahead).await?;
+                    if command.keys.is_empty() {
+                        refill.await?;
+                    }
+                    true
+                }
+                (Next::Wait(due_in), Some(waiter)) => {
+                    attempts = 0;
+                    tokio::select! {
+                        biased;
+                        _ = &mut stop => false,
+                        () = waiter.wait(due_in) => true,
+                    }
+                }
+            };
+            if !continues {
+                let settled = std::mem::take(settled);
+                return Ok(Received { settled, lease_ms: reply.lease_ms, partitions, memory, leases });
+            }
+            leases.deliver();
+        }
+    }
+
+    async fn read_ahead(&self, ranges: Vec<ReadableRange>) -> Result<(Vec<KeyHashes>, Times), Problem> {
+        let (keys, times) = read_keys(&self.components.fetch, ranges).await?;
+        let sends_times = !times.is_empty() && self.components.client.has_level(LEVEL_0_4).await?;
+        Ok((keys, if sends_times { times } else { Times::new() }))
+    }
+
+    /// Makes one attempt. It runs as a task, which gives the messages back if the client has gone meanwhile.
+    async fn lease(&self, command: ReceiveMessages) -> Result<(MessagesReceived, Leases), Problem> {
+        let combiner = Arc::clone(&self.combiner);
+        let mut leases = self.leases(command.queue.clone(), command.lease, Vec::new());
+        let task = self.tasks.spawn(async move {
+            let reply = combiner.receive(command).await?;
+            leases.ranges = reply.leased.iter().map(|leased| leased.messages.range).collect();
+            Ok::<_, Problem>((reply, leases))
+        });
+        task.await.map_err(|error| Problem::new(ErrorCode::Internal, error))?
+    }
+
+    /// Reads leased messages, finishes the holes among them, and gives back those that do not fit.
+    async fn read(
+        &self,
+        leased: Vec<LeasedRange>,
+        leases: Leases,
+        max_bytes: u64,
+        caller: &Caller,
+    ) -> Result<(LeasedRead, Leases), Problem> {
+        if leased.is_empty() {
+            return Ok((LeasedRead::default(), leases));
+        }
+        let mut read = read_leased(&self.components.fetch, leased, max_bytes, caller.account()).await?;
+        leases.settle(&[(SettleAction::Skip, &read.holes), (SettleAction::Return, &read.unread)]).await;
+        if let Some(problem) = read.error.take().filter(|_| read.partitions.is_empty()) {
+            // Damaged messages stay leased, so that they end as dead letters.
+            leases.deliver();
+            return Err(problem);
+        }
+        Ok((read, leases))
+    }
+}

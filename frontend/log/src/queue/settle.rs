@@ -1,0 +1,79 @@
+//! Settles messages, in commands that are small enough not to delay appends.
+
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_rpc::{
+    LEVEL_0_4, MessageRange, MessagesSettled, SettleAction, SettleMessages, Settlement, Unsettled,
+};
+
+use super::{QueueEngine, named};
+
+const COMMAND_MESSAGES_MAX: u64 = 2_000;
+
+impl QueueEngine {
+    /// Applies the settlements of a worker. Cancellation: the outcome is unknown.
+    ///
+    /// # Errors
+    /// `queue_not_found`, and the errors of a command. Lost leases are in the reply.
+    pub async fn settle(&self, request: SettleMessages) -> Result<MessagesSettled, Problem> {
+        let SettleMessages { queue, mut settlements, release } = request;
+        if settlements.iter().any(Settlement::needs_level_13)
+            && !self.components.client.has_level(LEVEL_0_4).await?
+        {
+            settlements.iter_mut().for_each(downgrade);
+        }
+        let can_be_dead = |settlement: &Settlement| {
+            matches!(
+                settlement.action,
+                SettleAction::Reject | SettleAction::Release { .. } | SettleAction::Retry { .. }
+            )
+        };
+        let has_dead = settlements.iter().any(can_be_dead);
+        let mut unsettled = Vec::new();
+        let mut parts = split(settlements).into_iter();
+        while let Some((first, settlements)) = parts.next() {
+            let release = release.clone().filter(|_| parts.as_slice().is_empty());
+            let command = SettleMessages { queue: queue.clone(), settlements, release };
+            let settled = self.combiner.settle(command).await;
+            for part in settled.map_err(|problem| named(&queue, problem))?.unsettled {
+                unsettled.push(Unsettled { settlement: first + part.settlement, ..part });
+            }
+        }
+        if has_dead {
+            self.dead_letters.notify_one();
+        }
+        Ok(MessagesSettled { unsettled })
+    }
+}
+
+/// Below level 13, queues have no backoff and no error texts.
+fn downgrade(settlement: &mut Settlement) {
+    settlement.error = None;
+    if let SettleAction::Retry { default_delay_ms } = settlement.action {
+        settlement.action = SettleAction::Release { delay_ms: default_delay_ms };
+    }
+}
+
+/// The settlements of each command, with the index of the first one; at least one command.
+fn split(settlements: Vec<Settlement>) -> Vec<(usize, Vec<Settlement>)> {
+    let mut commands = Vec::new();
+    let (mut first, mut current, mut room) = (0, Vec::new(), COMMAND_MESSAGES_MAX);
+    for (index, mut settlement) in settlements.into_iter().enumerate() {
+        while settlement.range.count() > room {
+            let to = Offset(settlement.range.from.0 + room);
+            if room > 0 {
+                current.push(Settlement {
+                    range: MessageRange { to, ..settlement.range },
+                    ..settlement.clone()
+                });
+            }
+            commands.push((first, std::mem::take(&mut current)));
+            settlement.range.from = to;
+            (first, room) = (index, COMMAND_MESSAGES_MAX);
+        }
+        room -= settlement.range.count();
+        current.push(settlement);
+    }
+    commands.push((first, current));
+    commands
+}

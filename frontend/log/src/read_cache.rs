@@ -1,0 +1,353 @@
+//! The read cache for segments. All record bytes are read through it.
+//!
+//! Objects are read in blocks. Adjacent missing blocks are read with one GET, and concurrent reads of a block share it.
+//! If a reader expects to need more of an object, a GET includes more blocks. Objects uploaded by this frontend are
+//! cached as a whole.
+//!
+//! Bytes are copied once, from the connection to the object store into the buffers of a block. Readers share these
+//! buffers.
+//!
+//! The cache is a least-recently-used map behind a lock, limited by bytes. Each access takes a few map operations per
+//! block, much less than copying the bytes into the response. Eviction depends only on the order of calls, so that
+//! simulations are reproducible. `moka` does not fit: it evicts in the background with randomized sketches and cannot
+//! merge reads of overlapping ranges.
+
+mod buffers;
+mod footers;
+mod grouped;
+mod state;
+
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use carnax_core::object_key::SegmentKey;
+use carnax_core::offset::ByteRange;
+use carnax_frontend_base::config::FetchSettings;
+use carnax_frontend_base::metrics::Metrics;
+use carnax_object_store::{ObjectStore, ObjectStoreError, Payload};
+use carnax_rpc::PlannedSlice;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use tokio::sync::Semaphore;
+
+use buffers::BUFFER_BYTES;
+pub(crate) use buffers::{Buffers, SHARED_BYTES_MIN};
+pub(crate) use footers::FooterCache;
+pub(crate) use grouped::WantedRange;
+use state::{PlannedGet, State};
+
+/// Size of a block. The last block of an object is shorter.
+pub(crate) const BLOCK_BYTES: u64 = 1024 * 1024;
+/// Number of blocks per GET; up to half more if that avoids another GET.
+const GET_BLOCKS_MAX: u64 = 8;
+/// Objects with smaller chunks on average are copied into one buffer, which takes less memory than the list of chunks.
+const CHUNK_BYTES_MIN: u64 = 16 * 1024;
+
+const _: () = assert!(BLOCK_BYTES.is_multiple_of(BUFFER_BYTES as u64), "a buffer belongs to one block");
+
+/// The kind of a reader, which selects the limit on concurrent reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReaderKind {
+    /// At the end of its partition.
+    Tail,
+    /// Reading a backlog.
+    Lagging,
+}
+
+/// An object and its size.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CachedObject {
+    pub key: SegmentKey,
+    pub size: u64,
+}
+
+impl CachedObject {
+    /// The object of a slice.
+    pub fn of(slice: &PlannedSlice) -> Self {
+        Self { key: slice.segment, size: slice.segment_size }
+    }
+
+    /// The blocks that contain a range.
+    fn blocks(self, range: ByteRange) -> Range<u64> {
+        let end = (range.start + range.length).min(self.size);
+        range.start / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES)
+    }
+}
+
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum ReadError {
+    #[error(transparent)]
+    Store(#[from] ObjectStoreError),
+    #[error("object store read timed out after {0:?}")]
+    Timeout(Duration),
+}
+
+pub(crate) type ReadFuture = BoxFuture<'static, Result<Buffers, ReadError>>;
+
+#[derive(Debug)]
+pub struct ReadCache {
+    pub(crate) footers: FooterCache,
+    store: Arc<dyn ObjectStore>,
+    bytes_max: u64,
+    timeout: Duration,
+    tail: Semaphore,
+    lagging: Semaphore,
+    metrics: Arc<Metrics>,
+    state: Mutex<State>,
+}
+
+/// A part of an object that starts at the given position.
+enum Part {
+    Cached(u64, Buffers),
+    Reading(u64, Shared<ReadFuture>),
+}
+
+/// A GET. When it ends, also by cancellation, other GETs can read its blocks.
+struct RunningGet {
+    cache: Arc<ReadCache>,
+    get: PlannedGet,
+    /// The size of the request, once it is sent.
+    receiving: u64,
+}
+
+impl ReadCache {
+    pub fn new(store: Arc<dyn ObjectStore>, settings: &FetchSettings, metrics: Arc<Metrics>) -> Self {
+        Self {
+            footers: FooterCache::default(),
+            store,
+            bytes_max: settings.cache_bytes,
+            timeout: settings.read_deadline,
+            tail: Semaphore::new(settings.tail_reads_max),
+            lagging: Semaphore::new(settings.lagging_reads_max),
+            metrics,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Caches an uploaded object, unless it would evict a large part of the cache, and its footer.
+    pub(crate) fn insert_object(&self, key: SegmentKey, object: &Payload) {
+        let size = object.length();
+        let chunks = object.chunks();
+        // The slices of small objects are read without the footer.
+        if let Some(tail) = chunks.last().filter(|_| size > BLOCK_BYTES) {
+            self.footers.insert_tail(key, tail.clone(), size);
+        }
+        if size > self.bytes_max / 4 {
+            return;
+        }
+        let bytes = if size < CHUNK_BYTES_MIN * chunks.len() as u64 {
+            Buffers::from_iter([object.to_bytes()])
+        } else {
+            chunks.iter().cloned().collect()
+        };
+        let mut state = self.state();
+        state.insert((key, None), bytes, true);
+        self.evict(&mut state);
+    }
+
+    /// Returns a range of an object if all of it is cached. This does not count as a use.
+    pub fn peek(&self, object: CachedObject, range: ByteRange) -> Option<Bytes> {
+        let state = self.state();
+        let block = |block: u64| Some((block * BLOCK_BYTES, state.block(object.key, block)?.clone()));
+        let parts = match state.object(object.key) {
+            Some(whole) => vec![(0, whole.clone())],
+            None => object.blocks(range).map(block).collect::<Option<_>>()?,
+        };
+        drop(state);
+        let bytes = join(&parts, range);
+        (bytes.len() as u64 == range.length).then(|| bytes.to_bytes())
+    }
+
+    /// Reads a range of an object.
+    ///
+    /// If blocks in the range are missing, the GETs for them also read the missing blocks of `expected` around them:
+    /// the bytes that will probably be read soon.
+    ///
+    /// Cancellation: aborts the read, unless other calls wait for the same blocks.
+    ///
+    /// # Errors
+    /// The error of the object store; `ShortRead` if the range exceeds the object.
+    pub async fn read(
+        self: &Arc<Self>,
+        object: CachedObject,
+        range: ByteRange,
+        expected: Option<ByteRange>,
+        kind: ReaderKind,
+    ) -> Result<Buffers, ReadError> {
+        let CachedObject { key, size } = object;
+        range.end().filter(|end| *end <= size).ok_or_else(|| {
+            ReadError::Store(ObjectStoreError::ShortRead { key: key.to_string(), range, size })
+        })?;
+        let uploaded = self.state().touch((key, None));
+        if let Some(object) = uploaded {
+            self.metrics.cache_hits.inc();
+            // The buffers of an uploaded object are parts of request bodies, which can be much larger than the range.
+            return Ok(object.slice(in_memory(range.start), in_memory(range.length)).copied());
+        }
+        // Poll all parts concurrently: a GET starts only when it is polled.
+        let parts = self.parts(object, range, expected, kind).into_iter().map(|part| async move {
+            match part {
+                Part::Cached(at, bytes) => Ok((at, bytes)),
+                Part::Reading(at, read) => read.await.map(|bytes| (at, bytes)),
+            }
+        });
+        let parts = futures::future::try_join_all(parts).await?;
+        Ok(join(&parts, range))
+    }
+
+    /// Creates GETs for the missing blocks of a range and of `expected` around them, unless too many bytes were already
+    /// read ahead and not requested. The GETs start when they are polled.
+    pub(crate) fn read_ahead(
+        self: &Arc<Self>,
+        object: CachedObject,
+        range: ByteRange,
+        expected: Option<ByteRange>,
+    ) -> Vec<Shared<ReadFuture>> {
+        let expected = object.blocks(expected.unwrap_or(range));
+        let mut reads = Vec::new();
+        let mut state = self.state();
+        if state.object(object.key).is_some() {
+            return reads;
+        }
+        for block in object.blocks(range) {
+            if state.is_missing(object.key, block) {
+                let get = state.plan_get(object, block, block, &expected, self.ahead_max());
+                if get.blocks.is_empty() {
+                    break;
+                }
+                reads.push(self.start(&mut state, &get, ReaderKind::Lagging));
+            }
+        }
+        reads
+    }
+
+    /// Whether readers have requested at least half of an object. This is only known for objects that were read from
+    /// the object store and are still cached.
+    pub(crate) fn is_mostly_requested(&self, object: CachedObject) -> bool {
+        self.state().is_mostly_requested(object)
+    }
+
+    /// Looks up the cached parts of a range, and creates GETs for the missing ones.
+    fn parts(
+        self: &Arc<Self>,
+        object: CachedObject,
+        range: ByteRange,
+        expected: Option<ByteRange>,
+        kind: ReaderKind,
+    ) -> Vec<Part> {
+        let expected = expected.map_or(0..0, |expected| object.blocks(expected));
+        let Range { start: mut block, end } = object.blocks(range);
+        let mut parts = Vec::new();
+        let mut state = self.state();
+        while block < end {
+            if let Some(bytes) = state.touch((object.key, Some(block))) {
+                self.metrics.cache_hits.inc();
+                parts.push(Part::Cached(block * BLOCK_BYTES, bytes));
+                block += 1;
+            } else if let Some((first, read)) = state.join(object.key, block) {
+                self.metrics.cache_hits.inc();
+                parts.push(Part::Reading(first * BLOCK_BYTES, read));
+                block += 1;
+            } else {
+                self.metrics.cache_misses.inc();
+                let get = state.plan_get(object, block, end, &expected, self.ahead_max());
+                block = get.requested.end;
+                parts.push(Part::Reading(get.blocks.start * BLOCK_BYTES, self.start(&mut state, &get, kind)));
+            }
+        }
+        parts
+    }
+
+    /// Creates a GET that other readers can join.
+    fn start(self: &Arc<Self>, state: &mut State, get: &PlannedGet, kind: ReaderKind) -> Shared<ReadFuture> {
+        let running = RunningGet { cache: Arc::clone(self), get: get.clone(), receiving: 0 };
+        let read = running.read(kind).boxed().shared();
+        state.start(get, &read.downgrade().expect("not polled yet"));
+        read
+    }
+
+    /// Maximum number of bytes that are read ahead and not yet requested.
+    fn ahead_max(&self) -> u64 {
+        self.bytes_max / 2
+    }
+
+    fn evict(&self, state: &mut State) {
+        state.evict(self.bytes_max);
+        self.metrics.cache_bytes.set(i64::try_from(state.bytes).unwrap_or(i64::MAX));
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RunningGet {
+    /// Reads the blocks and caches them.
+    async fn read(mut self, kind: ReaderKind) -> Result<Buffers, ReadError> {
+        let cache = Arc::clone(&self.cache);
+        let limit = match kind {
+            ReaderKind::Tail => &cache.tail,
+            ReaderKind::Lagging => &cache.lagging,
+        };
+        let permit = limit.acquire().await.expect("the limits are never closed");
+        let start = self.get.blocks.start * BLOCK_BYTES;
+        let range =
+            ByteRange { start, length: (self.get.blocks.end * BLOCK_BYTES).min(self.get.size) - start };
+        self.make_room(range.length);
+        let name = self.get.key.to_string();
+        let read = cache.store.get_buffers(&name, range, BUFFER_BYTES);
+        let buffers = match tokio::time::timeout(cache.timeout, read).await {
+            Ok(result) => result?,
+            Err(_) => return Err(ReadError::Timeout(cache.timeout)),
+        };
+        drop(permit);
+        let buffers_per_block = in_memory(BLOCK_BYTES) / BUFFER_BYTES;
+        let blocks = buffers.chunks(buffers_per_block).map(|block| block.iter().cloned().collect());
+        self.finish(blocks.collect());
+        Ok(buffers.into_iter().collect())
+    }
+
+    /// Removes entries from the cache, so that they and the GETs do not need more memory than the cache may use.
+    fn make_room(&mut self, bytes: u64) {
+        self.receiving = bytes;
+        let mut state = self.cache.state();
+        state.receiving += bytes;
+        self.cache.evict(&mut state);
+    }
+
+    fn finish(&mut self, blocks: Vec<Buffers>) {
+        let mut state = self.cache.state();
+        state.receiving -= std::mem::take(&mut self.receiving);
+        state.finish(&self.get, blocks);
+        self.cache.evict(&mut state);
+    }
+}
+
+impl Drop for RunningGet {
+    fn drop(&mut self) {
+        self.finish(Vec::new());
+    }
+}
+
+/// Returns a range of an object from its parts.
+fn join(parts: &[(u64, Buffers)], range: ByteRange) -> Buffers {
+    let mut joined = Buffers::default();
+    for (at, bytes) in parts {
+        // If several blocks were read by the same GET, its bytes occur several times.
+        let from = range.start + joined.len() as u64;
+        let to = (range.start + range.length).min(at + bytes.len() as u64);
+        if from < to {
+            joined.extend(bytes.slice(in_memory(from - at), in_memory(to - from)));
+        }
+    }
+    joined
+}
+
+fn in_memory(bytes: u64) -> usize {
+    usize::try_from(bytes).expect("the bytes are in memory")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,211 @@
+//! Reads the slices of a plan from the object store, each object once: whole if most of it is needed, otherwise in
+//! ranges. Bytes that this frontend has uploaded or fetched are taken from its cache while they are there.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use carnax_core::error_code::ErrorCode;
+use carnax_core::id::TopicPartition;
+use carnax_core::object_key::SegmentKey;
+use carnax_core::offset::ByteRange;
+use carnax_core::rewrite::SliceContent;
+use carnax_core::segment::{Footer, SegmentError};
+use carnax_frontend_log::read_cache::CachedObject;
+use carnax_object_store::{GetRange, ObjectStoreError};
+use carnax_rpc::PlannedSlice;
+use futures::{StreamExt, TryStreamExt};
+
+use super::{Maintenance, MaintenanceError};
+
+/// Objects read in parallel; sufficient to reach the request limit if each request takes up to 80 ms.
+const PARALLEL_OBJECTS: usize = 16;
+/// Objects up to this size are read as a whole.
+const SMALL_OBJECT_BYTES: u64 = 1024 * 1024;
+/// Ranges with smaller gaps are read as one: a gap takes less time than another request.
+const GAP_BYTES_MAX: u64 = 1024 * 1024;
+/// The largest joined range, which bounds the memory for bytes that are not needed.
+const JOINED_BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// The first read from the end of an object to find its footer: at least this size, or this fraction of the object, which
+/// is enough for batches of 16 KiB.
+const TAIL_BYTES: u64 = 64 * 1024;
+const TAIL_FRACTION: u64 = 512;
+
+/// The content of slices, by object and start position. Only the slices stay in memory: a plan may read one slice each
+/// from thousands of objects.
+pub(super) struct Sources(BTreeMap<(SegmentKey, u64), SliceResult>);
+
+type SliceResult = Result<SliceContent, String>;
+
+/// An object and the slices that are read from it, in order of their positions.
+struct SourceObject {
+    stored: CachedObject,
+    slices: Vec<(TopicPartition, PlannedSlice)>,
+}
+
+impl Sources {
+    /// # Errors
+    /// A request failed. Missing and damaged objects are reported by [`slice`](Self::slice).
+    pub(super) async fn read(
+        maintenance: &Maintenance,
+        slices: Vec<(TopicPartition, PlannedSlice)>,
+    ) -> Result<Self, MaintenanceError> {
+        let read = futures::stream::iter(by_object(slices)).map(|object| read_object(maintenance, object));
+        let mut objects = read.buffer_unordered(PARALLEL_OBJECTS);
+        let mut sources = BTreeMap::new();
+        while let Some(found) = objects.try_next().await? {
+            sources.extend(found);
+        }
+        Ok(Self(sources))
+    }
+
+    #[cfg(test)]
+    pub(super) fn of_objects<'a>(
+        objects: impl Iterator<Item = (TopicPartition, &'a PlannedSlice, &'a Bytes)>,
+    ) -> Self {
+        let found = objects.map(|(on, slice, object)| {
+            let footer = Footer::parse(object, object.len() as u64).expect("the test wrote it");
+            ((slice.segment, slice.bytes.start), extract(0, object, &footer, on, slice))
+        });
+        Self(found.collect())
+    }
+
+    /// # Errors
+    /// The slice was not read, its object is missing or damaged, or the slice does not match the footer.
+    pub(super) fn slice(&self, slice: &PlannedSlice) -> SliceResult {
+        let found = self.0.get(&(slice.segment, slice.bytes.start));
+        found.cloned().unwrap_or_else(|| Err("slice not read".to_owned()))
+    }
+
+    /// The number of batches of a slice; 0 if it cannot be read.
+    pub(super) fn batches(&self, slice: &PlannedSlice) -> usize {
+        let found = self.0.get(&(slice.segment, slice.bytes.start)).and_then(|found| found.as_ref().ok());
+        found.map_or(0, |content| content.encoded_by_frontend.len())
+    }
+}
+
+/// Extracts a slice from a piece of its object that begins at `start`, not after the slice.
+fn extract(
+    start: u64,
+    piece: &Bytes,
+    footer: &Footer,
+    on: TopicPartition,
+    slice: &PlannedSlice,
+) -> SliceResult {
+    let view = footer.view(on, slice.bytes, slice.base_offset).map_err(|error| error.to_string())?;
+    let encoded_by_frontend = view.batches().map(|batch| batch.encoded_by_frontend).collect();
+    let index = |position: u64| usize::try_from(position - start).unwrap_or(usize::MAX);
+    let end = index(slice.bytes.start + slice.bytes.length);
+    if end > piece.len() {
+        return Err("slice only partly read".to_owned());
+    }
+    let bytes = piece.slice(index(slice.bytes.start)..end);
+    // A small part of a large piece would keep the whole piece in memory.
+    let bytes = if bytes.len() < piece.len() / 2 { Bytes::copy_from_slice(&bytes) } else { bytes };
+    Ok(SliceContent { bytes, encoded_by_frontend })
+}
+
+fn by_object(mut slices: Vec<(TopicPartition, PlannedSlice)>) -> Vec<SourceObject> {
+    slices.sort_unstable_by_key(|(_, slice)| (slice.segment, slice.bytes.start));
+    let objects = slices.chunk_by(|(_, a), (_, b)| a.segment == b.segment);
+    objects
+        .map(|slices| SourceObject { stored: CachedObject::of(&slices[0].1), slices: slices.to_vec() })
+        .collect()
+}
+
+/// Joins ascending ranges where one larger request is cheaper than several small ones.
+fn join(ranges: Vec<ByteRange>, size: u64) -> Vec<ByteRange> {
+    let bytes: u64 = ranges.iter().map(|range| range.length).sum();
+    if size <= SMALL_OBJECT_BYTES || bytes >= size / 2 {
+        return vec![ByteRange { start: 0, length: size }];
+    }
+    let mut joined: Vec<ByteRange> = Vec::new();
+    for range in ranges {
+        let end = range.start + range.length;
+        match joined.last_mut() {
+            Some(last)
+                if range.start <= last.start + last.length + GAP_BYTES_MAX
+                    && end - last.start <= JOINED_BYTES_MAX =>
+            {
+                last.length = last.length.max(end - last.start);
+            }
+            _ => joined.push(range),
+        }
+    }
+    joined
+}
+
+/// Reads the slices of an object. If it is missing or damaged, only these slices fail, so that other partitions are
+/// still processed.
+async fn read_object(
+    maintenance: &Maintenance,
+    object: SourceObject,
+) -> Result<Vec<((SegmentKey, u64), SliceResult)>, ObjectStoreError> {
+    let found = match read_slices(maintenance, &object).await {
+        Err(error) if error.code() == ErrorCode::DamagedBatch => Err(error.to_string()),
+        result => result?.map_err(|error| error.to_string()),
+    };
+    let found = found.unwrap_or_else(|reason| vec![Err(reason); object.slices.len()]);
+    let keys = object.slices.iter().map(|(_, slice)| (slice.segment, slice.bytes.start));
+    Ok(keys.zip(found).collect())
+}
+
+/// Returns the slices in order, or the damage of the footer. Only one piece of the object is in memory at a time.
+async fn read_slices(
+    maintenance: &Maintenance,
+    object: &SourceObject,
+) -> Result<Result<Vec<SliceResult>, SegmentError>, ObjectStoreError> {
+    let SourceObject { stored, slices } = object;
+    let ranges = join(slices.iter().map(|(_, slice)| slice.bytes).collect(), stored.size);
+    let mut found = Vec::with_capacity(slices.len());
+    let mut known = None;
+    for range in ranges {
+        let piece = get(maintenance, *stored, range).await?;
+        let footer = match known.take() {
+            Some(footer) => Ok(footer),
+            None if range.length == stored.size => Footer::parse(&piece, stored.size),
+            None => read_footer(maintenance, *stored).await?,
+        };
+        let footer = match footer {
+            Ok(footer) => known.insert(footer),
+            Err(error) => return Ok(Err(error)),
+        };
+        let rest = &slices[found.len()..];
+        let within = rest.partition_point(|(_, slice)| slice.bytes.start < range.start + range.length);
+        found.extend(
+            rest[..within].iter().map(|(on, slice)| extract(range.start, &piece, footer, *on, slice)),
+        );
+    }
+    Ok(Ok(found))
+}
+
+async fn read_footer(
+    maintenance: &Maintenance,
+    object: CachedObject,
+) -> Result<Result<Footer, SegmentError>, ObjectStoreError> {
+    let size = object.size;
+    let mut length = TAIL_BYTES.max(size / TAIL_FRACTION).min(size);
+    loop {
+        let tail = get(maintenance, object, ByteRange { start: size - length, length }).await?;
+        match Footer::parse(&tail, size) {
+            Err(SegmentError::TailTooShort { needed }) if needed > length && needed <= size => {
+                length = needed
+            }
+            footer => return Ok(footer),
+        }
+    }
+}
+
+async fn get(
+    maintenance: &Maintenance,
+    object: CachedObject,
+    range: ByteRange,
+) -> Result<Bytes, ObjectStoreError> {
+    if let Some(bytes) = maintenance.cache.peek(object, range) {
+        // Otherwise, a plan whose objects are all cached would occupy this thread until all of them are copied.
+        tokio::task::yield_now().await;
+        return Ok(bytes);
+    }
+    let key = object.key.to_string();
+    let get = maintenance.object_store.get(&key, GetRange::Bytes(range));
+    Ok(maintenance.throttle.request(get).await?.0)
+}

@@ -1,0 +1,290 @@
+//! Copies the positions of groups and queues, and moves a group between the clusters.
+//!
+//! Each step reads the group's revision, then its members at the source, then its positions there. So the positions of a
+//! group without members are its last, and a slow worker cannot replace newer ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::id::{PartitionIndex, TopicPartition};
+use carnax_core::limits;
+use carnax_core::name::GroupName;
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_kafka::client::groups::ListedGroup;
+use carnax_rpc::mirror::{
+    DescribeMirroredGroup, GroupChange, GroupStatus, ListAwaitedGroups, Mirror, MirrorChange, MirrorId,
+    Place, Position, TopicStatus, WAIT,
+};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+
+use super::{conflict, queues};
+use crate::Mirrors;
+use crate::source::{GroupPosition, Source};
+
+const PARALLEL_GROUPS: usize = 8;
+
+/// The groups of a mirror, for one round or request.
+#[derive(Debug)]
+pub struct Groups<'a> {
+    mirrors: &'a Mirrors,
+    mirror: Mirror,
+    source: Arc<Source>,
+    topics: BTreeMap<String, TopicStatus>,
+    /// The selected groups of the source.
+    listed: BTreeMap<GroupName, ListedGroup>,
+}
+
+/// A group in this cluster.
+struct Group<'a> {
+    mirrors: &'a Mirrors,
+    mirror: MirrorId,
+    name: GroupName,
+    status: GroupStatus,
+}
+
+/// Takes the groups for which a client waits, once they have stopped at the source.
+pub(super) async fn release_awaited(
+    mirrors: &Mirrors,
+    mirror: Mirror,
+    now: Timestamp,
+) -> Result<Vec<String>, Problem> {
+    if mirror.options.groups.is_empty() {
+        return Ok(Vec::new());
+    }
+    let awaited = mirrors.client.query(ListAwaitedGroups { mirror: mirror.id, now }).await?;
+    if awaited.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (groups, mut problems) = (Groups::open(mirrors, mirror).await?, Vec::new());
+    for name in awaited {
+        let failure = groups.release(&name, now).await.err();
+        problems.extend(
+            failure.map(|problem| format!("a client of group {name} is waiting: {}", problem.detail)),
+        );
+    }
+    Ok(problems)
+}
+
+impl<'a> Groups<'a> {
+    pub async fn open(mirrors: &'a Mirrors, mirror: Mirror) -> Result<Self, Problem> {
+        let source = mirrors.sources.get(&mirror.name).await?;
+        let topics = mirrors.topics(mirror.id).await?;
+        let topics = topics.into_iter().map(|topic| (topic.stored.name.to_string(), topic)).collect();
+        let mut listed = if mirror.options.groups.is_empty() { Vec::new() } else { source.groups().await? };
+        listed.retain(|group| mirror.options.selects_group(&group.group_id));
+        let listed =
+            listed.into_iter().filter_map(|group| Some((group.group_id.parse().ok()?, group))).collect();
+        Ok(Self { mirrors, mirror, source, topics, listed })
+    }
+
+    /// Moves a group without the source, and so without its latest positions.
+    pub async fn force(
+        mirrors: &Mirrors,
+        mirror: MirrorId,
+        name: &GroupName,
+        to: Place,
+    ) -> Result<(), Problem> {
+        Group::read(mirrors, mirror, name).await?.change(GroupChange::Move(to)).await
+    }
+
+    /// Makes a stopped group active here.
+    pub async fn take(&self, name: &GroupName) -> Result<(), Problem> {
+        let mut group = self.group(name).await?;
+        if group.status.stored.place == Place::Source {
+            self.check_stopped(name).await?;
+            let positions = self.positions(name).await?;
+            if let Some(GroupPosition { topic, partition, offset, .. }) =
+                positions.iter().find(|one| self.is_ahead(one))
+            {
+                let detail = format!(
+                    "the copy of {topic}/{partition} has not reached offset {offset} of group {name}"
+                );
+                return Err(Problem::new(ErrorCode::Unavailable, detail));
+            }
+            self.store(&mut group, &positions).await?;
+        }
+        group.change(GroupChange::Move(Place::Here)).await?;
+        tracing::info!(mirror = self.mirror.name, group = %name, "group taken from the source");
+        Ok(())
+    }
+
+    /// Writes the positions of a stopped group to the source, and makes it active there.
+    pub async fn give_back(&self, name: &GroupName) -> Result<(), Problem> {
+        let mut group = self.group(name).await?;
+        if group.status.stored.place == Place::Source {
+            return Ok(());
+        }
+        if group.status.is_queue {
+            return Err(conflict(format!(
+                "the positions of queue {name} cannot be written to the source: set them there, and add --force"
+            )));
+        }
+        self.check_stopped(name).await?;
+        group.change(GroupChange::Move(Place::Returning)).await?;
+        let last = self.group(name).await?.status.positions;
+        let names = BTreeMap::from_iter(self.topics.iter().map(|(name, topic)| (topic.id, name)));
+        let positions = Vec::from_iter(last.into_iter().filter_map(|Position { on, offset, metadata }| {
+            let topic = (*names.get(&on.topic)?).clone();
+            Some(GroupPosition {
+                topic,
+                partition: on.partition.0.cast_signed(),
+                offset: offset.as_i64(),
+                metadata,
+            })
+        }));
+        for positions in positions.chunks(limits::GROUP_COMMIT_OFFSETS_MAX) {
+            self.source.commit_positions(name.as_str(), positions).await?;
+        }
+        group.change(GroupChange::Move(Place::Source)).await
+    }
+
+    /// Copies the groups that read these topics at the source. Fails if one has members: their later work would be repeated.
+    pub async fn copy_stopped(&self, topics: &[&TopicStatus]) -> Result<(), Problem> {
+        let topics = BTreeSet::from_iter(topics.iter().map(|topic| topic.stored.name.to_string()));
+        let copy = |name| self.copy_last(name, &topics).boxed();
+        let names = Vec::from_iter(self.listed.keys().cloned());
+        stream::iter(names).map(copy).buffered(PARALLEL_GROUPS).try_collect().boxed().await
+    }
+
+    /// Returns the problems of single groups.
+    pub(super) async fn copy_all(&self) -> Result<Vec<String>, Problem> {
+        let names = Vec::from_iter(self.listed.keys().cloned());
+        let results: Vec<_> = stream::iter(names)
+            .map(|name| self.copy(name).boxed())
+            .buffered(PARALLEL_GROUPS)
+            .collect()
+            .boxed()
+            .await;
+        let failures =
+            self.listed.keys().zip(results).filter_map(|(name, result)| Some((name, result.err()?)));
+        Ok(failures
+            .map(|(name, problem)| format!("group {name} is not copied: {}", problem.detail))
+            .collect())
+    }
+
+    async fn copy(&self, name: GroupName) -> Result<(), Problem> {
+        let mut group = self.group(&name).await?;
+        match group.status.stored.place {
+            Place::Source => self.store(&mut group, &self.positions(&name).await?).await,
+            Place::Here if self.source.has_members(name.as_str()).await? => {
+                Err(conflict("it is active here, and has members at the source; stop those".to_owned()))
+            }
+            Place::Here => Ok(()),
+            Place::Returning => Err(unfinished_return()),
+        }
+    }
+
+    async fn copy_last(&self, name: GroupName, topics: &BTreeSet<String>) -> Result<(), Problem> {
+        let mut group = self.group(&name).await?;
+        if group.status.stored.place != Place::Source {
+            return Ok(());
+        }
+        let stopped = self.check_stopped(&name).await;
+        let positions = self.positions(&name).await?;
+        if !positions.iter().any(|one| topics.contains(&one.topic)) {
+            return Ok(());
+        }
+        stopped?;
+        self.store(&mut group, &positions).await
+    }
+
+    async fn release(&self, name: &GroupName, now: Timestamp) -> Result<(), Problem> {
+        let stored = self.group(name).await?.status.stored;
+        if stored.place == Place::Returning {
+            return Err(unfinished_return());
+        }
+        // The source does not know whether consumers without membership have stopped.
+        let is_member = stored.member_waited.is_some_and(|at| now.since(at) < WAIT);
+        if !is_member && !self.positions(name).await?.is_empty() {
+            return Err(conflict("it is no member; stop its peers, and run `carnax mirror take`".to_owned()));
+        }
+        self.take(name).await
+    }
+
+    async fn group(&self, name: &GroupName) -> Result<Group<'a>, Problem> {
+        Group::read(self.mirrors, self.mirror.id, name).await
+    }
+
+    async fn check_stopped(&self, name: &GroupName) -> Result<(), Problem> {
+        if self.source.has_members(name.as_str()).await? {
+            return Err(conflict(format!("group {name} has members at the source; move or stop them")));
+        }
+        Ok(())
+    }
+
+    fn is_queue(&self, name: &GroupName) -> bool {
+        self.listed.get(name).is_some_and(ListedGroup::is_share)
+    }
+
+    /// The positions at the source, in the topics that follow or are about to.
+    async fn positions(&self, name: &GroupName) -> Result<Vec<GroupPosition>, Problem> {
+        let mut positions = match self.is_queue(name) {
+            true => self.source.share_positions(name.as_str()).await?,
+            false => self.source.positions(name.as_str()).await?,
+        };
+        positions.retain(|one| match self.topics.get(&one.topic) {
+            Some(topic) => !topic.stored.phase.is_promoted(),
+            None => !self.mirror.is_closed && self.mirror.options.selects_topic(&one.topic),
+        });
+        Ok(positions)
+    }
+
+    fn is_ahead(&self, theirs: &GroupPosition) -> bool {
+        self.capped(theirs, false).is_none_or(|own| own.offset.as_i64() < theirs.offset)
+    }
+
+    /// Limits a position to what is copied. A queue cannot be before the log start either.
+    fn capped(&self, theirs: &GroupPosition, is_queue: bool) -> Option<Position> {
+        let (topic, index) = (self.topics.get(&theirs.topic)?, u32::try_from(theirs.partition).ok()?);
+        let partition = topic.partitions.get(index as usize)?;
+        let offset = Offset(theirs.offset.unsigned_abs()).min(partition.end);
+        Some(Position {
+            on: TopicPartition { topic: topic.id, partition: PartitionIndex(index) },
+            offset: if is_queue { offset.max(partition.log_start) } else { offset },
+            metadata: theirs.metadata.clone(),
+        })
+    }
+
+    /// Writes the positions that differ, and the settings of a queue.
+    async fn store(&self, group: &mut Group<'_>, positions: &[GroupPosition]) -> Result<(), Problem> {
+        let is_queue = self.is_queue(&group.name);
+        let known = BTreeMap::from_iter(group.status.positions.drain(..).map(|one| (one.on, one)));
+        let mut changed = Vec::from_iter(positions.iter().filter_map(|one| self.capped(one, is_queue)));
+        changed.retain(|one| known.get(&one.on) != Some(one));
+        for positions in changed.chunks(limits::GROUP_COMMIT_OFFSETS_MAX) {
+            group.change(GroupChange::Copy { is_queue, positions: positions.to_vec() }).await?;
+        }
+        if is_queue {
+            Box::pin(queues::copy(self.mirrors, &self.source, &group.name)).await?;
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Group<'a> {
+    async fn read(mirrors: &'a Mirrors, mirror: MirrorId, name: &GroupName) -> Result<Self, Problem> {
+        let status = mirrors.client.query(DescribeMirroredGroup { mirror, group: name.clone() }).await?;
+        Ok(Self { mirrors, mirror, name: name.clone(), status })
+    }
+
+    async fn change(&mut self, change: GroupChange) -> Result<(), Problem> {
+        let (name, revision) = (&self.name, &mut self.status.stored.revision);
+        let result =
+            self.mirrors.change(MirrorChange::Group(self.mirror, name.clone(), *revision, change)).await;
+        *revision += 1;
+        result.map_err(|problem| match problem.code {
+            ErrorCode::ConditionFailed => {
+                Problem::new(ErrorCode::Unavailable, format!("group {name} was changed meanwhile"))
+            }
+            ErrorCode::GroupNotEmpty => conflict(format!("group {name} has members here; stop them")),
+            _ => problem,
+        })
+    }
+}
+
+fn unfinished_return() -> Problem {
+    conflict("its return is unfinished; run `carnax mirror return` or `take`".to_owned())
+}

@@ -1,0 +1,12 @@
+//! Examines a source before a mirror is created, and compares it with the copy afterwards. Nothing is changed.
+
+mod check;
+mod findings;
+mod records;
+mod schemas;
+mod verify;
+
+pub(crate) use check::check;
+pub use findings::MirrorFinding;
+pub use records::{ComparedRecords, MirrorRange, compare};
+pub(crate) use verify::verify;

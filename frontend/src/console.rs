@@ -1,0 +1,67 @@
+//! The files of the web console. They are embedded here, so that an edit to one recompiles no other layer.
+
+use carnax_frontend_http::Asset;
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+macro_rules! assets {
+    ($($folder:literal { $($name:literal $media_type:expr;)* })*) => {
+        &[$($(Asset {
+            name: $name,
+            media_type: $media_type,
+            content: include_bytes!(concat!("console/", $folder, "/", $name)),
+        },)*)*]
+    };
+}
+
+pub(crate) const ASSETS: &[Asset] = assets! {
+    "page" {
+        "index.html" "text/html; charset=utf-8";
+        "style.css" "text/css; charset=utf-8";
+        "icon.svg" "image/svg+xml";
+    }
+    "assets" {
+        "app.js" SCRIPT;
+        "api.js" SCRIPT;
+        "dom.js" SCRIPT;
+        "format.js" SCRIPT;
+        "topics.js" SCRIPT;
+        "topic.js" SCRIPT;
+        "produce.js" SCRIPT;
+        "records.js" SCRIPT;
+        "tail.js" SCRIPT;
+        "cursor.js" SCRIPT;
+        "pages.js" SCRIPT;
+        "reader.js" SCRIPT;
+        "search.js" SCRIPT;
+        "list.js" SCRIPT;
+        "record.js" SCRIPT;
+        "settings.js" SCRIPT;
+        "groups.js" SCRIPT;
+        "reset.js" SCRIPT;
+        "cluster.js" SCRIPT;
+        "usage.js" SCRIPT;
+        "tokens.js" SCRIPT;
+        "shortcuts.js" SCRIPT;
+        "notices.js" SCRIPT;
+        "values/bytes.js" SCRIPT;
+        "values/decoded.js" SCRIPT;
+        "values/difference.js" SCRIPT;
+        "values/export.js" SCRIPT;
+        "values/filter.js" SCRIPT;
+        "values/json.js" SCRIPT;
+        "values/order.js" SCRIPT;
+        "values/tree.js" SCRIPT;
+        "views/chart.js" SCRIPT;
+        "views/jobs.js" SCRIPT;
+        "views/mirrors.js" SCRIPT;
+        "views/queues.js" SCRIPT;
+        "views/refresh.js" SCRIPT;
+        "views/register.js" SCRIPT;
+        "views/rows.js" SCRIPT;
+        "views/schemas.js" SCRIPT;
+        "views/sign-in.js" SCRIPT;
+        "views/tables.js" SCRIPT;
+        "views/transactions.js" SCRIPT;
+    }
+};

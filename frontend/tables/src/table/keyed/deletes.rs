@@ -1,0 +1,70 @@
+//! Writes the delete files of a version.
+
+use carnax_core::problem::Problem;
+use carnax_frontend_base::cpu_bound::compute;
+use carnax_table::{Change, Deletes, Deletion, Table};
+use futures::future::try_join_all;
+
+use super::lookup::{CONCURRENT_FILES, Found};
+use crate::table::Tables;
+use crate::table::plan::Plan;
+use crate::table::upload::{Upload, internal};
+
+/// A data file is purged at once if it has so many deleted rows, and they are this fraction of all.
+const GARBAGE_ROWS: u64 = 1_000;
+const GARBAGE_DIVISOR: u64 = 3;
+
+impl Found<'_> {
+    pub(super) fn deletion(&self, plan: &Plan, deletes: &Deletes) -> Deletion {
+        let garbage = deletes.rows(self.run.path()) + self.rows.len() as u64;
+        let is_wasteful = garbage >= GARBAGE_ROWS.max(self.run.totals().rows / GARBAGE_DIVISOR);
+        Deletion {
+            path: self.run.path().to_owned(),
+            rows: self.rows.iter().map(|(row, _)| *row).collect(),
+            since_ms: if is_wasteful { 0 } else { plan.behind_since().millis() },
+        }
+    }
+}
+
+impl Tables {
+    /// Returns the delete files after a change. A row that was deleted while it was copied is also deleted in its new file, so
+    /// merges and purges never have to start again.
+    pub(in crate::table) async fn write_deletes(
+        &self,
+        plan: &Plan,
+        table: &Table,
+        change: &Change,
+        mut deletions: Vec<Deletion>,
+        upload: &mut Upload<'_>,
+    ) -> Result<Deletes, Problem> {
+        let id = plan.table.id;
+        let mut deletes = self.files.deletes(id, table).await?;
+        for (path, copies) in change.copies() {
+            // The copy began with a version that had these rows.
+            let mut moved =
+                Deletion { path: path.to_owned(), rows: Vec::new(), since_ms: upload.behind_since.millis() };
+            for copied in copies {
+                let positions = self.files.positions(id, &deletes, &copied.source).await?;
+                let deleted = copied.rows.iter().filter(|(old, _)| positions.contains(*old));
+                compute(|| moved.rows.extend(deleted.map(|(_, new)| *new)));
+            }
+            deletions.extend((!moved.rows.is_empty()).then_some(moved));
+        }
+        while !deletions.is_empty() {
+            let next = deletions.split_off(deletions.len().saturating_sub(CONCURRENT_FILES));
+            let former =
+                try_join_all(next.iter().map(|deletion| self.files.positions(id, &deletes, &deletion.path)))
+                    .await?;
+            for (deletion, former) in next.into_iter().zip(former) {
+                let name = upload.new_id(plan).to_string();
+                if let Some((path, bytes)) =
+                    compute(|| deletes.add(deletion, former, &name)).map_err(internal)?
+                {
+                    self.files.keep(id, &path, &bytes);
+                    upload.add(plan, &path, bytes);
+                }
+            }
+        }
+        Ok(deletes)
+    }
+}

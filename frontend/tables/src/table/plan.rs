@@ -1,0 +1,193 @@
+//! The first step of an export: the version of a table and the offsets of its topic, from one state.
+
+use std::ops::{Deref, Range};
+use std::sync::Arc;
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
+use carnax_core::topic::{TableConfig, TableMode, TopicName};
+use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
+use carnax_rpc::{
+    LEVEL_0_4, ListTables, PlanTable, TablePage, TablePartition, TablePartitioning, TablePlan, TableVersion,
+    TopicConfig, TopicRef,
+};
+use carnax_table::{KeyKind, OffsetRange, Partitioning, Pin, Rules, Table};
+use tokio::time::Instant;
+
+use super::Tables;
+
+#[derive(Debug)]
+pub struct Plan {
+    answer: TablePlan,
+    answered: Instant,
+    pub config: TableConfig,
+    /// Whether the table has only the newest row of each key.
+    pub compacted: bool,
+    /// Whether records are change events, also during a pause.
+    pub is_cdc: bool,
+    /// Of new files. A key can move between periods, so a compacted table has none.
+    pub(super) partitioning: Partitioning,
+    pins: Vec<Pin>,
+    /// `max.compaction.lag.ms`.
+    pub(super) compaction_lag: Option<Duration>,
+    /// How long a deleted row may stay in its data file.
+    pub(super) purge_delay: Duration,
+}
+
+impl Tables {
+    /// # Errors
+    /// `topic_not_found`, `table_not_found`, `no_quorum`.
+    pub async fn plan(&self, topic: &TopicRef) -> Result<Plan, Problem> {
+        // Sent like a command, because only the leader answers.
+        let answer = match self.client.idempotent_command(PlanTable { topic: topic.clone() }).await {
+            Err(CommandError::Unknown(problem)) => {
+                return Err(Problem { code: ErrorCode::NoQuorum, ..problem });
+            }
+            answer => answer.map_err(|error| explain(error.into_problem(), &topic.name))?,
+        };
+        let config = TopicConfig::from_known_entries(&answer.topic.config);
+        let compacted = config.cleanup_compact || answer.table.is_cdc;
+        let partitioning = match config.table_partition {
+            TablePartitioning::Day if !compacted => Partitioning::Day,
+            TablePartitioning::Hour if !compacted => Partitioning::Hour,
+            _ => Partitioning::None,
+        };
+        let types = config.table_types.columns.iter();
+        Ok(Plan {
+            purge_delay: config.table_purge_delay(Duration::from_millis(answer.grace_ms)),
+            pins: types.filter_map(|entry| Pin::new(&entry.column, &entry.kind, entry.unit)).collect(),
+            compacted,
+            partitioning,
+            is_cdc: answer.table.is_cdc,
+            answer,
+            answered: Instant::now(),
+            config: config.table,
+            compaction_lag: config.max_compaction_lag,
+        })
+    }
+
+    /// Plans the same topic again, never a new one with its name.
+    pub(super) async fn plan_again(&self, plan: &Plan) -> Result<Plan, Problem> {
+        self.plan(&TopicRef { name: plan.topic.name.clone(), id: Some(plan.topic.topic_id) }).await
+    }
+
+    /// The metadata of a version; that of an empty table before the first one.
+    pub async fn metadata(&self, plan: &Plan, version: Option<TableVersion>) -> Result<Arc<Table>, Problem> {
+        let id = plan.table.id;
+        match version {
+            Some(version) => self.files.metadata(id, version).await,
+            None => {
+                let uuid = u128::from_be_bytes(id.to_bytes());
+                Ok(Arc::new(Table::new(&self.location(id), uuid, plan.topic.created.millis())))
+            }
+        }
+    }
+}
+
+impl Plan {
+    /// An estimate of the log time.
+    pub(super) fn now(&self) -> Timestamp {
+        self.log_time.saturating_add(self.answered.elapsed())
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.config.mode == TableMode::Off
+    }
+
+    /// Whether the table may get formats that version 0.3 cannot read.
+    pub(super) fn is_upgraded(&self) -> bool {
+        self.level >= LEVEL_0_4
+    }
+
+    pub(super) fn rules(&self) -> Rules {
+        Rules { pins: self.pins.clone(), is_upgrading: !self.is_upgraded() }
+    }
+
+    /// `None` unless the table has key indexes and position deletes.
+    pub(super) fn keys(&self) -> Option<KeyKind> {
+        let kind = if self.is_cdc { KeyKind::Decoded } else { KeyKind::Bytes };
+        (self.compacted && self.is_upgraded()).then_some(kind)
+    }
+
+    /// For a table with [keys](Self::keys): since when its data files contain deleted rows.
+    pub(super) fn needs_purge_since(&self) -> Option<Timestamp> {
+        self.schedule.not_before
+    }
+
+    /// No record of the backlog was appended earlier.
+    pub(super) fn behind_since(&self) -> Timestamp {
+        self.log_time.saturating_sub(Duration::from_millis(self.table.backlog_ms))
+    }
+
+    pub(super) fn is_rebuilding(&self) -> bool {
+        self.table.published != self.table.version
+    }
+
+    /// Whether readers get all records that were stable in a plan, except those that a restore has lost.
+    pub(super) fn covers(&self, plan: &Self) -> bool {
+        let mut partitions = self.partitions.iter().zip(&plan.partitions);
+        self.table.version.is_some()
+            && !self.is_rebuilding()
+            && partitions.all(|(own, other)| own.exported >= other.stable.min(own.stable))
+    }
+
+    /// Rows with an earlier timestamp are beyond `table.retention.ms`. No new file contains them.
+    pub(super) fn expired_before_ms(&self) -> i64 {
+        self.config.retention.map_or(i64::MIN, |retention| self.log_time.saturating_sub(retention).millis())
+    }
+
+    /// The offsets that are in the log and not yet exported.
+    pub(super) fn backlog(&self) -> Vec<OffsetRange> {
+        self.ranges(|partition| partition.exported.max(partition.log_start)..partition.stable)
+    }
+
+    /// The number of offsets that left the log while the table was paused.
+    pub(super) fn gap(&self) -> u64 {
+        self.partitions.iter().map(|partition| partition.log_start.since(partition.exported)).sum()
+    }
+
+    /// One offset of each partition.
+    pub(super) fn offsets(&self, choose: fn(&TablePartition) -> Offset) -> Vec<Offset> {
+        self.partitions.iter().map(choose).collect()
+    }
+
+    /// One range of each partition, without the empty ones.
+    pub(super) fn ranges(&self, choose: fn(&TablePartition) -> Range<Offset>) -> Vec<OffsetRange> {
+        let ranges = (0..).zip(self.partitions.iter().map(choose)).filter(|(_, range)| !range.is_empty());
+        ranges
+            .map(|(partition, range)| OffsetRange { partition, start: range.start.0, end: range.end.0 })
+            .collect()
+    }
+}
+
+impl Deref for Plan {
+    type Target = TablePlan;
+
+    fn deref(&self) -> &TablePlan {
+        &self.answer
+    }
+}
+
+/// Queries a page of tables. Clusters of earlier versions have none.
+pub async fn list_tables(client: &MetadataClient, query: ListTables) -> Result<TablePage, Problem> {
+    match client.query(query).await {
+        Err(problem) if problem.code == ErrorCode::RouteNotFound => {
+            Ok(TablePage { tables: Vec::new(), more: false, dropped: Vec::new() })
+        }
+        page => page.map_err(Problem::described),
+    }
+}
+
+/// Describes the refusal of a call for a table.
+pub fn explain(problem: Problem, topic: &TopicName) -> Problem {
+    match problem.code {
+        ErrorCode::TableNotFound | ErrorCode::RouteNotFound | ErrorCode::FeatureLevelTooLow => {
+            let detail = format!("topic {topic} has no table: set its table.mode to columns, raw or cdc");
+            Problem::new(ErrorCode::TableNotFound, detail).with(|facts| facts.topic = Some(topic.to_string()))
+        }
+        _ => problem.described(),
+    }
+}

@@ -1,0 +1,215 @@
+//! The second step of an export: reads ranges of offsets through the fetch path, one response in memory at a time.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::id::PartitionIndex;
+use carnax_core::offset::Offset;
+use carnax_core::problem::Problem;
+use carnax_core::record::{BatchError, Record};
+use carnax_frontend_base::cpu_bound::compute;
+use carnax_frontend_base::metadata_client::topics::Topic;
+use carnax_frontend_log::fetch::{Fetch, FetchRequest, Fetched, ResponseSize, Visibility};
+use carnax_rpc::FetchFrom;
+use carnax_table::{OffsetRange, RecordId, Refusal};
+
+use super::Tables;
+use super::plan::Plan;
+
+const RESPONSE_BYTES: u64 = 8 * 1024 * 1024;
+const PARTITION_BYTES_MIN: u64 = 1024 * 1024;
+/// Ranges per fetch.
+const RANGES_MAX: usize = 256;
+
+/// Takes a record, or breaks: the next read then starts with it.
+type Visit<'a> = dyn FnMut(PartitionIndex, Offset, &Record) -> Result<ControlFlow<()>, Problem> + Send + 'a;
+
+/// A position in ranges of different partitions. They take turns, so that rows are about in their order of arrival.
+#[derive(Clone)]
+pub(super) struct LogReader<'a> {
+    fetch: &'a Fetch,
+    topic: Arc<Topic>,
+    cursors: Vec<Cursor>,
+    /// The cursor with which the next fetch starts.
+    first: usize,
+    /// The batches at which ranges have ended early.
+    pub(super) damage: Vec<Damage>,
+}
+
+/// A batch that is damaged or missing, or a change event that cannot be applied.
+#[derive(Clone)]
+pub(super) struct Damage {
+    pub(super) partition: u32,
+    /// The offset after it.
+    pub(super) end: u64,
+    pub(super) problem: Problem,
+}
+
+impl Damage {
+    pub(super) fn refused((partition, offset): RecordId, refusal: &Refusal) -> Self {
+        let problem = Problem::new(ErrorCode::InvalidValue, format_args!("at offset {offset}, {refusal}"))
+            .with(|facts| {
+                facts.partition = Some(PartitionIndex(partition));
+                facts.next_offset = Some(Offset(offset + 1));
+            });
+        Self { partition, end: offset + 1, problem }
+    }
+
+    pub(super) fn of(problem: &Problem) -> Option<Self> {
+        let (partition, end) = (problem.facts.partition?.0, problem.facts.next_offset?.0);
+        (problem.code == ErrorCode::DamagedBatch).then(|| Self { partition, end, problem: problem.clone() })
+    }
+}
+
+#[derive(Clone)]
+struct Cursor {
+    range: OffsetRange,
+    next: u64,
+}
+
+impl<'a> LogReader<'a> {
+    pub(super) fn new(tables: &'a Tables, plan: &Plan, ranges: &[OffsetRange]) -> Self {
+        let cursors = ranges.iter().map(|range| Cursor { range: *range, next: range.start }).collect();
+        Self {
+            fetch: &tables.fetch,
+            topic: tables.topics.insert(&plan.topic),
+            cursors,
+            first: 0,
+            damage: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.cursors.iter().all(Cursor::is_finished)
+    }
+
+    /// The partition and the next offset of each range.
+    pub(super) fn positions(&self) -> impl Iterator<Item = (u32, Offset)> {
+        self.cursors.iter().map(|cursor| (cursor.range.partition, Offset(cursor.next)))
+    }
+
+    /// The offsets that were read since the last call, including those without records.
+    pub(super) fn take_ranges(&mut self) -> Vec<OffsetRange> {
+        let moved = self.cursors.iter_mut().filter(|cursor| cursor.next > cursor.range.start);
+        let take = |Cursor { range, next }: &mut Cursor| {
+            let start = std::mem::replace(&mut range.start, *next);
+            OffsetRange { partition: range.partition, start, end: *next }
+        };
+        moved.map(take).collect()
+    }
+
+    /// Visits the remaining records until `visit` breaks. It runs outside of the async threads. A damaged batch ends its range.
+    ///
+    /// # Errors
+    /// Those of a fetch, such as `offset_below_log_start`, and those of `visit`.
+    pub(super) async fn read(&mut self, visit: &mut Visit<'_>) -> Result<(), Problem> {
+        while let Err(problem) = self.read_intact(visit).await {
+            let damage = Damage::of(&problem).ok_or(problem)?;
+            let mut open = self.cursors.iter_mut().filter(|cursor| !cursor.is_finished());
+            let Some(cursor) = open.find(|cursor| cursor.range.partition == damage.partition) else {
+                return Err(damage.problem);
+            };
+            cursor.range.end = cursor.next;
+            self.damage.push(damage);
+        }
+        Ok(())
+    }
+
+    async fn read_intact(&mut self, visit: &mut Visit<'_>) -> Result<(), Problem> {
+        while !self.is_finished() {
+            let turns = (self.first..self.cursors.len()).chain(0..self.first);
+            let chosen: Vec<usize> =
+                turns.filter(|index| !self.cursors[*index].is_finished()).take(RANGES_MAX).collect();
+            let max_bytes = (RESPONSE_BYTES / chosen.len() as u64).max(PARTITION_BYTES_MIN);
+            let requests =
+                chosen.iter().map(|index| self.cursors[*index].request(&self.topic, max_bytes)).collect();
+            let size = ResponseSize {
+                min_bytes: 1,
+                max_bytes: RESPONSE_BYTES,
+                strict_max_bytes: Some(RESPONSE_BYTES),
+            };
+            let (fetched, _memory) =
+                Box::pin(self.fetch.fetch_without_quotas(&self.topic, requests, size)).await?;
+            if compute(|| self.visit_response(&chosen, &fetched, visit))?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn visit_response(
+        &mut self,
+        chosen: &[usize],
+        fetched: &[Fetched],
+        visit: &mut Visit<'_>,
+    ) -> Result<ControlFlow<()>, Problem> {
+        let mut has_moved = false;
+        for (index, fetched) in chosen.iter().zip(fetched) {
+            let cursor = &mut self.cursors[*index];
+            let before = cursor.next;
+            if cursor.visit(fetched, visit)?.is_break() {
+                self.first = *index;
+                return Ok(ControlFlow::Break(()));
+            }
+            if cursor.next > before {
+                has_moved = true;
+                self.first = index + 1;
+            }
+        }
+        if !has_moved {
+            // The cluster was restored since the plan.
+            return Err(Problem::new(ErrorCode::Unavailable, "the log ends before the planned offsets"));
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}
+
+impl Cursor {
+    fn is_finished(&self) -> bool {
+        self.next >= self.range.end
+    }
+
+    fn request(&self, topic: &Topic, max_bytes: u64) -> FetchRequest {
+        FetchRequest {
+            topic: topic.name.clone(),
+            topic_id: Some(topic.id),
+            partition: PartitionIndex(self.range.partition),
+            key: None,
+            from: FetchFrom::Offset(Offset(self.next)),
+            visibility: Visibility::Committed,
+            max_bytes,
+            max_records: u32::try_from(self.range.end - self.next).unwrap_or(u32::MAX),
+            wait: Duration::ZERO,
+            token: None,
+        }
+    }
+
+    fn visit(&mut self, fetched: &Fetched, visit: &mut Visit<'_>) -> Result<ControlFlow<()>, Problem> {
+        let OffsetRange { partition, end, .. } = self.range;
+        for batch in fetched.batches.iter().take_while(|batch| batch.base_offset.0 < end) {
+            let damaged = |error: BatchError| {
+                let detail = format!("damaged batch at offset {}: {error}", batch.base_offset);
+                Problem::new(ErrorCode::DamagedBatch, detail).with(|facts| {
+                    facts.partition = Some(PartitionIndex(partition));
+                    facts.next_offset = Some(batch.end_offset());
+                })
+            };
+            for record in batch.batch.to_batch().and_then(|batch| batch.record_stream()).map_err(damaged)? {
+                let mut record = record.map_err(damaged)?;
+                let offset = batch.base_offset.0.saturating_add(record.offset_delta.into());
+                if !(self.next..end).contains(&offset) {
+                    continue;
+                }
+                record.timestamp = batch.append_time.unwrap_or(record.timestamp);
+                if visit(PartitionIndex(partition), Offset(offset), &record)?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+                self.next = offset + 1;
+            }
+        }
+        self.next = fetched.next_offset.0.clamp(self.next, end);
+        Ok(ControlFlow::Continue(()))
+    }
+}

@@ -1,0 +1,29 @@
+//! Converts the records of a table again, on request. That drops the rows whose records are gone.
+
+use carnax_core::problem::Problem;
+use carnax_table::{Change, Table};
+
+use super::Tables;
+use super::commit::{Outcome, Progress};
+use super::plan::Plan;
+use super::upload::Upload;
+
+impl Tables {
+    /// Commits a version without rows, from which exports start again at the log start.
+    pub(super) async fn restart(&self, plan: &Plan) -> Result<Outcome, Problem> {
+        let table = self.metadata(plan, plan.table.version).await?.restarted(&self.location(plan.table.id));
+        let change = Change::Append { columns: table.columns().clone(), runs: Vec::new(), skipped: 0 };
+        self.commit(plan, &table, &change, Progress::restart(plan), &mut Upload::new(self)).await
+    }
+
+    /// An upper bound of the rows whose records were deleted from the log. It reads only manifests.
+    pub async fn rows_without_records(&self, plan: &Plan, table: &Table) -> Result<u64, Problem> {
+        let starts: Vec<u64> = plan.partitions.iter().map(|partition| partition.log_start.0).collect();
+        let mut rows = 0;
+        for manifest in table.manifests() {
+            let runs = self.files.runs(plan.table.id, &[manifest]).await?;
+            rows += runs.iter().map(|run| run.rows_below(&starts)).sum::<u64>();
+        }
+        Ok(starts.into_iter().fold(0, u64::saturating_add).min(rows))
+    }
+}
