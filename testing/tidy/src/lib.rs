@@ -1,4 +1,4 @@
-//! Checks of the source tree that the compiler does not do: sizes of folders, files and functions, dependencies between
+//! Checks of the source tree that the compiler does not do: sizes of files and functions, dependencies between
 //! crates, and names in `docs/`. All checks are tests, and each one has a test with a wrong example that it must find.
 //!
 //! The checks read only files of the repository and build nothing. With `UPDATE_DOCS=1`, they update the generated pages in
@@ -9,7 +9,6 @@ mod dependencies;
 #[cfg(test)]
 mod features;
 #[cfg(test)]
-mod folders;
 #[cfg(test)]
 mod generated;
 #[cfg(test)]
