@@ -21,7 +21,7 @@ from harness.network import Loopback
 from harness.servers import TOKEN, Cluster
 from harness.waiting import wait_for
 
-KAFKA_HANDLERS = pathlib.Path(__file__).resolve().parents[2] / "frontend/src/kafka/handlers"
+KAFKA_HANDLERS = pathlib.Path(__file__).resolve().parents[2] / "frontend/kafka/src/handlers"
 # Handlers of the traffic of applications, and two that are called within a change.
 WITHOUT_CHANGES = {"consumer", "membership", "heartbeat", "producer_id", "transaction", "queues", "topic_config"}
 RECORD = {"records": [{"value": "confidential"}]}

@@ -1,4 +1,4 @@
-//! A model of the maintenance workers of a frontend (`frontend/src/maintenance`). It merges and deletes; other jobs end
+//! A model of the maintenance workers of a frontend (`frontend/maintenance/src`). It merges and deletes; other jobs end
 //! at once. No source is cached, and appends never saturate the frontend.
 
 use std::collections::BTreeMap;
