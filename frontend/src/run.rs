@@ -9,7 +9,6 @@ mod tls;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use carnax_frontend_base::access::admission::RequestLimiter;
@@ -26,7 +25,7 @@ use carnax_frontend_http::server::Server;
 use carnax_frontend_http::{Api, router};
 use carnax_frontend_log::append::{Accept, AppendContext, SplitKeys, UploadLoad, run_pipeline, submissions};
 use carnax_frontend_log::read_cache::ReadCache;
-use carnax_frontend_maintenance::{AppendLoad, DeadLetterWorker, Maintenance, run_workers};
+use carnax_frontend_maintenance::{Maintenance, MaintenanceComponents, run_workers};
 use carnax_frontend_services::ingest::{Ingest, IngestRules, Pollers, queue_url};
 use carnax_frontend_services::{Auditing, Services};
 use carnax_object_store::ObjectStore;
@@ -44,7 +43,6 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use self::engines::{access, fetch, queue_engine, tables};
 use self::monitor::Monitor;
-use crate::console::ASSETS;
 
 pub use error::RunError;
 
@@ -139,8 +137,7 @@ async fn run_until(
         frontend.connections.spawn(frontend.closing.clone().run_until_cancelled_owned(writer));
     }
     if engines::source_files(&settings).is_some() {
-        let (mirrors, copies) =
-            (Arc::clone(&frontend.services.mirrors), settings.roles.contains(&Role::Maintain));
+        let (mirrors, copies) = (Arc::clone(&frontend.api.mirrors), settings.roles.contains(&Role::Maintain));
         frontend.connections.spawn(mirrors.work(copies, frontend.draining.clone()));
     }
     let ingest = settings.ingest.clone().map(|rules| frontend.ingest(rules));
@@ -188,7 +185,7 @@ fn validate(settings: &Settings) -> Result<TokenRequirement, RunError> {
 ///
 /// Dropping it stops its background tasks. Requests in progress then have an unknown outcome.
 pub struct Frontend {
-    name: String,
+    api: Arc<Api>,
     queues: Arc<dyn Queues>,
     store: Arc<ObservedStore>,
     services: Arc<Services>,
@@ -278,15 +275,12 @@ impl Frontend {
             settings: settings.clone(),
             access,
             audit: Auditing::new(&accept.context),
-            tables,
-            mirrors: engines::mirrors(settings, network, &accept, &append_memory),
             topics: Arc::clone(&accept.topics),
             accept,
-            queues: queue_engine,
+            queues: Arc::new(queue_engine),
             fetch,
             client,
             health,
-            missing: Default::default(),
             requests: RequestLimiter::new(settings.http.requests_max, metrics.access.requests.clone()),
             metrics,
             usage,
@@ -301,7 +295,7 @@ impl Frontend {
         connections.spawn(tls.clone().export_metrics(metrics, "https", closing.clone().cancelled_owned()));
         let _guards = [&draining, &closing, &abort].map(|token| token.clone().drop_guard());
         Ok(Self {
-            name: name.to_owned(),
+            api: engines::api(&services, tables, network),
             queues,
             store,
             services,
@@ -321,7 +315,7 @@ impl Frontend {
 
     /// The HTTP API.
     pub fn router(&self) -> axum::Router {
-        router(Arc::new(Api { services: Arc::clone(&self.services), console: ASSETS }))
+        router(Arc::clone(&self.api))
     }
 
     /// Appends queue messages to topics according to the rules.
@@ -331,30 +325,14 @@ impl Frontend {
 
     /// Runs maintenance jobs, regardless of the configured roles.
     pub fn maintenance(&self) -> Maintenance {
-        Maintenance {
-            client: Arc::clone(&self.services.client),
-            object_store: Arc::<ObservedStore>::clone(&self.store),
-            cache: Arc::clone(&self.services.accept.context.cache),
-            metrics: Arc::clone(&self.services.metrics),
-            entropy: Arc::clone(&self.services.entropy),
-            throttle: Arc::default(),
-            merging: Arc::default(),
-            dead_letters: DeadLetterWorker(Arc::clone(&self.services)),
-            tables: Arc::clone(&self.services.tables),
-            appends: AppendLoad {
-                clock: Arc::clone(&self.services.clock),
-                appends: self.appends.clone(),
-                uploads: self.uploads.clone(),
-                upload_load: Arc::clone(&self.services.accept.context.upload_load),
-                uploads_max: self.services.settings.append.uploads_max,
-                memory: Arc::clone(&self.services.append_memory),
-                memory_max: usize::try_from(self.services.settings.append.append_memory_bytes)
-                    .unwrap_or(usize::MAX),
-                was_saturated: AtomicBool::new(false),
-            },
-            bugs: self.services.settings.deliberate_bugs,
-            name: format!("{} {:016x}", self.name, self.services.entropy.next_u64()),
-        }
+        let components = MaintenanceComponents {
+            accept: Arc::clone(&self.services.accept),
+            fetch: Arc::clone(&self.services.fetch),
+            queues: Arc::clone(&self.services.queues),
+            tables: Arc::clone(&self.api.tables),
+            append_memory: Arc::clone(&self.services.append_memory),
+        };
+        components.into_worker()
     }
 
     /// Waits until no work is in progress, so that the process can be suspended: no appends, no uploads and, with
@@ -394,7 +372,7 @@ impl Frontend {
 
     /// Waits for the requests in progress, then for the background tasks.
     async fn drain(self) {
-        let Self { services, connections, pipeline, feed, uploads, abort, .. } = self;
+        let Self { api, services, connections, pipeline, feed, uploads, abort, .. } = self;
         connections.close();
         let end = Instant::now() + services.settings.http.drain;
         if tokio::time::timeout_at(end, connections.wait()).await.is_err() {
@@ -408,8 +386,8 @@ impl Frontend {
             tracing::warn!("last usage report timed out");
         }
         log_task_failure("commit feed", feed.await);
-        // This drops the last sender of submissions, so that the pipeline ends after its current work.
-        drop(services);
+        // This drops the last senders of submissions, so that the pipeline ends after its current work.
+        drop((api, services));
         let pipeline_task = pipeline.abort_handle();
         match tokio::time::timeout_at(end.max(Instant::now() + PIPELINE_GRACE), pipeline).await {
             Ok(result) => log_task_failure("append pipeline", result),

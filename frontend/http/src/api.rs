@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use axum::extract::FromRef;
+use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_services::Services;
+use carnax_frontend_tables::table::Tables;
+use carnax_frontend_tables::verify::MissingCheck;
 
 use crate::Asset;
 
@@ -11,6 +14,9 @@ use crate::Asset;
 #[derive(Debug)]
 pub struct Api {
     pub services: Arc<Services>,
+    pub tables: Arc<Tables>,
+    pub mirrors: Arc<Mirrors>,
+    pub missing: MissingCheck,
     /// The files of the web console.
     pub console: &'static [Asset],
 }
@@ -28,5 +34,17 @@ impl FromRef<ApiState> for Arc<Api> {
 impl FromRef<ApiState> for Arc<Services> {
     fn from_ref(state: &ApiState) -> Self {
         Self::clone(&state.0.services)
+    }
+}
+
+impl FromRef<ApiState> for Arc<Tables> {
+    fn from_ref(state: &ApiState) -> Self {
+        Self::clone(&state.0.tables)
+    }
+}
+
+impl FromRef<ApiState> for Arc<Mirrors> {
+    fn from_ref(state: &ApiState) -> Self {
+        Self::clone(&state.0.mirrors)
     }
 }

@@ -22,6 +22,7 @@ mod cluster;
 mod connection;
 mod connection_state;
 mod dispatch;
+mod engines;
 mod error;
 mod estimate;
 mod failed_appends;
@@ -39,6 +40,6 @@ mod throttle;
 mod transaction_numbers;
 
 pub use accept::serve;
-pub use broker::AdvertisedAddress;
-pub use broker::InvalidAddress;
+pub use broker::{AdvertisedAddress, InvalidAddress};
+pub use engines::{Answer, Engines};
 pub use server::{KafkaServer, Shutdown};

@@ -13,6 +13,7 @@ use super::broker::AdvertisedAddress;
 use super::brokers::Brokers;
 use super::client::log::ClientLog;
 use super::cluster::{Cluster, Known};
+use super::engines::Engines;
 use super::hand_over::HandOver;
 use super::memory::HandlingMemory;
 
@@ -24,6 +25,7 @@ const FETCH_MEMORY_PER_SHARE_PARTITION: u64 = 4 * 1024;
 #[derive(Debug)]
 pub struct KafkaServer {
     pub services: Arc<Services>,
+    pub(crate) engines: Arc<dyn Engines>,
     pub(crate) brokers: Brokers,
     pub(crate) token_requirement: TokenRequirement,
     /// Memory for requests that contain no records, in bytes.
@@ -40,7 +42,7 @@ pub struct KafkaServer {
 /// The steps of the shutdown.
 #[derive(Debug, Clone)]
 pub struct Shutdown {
-    /// Clients are [moved](super::hand_over) to the other frontends.
+    /// Clients are moved to the other frontends.
     pub leaving: CancellationToken,
     /// No new connections and requests. Each connection is closed after the responses to its last requests.
     pub closing: CancellationToken,
@@ -57,6 +59,7 @@ pub(crate) fn report(server: &KafkaServer, api: &str, problem: &Problem) {
 impl KafkaServer {
     pub fn new(
         services: Arc<Services>,
+        engines: Arc<dyn Engines>,
         address: &AdvertisedAddress,
         token_requirement: TokenRequirement,
         shutdown: Shutdown,
@@ -69,6 +72,7 @@ impl KafkaServer {
         let share_partitions = usize::try_from(fetch_memory / FETCH_MEMORY_PER_SHARE_PARTITION);
         Self {
             services,
+            engines,
             brokers,
             token_requirement,
             request_memory,
@@ -85,6 +89,7 @@ impl KafkaServer {
     pub fn external(&self, address: &AdvertisedAddress, token_requirement: TokenRequirement) -> Self {
         Self {
             services: Arc::clone(&self.services),
+            engines: Arc::clone(&self.engines),
             brokers: Brokers::single(address, self.services.health.clone()),
             token_requirement,
             request_memory: Arc::clone(&self.request_memory),

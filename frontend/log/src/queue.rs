@@ -12,9 +12,11 @@
 
 mod combine;
 mod leases;
+pub mod page;
 pub mod read;
 pub mod receipt;
 mod receive;
+pub mod redrive;
 mod refill;
 mod scope;
 mod settle;

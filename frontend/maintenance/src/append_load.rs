@@ -20,12 +20,12 @@ pub struct AppendLoad {
     pub clock: Arc<dyn Clock>,
     pub appends: TaskTracker,
     pub uploads: TaskTracker,
-    pub upload_load: Arc<UploadLoad>,
+    pub(crate) upload_load: Arc<UploadLoad>,
     pub uploads_max: usize,
     pub memory: Arc<Semaphore>,
-    pub memory_max: usize,
+    pub(crate) memory_max: usize,
     /// The result of the last measurement.
-    pub was_saturated: AtomicBool,
+    pub(crate) was_saturated: AtomicBool,
 }
 
 /// The result of a measurement.

@@ -16,13 +16,15 @@ use carnax_frontend_base::metadata_client::CommandError;
 use carnax_frontend_log::append::accept::atomic::AtomicAppend;
 use carnax_frontend_log::append::accept::deduplication::Deduplication;
 use carnax_frontend_log::append::accept::{AppendRecords, AppendRequest};
-use carnax_frontend_log::queue::Leases;
+use carnax_frontend_log::append::{Accept, AppendContext};
+use carnax_frontend_log::fetch::Fetch;
 use carnax_frontend_log::queue::read::read_leased;
-use carnax_frontend_services::Services;
+use carnax_frontend_log::queue::{Leases, QueueEngine};
 use carnax_rpc::{
     DeadLetters, DeadLettersTaken, DeadRange, LeaseId, LeasedRange, MessageRange, SettleAction,
     TakeDeadLetters, UnitSettlement,
 };
+use tokio::sync::Semaphore;
 
 use super::POLL_INTERVAL_MAX;
 use copy::Copies;
@@ -35,7 +37,12 @@ const BYTES_MAX: usize = 1024 * 1024;
 const RETRY_DELAY_MS: u32 = 5_000;
 
 #[derive(Debug)]
-pub struct DeadLetterWorker(pub Arc<Services>);
+pub(crate) struct DeadLetterWorker {
+    pub(crate) queues: Arc<QueueEngine>,
+    pub(crate) fetch: Arc<Fetch>,
+    pub(crate) accept: Arc<Accept>,
+    pub(crate) append_memory: Arc<Semaphore>,
+}
 
 impl DeadLetterWorker {
     /// Copies dead messages until none is due or `stop` returns true. Returns the time until more may be due.
@@ -48,24 +55,24 @@ impl DeadLetterWorker {
         &self,
         stop: &(dyn Fn() -> bool + Send + Sync),
     ) -> Result<Duration, Problem> {
+        let AppendContext { client, entropy, metrics, .. } = &*self.accept.context;
         while !stop() {
-            let lease = LeaseId(self.0.entropy.next_u64());
+            let lease = LeaseId(entropy.next_u64());
             let take = TakeDeadLetters { lease, max_messages: MESSAGES_MAX, max_bytes: BYTES_MAX as u64 };
-            let letters =
-                match self.0.client.idempotent_command(take).await.map_err(CommandError::into_problem) {
-                    Ok(DeadLettersTaken { letters: Some(letters), .. }) => letters,
-                    Ok(DeadLettersTaken { ask_again_ms, .. }) => {
-                        return Ok(Duration::from_millis(ask_again_ms));
-                    }
-                    // Nodes of earlier versions have no queues.
-                    Err(problem) if problem.code == ErrorCode::RouteNotFound => return Ok(POLL_INTERVAL_MAX),
-                    Err(problem) => return Err(problem),
-                };
+            let letters = match client.idempotent_command(take).await.map_err(CommandError::into_problem) {
+                Ok(DeadLettersTaken { letters: Some(letters), .. }) => letters,
+                Ok(DeadLettersTaken { ask_again_ms, .. }) => {
+                    return Ok(Duration::from_millis(ask_again_ms));
+                }
+                // Nodes of earlier versions have no queues.
+                Err(problem) if problem.code == ErrorCode::RouteNotFound => return Ok(POLL_INTERVAL_MAX),
+                Err(problem) => return Err(problem),
+            };
             let ranges: Vec<MessageRange> = letters.ranges.iter().map(|dead| dead.messages.range).collect();
-            let leases = self.0.queues.leases(letters.queue.clone(), lease, ranges.clone());
+            let leases = self.queues.leases(letters.queue.clone(), lease, ranges.clone());
             let result = Box::pin(self.copy(&letters, &leases)).await;
             if result.is_err() {
-                self.0.metrics.maintenance.failures.inc();
+                metrics.maintenance.failures.inc();
                 leases.settle(&[(SettleAction::Release { delay_ms: RETRY_DELAY_MS }, &ranges)]).await;
             }
             leases.deliver();
@@ -75,9 +82,10 @@ impl DeadLetterWorker {
     }
 
     async fn copy(&self, letters: &DeadLetters, leases: &Leases) -> Result<(), Problem> {
-        let Services { fetch, topics, accept, metrics, append_memory, settings, .. } = &*self.0;
+        let Self { fetch, accept, append_memory, .. } = self;
+        let AppendContext { metrics, settings, .. } = &*accept.context;
         // An outdated limit must not decide that a record is too large.
-        let topic = topics.refresh(&letters.topic).await?;
+        let topic = accept.topics.refresh(&letters.topic).await?;
         let leased =
             |dead: &DeadRange| LeasedRange { messages: dead.messages.clone(), deliveries: dead.deliveries };
         let mut read =
@@ -90,7 +98,7 @@ impl DeadLetterWorker {
         // For the records and for their batches.
         let bytes = 2 * (BYTES_MAX + topic.message_bytes_max) + MESSAGES_MAX as usize * PARSED_RECORD_BYTES;
         let mut memory = reserve(append_memory, 0)?;
-        reserve_more(&mut memory, bytes, settings.append.append_memory_bytes)?;
+        reserve_more(&mut memory, bytes, settings.append_memory_bytes)?;
         let Copies { records, copied, dropped, mut left, omitted, .. } =
             with_records(|budget| Copies::of(letters, &topic, &read, budget));
         left.append(&mut read.unread);

@@ -12,6 +12,7 @@
 mod append_load;
 mod batch_limit;
 mod compact;
+mod components;
 mod dead;
 mod dead_letters;
 mod erase;
@@ -46,11 +47,12 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use append_load::AppendLoad;
-pub use dead_letters::DeadLetterWorker;
+use append_load::AppendLoad;
+pub use components::MaintenanceComponents;
+use dead_letters::DeadLetterWorker;
 use lease_renewal::renew_until_lost;
 use orphans::OrphanSearch;
-pub(crate) use throttle::RequestThrottle;
+use throttle::RequestThrottle;
 pub use worker::run_workers;
 
 /// Maximum time for a job before the worker checks whether another kind of job is due.
@@ -67,19 +69,19 @@ pub(crate) type StopCheck<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 pub struct Maintenance {
     pub client: Arc<MetadataClient>,
     pub object_store: Arc<dyn ObjectStore>,
-    pub cache: Arc<ReadCache>,
+    pub(crate) cache: Arc<ReadCache>,
     pub metrics: Arc<Metrics>,
     pub entropy: Arc<dyn Entropy>,
-    pub throttle: Arc<RequestThrottle>,
+    pub(crate) throttle: Arc<RequestThrottle>,
     /// The appends that share the process with the worker.
     pub appends: AppendLoad,
     /// Notified when a worker of this process starts a merge plan.
-    pub merging: Arc<Notify>,
-    pub dead_letters: DeadLetterWorker,
+    pub(crate) merging: Arc<Notify>,
+    pub(crate) dead_letters: DeadLetterWorker,
     pub tables: Arc<Tables>,
-    pub bugs: DeliberateBugs,
+    pub(crate) bugs: DeliberateBugs,
     /// Identifies the worker in the metadata cluster; unique.
-    pub name: String,
+    pub(crate) name: String,
 }
 
 /// The totals of one call of [`Maintenance::run_due_jobs`].

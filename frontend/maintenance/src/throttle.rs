@@ -16,7 +16,7 @@ const RATE_STEP: f64 = 0.5;
 
 /// The request rate that all jobs of a worker share.
 #[derive(Debug)]
-pub struct RequestThrottle(Mutex<Rate>);
+pub(crate) struct RequestThrottle(Mutex<Rate>);
 
 #[derive(Debug)]
 struct Rate {
@@ -44,7 +44,7 @@ impl RequestThrottle {
     }
 
     /// Waits until the next request may start.
-    pub async fn wait(&self) {
+    pub(crate) async fn wait(&self) {
         let start = {
             let mut rate = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             let now = Instant::now();

@@ -78,7 +78,7 @@ impl Worker {
             let pause = result.unwrap_or_else(|error| self.pause_after(&error, failures));
             // Separates workers that started at the same time.
             let pause = jitter(self.maintenance.bugs.job_pause(pause), self.maintenance.entropy.next_u64());
-            let dead_letters = &self.maintenance.dead_letters.0.queues.dead_letters;
+            let dead_letters = &self.maintenance.dead_letters.queues.dead_letters;
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = dead_letters.notified(), if self.work == Work::DeadLetters => {}

@@ -6,7 +6,7 @@ mod records;
 mod schemas;
 mod verify;
 
-pub(crate) use check::check;
+pub use check::check;
 pub use findings::MirrorFinding;
 pub use records::{ComparedRecords, MirrorRange, compare};
-pub(crate) use verify::verify;
+pub use verify::verify;

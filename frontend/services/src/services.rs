@@ -22,9 +22,6 @@ use carnax_frontend_base::quota::usage::Usage;
 use carnax_frontend_log::append::Accept;
 use carnax_frontend_log::fetch::Fetch;
 use carnax_frontend_log::queue::QueueEngine;
-use carnax_frontend_mirror::Mirrors;
-use carnax_frontend_tables::table::Tables;
-use carnax_frontend_tables::verify::MissingCheck;
 
 /// The time at which a long poll ends and returns the records available by then.
 ///
@@ -43,12 +40,9 @@ pub struct Services {
     pub audit: Auditing,
     pub accept: Arc<Accept>,
     pub fetch: Arc<Fetch>,
-    pub queues: QueueEngine,
-    pub tables: Arc<Tables>,
-    pub mirrors: Arc<Mirrors>,
+    pub queues: Arc<QueueEngine>,
     pub client: Arc<MetadataClient>,
     pub health: Health,
-    pub missing: MissingCheck,
     pub topics: Arc<Topics>,
     pub requests: RequestLimiter,
     pub metrics: Arc<Metrics>,

@@ -8,7 +8,8 @@ use carnax_frontend_base::config::{Settings, TokenRequirement};
 use carnax_frontend_base::metadata_client::feed::CommitFeed;
 use carnax_frontend_base::metadata_client::schemas::Schemas;
 use carnax_frontend_base::metadata_client::topics::Topics;
-use carnax_frontend_log::append::{Accept, AppendContext};
+use carnax_frontend_http::Api;
+use carnax_frontend_log::append::AppendContext;
 use carnax_frontend_log::fetch::Fetch;
 use carnax_frontend_log::fetch::idle::IdleLimit;
 use carnax_frontend_log::fetch::memory::FetchMemory;
@@ -18,14 +19,15 @@ use carnax_frontend_log::queue::{QueueComponents, QueueEngine};
 use carnax_frontend_log::read_cache::ReadCache;
 use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_mirror::source::{SourceFiles, Sources};
+use carnax_frontend_services::Services;
 use carnax_frontend_tables::table::files::TableFiles;
 use carnax_frontend_tables::table::{Tables, Turns};
 use carnax_platform::network::Network;
 use carnax_platform::tls::Certificates;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::error::RunError;
+use crate::console::ASSETS;
 
 /// Identity providers are kept current until `stop`.
 pub(super) fn access(
@@ -130,13 +132,14 @@ pub(super) fn source_files(settings: &Settings) -> Option<SourceFiles> {
     fixed.or(settings.mirrors.mirror_sources.clone().map(SourceFiles::Folder))
 }
 
-pub(super) fn mirrors(
-    settings: &Settings,
-    network: Arc<dyn Network>,
-    accept: &Arc<Accept>,
-    append_memory: &Arc<Semaphore>,
-) -> Arc<Mirrors> {
-    let AppendContext { clock, entropy, .. } = &*accept.context;
+pub(super) fn api(services: &Arc<Services>, tables: Arc<Tables>, network: Arc<dyn Network>) -> Arc<Api> {
+    let Services { settings, clock, entropy, accept, append_memory, .. } = &**services;
     let sources = Sources::new(source_files(settings), network, Arc::clone(clock), Arc::clone(entropy));
-    Arc::new(Mirrors::new(sources, Arc::clone(accept), Arc::clone(append_memory)))
+    Arc::new(Api {
+        services: Arc::clone(services),
+        tables,
+        mirrors: Arc::new(Mirrors::new(sources, Arc::clone(accept), Arc::clone(append_memory))),
+        missing: Default::default(),
+        console: ASSETS,
+    })
 }

@@ -4,9 +4,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use carnax_core::problem::Problem;
 use carnax_frontend_base::config::{Role, Settings, TokenRequirement};
-use carnax_frontend_kafka::{AdvertisedAddress, KafkaServer, Shutdown, serve};
+use carnax_frontend_http::Api;
+use carnax_frontend_kafka::{AdvertisedAddress, Answer, Engines, KafkaServer, Shutdown, serve};
+use carnax_frontend_log::append::accept::partitions::PartitionAppend;
 use carnax_platform::network::{Listener, Network};
+use carnax_rpc::{TrimPartition, TrimmedPartition};
+use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -89,8 +94,14 @@ impl Frontend {
             closing: self.closing.child_token(),
             abort: self.abort.child_token(),
         };
-        let server =
-            KafkaServer::new(Arc::clone(&self.services), &main.advertised, main.requirement, shutdown);
+        let engines = Arc::new(SharedEngines(Arc::clone(&self.api)));
+        let server = KafkaServer::new(
+            Arc::clone(&self.services),
+            engines,
+            &main.advertised,
+            main.requirement,
+            shutdown,
+        );
         tracing::info!(address = %main.address, "serving Kafka clients");
         let external = external.map(|port| {
             tracing::info!(address = %port.address, "serving external Kafka clients");
@@ -98,5 +109,19 @@ impl Frontend {
         });
         let task = tokio::spawn(serve(server, self.tls.listener(main.listener), external));
         Serving { address: main.address, leaving, task }
+    }
+}
+
+/// The tables and mirrors that Kafka clients share with the HTTP API.
+#[derive(Debug)]
+struct SharedEngines(Arc<Api>);
+
+impl Engines for SharedEngines {
+    fn trim(&self, command: TrimPartition) -> BoxFuture<'_, Result<TrimmedPartition, Problem>> {
+        self.0.tables.trim(command)
+    }
+
+    fn forward<'a>(&'a self, appends: &'a [&'a PartitionAppend]) -> BoxFuture<'a, Vec<Answer>> {
+        self.0.mirrors.forward(appends)
     }
 }

@@ -36,6 +36,7 @@ use http::{HeaderMap, Uri};
 use serde::Deserialize;
 
 use super::transactions;
+use crate::Api;
 use crate::body::read_document;
 use crate::problem::Failure;
 use crate::{parameters, units};
@@ -61,9 +62,10 @@ struct ClusterQuery {
     responses((status = 200, description = "The state of the cluster", body = ClusterResponse))
 )]
 pub(crate) async fn describe(
-    State(services): State<Arc<Services>>,
+    State(api): State<Arc<Api>>,
     uri: Uri,
 ) -> Result<Json<ClusterResponse>, Failure> {
+    let services = &api.services;
     let ClusterQuery { checksums } = parameters::query(&uri)?;
     if let Some(problem) = services.health.get(Status::nodes_lost) {
         return Err(Failure(problem));
@@ -80,7 +82,7 @@ pub(crate) async fn describe(
     let mut reasons = metadata.concerns();
     let store_lost = services.health.get(Status::store_lost);
     if findings.is_empty() && metadata.leader.is_some() && store_lost.is_none() {
-        reasons.extend(Box::pin(missing_object(&services, &metadata)).await);
+        reasons.extend(Box::pin(missing_object(&api, &metadata)).await);
     }
     reasons.extend(findings);
     if let Some(seconds) =
@@ -145,9 +147,9 @@ pub(crate) async fn view(client: &MetadataClient) -> Result<ClusterView, Problem
     }
 }
 
-async fn missing_object(services: &Services, metadata: &ClusterStatus) -> Option<String> {
+async fn missing_object(Api { services, missing, .. }: &Api, metadata: &ClusterStatus) -> Option<String> {
     let store = &services.accept.context.object_store;
-    let check = services.missing.concern(&services.client, store, metadata.incarnation?);
+    let check = missing.concern(&services.client, store, metadata.incarnation?);
     let failure = match tokio::time::timeout(MISSING_CHECK_TIMEOUT, check).await {
         Ok(Ok(concern)) => return concern,
         Ok(Err(error)) => error.to_string(),

@@ -15,6 +15,7 @@ use carnax_core::name::TopicPattern;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_mirror::{Changes, Groups};
 use carnax_frontend_services::Services;
 use carnax_rpc::LEVEL_0_4;
@@ -104,13 +105,13 @@ impl PutMirrorRequest {
     get, path = "/v1/mirrors", operation_id = "list_mirrors", tag = "mirrors",
     responses((status = 200, description = "The mirrors", body = MirrorsResponse))
 )]
-pub(crate) async fn list(State(services): State<Arc<Services>>) -> Result<Json<MirrorsResponse>, Failure> {
-    let (list, mut mirrors) = (services.mirrors.list().await?, Vec::new());
+pub(crate) async fn list(State(mirrors): State<Arc<Mirrors>>) -> Result<Json<MirrorsResponse>, Failure> {
+    let (list, mut listed) = (mirrors.list().await?, Vec::new());
     for status in list.mirrors {
-        let topics = services.mirrors.topics(status.mirror.id).await?;
-        mirrors.push(MirrorResponse::summary(status, &topics, list.log_time));
+        let topics = mirrors.topics(status.mirror.id).await?;
+        listed.push(MirrorResponse::summary(status, &topics, list.log_time));
     }
-    Ok(Json(MirrorsResponse { mirrors }))
+    Ok(Json(MirrorsResponse { mirrors: listed }))
 }
 
 /// Returns a mirror with its topics and partitions.
@@ -119,10 +120,10 @@ pub(crate) async fn list(State(services): State<Arc<Services>>) -> Result<Json<M
     responses((status = 200, description = "The mirror", body = MirrorResponse))
 )]
 pub(crate) async fn describe(
-    State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
 ) -> Result<Json<MirrorResponse>, Failure> {
-    respond(&services, &name).await
+    respond(&mirrors, &name).await
 }
 
 /// Creates a mirror of the source with this name, or replaces its options.
@@ -132,6 +133,7 @@ pub(crate) async fn describe(
 )]
 pub(crate) async fn put(
     State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
@@ -139,7 +141,7 @@ pub(crate) async fn put(
     let request: PutMirrorRequest = read_document(&services, body, &headers).await?;
     let mut options = request.checked(&name)?;
     services.client.check_level(LEVEL_0_4, "a mirror").await?;
-    let known = services.mirrors.list().await?.mirrors;
+    let known = mirrors.list().await?.mirrors;
     match known.iter().find(|known| known.mirror.name == name) {
         Some(known) if known.mirror.is_closed => {
             return Err(conflict(format!("mirror {name} is promoted: delete it first")).into());
@@ -149,9 +151,9 @@ pub(crate) async fn put(
         }
         _ => {}
     }
-    options.schemas = services.mirrors.sources.get(&name).await.map_err(Problem::from)?.registry().is_some();
-    services.mirrors.change(MirrorChange::Put(name.clone(), options)).await?;
-    respond(&services, &name).await
+    options.schemas = mirrors.sources.get(&name).await.map_err(Problem::from)?.registry().is_some();
+    mirrors.change(MirrorChange::Put(name.clone(), options)).await?;
+    respond(&mirrors, &name).await
 }
 
 /// Stops the copy. The topics stay readable, and writes are still forwarded.
@@ -160,12 +162,12 @@ pub(crate) async fn put(
     responses((status = 200, description = "The mirror", body = MirrorResponse))
 )]
 pub(crate) async fn pause(
-    State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
 ) -> Result<Json<MirrorResponse>, Failure> {
-    let (status, _) = services.mirrors.find(&name).await?;
-    services.mirrors.change(MirrorChange::Pause(status.mirror.id)).await?;
-    respond(&services, &name).await
+    let (status, _) = mirrors.find(&name).await?;
+    mirrors.change(MirrorChange::Pause(status.mirror.id)).await?;
+    respond(&mirrors, &name).await
 }
 
 /// Continues a paused mirror, and tries its stopped partitions again.
@@ -175,17 +177,18 @@ pub(crate) async fn pause(
 )]
 pub(crate) async fn resume(
     State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<MirrorResponse>, Failure> {
     let ResumeMirrorRequest { skip_deleted } = read_document(&services, body, &headers).await?;
-    let (status, mut topics, _) = find(&services, &name).await?;
+    let (status, mut topics, _) = find(&mirrors, &name).await?;
     topics.retain(|topic| topic.stops().next().is_some());
     let changes = Changes::of(&topics, |_| TopicChange::Retry { skip_deleted });
-    services.mirrors.change_topics(status.mirror.id, changes).await?;
-    services.mirrors.change(MirrorChange::Resume(status.mirror.id)).await?;
-    respond(&services, &name).await
+    mirrors.change_topics(status.mirror.id, changes).await?;
+    mirrors.change(MirrorChange::Resume(status.mirror.id)).await?;
+    respond(&mirrors, &name).await
 }
 
 /// Makes topics writable, and ends their copy.
@@ -197,14 +200,15 @@ pub(crate) async fn resume(
 )]
 pub(crate) async fn promote(
     State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<MirrorResponse>, Failure> {
     let PromoteMirrorRequest { topics: named, force, writers_stopped, offset_margin } =
         read_document(&services, body, &headers).await?;
-    let (status, mut topics, now) = find(&services, &name).await?;
-    let (mirrors, id) = (&services.mirrors, status.mirror.id);
+    let (status, mut topics, now) = find(&mirrors, &name).await?;
+    let id = status.mirror.id;
     let known = BTreeSet::from_iter(topics.iter().map(|topic| topic.stored.name.clone()));
     if let Some(topic) = named.difference(&known).next() {
         return Err(
@@ -224,7 +228,7 @@ pub(crate) async fn promote(
     }
     if !force && !topics.is_empty() && !status.mirror.options.groups.is_empty() {
         // The worker checks this again, but only after it has interrupted the writers.
-        let groups = Box::pin(Groups::open(mirrors, status.mirror.clone())).await?;
+        let groups = Box::pin(Groups::open(&mirrors, status.mirror.clone())).await?;
         if let Err(problem) = groups.copy_stopped(&Vec::from_iter(&topics)).await
             && !problem.code.retryable()
         {
@@ -233,7 +237,7 @@ pub(crate) async fn promote(
     }
     if named.is_empty() {
         if !force && !status.mirror.is_closed {
-            Box::pin(check_complete(&services, &status, &known)).await?;
+            Box::pin(check_complete(&mirrors, &status, &known)).await?;
         }
         mirrors.change(MirrorChange::Close(id)).await?;
         topics = mirrors.topics(id).await?;
@@ -247,7 +251,7 @@ pub(crate) async fn promote(
         false => TopicChange::Drain { needs_fence: !writers_stopped },
     });
     mirrors.change_topics(id, changes).await?;
-    respond(&services, &name).await
+    respond(&mirrors, &name).await
 }
 
 /// Deletes a mirror. Its topics stay; those that are not promoted get `read.only=true`.
@@ -256,10 +260,10 @@ pub(crate) async fn promote(
     responses((status = 204, description = "Deleted"))
 )]
 pub(crate) async fn delete(
-    State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Failure> {
-    let (status, topics, now) = find(&services, &name).await?;
+    let (status, topics, now) = find(&mirrors, &name).await?;
     // No worker would lift the fence.
     let is_busy = |TopicStatus { stored, .. }: &TopicStatus| {
         let may_be_fenced = stored.phase != Phase::Following || stored.fence == Fence::Pending;
@@ -268,7 +272,7 @@ pub(crate) async fn delete(
     if topics.iter().any(is_busy) {
         return Err(conflict(format!("mirror {name} is in a promotion: try again in a minute")).into());
     }
-    services.mirrors.change(MirrorChange::Delete(status.mirror.id)).await?;
+    mirrors.change(MirrorChange::Delete(status.mirror.id)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -299,11 +303,11 @@ fn obstacle(
 
 /// Checks that the promotion of a whole mirror leaves no selected topic behind.
 async fn check_complete(
-    services: &Services,
+    mirrors: &Mirrors,
     status: &MirrorStatus,
     known: &BTreeSet<TopicName>,
 ) -> Result<(), Problem> {
-    let source = services.mirrors.sources.get(&status.mirror.name).await?;
+    let source = mirrors.sources.get(&status.mirror.name).await?;
     let unreachable =
         |error| conflict(format!("promotion refused: {error}; use --force if the source is gone"));
     let topics = source.metadata(None).await.map_err(unreachable)?.topics;
@@ -318,17 +322,14 @@ async fn check_complete(
     }
 }
 
-async fn find(
-    services: &Services,
-    name: &str,
-) -> Result<(MirrorStatus, Vec<TopicStatus>, Timestamp), Problem> {
-    let (status, now) = services.mirrors.find(name).await?;
-    let topics = services.mirrors.topics(status.mirror.id).await?;
+async fn find(mirrors: &Mirrors, name: &str) -> Result<(MirrorStatus, Vec<TopicStatus>, Timestamp), Problem> {
+    let (status, now) = mirrors.find(name).await?;
+    let topics = mirrors.topics(status.mirror.id).await?;
     Ok((status, topics, now))
 }
 
-async fn respond(services: &Services, name: &str) -> Result<Json<MirrorResponse>, Failure> {
-    let (status, topics, now) = find(services, name).await?;
+async fn respond(mirrors: &Mirrors, name: &str) -> Result<Json<MirrorResponse>, Failure> {
+    let (status, topics, now) = find(mirrors, name).await?;
     Ok(Json(MirrorResponse::new(status, &topics, now)))
 }
 

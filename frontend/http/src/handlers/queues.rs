@@ -1,8 +1,6 @@
 //! `/v1/queues`: queues and their configuration.
 
-mod letters;
 pub(crate) mod messages;
-mod page;
 pub(crate) mod receive;
 pub(crate) mod redrive;
 pub(crate) mod settle;

@@ -73,11 +73,11 @@ pub(crate) async fn list(
     responses((status = 200, description = "The table", body = TableDetailsResponse))
 )]
 pub(crate) async fn describe(
-    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
     PathTopic(topic): PathTopic,
 ) -> Result<Json<TableDetailsResponse>, Failure> {
-    let plan = services.tables.plan(&topic).await?;
-    Ok(Json(details(&services.tables, &plan).await?))
+    let plan = tables.plan(&topic).await?;
+    Ok(Json(details(&tables, &plan).await?))
 }
 
 /// Shows how many rows a rebuild would delete. Changes nothing.
@@ -87,12 +87,12 @@ pub(crate) async fn describe(
     responses((status = 200, description = "The effect of a rebuild", body = RebuildPreview))
 )]
 pub(crate) async fn preview_rebuild(
-    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
     PathTopic(topic): PathTopic,
 ) -> Result<Json<RebuildPreview>, Failure> {
-    let plan = services.tables.plan(&topic).await?;
-    let table = services.tables.metadata(&plan, plan.table.published).await?;
-    let lost_rows_max = services.tables.rows_without_records(&plan, &table).await?;
+    let plan = tables.plan(&topic).await?;
+    let table = tables.metadata(&plan, plan.table.published).await?;
+    let lost_rows_max = tables.rows_without_records(&plan, &table).await?;
     Ok(Json(RebuildPreview { rows: table.visible_totals().rows, lost_rows_max }))
 }
 
@@ -105,13 +105,13 @@ pub(crate) async fn preview_rebuild(
     responses((status = 200, description = "The table", body = TableDetailsResponse))
 )]
 pub(crate) async fn rebuild(
-    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
     PathTopic(topic): PathTopic,
     deadline: Option<Extension<Deadline>>,
 ) -> Result<Json<TableDetailsResponse>, Failure> {
     let deadline = deadline.map(|Extension(Deadline(at))| at);
-    let plan = services.tables.rebuild(&topic, deadline).await?;
-    Ok(Json(details(&services.tables, &plan).await?))
+    let plan = tables.rebuild(&topic, deadline).await?;
+    Ok(Json(details(&tables, &plan).await?))
 }
 
 /// Continues an export that has stopped at damaged batches. Their offsets get no rows, and are counted in `gap`.
@@ -123,13 +123,13 @@ pub(crate) async fn rebuild(
     responses((status = 200, description = "The table", body = TableDetailsResponse))
 )]
 pub(crate) async fn skip_damaged(
-    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
     PathTopic(topic): PathTopic,
     deadline: Option<Extension<Deadline>>,
 ) -> Result<Json<TableDetailsResponse>, Failure> {
     let deadline = deadline.map(|Extension(Deadline(at))| at);
-    let plan = services.tables.skip_damaged(&topic, deadline).await?;
-    Ok(Json(details(&services.tables, &plan).await?))
+    let plan = tables.skip_damaged(&topic, deadline).await?;
+    Ok(Json(details(&tables, &plan).await?))
 }
 
 /// Drops a table and resets `table.mode`. The topic stays; the files are deleted after `table.grace.ms`.

@@ -19,6 +19,7 @@ use carnax_core::problem::Problem;
 use carnax_core::topic::nearest_entries;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
+use carnax_frontend_tables::table::Tables;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
     AlterTopic, CreateTopic, DeleteTopic, KAFKA_NOTES, LEVEL_0_4, ListTopics, TopicConfig, TopicDescription,
@@ -214,7 +215,7 @@ pub(crate) async fn delete(
     responses((status = 200, description = "The new first readable offset", body = TrimResponse))
 )]
 pub(crate) async fn trim(
-    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
     Path((topic, partition)): Path<(String, String)>,
     uri: Uri,
     headers: HeaderMap,
@@ -226,7 +227,7 @@ pub(crate) async fn trim(
         parameters::invalid(&format!("before too large: {before}, maximum {}", Offset::MAX))
     })?;
     let command = TrimPartition { topic, partition, before };
-    let trimmed = services.tables.trim(command).await?;
+    let trimmed = tables.trim(command).await?;
     Ok(Json(TrimResponse { log_start_offset: trimmed.log_start }))
 }
 

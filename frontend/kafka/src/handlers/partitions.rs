@@ -169,7 +169,7 @@ async fn trim(
     };
     let topic = TopicRef { name: topic.name.clone(), id: Some(topic.topic_id) };
     let command = TrimPartition { topic, partition, before };
-    let trimmed = server.services.tables.trim(command).await?;
+    let trimmed = server.engines.trim(command).await?;
     Ok(trimmed.log_start)
 }
 

@@ -19,7 +19,6 @@ use carnax_frontend_log::append::accept::partitions::{
     AppendedPartition, PartitionAppend, RefusedAppend, SubmittedAppend,
 };
 use carnax_frontend_log::append::{BudgetWait, draining};
-use carnax_frontend_mirror::forward::Answer;
 use carnax_kafka::message::produce::{
     ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic, ProducedPartition, ProducedTopic,
 };
@@ -31,6 +30,7 @@ use tokio::time::Instant;
 use super::producer_id;
 use super::topic_lookup::TopicKey;
 use crate::connection_state::ConnectionState;
+use crate::engines::Answer;
 use crate::error;
 use crate::frame_reader::PRODUCE_OVERHEAD_BYTES;
 use crate::server::{KafkaServer, report};
@@ -133,7 +133,7 @@ pub(crate) async fn submit(
         Ok(()) => {
             if appends.iter().any(|append| append.topic.mirror.is_some()) {
                 let failed = &sender.connection.failed_forwards;
-                forwarded = Box::pin(forward::divert(&server.services, failed, &mut appends)).await;
+                forwarded = Box::pin(forward::divert(server, failed, &mut appends)).await;
             }
             let producers = server.cluster().await.check_producers();
             accept.submit_partitions(appends, &producers, memory, caller.account()).await

@@ -32,7 +32,7 @@ struct Check<'a> {
 }
 
 /// A failure ends the check, and is a finding too.
-pub(crate) async fn check(
+pub async fn check(
     mirrors: &Mirrors,
     fetch: &Fetch,
     name: &str,

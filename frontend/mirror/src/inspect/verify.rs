@@ -38,7 +38,7 @@ struct Comparison<'a> {
 }
 
 /// `only` is empty for all topics.
-pub(crate) async fn verify(
+pub async fn verify(
     mirrors: &Mirrors,
     fetch: &Fetch,
     name: &str,

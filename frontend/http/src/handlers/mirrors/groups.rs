@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use carnax_core::name::GroupName;
 use carnax_frontend_mirror::Groups;
+use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_services::Services;
 use carnax_rpc::mirror::Place;
 use http::{HeaderMap, StatusCode};
@@ -34,11 +35,12 @@ pub(crate) struct MoveGroupRequest {
 )]
 pub(crate) async fn take(
     State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Failure> {
-    Box::pin(move_group(&services, &name, read_document(&services, body, &headers).await?, Place::Here)).await
+    Box::pin(move_group(&mirrors, &name, read_document(&services, body, &headers).await?, Place::Here)).await
 }
 
 /// Writes the positions of a stopped group to the source, and makes it active there.
@@ -48,22 +50,23 @@ pub(crate) async fn take(
 )]
 pub(crate) async fn give_back(
     State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Failure> {
-    Box::pin(move_group(&services, &name, read_document(&services, body, &headers).await?, Place::Source))
+    Box::pin(move_group(&mirrors, &name, read_document(&services, body, &headers).await?, Place::Source))
         .await
 }
 
 async fn move_group(
-    services: &Services,
+    mirrors: &Mirrors,
     name: &str,
     MoveGroupRequest { group, force }: MoveGroupRequest,
     to: Place,
 ) -> Result<StatusCode, Failure> {
-    let (status, topics, _) = find(services, name).await?;
-    let (mirrors, mirror) = (&*services.mirrors, status.mirror);
+    let (status, topics, _) = find(mirrors, name).await?;
+    let mirror = status.mirror;
     if !mirror.options.selects_group(group.as_str()) {
         return Err(conflict(format!("group {group} is not among the --groups of mirror {name}")).into());
     }

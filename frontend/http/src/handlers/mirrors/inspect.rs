@@ -8,6 +8,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
+use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_mirror::inspect::{self, ComparedRecords, MirrorFinding, MirrorRange};
 use carnax_frontend_services::Services;
 use http::HeaderMap;
@@ -45,13 +46,14 @@ pub(crate) struct VerifyMirrorResponse {
 )]
 pub(crate) async fn check(
     State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<CheckMirrorResponse>, Failure> {
     let request: PutMirrorRequest = read_document(&services, body, &headers).await?;
     let options = request.checked(&name)?;
-    let findings = inspect::check(&services.mirrors, &services.fetch, &name, &options).await;
+    let findings = inspect::check(&mirrors, &services.fetch, &name, &options).await;
     Ok(Json(CheckMirrorResponse { findings }))
 }
 
@@ -62,13 +64,13 @@ pub(crate) async fn check(
 )]
 pub(crate) async fn verify(
     State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<VerifyMirrorResponse>, Failure> {
     let VerifyMirrorRequest { topics } = read_document(&services, body, &headers).await?;
-    let (findings, ranges) =
-        Box::pin(inspect::verify(&services.mirrors, &services.fetch, &name, &topics)).await?;
+    let (findings, ranges) = Box::pin(inspect::verify(&mirrors, &services.fetch, &name, &topics)).await?;
     Ok(Json(VerifyMirrorResponse { findings, ranges }))
 }
 
@@ -80,11 +82,12 @@ pub(crate) async fn verify(
 )]
 pub(crate) async fn records(
     State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<ComparedRecords>, Failure> {
     let range: MirrorRange = read_document(&services, body, &headers).await?;
-    let source = services.mirrors.sources.get(&name).await.map_err(Problem::from)?;
+    let source = mirrors.sources.get(&name).await.map_err(Problem::from)?;
     Ok(Json(Box::pin(inspect::compare(&source, &services.fetch, &range)).await?))
 }

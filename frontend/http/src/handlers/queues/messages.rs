@@ -16,6 +16,7 @@ use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
 use carnax_frontend_log::fetch::record_writer::RecordWriter;
 use carnax_frontend_log::fetch::respond::{JsonSpace, ResponseLimit};
 use carnax_frontend_log::queue::named;
+use carnax_frontend_log::queue::page::{Content, Entry, Page, readable_topics};
 use carnax_frontend_services::Services;
 use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{
@@ -26,7 +27,6 @@ use http::Uri;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::page::{Content, Entry, Page, readable_topics};
 use super::receive::max_messages;
 use crate::problem::Failure;
 use crate::{parameters, schemas};
@@ -105,7 +105,7 @@ pub(crate) async fn list(
     let listed =
         services.client.query(ListMessages { queue: queue.clone(), state, topics, selection, max }).await;
     let listed = listed.map_err(|problem| named(&queue, problem))?;
-    let Page { entries, is_cut, memory } = Page::read(&services, &listed.ranges, &caller).await?;
+    let Page { entries, is_cut, memory } = Page::read(&services.fetch, &listed.ranges, &caller).await?;
     let writer = RecordWriter::new(encoding, &services.fetch.schemas, |_, used| {
         entries.iter().filter_map(Entry::record).all(|record| used.add(record));
     })

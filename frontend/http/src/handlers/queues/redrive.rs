@@ -6,29 +6,20 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::limits;
-use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
-use carnax_frontend_base::metadata_client::CommandError;
-use carnax_frontend_log::queue::named;
+use carnax_frontend_log::queue::redrive::{Fate, Redrive, Redriven};
 use carnax_frontend_services::Services;
-use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{
-    DescribeQueue, LEVEL_0_4, ListMessages, ListedRange, MessagePosition, MessageSelection, MessageState,
-    RedriveMessages,
-};
+use carnax_rpc::{LEVEL_0_4, MessagePosition, MessageSelection};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::letters::{Fate, LetterRedrive};
 use super::messages::{cursor, selection_after};
-use super::page::{containing, messages, readable_topics};
 use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;
@@ -90,18 +81,9 @@ pub(crate) async fn redrive(
     let queue = parameters::group(&queue)?;
     let selection = read_document::<RedriveRequest>(&services, body, &headers).await?.selection()?;
     services.client.check_level(LEVEL_0_4, "a redrive over HTTP").await?;
-    let mut max = limits::RECEIVE_MESSAGES_MAX;
-    loop {
-        match Box::pin(send_back(&services, &queue, selection.clone(), max, &caller)).await {
-            // The queue may never have room for that many.
-            Err(Problem { code: ErrorCode::TooManyRequests, facts, .. })
-                if max > 1 && facts.actual.is_some() =>
-            {
-                max /= 10
-            }
-            response => return Ok(Json(response.map_err(|problem| named(&queue, problem))?)),
-        }
-    }
+    let Services { queues, accept, append_memory, .. } = &*services;
+    let redrive = Redrive { queues, accept, append_memory, queue: &queue, caller: &caller };
+    Ok(Json(response(redrive.run(selection).await?)))
 }
 
 impl RedriveRequest {
@@ -126,61 +108,8 @@ impl RedriveRequest {
     }
 }
 
-/// Sends either kept messages or dead letters, so that a refusal has no effect.
-async fn send_back(
-    services: &Services,
-    name: &GroupName,
-    selection: MessageSelection,
-    max: u32,
-    caller: &Caller,
-) -> Result<RedriveResponse, Problem> {
-    let queue = services.client.query(DescribeQueue { queue: name.clone(), with_details: false }).await?;
-    let state = MessageState::Dead;
-    let (mut topics, chosen) = match &selection {
-        MessageSelection::After(_) => (readable_topics(&queue, state, caller)?, BTreeSet::new()),
-        MessageSelection::Only(chosen) => {
-            (chosen.iter().map(|message| message.topic.clone()).collect(), chosen.iter().cloned().collect())
-        }
-    };
-    topics.dedup();
-    topics.iter().try_for_each(|topic| caller.check(Operation::Read, Resource::Topic(topic.as_str())))?;
-    let page =
-        services.client.query(ListMessages { queue: name.clone(), state, topics, selection, max }).await?;
-    let letters = LetterRedrive { services, queue: &queue, caller, finishes_skipped: chosen.is_empty() };
-    let fates = match page.ranges.chunk_by(|a, b| a.history.is_letter == b.history.is_letter).next() {
-        Some(ranges) if ranges[0].history.is_letter => letters.send(ranges).await?,
-        Some(ranges) => revive(services, name, ranges).await?,
-        None => Vec::new(),
-    };
-    let listed: u64 = page.ranges.iter().map(|listed| listed.messages.range.count()).sum();
-    let more = page.more || (fates.len() as u64) < listed;
-    Ok(response(fates, chosen, more))
-}
-
-async fn revive(
-    services: &Services,
-    queue: &GroupName,
-    listed: &[ListedRange],
-) -> Result<Vec<(MessagePosition, Fate)>, Problem> {
-    let command = RedriveMessages {
-        queue: queue.clone(),
-        ranges: listed.iter().map(|listed| listed.messages.range).collect(),
-    };
-    let revived = services.client.command(command).await.map_err(CommandError::into_problem)?.ranges;
-    let fate = |range| if containing(&revived, range).is_some() { Fate::Sent } else { Fate::NotDead };
-    Ok(listed
-        .iter()
-        .flat_map(|listed| messages(&listed.messages))
-        .map(|(position, range)| (position, fate(range)))
-        .collect())
-}
-
 /// Each chosen message is counted, skipped, or left to the next request.
-fn response(
-    fates: Vec<(MessagePosition, Fate)>,
-    mut chosen: BTreeSet<MessagePosition>,
-    more: bool,
-) -> RedriveResponse {
+fn response(Redriven { fates, mut chosen, more }: Redriven) -> RedriveResponse {
     let last = fates.last().filter(|_| more).map(|(position, _)| position.clone());
     let next_after = last.as_ref().map(cursor);
     let mut response = RedriveResponse { more, next_after, ..RedriveResponse::default() };

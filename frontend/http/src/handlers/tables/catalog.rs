@@ -10,6 +10,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::{Deadline, Services};
+use carnax_frontend_tables::table::Tables;
 use carnax_frontend_tables::table::files::metadata_key;
 use carnax_rpc::TopicRef;
 use carnax_rpc::acl::{Operation, Resource};
@@ -76,6 +77,7 @@ pub(crate) async fn tables(
 
 pub(crate) async fn load(
     State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
     method: Method,
     Path((namespace, table)): Path<(String, String)>,
     deadline: Option<Extension<Deadline>>,
@@ -84,7 +86,6 @@ pub(crate) async fn load(
 ) -> Result<Response, Failure> {
     let topic = with_upper_case(&services, &caller, topic(&namespace, &table)?).await?;
     let resource = Resource::Topic(topic.name.as_str());
-    let tables = &services.tables;
     if method == Method::HEAD {
         caller.check(Operation::Describe, resource)?;
         tables.plan(&topic).await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::{Extension, Json};
 use carnax_core::problem::Problem;
-use carnax_frontend_services::{Deadline, Services};
+use carnax_frontend_services::Deadline;
 use carnax_frontend_tables::table::{Plan, Tables};
 use serde::Serialize;
 
@@ -36,13 +36,13 @@ pub(crate) struct TableRewrite {
     responses((status = 200, description = "The progress", body = TableRewrite))
 )]
 pub(crate) async fn start(
-    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
     PathTopic(topic): PathTopic,
     deadline: Option<Extension<Deadline>>,
 ) -> Result<Json<TableRewrite>, Failure> {
     let deadline = deadline.map(|Extension(Deadline(at))| at);
-    let plan = services.tables.request_rewrite(&topic, deadline).await?;
-    Ok(Json(progress(&services.tables, &plan).await?))
+    let plan = tables.request_rewrite(&topic, deadline).await?;
+    Ok(Json(progress(&tables, &plan).await?))
 }
 
 /// Shows the progress of a rewrite, also of one that a new type has caused.
@@ -52,11 +52,11 @@ pub(crate) async fn start(
     responses((status = 200, description = "The progress", body = TableRewrite))
 )]
 pub(crate) async fn describe(
-    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
     PathTopic(topic): PathTopic,
 ) -> Result<Json<TableRewrite>, Failure> {
-    let plan = services.tables.plan(&topic).await?;
-    Ok(Json(progress(&services.tables, &plan).await?))
+    let plan = tables.plan(&topic).await?;
+    Ok(Json(progress(&tables, &plan).await?))
 }
 
 async fn progress(tables: &Tables, plan: &Plan) -> Result<TableRewrite, Problem> {

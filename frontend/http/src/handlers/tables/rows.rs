@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use carnax_frontend_services::Services;
+use carnax_frontend_tables::table::Tables;
 use carnax_schema::Value;
 use carnax_table::Preview;
 use http::{HeaderMap, Uri};
@@ -54,7 +54,7 @@ pub(crate) struct RowsColumn {
     responses((status = 200, description = "The rows", body = RowsResponse))
 )]
 pub(crate) async fn preview(
-    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
     Path(topic): Path<String>,
     uri: Uri,
     headers: HeaderMap,
@@ -64,10 +64,10 @@ pub(crate) async fn preview(
     if !(1..=ROWS_MAX).contains(&max) {
         return Err(parameters::invalid(&format!("max out of range: {max}, allowed 1 to {ROWS_MAX}")).into());
     }
-    let plan = services.tables.plan(&topic_ref(&topic, &headers)?).await?;
-    let table = services.tables.metadata(&plan, plan.table.published).await?;
+    let plan = tables.plan(&topic_ref(&topic, &headers)?).await?;
+    let table = tables.metadata(&plan, plan.table.published).await?;
     let mut preview = Preview::new(table.columns(), max);
-    let more = services.tables.preview(&plan, &table, errors, &mut preview).await?;
+    let more = tables.preview(&plan, &table, errors, &mut preview).await?;
     let columns =
         table.columns().describe().into_iter().map(|(name, column_type)| RowsColumn { name, column_type });
     Ok(Json(RowsResponse { columns: columns.collect(), rows: preview.finish(), more }))

@@ -69,7 +69,7 @@ pub(crate) async fn sign(
         let detail = format!("request not signed: expected GET or HEAD of a file of the table {topic}");
         Problem::new(ErrorCode::Forbidden, detail)
     })?;
-    let signed = services.tables.files.store.sign_read(&read).await;
+    let signed = services.accept.context.object_store.sign_read(&read).await;
     let url = signed.map_err(|error| Problem::new(error.code(), &error))?;
     let url = url.ok_or_else(|| parameters::invalid("remote signing needs a bucket on S3"))?;
     Ok(Json(json!({"uri": url, "headers": {}})))

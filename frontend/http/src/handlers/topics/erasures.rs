@@ -113,7 +113,7 @@ pub(crate) async fn start(
     let schemas = if request.keys.is_empty() {
         Vec::new()
     } else {
-        services.tables.schemas.of_keys(&topic.name).await?
+        services.fetch.schemas.of_keys(&topic.name).await?
     };
     let (salt, dry_run) = (services.entropy.next_u128(), request.dry_run);
     let digests = compute(|| digests(&request, Salt(salt), &schemas))?;

@@ -13,10 +13,11 @@ use carnax_core::problem::Problem;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_frontend_log::append::accept::partitions::PartitionAppend;
-use carnax_frontend_mirror::forward::Answer;
 use carnax_frontend_services::Services;
 
+use crate::engines::Answer;
 use crate::failed_appends::FailedForwards;
+use crate::server::KafkaServer;
 
 /// Topics that were queried after some moment.
 #[derive(Default)]
@@ -24,7 +25,7 @@ struct Queried(BTreeMap<TopicId, Result<Arc<Topic>, Problem>>);
 
 /// Returns the answers by the position of the append, and leaves the other appends for this cluster.
 pub(super) async fn divert(
-    services: &Services,
+    KafkaServer { services, engines, .. }: &KafkaServer,
     failed: &FailedForwards,
     appends: &mut Vec<PartitionAppend>,
 ) -> BTreeMap<usize, Answer> {
@@ -49,7 +50,7 @@ pub(super) async fn divert(
             }
         }
     }
-    let answered = services.mirrors.forward(&Vec::from_iter(forwarded.values())).await;
+    let answered = engines.forward(&Vec::from_iter(forwarded.values())).await;
     for ((at, append), mut answer) in forwarded.iter().zip(answered) {
         if answer.is_ok() && !services.settings.deliberate_bugs.makes(DeliberateBug::TrustForwardedWrites) {
             answer =

@@ -15,16 +15,10 @@ use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
 use carnax_core::topic::TopicName;
-use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::access::memory::{reserve, reserve_more};
 use carnax_frontend_base::cpu_bound::run_blocking;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
-use carnax_frontend_log::append::accept::atomic::{AtomicAppend, check_unrouted};
-use carnax_frontend_log::append::accept::deduplication::Deduplication;
-use carnax_frontend_log::append::accept::{AppendRecords, AppendRequest};
-use carnax_frontend_log::append::json_body::atomic::AtomicRecord;
-use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
     ClaimMessages, DescribeQueue, LeaseId, LeaseRef, ListedRange, MessagePosition, MessageRange, PutQueue,
@@ -32,26 +26,21 @@ use carnax_rpc::{
     UnitSettlement, redrive_queue,
 };
 
-use super::page::{Content, Entry, Page, containing};
-use crate::parameters;
+use super::{Fate, Redrive};
+use crate::append::accept::atomic::{AtomicAppend, check_unrouted};
+use crate::append::accept::deduplication::Deduplication;
+use crate::append::accept::{AppendRecords, AppendRequest};
+use crate::append::json_body::atomic::AtomicRecord;
+use crate::queue::page::{Content, Entry, Page, containing};
 
 /// All requests share a lease, so that they do not end each other's. Only the first acknowledgement of a message succeeds.
 const LEASE: LeaseId = LeaseId(0);
 /// Appends of one request that other redrives may overtake.
 const ATTEMPTS_MAX: usize = 4;
 
-#[derive(Debug)]
-pub(super) enum Fate {
-    Sent,
-    /// It was sent back before, has no record, or belongs to another queue.
-    NotDead,
-    Refused(String),
-}
-
 pub(super) struct LetterRedrive<'a> {
-    pub(super) services: &'a Services,
+    pub(super) redrive: &'a Redrive<'a>,
     pub(super) queue: &'a QueueDescription,
-    pub(super) caller: &'a Caller,
     /// Whether later redrives also skip the records that this one does not send.
     pub(super) finishes_skipped: bool,
 }
@@ -59,10 +48,11 @@ pub(super) struct LetterRedrive<'a> {
 impl LetterRedrive<'_> {
     /// Sends the first dead letters of some ranges, and returns their fates. Cancellation: the outcome is unknown.
     pub(super) async fn send(&self, ranges: &[ListedRange]) -> Result<Vec<(MessagePosition, Fate)>, Problem> {
-        let progress = redrive_queue(&self.queue.queue)
-            .ok_or_else(|| parameters::invalid("queue name too long for the suffix .redrive"))?;
-        self.caller.check(Operation::Read, Resource::Group(progress.as_str()))?;
-        let page = Page::read(self.services, ranges, self.caller).await?;
+        let progress = redrive_queue(&self.queue.queue).ok_or_else(|| {
+            Problem::new(ErrorCode::InvalidValue, "queue name too long for the suffix .redrive")
+        })?;
+        self.redrive.caller.check(Operation::Read, Resource::Group(progress.as_str()))?;
+        let page = Page::read(&self.redrive.queues.components.fetch, ranges, self.redrive.caller).await?;
         let origins = self.origins(&page.entries).await?;
         self.put_progress(&progress, &ranges[0].messages.topic).await?;
         for _ in 0..ATTEMPTS_MAX {
@@ -93,7 +83,7 @@ impl LetterRedrive<'_> {
         }
         let claim = ClaimMessages { queue: progress.clone(), lease: LEASE, ranges };
         let claimed =
-            self.services.client.idempotent_command(claim).await.map_err(CommandError::into_problem)?.ranges;
+            self.redrive.client().idempotent_command(claim).await.map_err(CommandError::into_problem)?.ranges;
         let (mut records, mut fates) = (Vec::new(), Vec::new());
         for (entry, original) in letters {
             let fate = match original {
@@ -116,7 +106,7 @@ impl LetterRedrive<'_> {
         claimed: Vec<MessageRange>,
         records: Vec<AtomicRecord>,
     ) -> Result<(), Problem> {
-        let Services { queues, accept, append_memory, settings, .. } = self.services;
+        let Redrive { queues, accept, append_memory, .. } = self.redrive;
         if records.is_empty() {
             let acknowledge = |range| Settlement {
                 range,
@@ -132,12 +122,16 @@ impl LetterRedrive<'_> {
             UnitSettlement { queue, acknowledged: claimed.into_iter().map(|range| (LEASE, range)).collect() };
         let append = AtomicAppend::of_records(records, Vec::new(), None)?.acknowledging(Some(settlement));
         let mut memory = reserve(append_memory, 0)?;
-        reserve_more(&mut memory, 2 * bytes + append.extra_memory(), settings.append.append_memory_bytes)?;
+        reserve_more(
+            &mut memory,
+            2 * bytes + append.extra_memory(),
+            accept.context.settings.append_memory_bytes,
+        )?;
         let request = AppendRequest {
             records: AppendRecords::Atomic(Box::new(append)),
             deduplication: Deduplication::None,
             memory: Arc::new(memory),
-            token: self.caller.account().cloned(),
+            token: self.redrive.caller.account().cloned(),
         };
         accept.append(request).await.map(drop)
     }
@@ -147,8 +141,8 @@ impl LetterRedrive<'_> {
         let named: Vec<&str> = entries.iter().filter_map(|entry| self.origin(entry)).collect();
         let mut origins = TopicsByName::new();
         for topic in self.queue.topics.iter().filter(|topic| named.contains(&topic.name.as_str())) {
-            self.caller.check(Operation::Write, Resource::Topic(topic.name.as_str()))?;
-            origins.insert(topic.name.clone(), self.services.accept.current_topic(&topic.name).await?);
+            self.redrive.caller.check(Operation::Write, Resource::Topic(topic.name.as_str()))?;
+            origins.insert(topic.name.clone(), self.redrive.accept.current_topic(&topic.name).await?);
         }
         Ok(origins)
     }
@@ -189,7 +183,7 @@ impl LetterRedrive<'_> {
             (QueueConfig::DELIVERIES_MAX, limits::QUEUE_DELIVERIES_MAX.to_string()),
             (QueueConfig::ORDER, QueueOrder::Partition.as_str().to_owned()),
         ]);
-        match self.services.client.query(DescribeQueue { queue: queue.clone(), with_details: false }).await {
+        match self.redrive.client().query(DescribeQueue { queue: queue.clone(), with_details: false }).await {
             Ok(known) if config.iter().any(|(name, value)| known.config.get(*name) != Some(value)) => {
                 let detail =
                     format!("queue {queue} exists with other settings, and cannot store the progress");
@@ -204,8 +198,8 @@ impl LetterRedrive<'_> {
             topics: Some(vec![topic.clone()]),
             start: Some(QueueStart::Earliest),
             config: config.into_iter().map(|(name, value)| (name.to_owned(), Some(value))).collect(),
-            token: self.caller.account().cloned(),
+            token: self.redrive.caller.account().cloned(),
         };
-        self.services.client.idempotent_command(put).await.map(drop).map_err(CommandError::into_problem)
+        self.redrive.client().idempotent_command(put).await.map(drop).map_err(CommandError::into_problem)
     }
 }

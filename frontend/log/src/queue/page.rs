@@ -10,37 +10,38 @@ use carnax_core::record::Record;
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::cpu_bound::{Budget, with_records};
-use carnax_frontend_log::fetch::memory::MemoryPermit;
-use carnax_frontend_log::queue::read::{LeasedRead, damaged_until, read_leased};
-use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
     LeasedRange, ListedRange, MessageHistory, MessagePosition, MessageRange, MessageState, QueueConfig,
     QueueDescription, ReadableRange,
 };
 
+use crate::fetch::Fetch;
+use crate::fetch::memory::MemoryPermit;
+use crate::queue::read::{LeasedRead, damaged_until, read_leased};
+
 /// A page ends with the record that reaches this size.
 const BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Debug)]
-pub(super) struct Page {
+pub struct Page {
     /// One for each of the first offsets.
-    pub(super) entries: Vec<Entry>,
+    pub entries: Vec<Entry>,
     /// Whether later offsets were not read.
-    pub(super) is_cut: bool,
-    pub(super) memory: Option<MemoryPermit>,
+    pub is_cut: bool,
+    pub memory: Option<MemoryPermit>,
 }
 
 #[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) position: MessagePosition,
-    pub(super) range: MessageRange,
-    pub(super) history: MessageHistory,
-    pub(super) content: Content,
+pub struct Entry {
+    pub position: MessagePosition,
+    pub range: MessageRange,
+    pub history: MessageHistory,
+    pub content: Content,
 }
 
 #[derive(Debug)]
-pub(super) enum Content {
+pub enum Content {
     Record(Record),
     Damaged,
     /// There is no record before this offset.
@@ -51,7 +52,7 @@ pub(super) enum Content {
 ///
 /// # Errors
 /// `forbidden`.
-pub(super) fn readable_topics(
+pub fn readable_topics(
     queue: &QueueDescription,
     state: MessageState,
     caller: &Caller,
@@ -87,24 +88,18 @@ impl Page {
     ///
     /// # Errors
     /// The errors of a fetch, if not even the first message can be read.
-    pub(super) async fn read(
-        services: &Services,
-        ranges: &[ListedRange],
-        caller: &Caller,
-    ) -> Result<Self, Problem> {
+    pub async fn read(fetch: &Fetch, ranges: &[ListedRange], caller: &Caller) -> Result<Self, Problem> {
         let Some(first) = ranges.first() else {
             return Ok(Self { entries: Vec::new(), is_cut: false, memory: None });
         };
-        let topic = services.topics.get(&first.messages.topic).await?;
-        services.accept.context.quotas.charge_fetch_request(caller.account(), [&*topic])?;
+        let topic = fetch.topics.get(&first.messages.topic).await?;
+        fetch.quotas.charge_fetch_request(caller.account(), [&*topic])?;
         let leased =
             ranges.iter().map(|listed| LeasedRange { messages: listed.messages.clone(), deliveries: 0 });
-        let read =
-            Box::pin(read_leased(&services.fetch, leased.collect(), BYTES_MAX as u64, caller.account()))
-                .await?;
+        let read = Box::pin(read_leased(fetch, leased.collect(), BYTES_MAX as u64, caller.account())).await?;
         for records in &read.partitions {
             let count = records.within(Offset::ZERO..Offset::MAX).map(|range| range.count()).sum();
-            services.fetch.count_records(count, records.fetched.bytes(), caller.account(), &records.topic);
+            fetch.count_records(count, records.fetched.bytes(), caller.account(), &records.topic);
         }
         let entries = with_records(|budget| entries(ranges, &read, budget));
         if entries.is_empty() {
@@ -118,12 +113,12 @@ impl Page {
 }
 
 impl Entry {
-    pub(super) fn record(&self) -> Option<&Record> {
+    pub fn record(&self) -> Option<&Record> {
         if let Content::Record(record) = &self.content { Some(record) } else { None }
     }
 
     /// A header that the last death has added. A message can be the dead letter of another queue.
-    pub(super) fn letter_header(&self, name: &str) -> Option<&str> {
+    pub fn letter_header(&self, name: &str) -> Option<&str> {
         let headers = &self.record()?.headers;
         let first = headers.iter().rposition(|header| header.key == dead_letter_header::QUEUE)?;
         let header = headers[first..].iter().find(|header| header.key == name)?;

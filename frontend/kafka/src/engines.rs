@@ -1,0 +1,25 @@
+//! The two operations for which Kafka requests need tables and mirrors.
+
+use std::fmt::Debug;
+
+use carnax_core::problem::Problem;
+use carnax_frontend_log::append::accept::partitions::PartitionAppend;
+use carnax_kafka::client::records::ProducedPartition;
+use carnax_rpc::{TrimPartition, TrimmedPartition};
+use futures::future::BoxFuture;
+
+/// The answer of the source of a mirror. After a problem, the source may or may not have the batch.
+pub type Answer = Result<ProducedPartition, Problem>;
+
+/// Gives access to tables and mirrors without a dependency on their crates.
+///
+/// Cancellation: the outcome of either operation is unknown.
+pub trait Engines: Debug + Send + Sync {
+    /// Trims a partition, after exporting the records that its table still needs.
+    fn trim(&self, command: TrimPartition) -> BoxFuture<'_, Result<TrimmedPartition, Problem>>;
+
+    /// Sends appends to the sources of their topics, and returns one answer for each, in the same order.
+    ///
+    /// The caller passes only topics that have a mirror, and no partition twice.
+    fn forward<'a>(&'a self, appends: &'a [&'a PartitionAppend]) -> BoxFuture<'a, Vec<Answer>>;
+}

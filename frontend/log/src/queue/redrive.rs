@@ -1,0 +1,120 @@
+//! Redrives dead messages. A retry creates no duplicates.
+//!
+//! A kept message is delivered again from its offset. A dead letter is appended to the partition that it came from.
+
+mod letters;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::limits;
+use carnax_core::name::GroupName;
+use carnax_core::problem::Problem;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
+use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::{
+    DescribeQueue, ListMessages, ListedRange, MessagePosition, MessageSelection, MessageState,
+    RedriveMessages,
+};
+use tokio::sync::Semaphore;
+
+use self::letters::LetterRedrive;
+use super::page::{containing, messages, readable_topics};
+use super::{QueueEngine, named};
+use crate::append::Accept;
+
+/// A redrive of one queue, with the permissions of its caller.
+#[derive(Debug)]
+pub struct Redrive<'a> {
+    pub queues: &'a QueueEngine,
+    pub accept: &'a Accept,
+    /// Memory for append requests, in bytes.
+    pub append_memory: &'a Arc<Semaphore>,
+    pub queue: &'a GroupName,
+    pub caller: &'a Caller,
+}
+
+/// The result of a redrive.
+#[derive(Debug)]
+pub struct Redriven {
+    /// The messages that were examined, in order.
+    pub fates: Vec<(MessagePosition, Fate)>,
+    /// The messages that the selection named. It is empty for a selection of all messages.
+    pub chosen: BTreeSet<MessagePosition>,
+    /// Whether the remaining messages need another redrive.
+    pub more: bool,
+}
+
+/// What a redrive did with a message.
+#[derive(Debug)]
+pub enum Fate {
+    Sent,
+    /// It was sent back before, has no record, or belongs to another queue.
+    NotDead,
+    Refused(String),
+}
+
+impl Redrive<'_> {
+    /// Sends the first messages of a selection back. Cancellation: the outcome is unknown.
+    pub async fn run(&self, selection: MessageSelection) -> Result<Redriven, Problem> {
+        let mut max = limits::RECEIVE_MESSAGES_MAX;
+        loop {
+            match Box::pin(self.send_back(selection.clone(), max)).await {
+                // The queue may never have room for that many.
+                Err(Problem { code: ErrorCode::TooManyRequests, facts, .. })
+                    if max > 1 && facts.actual.is_some() =>
+                {
+                    max /= 10
+                }
+                result => return result.map_err(|problem| named(self.queue, problem)),
+            }
+        }
+    }
+
+    /// Sends either kept messages or dead letters, so that a refusal has no effect.
+    async fn send_back(&self, selection: MessageSelection, max: u32) -> Result<Redriven, Problem> {
+        let Self { queue: name, caller, .. } = *self;
+        let queue = self.client().query(DescribeQueue { queue: name.clone(), with_details: false }).await?;
+        let state = MessageState::Dead;
+        let (mut topics, chosen) = match &selection {
+            MessageSelection::After(_) => (readable_topics(&queue, state, caller)?, BTreeSet::new()),
+            MessageSelection::Only(chosen) => (
+                chosen.iter().map(|message| message.topic.clone()).collect(),
+                chosen.iter().cloned().collect(),
+            ),
+        };
+        topics.dedup();
+        topics.iter().try_for_each(|topic| caller.check(Operation::Read, Resource::Topic(topic.as_str())))?;
+        let page =
+            self.client().query(ListMessages { queue: name.clone(), state, topics, selection, max }).await?;
+        let letters = LetterRedrive { redrive: self, queue: &queue, finishes_skipped: chosen.is_empty() };
+        let fates = match page.ranges.chunk_by(|a, b| a.history.is_letter == b.history.is_letter).next() {
+            Some(ranges) if ranges[0].history.is_letter => letters.send(ranges).await?,
+            Some(ranges) => self.revive(ranges).await?,
+            None => Vec::new(),
+        };
+        let listed: u64 = page.ranges.iter().map(|listed| listed.messages.range.count()).sum();
+        let more = page.more || (fates.len() as u64) < listed;
+        Ok(Redriven { fates, chosen, more })
+    }
+
+    async fn revive(&self, listed: &[ListedRange]) -> Result<Vec<(MessagePosition, Fate)>, Problem> {
+        let command = RedriveMessages {
+            queue: self.queue.clone(),
+            ranges: listed.iter().map(|listed| listed.messages.range).collect(),
+        };
+        let revived = self.client().command(command).await.map_err(CommandError::into_problem)?.ranges;
+        let fate = |range| if containing(&revived, range).is_some() { Fate::Sent } else { Fate::NotDead };
+        Ok(listed
+            .iter()
+            .flat_map(|listed| messages(&listed.messages))
+            .map(|(position, range)| (position, fate(range)))
+            .collect())
+    }
+
+    fn client(&self) -> &MetadataClient {
+        &self.queues.components.client
+    }
+}
