@@ -1,13 +1,15 @@
 //! The stateless frontend: HTTP API, append path and fetch path.
 //!
+//! This crate assembles the layers `carnax-frontend-*`, and is their only public interface.
+//!
 //! ```text
-//! append       accept → accumulate → seal → upload → commit → acknowledge   (module append, one file per step)
-//! fetch        resolve → plan → read → respond                              (module fetch, one file per step)
-//! queue        lease → read → deliver                                       (module queue)
-//! export       plan → read → convert → upload → commit                      (module table, one file per step)
-//! maintenance  lease a job → run it → report the result                     (module maintenance)
-//! mirror       lease partitions → fetch from the source → append            (module mirror)
-//! verify       compare the manifests with the objects in the bucket         (module verify)
+//! append       accept → accumulate → seal → upload → commit → acknowledge   (log::append, one file per step)
+//! fetch        resolve → plan → read → respond                              (log::fetch, one file per step)
+//! queue        lease → read → deliver                                       (log::queue)
+//! export       plan → read → convert → upload → commit                      (tables::table, one file per step)
+//! maintenance  lease a job → run it → report the result                     (maintenance)
+//! mirror       lease partitions → fetch from the source → append            (mirror)
+//! verify       compare the manifests with the objects in the bucket         (tables::verify)
 //! ```
 //!
 //! Invariants:

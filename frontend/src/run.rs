@@ -338,15 +338,22 @@ impl Frontend {
     /// Waits until no work is in progress, so that the process can be suspended: no appends, no uploads and, with
     /// [`watch_commits_on_demand`](Settings::watch_commits_on_demand), no commit feed.
     pub async fn wait_until_idle(&self) {
-        self.services.flush_audit().await;
-        // A closed tracker still accepts new tasks.
-        self.appends.close();
-        self.appends.wait().await;
-        self.uploads.close();
-        self.uploads.wait().await;
-        self.services.queues.wait_until_idle().await;
-        self.commits.closed().await;
-        self.services.usage.report_if_due().await;
+        self.wait_until_idle_boxed().await;
+    }
+
+    /// The body of an `async fn` would be compiled again in each program that awaits it.
+    fn wait_until_idle_boxed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.services.flush_audit().await;
+            // A closed tracker still accepts new tasks.
+            self.appends.close();
+            self.appends.wait().await;
+            self.uploads.close();
+            self.uploads.wait().await;
+            self.services.queues.wait_until_idle().await;
+            self.commits.closed().await;
+            self.services.usage.report_if_due().await;
+        })
     }
 
     fn server(&self) -> Server {

@@ -31,6 +31,7 @@ use carnax_core::quota::Quotas;
 use carnax_platform::clock::Clock;
 use carnax_rpc::acl::Permissions;
 use carnax_rpc::{KnownToken, TouchToken};
+use futures::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 
 use crate::config::TokenRequirement;
@@ -225,18 +226,22 @@ impl Access {
         Err(unauthenticated(detail))
     }
 
-    async fn verify_evidence(&self, evidence: Arc<Evidence>) -> Result<Caller, Problem> {
-        let providers = self
-            .providers
-            .as_ref()
-            .ok_or_else(|| unauthenticated("JWT refused: the frontend has no --identity file"))?;
-        let principal = providers.verify(&evidence).await?;
-        self.admit_user(principal, Proof::Provider(evidence)).await
+    fn verify_evidence(&self, evidence: Arc<Evidence>) -> BoxFuture<'_, Result<Caller, Problem>> {
+        Box::pin(async move {
+            let providers = self
+                .providers
+                .as_ref()
+                .ok_or_else(|| unauthenticated("JWT refused: the frontend has no --identity file"))?;
+            let principal = providers.verify(&evidence).await?;
+            self.admit_user(principal, Proof::Provider(evidence)).await
+        })
     }
 
-    async fn verify(&self, credentials: Credentials) -> Result<Caller, Problem> {
-        let cached = self.tokens.get(Some(credentials.token())).await?;
-        self.verify_with(credentials, &cached).await
+    fn verify(&self, credentials: Credentials) -> BoxFuture<'_, Result<Caller, Problem>> {
+        Box::pin(async move {
+            let cached = self.tokens.get(Some(credentials.token())).await?;
+            self.verify_with(credentials, &cached).await
+        })
     }
 
     async fn verify_with(&self, credentials: Credentials, cached: &CachedToken) -> Result<Caller, Problem> {

@@ -1,7 +1,7 @@
 //! The HTTP API: routes, parameters, responses and errors.
 //!
 //! Handlers only translate: they parse parameters, call the append path, the fetch path or a metadata node, and build
-//! the response. Errors are converted to `application/problem+json` only in [`problem`].
+//! the response. Errors are converted to `application/problem+json` only in `problem`.
 
 mod actions;
 mod api;
@@ -15,9 +15,9 @@ mod handlers;
 mod iceberg;
 mod openapi;
 mod parameters;
-pub(crate) mod problem;
+mod problem;
 mod request_memory;
-pub mod routes;
+mod routes;
 mod schemas;
 pub mod server;
 mod units;

@@ -14,6 +14,7 @@ use carnax_frontend_base::metrics::Metrics;
 use carnax_frontend_services::Peer;
 use carnax_platform::network::{Connection, Listener};
 use carnax_platform::timeout_stream::TimeoutStream;
+use futures::future::BoxFuture;
 use http::{HeaderValue, Request};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -56,38 +57,40 @@ pub struct Server {
 
 impl Server {
     /// Accepts connections until shutdown. Each one is served in its own task and closed after its current request.
-    pub async fn serve(self, mut listener: Box<dyn Listener>) {
-        let connections = Arc::new(Semaphore::new(self.settings.connections_max));
-        let rejections = Arc::new(Semaphore::new(REJECTIONS_MAX));
-        loop {
-            let accepted = tokio::select! {
-                () = self.closing.cancelled() => return,
-                accepted = listener.accept() => accepted,
-            };
-            let (connection, peer) = match accepted {
-                Ok((connection, address)) => (connection, Peer(address.ip())),
-                Err(error) => {
-                    tracing::warn!(%error, "failed to accept connection");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                    continue;
+    pub fn serve(self, mut listener: Box<dyn Listener>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let connections = Arc::new(Semaphore::new(self.settings.connections_max));
+            let rejections = Arc::new(Semaphore::new(REJECTIONS_MAX));
+            loop {
+                let accepted = tokio::select! {
+                    () = self.closing.cancelled() => return,
+                    accepted = listener.accept() => accepted,
+                };
+                let (connection, peer) = match accepted {
+                    Ok((connection, address)) => (connection, Peer(address.ip())),
+                    Err(error) => {
+                        tracing::warn!(%error, "failed to accept connection");
+                        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                        continue;
+                    }
+                };
+                if let Ok(permit) = Arc::clone(&connections).try_acquire_owned() {
+                    let server = self.clone();
+                    self.tasks.spawn(async move {
+                        server.metrics.connections.inc();
+                        server.connection(connection, peer).await;
+                        server.metrics.connections.dec();
+                        drop(permit);
+                    });
+                } else if let Ok(permit) = Arc::clone(&rejections).try_acquire_owned() {
+                    let server = self.clone();
+                    self.tasks.spawn(async move {
+                        let _ = tokio::time::timeout(REJECTION_TIMEOUT, server.reject(connection)).await;
+                        drop(permit);
+                    });
                 }
-            };
-            if let Ok(permit) = Arc::clone(&connections).try_acquire_owned() {
-                let server = self.clone();
-                self.tasks.spawn(async move {
-                    server.metrics.connections.inc();
-                    server.connection(connection, peer).await;
-                    server.metrics.connections.dec();
-                    drop(permit);
-                });
-            } else if let Ok(permit) = Arc::clone(&rejections).try_acquire_owned() {
-                let server = self.clone();
-                self.tasks.spawn(async move {
-                    let _ = tokio::time::timeout(REJECTION_TIMEOUT, server.reject(connection)).await;
-                    drop(permit);
-                });
             }
-        }
+        })
     }
 
     async fn connection(&self, connection: Connection, peer: Peer) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use carnax_frontend_base::access::Evidence;
 use carnax_platform::network::Listener;
 use carnax_platform::timeout_stream::TimeoutStream;
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
@@ -18,37 +19,47 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Serves clients until shutdown, and returns when all connections are closed. The listeners share the limit of
 /// connections.
-pub async fn serve(
+pub fn serve(
     server: KafkaServer,
     listener: Box<dyn Listener>,
     external: Option<(KafkaServer, Box<dyn Listener>)>,
-) {
-    let server = Arc::new(server);
-    let connections = TaskTracker::new();
-    let Shutdown { leaving, closing, abort } = &server.shutdown;
-    let announcing = async {
-        let until_left = async {
-            server.brokers.run(&server.services, leaving).await;
-            server.hand_over.run(&server.brokers, &server.services.client, &connections).await;
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let server = Arc::new(server);
+        let connections = TaskTracker::new();
+        let Shutdown { leaving, closing, abort } = &server.shutdown;
+        let announcing = async {
+            let until_left = async {
+                server.brokers.run(&server.services, leaving).await;
+                server.hand_over.run(&server.brokers, &server.services.client, &connections).await;
+            };
+            abort.run_until_cancelled(until_left).await;
+            closing.cancel();
         };
-        abort.run_until_cancelled(until_left).await;
-        closing.cancel();
-    };
-    let permits = Arc::new(Semaphore::new(server.services.settings.http.connections_max));
-    let accept_external = async {
-        if let Some((server, listener)) = external {
-            accept(&Arc::new(server), listener, &permits, &connections).await;
+        let permits = Arc::new(Semaphore::new(server.services.settings.http.connections_max));
+        let accept_external = async {
+            if let Some((server, listener)) = external {
+                accept(&Arc::new(server), listener, &permits, &connections).await;
+            }
+        };
+        let upgraded = closing.run_until_cancelled(server.services.client.wait_for_level_12());
+        tokio::join!(
+            announcing,
+            upgraded,
+            accept(&server, listener, &permits, &connections),
+            accept_external
+        );
+        connections.close();
+        let drain = server.services.settings.http.drain;
+        if tokio::time::timeout(drain, connections.wait()).await.is_err() {
+            tracing::warn!(
+                connections = connections.len(),
+                "closing Kafka connections after the drain timeout"
+            );
+            abort.cancel();
+            connections.wait().await;
         }
-    };
-    let upgraded = closing.run_until_cancelled(server.services.client.wait_for_level_12());
-    tokio::join!(announcing, upgraded, accept(&server, listener, &permits, &connections), accept_external);
-    connections.close();
-    let drain = server.services.settings.http.drain;
-    if tokio::time::timeout(drain, connections.wait()).await.is_err() {
-        tracing::warn!(connections = connections.len(), "closing Kafka connections after the drain timeout");
-        abort.cancel();
-        connections.wait().await;
-    }
+    })
 }
 
 /// Accepts connections until shutdown. Above the limit, new ones are closed at once.

@@ -7,7 +7,7 @@
 //!         ──▶ respond   write JSON, NDJSON, record batches or server-sent events
 //! ```
 //!
-//! One engine, [`Fetch::fetch_all`], takes these steps for one partition or many.
+//! One engine, `Fetch::fetch_all`, takes these steps for one partition or many.
 //!
 //! Invariants: every response, including an empty one, comes from a plan that was queried after the request arrived,
 //! except for [`idle`] partitions. A damaged batch is reported and never skipped silently. The object store is read only
@@ -54,6 +54,7 @@ use carnax_frontend_base::quota::QuotaLimiter;
 use carnax_frontend_base::quota::usage::Usage;
 use carnax_rpc::{FetchFrom, FetchPlan, PlannedSlice};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -177,11 +178,13 @@ impl Fetch {
     ///
     /// # Errors
     /// `damaged_batch` if the first batch is damaged, and the errors of each step.
-    pub async fn fetch(&self, request: FetchRequest) -> Result<Fetched, Problem> {
-        let token = request.token.clone();
-        let (fetched, topic) = self.fetch_uncounted(request).await?;
-        self.count(&fetched, token.as_ref(), &topic);
-        Ok(fetched)
+    pub fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, Result<Fetched, Problem>> {
+        Box::pin(async move {
+            let token = request.token.clone();
+            let (fetched, topic) = self.fetch_uncounted(request).await?;
+            self.count(&fetched, token.as_ref(), &topic);
+            Ok(fetched)
+        })
     }
 
     /// As [`fetch`](Self::fetch), but counts nothing for quotas and usage.
@@ -189,7 +192,7 @@ impl Fetch {
         let size = ResponseSize { min_bytes: 1, max_bytes: request.max_bytes, strict_max_bytes: None };
         let wait = request.wait;
         let (mut results, memory) =
-            self.fetch_all(vec![request], size, wait, None, std::future::pending()).await?;
+            self.fetch_all(vec![request], size, wait, None, Box::pin(std::future::pending())).await?;
         let (fetched, topic) = results.pop().expect("one result for each request")?;
         Ok((Fetched { memory, ..fetched }, topic))
     }
@@ -198,19 +201,22 @@ impl Fetch {
     ///
     /// # Errors
     /// The first error of a partition.
-    pub async fn fetch_without_quotas(
-        &self,
-        topic: &Arc<Topic>,
+    pub fn fetch_without_quotas<'a>(
+        &'a self,
+        topic: &'a Arc<Topic>,
         requests: Vec<FetchRequest>,
         size: ResponseSize,
-    ) -> Result<(Vec<Fetched>, Option<MemoryPermit>), Problem> {
-        let found = vec![Ok(()); requests.len()];
-        let mut targets: Vec<_> =
-            requests.into_iter().map(|request| Target::new(request, Arc::clone(topic))).collect();
-        self.plan_or_wait(&mut targets, 1, Duration::ZERO, None, std::future::pending()).await?;
-        let (results, memory) = self.read_targets(targets, found, size).await?;
-        let fetched = results.into_iter().map(|result| result.map(|(fetched, _)| fetched));
-        Ok((fetched.collect::<Result<_, _>>()?, memory))
+    ) -> BoxFuture<'a, Result<(Vec<Fetched>, Option<MemoryPermit>), Problem>> {
+        Box::pin(async move {
+            let found = vec![Ok(()); requests.len()];
+            let mut targets: Vec<_> =
+                requests.into_iter().map(|request| Target::new(request, Arc::clone(topic))).collect();
+            self.plan_or_wait(&mut targets, 1, Duration::ZERO, None, Box::pin(std::future::pending()))
+                .await?;
+            let (results, memory) = self.read_targets(targets, found, size).await?;
+            let fetched = results.into_iter().map(|result| result.map(|(fetched, _)| fetched));
+            Ok((fetched.collect::<Result<_, _>>()?, memory))
+        })
     }
 
     /// Resolves, plans and reads partitions. The first ones have precedence if not all records fit.
@@ -223,7 +229,7 @@ impl Fetch {
         size: ResponseSize,
         wait: Duration,
         idle: Option<&IdlePartitions>,
-        interrupt: impl Future<Output = ()>,
+        interrupt: BoxFuture<'_, ()>,
     ) -> Result<Results, Problem> {
         let resolving = futures::stream::iter(requests).map(|request| self.resolve(request));
         let resolved: Vec<_> = resolving.buffered(CONCURRENT_PARTITIONS).boxed().collect().await;

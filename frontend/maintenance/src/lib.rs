@@ -43,6 +43,7 @@ use carnax_frontend_tables::table::Tables;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 use carnax_platform::entropy::Entropy;
 use carnax_rpc::{AfterReport, JobLease, JobTask, ReportJob, TakeJob};
+use futures::future::BoxFuture;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -201,16 +202,30 @@ impl Maintenance {
         &self,
         stop: &(dyn Fn() -> bool + Send + Sync),
     ) -> Result<JobTotals, MaintenanceError> {
-        let deadline = Instant::now() + JOB_TIME_MAX;
-        let copied = self.dead_letters.copy_due(&|| stop() || Instant::now() >= deadline).await;
-        let never = CancellationToken::new();
-        let mut totals = JobTotals::default();
-        // Tables get a short turn first and the remaining time last, so that neither they nor the log are starved.
-        let deadline = Instant::now() + JOB_TIME_MAX;
-        let first = self.run_table_jobs(&|| stop() || Instant::now() >= deadline, &never, &mut totals).await;
-        let mut totals = self.run_jobs(stop, &never, totals).await?;
-        let last = self.run_table_jobs(stop, &never, &mut totals).await;
-        Ok(JobTotals { next_poll_after: totals.next_poll_after.min(copied?).min(first.and(last)?), ..totals })
+        self.run_due_jobs_boxed(stop).await
+    }
+
+    /// The body of an `async fn` would be compiled again in each program that awaits it.
+    fn run_due_jobs_boxed<'a>(
+        &'a self,
+        stop: &'a (dyn Fn() -> bool + Send + Sync),
+    ) -> BoxFuture<'a, Result<JobTotals, MaintenanceError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + JOB_TIME_MAX;
+            let copied = self.dead_letters.copy_due(&|| stop() || Instant::now() >= deadline).await;
+            let never = CancellationToken::new();
+            let mut totals = JobTotals::default();
+            // Tables get a short turn first and the remaining time last, so that neither they nor the log are starved.
+            let deadline = Instant::now() + JOB_TIME_MAX;
+            let first =
+                self.run_table_jobs(&|| stop() || Instant::now() >= deadline, &never, &mut totals).await;
+            let mut totals = self.run_jobs(stop, &never, totals).await?;
+            let last = self.run_table_jobs(stop, &never, &mut totals).await;
+            Ok(JobTotals {
+                next_poll_after: totals.next_poll_after.min(copied?).min(first.and(last)?),
+                ..totals
+            })
+        })
     }
 
     /// Runs the due jobs of the log. `cancel` also ends the current step, which may wait for the object store for minutes.

@@ -12,7 +12,7 @@ use carnax_frontend_log::append::accept::partitions::PartitionAppend;
 use carnax_kafka::KafkaError;
 use carnax_kafka::client::records::{Produce, ProducedPartition};
 use carnax_rpc::MessageRange;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use tokio::time::{Instant, timeout_at};
 
 use super::Mirrors;
@@ -42,37 +42,41 @@ type Batches<'a> = BTreeMap<&'a str, BTreeMap<i32, (usize, &'a PartitionAppend)>
 
 impl Mirrors {
     /// Returns the answers in the order of the appends, whose topics must have a mirror and whose partitions must differ.
-    pub async fn forward(&self, appends: &[&PartitionAppend]) -> Vec<Answer> {
-        let deadline = Instant::now() + Duration::from_millis(TIMEOUT_MS.into());
-        let mut answers = Vec::from_iter(appends.iter().map(|_| Err(no_answer())));
-        let mut requests: BTreeMap<(&str, i32), Batches<'_>> = BTreeMap::new();
-        for (at, append) in appends.iter().enumerate() {
-            let Some(mirror) = &append.topic.mirror else { continue };
-            let (topic, partition) = (append.topic.name.as_str(), append.partition.0.cast_signed());
-            let leader = async { self.sources.get(&mirror.name).await?.leader(topic, partition).await };
-            match timeout_at(deadline, leader).await {
-                Ok(Ok(leader)) => {
-                    let batches = requests.entry((&mirror.name, leader.broker)).or_default();
-                    batches.entry(topic).or_default().insert(partition, (at, append));
-                }
-                Ok(Err(error)) => answers[at] = Err(error.into()),
-                Err(_) => return answers,
-            }
-        }
-        let calls = Vec::from_iter(
-            requests
-                .iter()
-                .map(|((name, broker), batches)| timeout_at(deadline, self.send(name, *broker, batches))),
-        );
-        for (batches, result) in requests.values().zip(join_all(calls).await) {
-            match result.unwrap_or_else(|_| Err(no_answer())) {
-                Ok(answered) => answered.into_iter().for_each(|(at, answer)| answers[at] = answer),
-                Err(problem) => {
-                    batches.values().flatten().for_each(|(_, (at, _))| answers[*at] = Err(problem.clone()));
+    pub fn forward<'a>(&'a self, appends: &'a [&'a PartitionAppend]) -> BoxFuture<'a, Vec<Answer>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + Duration::from_millis(TIMEOUT_MS.into());
+            let mut answers = Vec::from_iter(appends.iter().map(|_| Err(no_answer())));
+            let mut requests: BTreeMap<(&str, i32), Batches<'_>> = BTreeMap::new();
+            for (at, append) in appends.iter().enumerate() {
+                let Some(mirror) = &append.topic.mirror else { continue };
+                let (topic, partition) = (append.topic.name.as_str(), append.partition.0.cast_signed());
+                let leader = async { self.sources.get(&mirror.name).await?.leader(topic, partition).await };
+                match timeout_at(deadline, leader).await {
+                    Ok(Ok(leader)) => {
+                        let batches = requests.entry((&mirror.name, leader.broker)).or_default();
+                        batches.entry(topic).or_default().insert(partition, (at, append));
+                    }
+                    Ok(Err(error)) => answers[at] = Err(error.into()),
+                    Err(_) => return answers,
                 }
             }
-        }
-        answers
+            let calls =
+                Vec::from_iter(requests.iter().map(|((name, broker), batches)| {
+                    timeout_at(deadline, self.send(name, *broker, batches))
+                }));
+            for (batches, result) in requests.values().zip(join_all(calls).await) {
+                match result.unwrap_or_else(|_| Err(no_answer())) {
+                    Ok(answered) => answered.into_iter().for_each(|(at, answer)| answers[at] = answer),
+                    Err(problem) => {
+                        batches
+                            .values()
+                            .flatten()
+                            .for_each(|(_, (at, _))| answers[*at] = Err(problem.clone()));
+                    }
+                }
+            }
+            answers
+        })
     }
 
     async fn send(

@@ -34,6 +34,7 @@ use carnax_rpc::mirror::{
     MirrorStatus, TopicChange, TopicStatus,
 };
 use carnax_rpc::{Call, LEVEL_0_4, MessageRange};
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 
 pub use self::applications::Groups;
@@ -69,11 +70,13 @@ impl Mirrors {
         Self { sources, client, accept, memory: Memory::new(append_memory), forwarded: Mutex::default() }
     }
 
-    pub async fn list(&self) -> Result<MirrorList, Problem> {
-        if !self.client.has_level(LEVEL_0_4).await? {
-            return Ok(MirrorList { mirrors: Vec::new(), log_time: Timestamp::EPOCH });
-        }
-        self.ask_leader(ListMirrors {}).await
+    pub fn list(&self) -> BoxFuture<'_, Result<MirrorList, Problem>> {
+        Box::pin(async move {
+            if !self.client.has_level(LEVEL_0_4).await? {
+                return Ok(MirrorList { mirrors: Vec::new(), log_time: Timestamp::EPOCH });
+            }
+            self.ask_leader(ListMirrors {}).await
+        })
     }
 
     /// A mirror, and the log time.
@@ -90,20 +93,22 @@ impl Mirrors {
     }
 
     /// In order of their ids.
-    pub async fn topics(&self, mirror: MirrorId) -> Result<Vec<TopicStatus>, Problem> {
-        let mut topics: Vec<TopicStatus> = Vec::new();
-        loop {
-            let after = topics.last().map(|topic| topic.id);
-            let page = self.ask_leader(ListMirroredTopics { mirror, after }).await?;
-            topics.extend(page.topics);
-            if !page.more {
-                return Ok(topics);
+    pub fn topics(&self, mirror: MirrorId) -> BoxFuture<'_, Result<Vec<TopicStatus>, Problem>> {
+        Box::pin(async move {
+            let mut topics: Vec<TopicStatus> = Vec::new();
+            loop {
+                let after = topics.last().map(|topic| topic.id);
+                let page = self.ask_leader(ListMirroredTopics { mirror, after }).await?;
+                topics.extend(page.topics);
+                if !page.more {
+                    return Ok(topics);
+                }
             }
-        }
+        })
     }
 
-    pub async fn change(&self, change: MirrorChange) -> Result<(), Problem> {
-        self.ask_leader(ChangeMirror { change }).await.map(drop)
+    pub fn change(&self, change: MirrorChange) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async move { self.ask_leader(ChangeMirror { change }).await.map(drop) })
     }
 
     /// Fails with the first refusal, after all other changes were made.

@@ -30,6 +30,7 @@ use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
 use carnax_platform::network::Network;
 use carnax_rpc::mirror::{NAME_BYTES_MAX, is_name};
+use futures::future::BoxFuture;
 
 use client::lock;
 pub(crate) use client::{Source, Target};
@@ -78,24 +79,26 @@ impl Sources {
     }
 
     /// The client of a source, which is replaced when its file or its certificates change.
-    pub async fn get(&self, name: &str) -> Result<Arc<Source>, SourceError> {
-        let now = self.clock.monotonic();
-        let known = lock(&self.loaded).get(name).cloned();
-        if let Some(known) = known.filter(|known| now < known.read_at + REREAD_AFTER) {
-            return Ok(known.source);
-        }
-        let invalid = |reason| Cause::File(reason).of(name);
-        let settings = self.read(name).await;
-        let mut loaded = lock(&self.loaded);
-        let source = match (loaded.remove(name), settings.map_err(invalid)?) {
-            (Some(known), settings) if known.source.settings == settings => known.source,
-            (_, settings) => {
-                let Self { network, clock, entropy, .. } = self.clone();
-                Arc::new(Source::new(name, settings, network, clock, entropy).map_err(invalid)?)
+    pub fn get<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Arc<Source>, SourceError>> {
+        Box::pin(async move {
+            let now = self.clock.monotonic();
+            let known = lock(&self.loaded).get(name).cloned();
+            if let Some(known) = known.filter(|known| now < known.read_at + REREAD_AFTER) {
+                return Ok(known.source);
             }
-        };
-        loaded.insert(name.to_owned(), Loaded { source: Arc::clone(&source), read_at: now });
-        Ok(source)
+            let invalid = |reason| Cause::File(reason).of(name);
+            let settings = self.read(name).await;
+            let mut loaded = lock(&self.loaded);
+            let source = match (loaded.remove(name), settings.map_err(invalid)?) {
+                (Some(known), settings) if known.source.settings == settings => known.source,
+                (_, settings) => {
+                    let Self { network, clock, entropy, .. } = self.clone();
+                    Arc::new(Source::new(name, settings, network, clock, entropy).map_err(invalid)?)
+                }
+            };
+            loaded.insert(name.to_owned(), Loaded { source: Arc::clone(&source), read_at: now });
+            Ok(source)
+        })
     }
 
     async fn read(&self, name: &str) -> Result<Settings, String> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_rpc::mirror::{Assignments, MirrorPart, ReportMirrors};
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -18,26 +19,28 @@ type Running = BTreeMap<MirrorPart, (Arc<Part>, AbortOnDropHandle<()>)>;
 
 impl Mirrors {
     /// Runs until `stop`, and then releases its parts. Without `wants_parts`, it only reports forwarded records.
-    pub async fn work(self: Arc<Self>, wants_parts: bool, stop: CancellationToken) {
-        let context = &self.accept.context;
-        let worker = format!("{} {:016x}", context.name, context.entropy.next_u64());
-        let mut running = Running::new();
-        let work = async {
-            loop {
-                let asked = Instant::now();
-                let report = self.report(&worker, wants_parts, &running);
-                // The health monitor logs an outage of the nodes. The parts continue, and their leases are claimed again.
-                if (wants_parts || !report.forwarded.is_empty())
-                    && let Ok(assignments) = self.ask_leader(report).await
-                {
-                    self.assign(&mut running, assignments, asked);
+    pub fn work(self: Arc<Self>, wants_parts: bool, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let context = &self.accept.context;
+            let worker = format!("{} {:016x}", context.name, context.entropy.next_u64());
+            let mut running = Running::new();
+            let work = async {
+                loop {
+                    let asked = Instant::now();
+                    let report = self.report(&worker, wants_parts, &running);
+                    // The health monitor logs an outage of the nodes. The parts continue, and their leases are claimed again.
+                    if (wants_parts || !report.forwarded.is_empty())
+                        && let Ok(assignments) = self.ask_leader(report).await
+                    {
+                        self.assign(&mut running, assignments, asked);
+                    }
+                    sleep(REPORT_INTERVAL).await;
                 }
-                sleep(REPORT_INTERVAL).await;
-            }
-        };
-        stop.run_until_cancelled(work).await;
-        running.clear();
-        let _ = timeout(REPORT_INTERVAL, self.ask_leader(self.report(&worker, false, &running))).await;
+            };
+            stop.run_until_cancelled(work).await;
+            running.clear();
+            let _ = timeout(REPORT_INTERVAL, self.ask_leader(self.report(&worker, false, &running))).await;
+        })
     }
 
     fn report(&self, worker: &str, wants_parts: bool, running: &Running) -> ReportMirrors {

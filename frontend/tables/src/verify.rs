@@ -35,6 +35,7 @@ use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_object_store::{ListedObject, ObjectStore, ObjectStoreError};
 use carnax_platform::network::Network;
 use carnax_rpc::{FindOrphans, ListDead, ListManifests, ListTopics, ManifestList};
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::Semaphore;
 
@@ -146,37 +147,50 @@ pub async fn verify(
     object_store: Arc<dyn ObjectStore>,
     on_progress: &(dyn Fn(Progress) + Send + Sync),
 ) -> Result<Report, VerifyError> {
-    let calls = CallSettings { deadline: CALL_TIMEOUT, try_timeout: TRY_TIMEOUT, topic_cache: CALL_TIMEOUT };
-    let client = MetadataClient::new(network, &settings.metadata, calls, Health::default())
-        .map_err(VerifyError::Addresses)?;
-    let first = manifests(&client, SegmentNumber(0), false).await?;
-    let mut verification = Verification {
-        client,
-        object_store,
-        depth: settings.depth,
-        concurrency: settings.concurrency.max(1),
-        memory: Arc::new(Semaphore::new(OBJECT_MEMORY_BYTES / 1024)),
-        on_progress,
-        report: Report::new(first.incarnation, first.log_time, settings.depth),
-        known: KnownObjects::new(first.incarnation),
-        reported: BTreeSet::new(),
-        paged_with_wrong_size: BTreeSet::new(),
-        unreadable_pages: BTreeSet::new(),
-        tables: BTreeSet::new(),
-    };
-    let end = first.end;
-    // Manifests first, then pages: an object that is paged out in between is found in one of them.
-    verification.load_manifests(first).await?;
-    verification.load_pages().await?;
-    verification.load_dead_objects().await?;
-    verification.check_tables().await?;
-    verification.compare(end).await?;
-    if settings.depth != Depth::Listing {
-        verification.check_segments(end).await?;
-    }
-    verification.check_pages().await?;
-    verification.add_topic_names().await?;
-    Ok(verification.report)
+    verify_boxed(settings, network, object_store, on_progress).await
+}
+
+/// The body of an `async fn` would be compiled again in each program that awaits it.
+fn verify_boxed<'a>(
+    settings: &'a VerifySettings,
+    network: Arc<dyn Network>,
+    object_store: Arc<dyn ObjectStore>,
+    on_progress: &'a (dyn Fn(Progress) + Send + Sync),
+) -> BoxFuture<'a, Result<Report, VerifyError>> {
+    Box::pin(async move {
+        let calls =
+            CallSettings { deadline: CALL_TIMEOUT, try_timeout: TRY_TIMEOUT, topic_cache: CALL_TIMEOUT };
+        let client = MetadataClient::new(network, &settings.metadata, calls, Health::default())
+            .map_err(VerifyError::Addresses)?;
+        let first = manifests(&client, SegmentNumber(0), false).await?;
+        let mut verification = Verification {
+            client,
+            object_store,
+            depth: settings.depth,
+            concurrency: settings.concurrency.max(1),
+            memory: Arc::new(Semaphore::new(OBJECT_MEMORY_BYTES / 1024)),
+            on_progress,
+            report: Report::new(first.incarnation, first.log_time, settings.depth),
+            known: KnownObjects::new(first.incarnation),
+            reported: BTreeSet::new(),
+            paged_with_wrong_size: BTreeSet::new(),
+            unreadable_pages: BTreeSet::new(),
+            tables: BTreeSet::new(),
+        };
+        let end = first.end;
+        // Manifests first, then pages: an object that is paged out in between is found in one of them.
+        verification.load_manifests(first).await?;
+        verification.load_pages().await?;
+        verification.load_dead_objects().await?;
+        verification.check_tables().await?;
+        verification.compare(end).await?;
+        if settings.depth != Depth::Listing {
+            verification.check_segments(end).await?;
+        }
+        verification.check_pages().await?;
+        verification.add_topic_names().await?;
+        Ok(verification.report)
+    })
 }
 
 /// Queries a page of manifests.

@@ -28,7 +28,7 @@ use carnax_core::problem::Problem;
 use carnax_platform::clock::Clock;
 use carnax_platform::log_repeated;
 use carnax_platform::tls::ServerTls;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use prometheus::IntCounterVec;
 use tokio::time::sleep;
 
@@ -106,33 +106,36 @@ impl Providers {
     }
 
     /// Reloads changed files and old keys. Never returns.
-    pub async fn keep_fresh(self: Arc<Self>, every: Duration, failures: IntCounterVec) {
-        let [file_failures, key_failures] = ["file", "keys"].map(|of| failures.with_label_values(&[of]));
-        let files = async {
-            loop {
-                sleep(every).await;
-                let providers = Arc::clone(&self);
-                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || providers.reload()).await {
-                    file_failures.inc();
-                    log_repeated!(
-                        error,
-                        error = format!("{error:#}"),
-                        "identity file is invalid, continuing with the old one"
-                    );
+    pub fn keep_fresh(self: Arc<Self>, every: Duration, failures: IntCounterVec) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let [file_failures, key_failures] = ["file", "keys"].map(|of| failures.with_label_values(&[of]));
+            let files = async {
+                loop {
+                    sleep(every).await;
+                    let providers = Arc::clone(&self);
+                    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || providers.reload()).await {
+                        file_failures.inc();
+                        log_repeated!(
+                            error,
+                            error = format!("{error:#}"),
+                            "identity file is invalid, continuing with the old one"
+                        );
+                    }
                 }
-            }
-        };
-        let keys = async {
-            loop {
-                let trust = self.trust();
-                let refreshes =
-                    trust.file.issuers.iter().map(|issuer| issuer.keys.refresh_if_old(&*self.clock));
-                key_failures
-                    .inc_by(join_all(refreshes).await.iter().filter(|result| result.is_err()).count() as u64);
-                sleep(every).await;
-            }
-        };
-        tokio::join!(files, keys);
+            };
+            let keys = async {
+                loop {
+                    let trust = self.trust();
+                    let refreshes =
+                        trust.file.issuers.iter().map(|issuer| issuer.keys.refresh_if_old(&*self.clock));
+                    key_failures.inc_by(
+                        join_all(refreshes).await.iter().filter(|result| result.is_err()).count() as u64,
+                    );
+                    sleep(every).await;
+                }
+            };
+            tokio::join!(files, keys);
+        })
     }
 
     fn reload(&self) -> anyhow::Result<()> {

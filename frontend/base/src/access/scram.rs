@@ -7,6 +7,7 @@ use carnax_core::access::TokenId;
 use carnax_core::access::scram::{self, ScramHash};
 use carnax_core::problem::Problem;
 use carnax_rpc::user::{Mechanism, ScramCredential};
+use futures::future::BoxFuture;
 use sha2::{Digest, Sha256};
 
 use super::caller::{Caller, Principal, Proof};
@@ -45,24 +46,30 @@ impl Access {
     ///
     /// # Errors
     /// `no_quorum`.
-    pub async fn scram_claim(&self, user: &str, hash: ScramHash) -> Result<ScramClaim, Problem> {
-        let id = user.parse::<TokenId>().ok();
-        let salt = id.as_ref().map_or_else(|| "carnax-scram".to_owned(), scram::salt).into();
-        let unknown = ScramClaim { salt, iterations: scram::ITERATIONS.get(), subject: Subject::Unknown };
-        if let Some(id) = id
-            && self.tokens.get(Some(&id)).await?.token.is_some()
-        {
-            return Ok(ScramClaim { subject: Subject::Token(id, hash), ..unknown });
-        }
-        let Ok(principal) = Principal::new(user, [], PROVIDER, None) else { return Ok(unknown) };
-        let mechanism = if hash == ScramHash::Sha256 { Mechanism::Sha256 } else { Mechanism::Sha512 };
-        let credentials = self.rights.current_credentials(&principal.name).await?;
-        let found = credentials.into_iter().find(|credential| credential.mechanism == mechanism);
-        Ok(found.map_or(unknown, |credential| ScramClaim {
-            salt: credential.salt.clone(),
-            iterations: credential.iterations,
-            subject: Subject::User(Arc::new(principal), credential),
-        }))
+    pub fn scram_claim<'a>(
+        &'a self,
+        user: &'a str,
+        hash: ScramHash,
+    ) -> BoxFuture<'a, Result<ScramClaim, Problem>> {
+        Box::pin(async move {
+            let id = user.parse::<TokenId>().ok();
+            let salt = id.as_ref().map_or_else(|| "carnax-scram".to_owned(), scram::salt).into();
+            let unknown = ScramClaim { salt, iterations: scram::ITERATIONS.get(), subject: Subject::Unknown };
+            if let Some(id) = id
+                && self.tokens.get(Some(&id)).await?.token.is_some()
+            {
+                return Ok(ScramClaim { subject: Subject::Token(id, hash), ..unknown });
+            }
+            let Ok(principal) = Principal::new(user, [], PROVIDER, None) else { return Ok(unknown) };
+            let mechanism = if hash == ScramHash::Sha256 { Mechanism::Sha256 } else { Mechanism::Sha512 };
+            let credentials = self.rights.current_credentials(&principal.name).await?;
+            let found = credentials.into_iter().find(|credential| credential.mechanism == mechanism);
+            Ok(found.map_or(unknown, |credential| ScramClaim {
+                salt: credential.salt.clone(),
+                iterations: credential.iterations,
+                subject: Subject::User(Arc::new(principal), credential),
+            }))
+        })
     }
 
     /// Authenticates a client by its proof. Also returns the signature with which the client verifies the server.
@@ -80,67 +87,75 @@ impl Access {
     /// # Errors
     /// As [`authenticate`](Self::authenticate).
     pub(crate) async fn authenticate_password(&self, user: &str, password: &str) -> Result<Caller, Problem> {
-        self.counted(Box::pin(self.verify_password(user, password)).await)
+        self.counted(self.verify_password(user, password).await)
     }
 
-    async fn verify_password(&self, user: &str, password: &str) -> Result<Caller, Problem> {
-        let refusal = || {
-            unauthenticated(
-                "invalid password: expected an access token (carnax_<id>_<secret>), or that of the user",
-            )
-        };
-        let principal = Principal::new(user, [], PROVIDER, None).map_err(|_| refusal())?;
-        let revision = self.tokens.get(None).await?.revision;
-        let own = self.rights.get(&principal.name, revision).await?;
-        let credential = own.credentials.last().ok_or_else(refusal)?;
-        // The comparison of these hashes tells nothing about the password, because clients do not know the key.
-        let hash: [u8; 32] =
-            Sha256::new().chain_update(credential.key()).chain_update(password).finalize().into();
-        if own.password.get() != Some(&hash) {
-            let _permit = self.rights.derivations.acquire().await;
-            if own.password.get() != Some(&hash) && !compute(|| credential.is_of(password.as_bytes())) {
-                return Err(refusal());
-            }
-            own.password.get_or_init(|| hash);
-        }
-        self.admit_user(Arc::new(principal), Proof::Password(credential.mechanism)).await
-    }
-
-    async fn verify_scram(&self, proof: ScramProof) -> Result<(Caller, Bytes), Problem> {
-        let ScramProof { claim, messages, proof } = proof;
-        // The error must be the same for a wrong secret and an unknown name.
-        let refusal = || {
-            unauthenticated(
-                "wrong password, or user or access token unknown or revoked: for a token, SCRAM needs its id as \
-                 the user name, and the whole token as the password",
-            )
-        };
-        let (id, hash) = match claim.subject {
-            Subject::Token(id, hash) => (id, hash),
-            Subject::User(principal, credential) => {
-                let signature = credential.verify(messages.as_bytes(), &proof).ok_or_else(refusal)?;
-                // The password may have been replaced while the client kept its proof back.
-                let revision = self.tokens.get(None).await?.revision;
-                if !self.rights.get(&principal.name, revision).await?.credentials.contains(&credential) {
+    fn verify_password<'a>(
+        &'a self,
+        user: &'a str,
+        password: &'a str,
+    ) -> BoxFuture<'a, Result<Caller, Problem>> {
+        Box::pin(async move {
+            let refusal = || {
+                unauthenticated(
+                    "invalid password: expected an access token (carnax_<id>_<secret>), or that of the user",
+                )
+            };
+            let principal = Principal::new(user, [], PROVIDER, None).map_err(|_| refusal())?;
+            let revision = self.tokens.get(None).await?.revision;
+            let own = self.rights.get(&principal.name, revision).await?;
+            let credential = own.credentials.last().ok_or_else(refusal)?;
+            // The comparison of these hashes tells nothing about the password, because clients do not know the key.
+            let hash: [u8; 32] =
+                Sha256::new().chain_update(credential.key()).chain_update(password).finalize().into();
+            if own.password.get() != Some(&hash) {
+                let _permit = self.rights.derivations.acquire().await;
+                if own.password.get() != Some(&hash) && !compute(|| credential.is_of(password.as_bytes())) {
                     return Err(refusal());
                 }
-                return Ok((
-                    self.admit_user(principal, Proof::Password(credential.mechanism)).await?,
-                    signature,
-                ));
+                own.password.get_or_init(|| hash);
             }
-            Subject::Unknown => return Err(refusal()),
-        };
-        let cached = self.tokens.get(Some(&id)).await?;
-        let known = cached.token.as_ref().ok_or_else(refusal)?;
-        let keys = self.tokens.scram_keys(&id, &cached).await?.ok_or_else(|| {
-            unauthenticated(&format!(
-                "access token {id} is older than the cluster's support for SCRAM: use PLAIN, or create a \
-                 new token after `carnax cluster upgrade`"
-            ))
-        })?;
-        let signature = keys.verify(hash, messages.as_bytes(), &proof).ok_or_else(refusal)?;
-        let caller = self.verify_with(Credentials::Proven { id, hash: known.hash }, &cached).await?;
-        Ok((caller, signature))
+            self.admit_user(Arc::new(principal), Proof::Password(credential.mechanism)).await
+        })
+    }
+
+    fn verify_scram(&self, proof: ScramProof) -> BoxFuture<'_, Result<(Caller, Bytes), Problem>> {
+        Box::pin(async move {
+            let ScramProof { claim, messages, proof } = proof;
+            // The error must be the same for a wrong secret and an unknown name.
+            let refusal = || {
+                unauthenticated(
+                    "wrong password, or user or access token unknown or revoked: for a token, SCRAM needs its id as \
+                     the user name, and the whole token as the password",
+                )
+            };
+            let (id, hash) = match claim.subject {
+                Subject::Token(id, hash) => (id, hash),
+                Subject::User(principal, credential) => {
+                    let signature = credential.verify(messages.as_bytes(), &proof).ok_or_else(refusal)?;
+                    // The password may have been replaced while the client kept its proof back.
+                    let revision = self.tokens.get(None).await?.revision;
+                    if !self.rights.get(&principal.name, revision).await?.credentials.contains(&credential) {
+                        return Err(refusal());
+                    }
+                    return Ok((
+                        self.admit_user(principal, Proof::Password(credential.mechanism)).await?,
+                        signature,
+                    ));
+                }
+                Subject::Unknown => return Err(refusal()),
+            };
+            let cached = self.tokens.get(Some(&id)).await?;
+            let known = cached.token.as_ref().ok_or_else(refusal)?;
+            let keys = self.tokens.scram_keys(&id, &cached).await?.ok_or_else(|| {
+                unauthenticated(&format!(
+                    "access token {id} is older than the cluster's support for SCRAM: use PLAIN, or create a \
+                     new token after `carnax cluster upgrade`"
+                ))
+            })?;
+            let signature = keys.verify(hash, messages.as_bytes(), &proof).ok_or_else(refusal)?;
+            let caller = self.verify_with(Credentials::Proven { id, hash: known.hash }, &cached).await?;
+            Ok((caller, signature))
+        })
     }
 }

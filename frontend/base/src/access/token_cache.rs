@@ -12,6 +12,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_platform::clock::Clock;
 use carnax_rpc::{FindScramKeys, FindToken, KnownToken, TokenFound};
+use futures::future::BoxFuture;
 use tokio::sync::{Mutex as AsyncMutex, OnceCell, Semaphore};
 
 use crate::metadata_client::MetadataClient;
@@ -215,26 +216,32 @@ impl TokenCache {
         self.last_known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn query(&self, id: Option<&TokenId>, is_known: bool) -> Result<TokenFound, Problem> {
-        let permit = if is_known {
-            None
-        } else {
-            Some(self.unknown_queries.try_acquire().map_err(|_| too_many_unknown_tokens())?)
-        };
-        self.metrics.access.token_lookups.inc();
-        let query = self.client.query(FindToken::new(id.cloned()));
-        if permit.is_some() {
-            return match query.await {
-                // The node runs a version without access tokens. A cluster with such a node has no tokens.
-                Err(problem) if problem.code == ErrorCode::RouteNotFound => {
-                    Ok(TokenFound { token: None, count: 0, log_time: Timestamp::EPOCH, revision: None })
-                }
-                found => found,
+    fn query<'a>(
+        &'a self,
+        id: Option<&'a TokenId>,
+        is_known: bool,
+    ) -> BoxFuture<'a, Result<TokenFound, Problem>> {
+        Box::pin(async move {
+            let permit = if is_known {
+                None
+            } else {
+                Some(self.unknown_queries.try_acquire().map_err(|_| too_many_unknown_tokens())?)
             };
-        }
-        tokio::time::timeout(REFRESH_TIMEOUT, query).await.unwrap_or_else(|_| {
-            let detail = format!("access token lookup timed out after {REFRESH_TIMEOUT:?}");
-            Err(Problem::new(ErrorCode::NoQuorum, detail))
+            self.metrics.access.token_lookups.inc();
+            let query = self.client.query(FindToken::new(id.cloned()));
+            if permit.is_some() {
+                return match query.await {
+                    // The node runs a version without access tokens. A cluster with such a node has no tokens.
+                    Err(problem) if problem.code == ErrorCode::RouteNotFound => {
+                        Ok(TokenFound { token: None, count: 0, log_time: Timestamp::EPOCH, revision: None })
+                    }
+                    found => found,
+                };
+            }
+            tokio::time::timeout(REFRESH_TIMEOUT, query).await.unwrap_or_else(|_| {
+                let detail = format!("access token lookup timed out after {REFRESH_TIMEOUT:?}");
+                Err(Problem::new(ErrorCode::NoQuorum, detail))
+            })
         })
     }
 

@@ -9,6 +9,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_rpc::acl::Permissions;
 use carnax_rpc::user::{Login, RecordLogin};
+use futures::future::BoxFuture;
 use tokio::time::timeout;
 
 use super::caller::{Caller, Principal, Proof};
@@ -17,29 +18,31 @@ use super::token_cache::CACHE_TTL;
 use super::{Access, TOUCH_TIMEOUT, unauthenticated};
 
 impl Access {
-    pub(super) async fn admit_user(
+    pub(super) fn admit_user(
         &self,
         principal: Arc<Principal>,
         proof: Proof,
-    ) -> Result<Caller, Problem> {
-        let name = &principal.name;
-        if principal.expires.is_some_and(|expires| expires <= self.clock.wall()) {
-            return Err(unauthenticated(&format!("login of {name} has expired")));
-        }
-        let cluster = self.tokens.get(None).await?;
-        let own = self.rights.get(name, cluster.revision).await?;
-        if own.is_token {
-            return Err(unauthenticated(&format!("{name} is the principal of an access token")));
-        }
-        if let Proof::Password(mechanism) = proof
-            && !own.credentials.iter().any(|credential| credential.mechanism == mechanism)
-        {
-            return Err(unauthenticated(&format!("password of {name} was deleted")));
-        }
-        let rules = self.rights.rules(name, &principal.groups, cluster.revision).await?;
-        self.quotas.set_user_quotas(principal.account(), name, &own.quotas);
-        self.record_login(&principal, &own, cluster.log_time).await;
-        Ok(Caller::of(principal, proof, Permissions { grants: Vec::new(), rules }))
+    ) -> BoxFuture<'_, Result<Caller, Problem>> {
+        Box::pin(async move {
+            let name = &principal.name;
+            if principal.expires.is_some_and(|expires| expires <= self.clock.wall()) {
+                return Err(unauthenticated(&format!("login of {name} has expired")));
+            }
+            let cluster = self.tokens.get(None).await?;
+            let own = self.rights.get(name, cluster.revision).await?;
+            if own.is_token {
+                return Err(unauthenticated(&format!("{name} is the principal of an access token")));
+            }
+            if let Proof::Password(mechanism) = proof
+                && !own.credentials.iter().any(|credential| credential.mechanism == mechanism)
+            {
+                return Err(unauthenticated(&format!("password of {name} was deleted")));
+            }
+            let rules = self.rights.rules(name, &principal.groups, cluster.revision).await?;
+            self.quotas.set_user_quotas(principal.account(), name, &own.quotas);
+            self.record_login(&principal, &own, cluster.log_time).await;
+            Ok(Caller::of(principal, proof, Permissions { grants: Vec::new(), rules }))
+        })
     }
 
     /// Tells the cluster the name and the groups behind an account, unless this was done recently.

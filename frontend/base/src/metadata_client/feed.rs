@@ -3,7 +3,7 @@
 //! The feed is not a source of truth: a request that is woken queries a new plan. If the feed is interrupted, lags or
 //! overflows, all waiting requests are woken, so that a lost notification never loses a result.
 //!
-//! A node reports only the subscribed partitions ([`subscription`]). A request registers and plans at once, without
+//! A node reports only the subscribed partitions (`subscription`). A request registers and plans at once, without
 //! waiting for the subscription. It is woken when the node confirms the partition, because earlier commits may have
 //! been missed. Nodes of earlier versions do not support subscriptions and report every commit.
 //!
@@ -22,6 +22,7 @@ use carnax_core::time::Backoff;
 use carnax_platform::rpc::{CallError, Channel, ReplyStream};
 use carnax_rpc::{CommitNotice, WatchCommits, WatchPartitions, WatchedSubject};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -124,32 +125,44 @@ impl CommitFeed {
     }
 
     /// Keeps the feed open until cancelled.
-    pub async fn follow(&self, client: &MetadataClient, stop: &CancellationToken) {
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = self.stay_open(client) => {}
-        }
+    pub fn follow<'a>(
+        &'a self,
+        client: &'a MetadataClient,
+        stop: &'a CancellationToken,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            tokio::select! {
+                () = stop.cancelled() => {}
+                () = self.stay_open(client) => {}
+            }
+        })
     }
 
     /// Keeps the feed open only while requests wait, until cancelled.
-    pub async fn follow_on_demand(&self, client: &MetadataClient, stop: &CancellationToken) {
-        let mut waiting = self.waiting.subscribe();
-        // The channel never closes, because `self` holds the sender.
-        let follow = async {
-            loop {
-                let _ = waiting.wait_for(|waiting| *waiting > 0).await.map(drop);
-                self.open.send_replace(true);
-                tokio::select! {
-                    _ = waiting.wait_for(|waiting| *waiting == 0) => {}
-                    () = self.stay_open(client) => {}
+    pub fn follow_on_demand<'a>(
+        &'a self,
+        client: &'a MetadataClient,
+        stop: &'a CancellationToken,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut waiting = self.waiting.subscribe();
+            // The channel never closes, because `self` holds the sender.
+            let follow = async {
+                loop {
+                    let _ = waiting.wait_for(|waiting| *waiting > 0).await.map(drop);
+                    self.open.send_replace(true);
+                    tokio::select! {
+                        _ = waiting.wait_for(|waiting| *waiting == 0) => {}
+                        () = self.stay_open(client) => {}
+                    }
+                    self.open.send_replace(false);
                 }
-                self.open.send_replace(false);
+            };
+            tokio::select! {
+                () = stop.cancelled() => {}
+                () = follow => {}
             }
-        };
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = follow => {}
-        }
+        })
     }
 
     /// Waits until the feed of [`follow_on_demand`](Self::follow_on_demand) is closed.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
-use carnax_rpc::DescribeCluster;
+use carnax_rpc::{ClusterStatus, DescribeCluster};
+use futures::future::BoxFuture;
 
 use super::MetadataClient;
 
@@ -71,12 +72,17 @@ impl MetadataClient {
         if self.level_seen() >= needed {
             return Ok(true);
         }
-        let status = self.query(DescribeCluster {}).await?;
+        let status = self.describe_cluster().await?;
         // A node with an empty state does not know the level. Versions without levels report no maximum either.
         let Some(level) = status.feature_level.or(status.feature_level_max.is_none().then_some(0)) else {
             return Err(Problem::new(ErrorCode::NoQuorum, "feature level of the cluster unknown"));
         };
         self.level_seen.fetch_max(level, Ordering::Relaxed);
         Ok(level >= needed)
+    }
+
+    /// Only this step is boxed, so that a known level needs no allocation.
+    fn describe_cluster(&self) -> BoxFuture<'_, Result<ClusterStatus, Problem>> {
+        Box::pin(self.query(DescribeCluster {}))
     }
 }

@@ -14,6 +14,7 @@ use carnax_rpc::{
     RankedFrontends, ReportFrontend, SegmentsCommitted, TokenDescription, TopicDescription, TopicRef,
     WakeupDescription, WakeupList, released,
 };
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 
 use super::{CommandError, MetadataClient, is_node_error};
@@ -61,23 +62,28 @@ impl MetadataClient {
     }
 
     /// A topic with the offsets and the ends of its partitions.
-    pub async fn topic_ends(&self, topic: TopicRef) -> Result<TopicDescription, Problem> {
-        let mut described = self.query(DescribeTopic { topic: topic.clone(), with_offsets: true }).await?;
-        if !described.ends.is_empty() {
-            return Ok(described);
-        }
-        described.ends = described.offsets.iter().map(|bounds| bounds.high_watermark).collect();
-        let answer = if_known(self.query(released::DescribeTopicEnds { topic }).await)?;
-        Ok(answer.map_or(described, |answer| TopicDescription { ends: answer.ends, ..answer.topic }))
+    pub fn topic_ends(&self, topic: TopicRef) -> BoxFuture<'_, Result<TopicDescription, Problem>> {
+        Box::pin(async move {
+            let mut described =
+                self.query(DescribeTopic { topic: topic.clone(), with_offsets: true }).await?;
+            if !described.ends.is_empty() {
+                return Ok(described);
+            }
+            described.ends = described.offsets.iter().map(|bounds| bounds.high_watermark).collect();
+            let answer = if_known(self.query(released::DescribeTopicEnds { topic }).await)?;
+            Ok(answer.map_or(described, |answer| TopicDescription { ends: answer.ends, ..answer.topic }))
+        })
     }
 
-    pub async fn group_offsets(&self, offsets: FetchOffsets) -> Result<OffsetPage, Problem> {
-        let page = self.query(offsets.clone()).await?;
-        if !offsets.require_stable || page.pending.is_some() {
-            return Ok(page);
-        }
-        let answer = if_known(self.query(released::FetchStableOffsets { offsets }).await)?;
-        Ok(answer.map_or(page, |answer| OffsetPage { pending: Some(answer.pending), ..answer.page }))
+    pub fn group_offsets(&self, offsets: FetchOffsets) -> BoxFuture<'_, Result<OffsetPage, Problem>> {
+        Box::pin(async move {
+            let page = self.query(offsets.clone()).await?;
+            if !offsets.require_stable || page.pending.is_some() {
+                return Ok(page);
+            }
+            let answer = if_known(self.query(released::FetchStableOffsets { offsets }).await)?;
+            Ok(answer.map_or(page, |answer| OffsetPage { pending: Some(answer.pending), ..answer.page }))
+        })
     }
 
     /// One answer for each of the fetches. They are from one state if the node can plan several fetches.

@@ -1,6 +1,6 @@
 //! The cache of parsed schemas, which the registry's routes, appends, reads and tables share.
 //!
-//! An id is trusted for [`ID_AGE_MAX`], so a permanently deleted schema is used for that long. Unknown ids are never
+//! An id is trusted for `ID_AGE_MAX`, so a permanently deleted schema is used for that long. Unknown ids are never
 //! cached, because another frontend may register them at any time; all those of one call share their queries.
 
 mod cache;
@@ -58,69 +58,81 @@ impl Schemas {
     ///
     /// # Errors
     /// `no_quorum`.
-    pub async fn resolve(&self, ids: &BTreeSet<FrameId>) -> Result<Resolved, Problem> {
-        let now = self.clock.monotonic();
-        let mut resolved = Resolved::default();
-        let mut missing = Vec::new();
-        // The newest schemas come first, in case not all fit.
-        for id in ids.iter().rev().copied() {
-            match self.cache().schema(id).filter(|(_, loaded)| now < *loaded + ID_AGE_MAX) {
-                Some((schema, _)) => resolved.insert(id, schema),
-                None => missing.push(id),
-            }
-        }
-        if missing.is_empty() || !self.client.has_level_12().await? {
-            return Ok(resolved);
-        }
-        let mut rest = missing.as_slice();
-        while !rest.is_empty() && resolved.bytes() < RESOLVED_BYTES_MAX {
-            let found = self.find(rest.iter().map(|id| key(*id))).await?;
-            for (asked, id) in rest.iter().zip(&found.ids) {
-                let id = id.filter(|_| resolved.bytes() < RESOLVED_BYTES_MAX);
-                if let Some(schema) = id.and_then(|id| self.parsed(&found, id)) {
-                    self.cache().put_schema(*asked, schema.clone(), now);
-                    resolved.insert(*asked, schema);
+    pub fn resolve<'a>(&'a self, ids: &'a BTreeSet<FrameId>) -> BoxFuture<'a, Result<Resolved, Problem>> {
+        Box::pin(async move {
+            let now = self.clock.monotonic();
+            let mut resolved = Resolved::default();
+            let mut missing = Vec::new();
+            // The newest schemas come first, in case not all fit.
+            for id in ids.iter().rev().copied() {
+                match self.cache().schema(id).filter(|(_, loaded)| now < *loaded + ID_AGE_MAX) {
+                    Some((schema, _)) => resolved.insert(id, schema),
+                    None => missing.push(id),
                 }
             }
-            rest = &rest[found.ids.len()..];
-        }
-        Ok(resolved)
+            if missing.is_empty() || !self.client.has_level_12().await? {
+                return Ok(resolved);
+            }
+            let mut rest = missing.as_slice();
+            while !rest.is_empty() && resolved.bytes() < RESOLVED_BYTES_MAX {
+                let found = self.find(rest.iter().map(|id| key(*id))).await?;
+                for (asked, id) in rest.iter().zip(&found.ids) {
+                    let id = id.filter(|_| resolved.bytes() < RESOLVED_BYTES_MAX);
+                    if let Some(schema) = id.and_then(|id| self.parsed(&found, id)) {
+                        self.cache().put_schema(*asked, schema.clone(), now);
+                        resolved.insert(*asked, schema);
+                    }
+                }
+                rest = &rest[found.ids.len()..];
+            }
+            Ok(resolved)
+        })
     }
 
     /// Queries the latest schema for the values of a topic.
     ///
     /// # Errors
     /// `no_quorum`.
-    pub async fn latest(&self, topic: &TopicName) -> Result<Option<Registered>, Problem> {
-        let Some(latest) = self.value_versions(topic).await?.pop() else { return Ok(None) };
-        let id = FrameId::Id(latest.id.0);
-        Ok(self.resolve(&BTreeSet::from([id])).await?.get(id).cloned())
+    pub fn latest<'a>(&'a self, topic: &'a TopicName) -> BoxFuture<'a, Result<Option<Registered>, Problem>> {
+        Box::pin(async move {
+            let Some(latest) = self.value_versions(topic).await?.pop() else { return Ok(None) };
+            let id = FrameId::Id(latest.id.0);
+            Ok(self.resolve(&BTreeSet::from([id])).await?.get(id).cloned())
+        })
     }
 
     /// Queries all versions of `<topic>-key`, also deleted ones, oldest first.
     ///
     /// # Errors
     /// `no_quorum`, and `invalid_value` if one cannot be loaded.
-    pub async fn of_keys(&self, topic: &TopicName) -> Result<Vec<Registered>, Problem> {
-        let subject =
-            format!("{topic}-key").parse().expect("topic names are shorter than subjects, and plain text");
-        let versions = self.client.query(DescribeSubject { subject: Some(subject) }).await?.versions;
-        versions.iter().for_each(|version| self.cache().forget_replaced(version));
-        let ids: Vec<_> = versions.iter().map(|version| FrameId::Id(version.id.0)).collect();
-        let resolved = self.resolve(&ids.iter().copied().collect()).await?;
-        let missing = || {
-            Problem::new(ErrorCode::InvalidValue, format!("failed to load a schema of subject {topic}-key"))
-        };
-        ids.into_iter().map(|id| resolved.get(id).cloned().ok_or_else(missing)).collect()
+    pub fn of_keys<'a>(&'a self, topic: &'a TopicName) -> BoxFuture<'a, Result<Vec<Registered>, Problem>> {
+        Box::pin(async move {
+            let subject = format!("{topic}-key")
+                .parse()
+                .expect("topic names are shorter than subjects, and plain text");
+            let versions = self.client.query(DescribeSubject { subject: Some(subject) }).await?.versions;
+            versions.iter().for_each(|version| self.cache().forget_replaced(version));
+            let ids: Vec<_> = versions.iter().map(|version| FrameId::Id(version.id.0)).collect();
+            let resolved = self.resolve(&ids.iter().copied().collect()).await?;
+            let missing = || {
+                Problem::new(
+                    ErrorCode::InvalidValue,
+                    format!("failed to load a schema of subject {topic}-key"),
+                )
+            };
+            ids.into_iter().map(|id| resolved.get(id).cloned().ok_or_else(missing)).collect()
+        })
     }
 
     /// Queries whether the keys of a topic have a subject.
     ///
     /// # Errors
     /// `no_quorum`.
-    pub async fn has_key_subject(&self, topic: &TopicName) -> Result<bool, Problem> {
-        let subject = format!("{topic}-key").parse().ok();
-        Ok(!self.client.query(DescribeSubject { subject }).await?.versions.is_empty())
+    pub fn has_key_subject<'a>(&'a self, topic: &'a TopicName) -> BoxFuture<'a, Result<bool, Problem>> {
+        Box::pin(async move {
+            let subject = format!("{topic}-key").parse().ok();
+            Ok(!self.client.query(DescribeSubject { subject }).await?.versions.is_empty())
+        })
     }
 
     /// The rules for the values of a topic. With `fresh`, its subject is queried even if it is cached.
@@ -185,21 +197,24 @@ impl Schemas {
     }
 
     /// Queries all versions of a list, including deleted ones.
-    pub async fn versions(
+    pub fn versions(
         &self,
         filter: VersionFilter,
-    ) -> Result<Vec<(SubjectName, SchemaVersion)>, Problem> {
-        let mut versions: Vec<(SubjectName, SchemaVersion)> = Vec::new();
-        loop {
-            let after = versions
-                .last()
-                .map(|(subject, last)| SubjectVersion { subject: subject.clone(), version: last.version });
-            let page = self.client.query(ListSchemaVersions { filter: filter.clone(), after }).await?;
-            versions.extend(page.versions);
-            if !page.more {
-                return Ok(versions);
+    ) -> BoxFuture<'_, Result<Vec<(SubjectName, SchemaVersion)>, Problem>> {
+        Box::pin(async move {
+            let mut versions: Vec<(SubjectName, SchemaVersion)> = Vec::new();
+            loop {
+                let after = versions.last().map(|(subject, last)| SubjectVersion {
+                    subject: subject.clone(),
+                    version: last.version,
+                });
+                let page = self.client.query(ListSchemaVersions { filter: filter.clone(), after }).await?;
+                versions.extend(page.versions);
+                if !page.more {
+                    return Ok(versions);
+                }
             }
-        }
+        })
     }
 
     /// Parses a schema of an answer, unless it is cached. `None` if this version of the parser refuses it.

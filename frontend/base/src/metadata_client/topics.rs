@@ -17,6 +17,7 @@ use carnax_core::topic::{AppendDurability, SchemaValidation, TimestampType, Topi
 use carnax_platform::clock::Clock;
 use carnax_rpc::mirror::TopicMirror;
 use carnax_rpc::{DescribeTopic, ListTopics, TopicConfig, TopicDescription, TopicRef};
+use futures::future::BoxFuture;
 
 use super::MetadataClient;
 use super::schemas::rules::ValueRules;
@@ -104,28 +105,32 @@ impl Topics {
     }
 
     /// As [`refresh`](Self::refresh), for the topic with an id. Needs feature level 9.
-    pub async fn refresh_by_id(&self, id: TopicId) -> Result<Arc<Topic>, Problem> {
-        let query = ListTopics { prefix: String::new(), after: None, limit: 1, ids: vec![id] };
-        let page = self.client.query(query).await?;
-        let found = page.topics.iter().find(|topic| topic.topic_id == id);
-        let missing = || Problem::new(ErrorCode::TopicNotFound, format!("topic with id {id} not found"));
-        found.map(|description| self.insert(description)).ok_or_else(missing)
+    pub fn refresh_by_id(&self, id: TopicId) -> BoxFuture<'_, Result<Arc<Topic>, Problem>> {
+        Box::pin(async move {
+            let query = ListTopics { prefix: String::new(), after: None, limit: 1, ids: vec![id] };
+            let page = self.client.query(query).await?;
+            let found = page.topics.iter().find(|topic| topic.topic_id == id);
+            let missing = || Problem::new(ErrorCode::TopicNotFound, format!("topic with id {id} not found"));
+            found.map(|description| self.insert(description)).ok_or_else(missing)
+        })
     }
 
     /// Queries the topic and updates the cache.
     ///
     /// # Errors
     /// As [`get`](Self::get).
-    pub async fn refresh(&self, name: &TopicName) -> Result<Arc<Topic>, Problem> {
-        let topic = TopicRef { name: name.clone(), id: None };
-        let answer = self.client.query(DescribeTopic { topic, with_offsets: false }).await;
-        match answer {
-            Ok(description) => Ok(self.insert(&description)),
-            Err(problem) => {
-                self.remove(name);
-                Err(problem)
+    pub fn refresh<'a>(&'a self, name: &'a TopicName) -> BoxFuture<'a, Result<Arc<Topic>, Problem>> {
+        Box::pin(async move {
+            let topic = TopicRef { name: name.clone(), id: None };
+            let answer = self.client.query(DescribeTopic { topic, with_offsets: false }).await;
+            match answer {
+                Ok(description) => Ok(self.insert(&description)),
+                Err(problem) => {
+                    self.remove(name);
+                    Err(problem)
+                }
             }
-        }
+        })
     }
 
     /// Adds or replaces an entry.

@@ -1,7 +1,7 @@
 //! Counts the usage of this frontend and reports it to the metadata cluster: records and bytes per topic and token, and
 //! requests to the object store.
 //!
-//! Counts are held in memory until they are reported. If the process crashes, those of up to [`REPORT_INTERVAL`] are
+//! Counts are held in memory until they are reported. If the process crashes, those of up to `REPORT_INTERVAL` are
 //! lost. A report without a response is sent again unchanged and counted once.
 
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ use carnax_core::usage::{StoreRequests, Traffic};
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
 use carnax_rpc::ReportUsage;
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -133,16 +134,18 @@ impl Usage {
     ///
     /// # Errors
     /// The outcome of a report is unknown. It will be sent again.
-    pub async fn report(&self) -> Result<(), Problem> {
-        let Ok(_sending) = self.sending.acquire().await else { return Ok(()) };
-        while let Some(report) = self.next_report() {
-            match self.client.idempotent_command(report).await {
-                Ok(_) => self.counts().unconfirmed = None,
-                Err(error) => return Err(CommandError::into_problem(error)),
+    pub fn report(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async move {
+            let Ok(_sending) = self.sending.acquire().await else { return Ok(()) };
+            while let Some(report) = self.next_report() {
+                match self.client.idempotent_command(report).await {
+                    Ok(_) => self.counts().unconfirmed = None,
+                    Err(error) => return Err(CommandError::into_problem(error)),
+                }
             }
-        }
-        self.counts().reported = Instant::now();
-        Ok(())
+            self.counts().reported = Instant::now();
+            Ok(())
+        })
     }
 
     /// The unconfirmed report, or a new one if there are counts.

@@ -105,7 +105,7 @@ pub(crate) async fn append(
     let records = AppendRecords::Atomic(Box::new(records));
     let token = caller.account().cloned();
     let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };
-    let appended = Box::pin(services.accept.append(request)).await;
+    let appended = services.accept.append(request).await;
     let (appended, topics) = appended.map_err(|problem| described(problem, queue.as_ref()))?;
     let header = timing.finish(&services, &caller, &topics, appended.budget_wait);
     Ok((header, Json(response(appended, &topics))))

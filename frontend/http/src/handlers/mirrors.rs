@@ -228,7 +228,7 @@ pub(crate) async fn promote(
     }
     if !force && !topics.is_empty() && !status.mirror.options.groups.is_empty() {
         // The worker checks this again, but only after it has interrupted the writers.
-        let groups = Box::pin(Groups::open(&mirrors, status.mirror.clone())).await?;
+        let groups = Groups::open(&mirrors, status.mirror.clone()).await?;
         if let Err(problem) = groups.copy_stopped(&Vec::from_iter(&topics)).await
             && !problem.code.retryable()
         {

@@ -47,7 +47,7 @@ pub(crate) async fn fetch(
     caller: &Caller,
     idle: &IdlePartitions,
     request: FetchRequest,
-    interrupt: impl Future<Output = ()>,
+    interrupt: impl Future<Output = ()> + Send,
 ) -> (Throttled<FetchResponse>, Option<MemoryPermit>) {
     let without_records = |response| (Throttled { response, throttle_time_ms: 0 }, None);
     if !FULL_FETCH_EPOCHS.contains(&request.session_epoch) {
@@ -154,7 +154,7 @@ async fn fetch_all(
     request: &FetchRequest,
     wanted: &[Wanted<'_>],
     topics: &Topics<'_>,
-    interrupt: impl Future<Output = ()>,
+    interrupt: impl Future<Output = ()> + Send,
 ) -> (Results, Option<MemoryPermit>) {
     let visibility = match request.isolation_level {
         IsolationLevel::ReadCommitted => Visibility::CommittedAndEnd,
@@ -192,7 +192,7 @@ async fn fetch_all(
         strict_max_bytes: Some(u64::try_from(request.max_bytes).unwrap_or(0)),
     };
     let wait = wait.min(limits::FETCH_WAIT_MAX);
-    match fetch.fetch_partitions(requests, size, wait, Some(idle), interrupt).await {
+    match fetch.fetch_partitions(requests, size, wait, Some(idle), Box::pin(interrupt)).await {
         Ok(fetched) => {
             let (results, memory) = fetched.into_results();
             let mut results = results.into_iter();

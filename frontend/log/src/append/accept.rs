@@ -30,6 +30,7 @@ use carnax_frontend_base::cpu_bound::{run_blocking, with_bytes};
 use carnax_frontend_base::metadata_client::schemas::Schemas;
 use carnax_frontend_base::metadata_client::topics::{Topic, Topics, TopicsByName, resolved_topic};
 use carnax_platform::requests::Cause;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
@@ -83,41 +84,48 @@ impl Accept {
     /// Appends records. Returns when they are committed, with the topic metadata used for routing.
     ///
     /// Cancellation: the records may still be committed after the future is dropped.
-    pub async fn append(&self, request: AppendRequest) -> Result<(Appended, TopicsByName), Problem> {
-        let started = tokio::time::Instant::now();
-        let _in_progress = self.context.in_progress.token();
-        let names = request.topic_names();
-        let mut topics = self.resolve(&request, &names, false).await?;
-        let by_topic = request.bytes_by_topic();
-        let by_topic = by_topic.iter().filter_map(|(name, bytes)| Some((&**topics.get(*name)?, *bytes)));
-        self.context.quotas.charge_append(request.token.as_ref(), by_topic)?;
-        let mut fresh = false;
-        for _ in 0..ROUTINGS_MAX {
-            let submitted = match self.route(&request, &topics).await {
-                Ok(content) => self.submit_one(content, &request).await,
-                Err(problem) => match request.deduplication.stored_or(&self.context.client, problem).await {
-                    Err(problem) if fresh => return Err(problem),
-                    result => result,
-                },
-            };
-            let problem = match submitted {
-                Ok(appended) => {
-                    self.context.metrics.observe_append(started.elapsed(), appended.budget_wait);
-                    return Ok((appended, topics));
+    pub fn append(&self, request: AppendRequest) -> BoxFuture<'_, Result<(Appended, TopicsByName), Problem>> {
+        Box::pin(async move {
+            let started = tokio::time::Instant::now();
+            let _in_progress = self.context.in_progress.token();
+            let names = request.topic_names();
+            let mut topics = self.resolve(&request, &names, false).await?;
+            let by_topic = request.bytes_by_topic();
+            let by_topic = by_topic.iter().filter_map(|(name, bytes)| Some((&**topics.get(*name)?, *bytes)));
+            self.context.quotas.charge_append(request.token.as_ref(), by_topic)?;
+            let mut fresh = false;
+            for _ in 0..ROUTINGS_MAX {
+                let submitted = match self.route(&request, &topics).await {
+                    Ok(content) => self.submit_one(content, &request).await,
+                    Err(problem) => {
+                        match request.deduplication.stored_or(&self.context.client, problem).await {
+                            Err(problem) if fresh => return Err(problem),
+                            result => result,
+                        }
+                    }
+                };
+                let problem = match submitted {
+                    Ok(appended) => {
+                        self.context.metrics.observe_append(started.elapsed(), appended.budget_wait);
+                        return Ok((appended, topics));
+                    }
+                    Err(problem) if !may_be_stale_metadata(problem.code) => return Err(problem),
+                    Err(problem) => problem,
+                };
+                let refreshed = self.resolve(&request, &names, true).await?;
+                if refreshed == topics {
+                    // The state machine found no stored response, so an unchecked id mismatch is the actual error.
+                    request.check_ids(&topics)?;
+                    return Err(problem);
                 }
-                Err(problem) if !may_be_stale_metadata(problem.code) => return Err(problem),
-                Err(problem) => problem,
-            };
-            let refreshed = self.resolve(&request, &names, true).await?;
-            if refreshed == topics {
-                // The state machine found no stored response, so an unchecked id mismatch is the actual error.
-                request.check_ids(&topics)?;
-                return Err(problem);
+                topics = refreshed;
+                fresh = true;
             }
-            topics = refreshed;
-            fresh = true;
-        }
-        Err(Problem::new(ErrorCode::StaleRouting, "topic metadata changed repeatedly while routing records"))
+            Err(Problem::new(
+                ErrorCode::StaleRouting,
+                "topic metadata changed repeatedly while routing records",
+            ))
+        })
     }
 
     /// Looks up topic metadata, with the rules for values where they are needed. With `fresh`, the cache is not used.

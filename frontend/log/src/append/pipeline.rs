@@ -70,40 +70,45 @@ struct AppendPipeline {
 }
 
 /// Runs until `submissions` is closed and every request has a result.
-pub async fn run_pipeline(context: Arc<AppendContext>, submissions: mpsc::Receiver<SubmissionGroup>) {
-    let client = Arc::clone(&context.client);
-    let mut upgraded = pin!(client.wait_for_level_12().fuse());
-    let mut pipeline = AppendPipeline::new(context, submissions);
-    loop {
-        let next_timer = pipeline.advance();
-        if pipeline.is_done() {
-            return;
+pub fn run_pipeline(
+    context: Arc<AppendContext>,
+    submissions: mpsc::Receiver<SubmissionGroup>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let client = Arc::clone(&context.client);
+        let mut upgraded = pin!(client.wait_for_level_12().fuse());
+        let mut pipeline = AppendPipeline::new(context, submissions);
+        loop {
+            let next_timer = pipeline.advance();
+            if pipeline.is_done() {
+                return;
+            }
+            let timer = async {
+                match next_timer {
+                    Some(delay) => tokio::time::sleep(delay).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = &mut upgraded, if pipeline.has_seen_quorum => {
+                    pipeline.inline_bytes_max = limits::INLINE_SEGMENT_BYTES_MAX as u64;
+                }
+                (committer, result) = completed(&mut pipeline.session_call) => {
+                    pipeline.session_call = None;
+                    pipeline.committer = Some(committer);
+                    pipeline.on_session_result(result);
+                }
+                Some(result) = pipeline.uploads.next() => pipeline.on_upload_result(result),
+                Some(stored) = pipeline.predecessors.next() => pipeline.on_predecessor(stored),
+                group = pipeline.submissions.recv(), if !pipeline.input_closed => match group {
+                    Some(group) => pipeline.accept_groups(group),
+                    None => pipeline.input_closed = true,
+                },
+                () = timer => {}
+            }
         }
-        let timer = async {
-            match next_timer {
-                Some(delay) => tokio::time::sleep(delay).await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            biased;
-            () = &mut upgraded, if pipeline.has_seen_quorum => {
-                pipeline.inline_bytes_max = limits::INLINE_SEGMENT_BYTES_MAX as u64;
-            }
-            (committer, result) = completed(&mut pipeline.session_call) => {
-                pipeline.session_call = None;
-                pipeline.committer = Some(committer);
-                pipeline.on_session_result(result);
-            }
-            Some(result) = pipeline.uploads.next() => pipeline.on_upload_result(result),
-            Some(stored) = pipeline.predecessors.next() => pipeline.on_predecessor(stored),
-            group = pipeline.submissions.recv(), if !pipeline.input_closed => match group {
-                Some(group) => pipeline.accept_groups(group),
-                None => pipeline.input_closed = true,
-            },
-            () = timer => {}
-        }
-    }
+    })
 }
 
 async fn completed<T>(call: &mut Option<BoxFuture<'static, T>>) -> T {

@@ -110,7 +110,7 @@ impl Fetch {
             let requests: Vec<FetchRequest> = open.drain(..count).collect();
             let size =
                 ResponseSize { min_bytes: 1, max_bytes: bytes_max - scanned.bytes, strict_max_bytes: None };
-            let fetching = Box::pin(self.fetch_without_quotas(topic, requests.clone(), size));
+            let fetching = self.fetch_without_quotas(topic, requests.clone(), size);
             let Ok((results, _memory)) = fetching.await else { return scanned };
             for (request, fetched) in requests.into_iter().zip(results) {
                 scanned.bytes += fetched.bytes();

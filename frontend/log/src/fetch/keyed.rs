@@ -14,6 +14,7 @@ use carnax_core::problem::Problem;
 use carnax_core::record::{Header, Record};
 use carnax_frontend_base::cpu_bound::with_records;
 use carnax_rpc::FetchFrom;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::{Fetch, FetchRequest, Fetched};
@@ -88,30 +89,32 @@ impl Fetch {
     ///
     /// # Errors
     /// As [`fetch`](Self::fetch), unless earlier records were read without an error.
-    pub async fn fetch_key(&self, mut request: FetchRequest) -> Result<Fetched, Problem> {
-        let end = Instant::now() + request.wait;
-        let mut progress: Option<Fetched> = None;
-        loop {
-            let fetched = match self.fetch(request.clone()).await {
-                Ok(fetched) => fetched,
-                Err(problem) => return progress.ok_or(problem),
-            };
-            let now = Instant::now();
-            let next_offset = match fetched.without_match() {
-                Some(next_offset) if now < end && !self.draining.is_cancelled() => next_offset,
-                _ => return Ok(fetched),
-            };
-            request.topic_id = Some(fetched.topic_id);
-            request.from = FetchFrom::Offset(next_offset);
-            request.wait = end - now;
-            progress = Some(Fetched {
-                start: next_offset,
-                next_offset,
-                batches: Vec::new(),
-                memory: None,
-                ..fetched
-            });
-        }
+    pub fn fetch_key(&self, mut request: FetchRequest) -> BoxFuture<'_, Result<Fetched, Problem>> {
+        Box::pin(async move {
+            let end = Instant::now() + request.wait;
+            let mut progress: Option<Fetched> = None;
+            loop {
+                let fetched = match self.fetch(request.clone()).await {
+                    Ok(fetched) => fetched,
+                    Err(problem) => return progress.ok_or(problem),
+                };
+                let now = Instant::now();
+                let next_offset = match fetched.without_match() {
+                    Some(next_offset) if now < end && !self.draining.is_cancelled() => next_offset,
+                    _ => return Ok(fetched),
+                };
+                request.topic_id = Some(fetched.topic_id);
+                request.from = FetchFrom::Offset(next_offset);
+                request.wait = end - now;
+                progress = Some(Fetched {
+                    start: next_offset,
+                    next_offset,
+                    batches: Vec::new(),
+                    memory: None,
+                    ..fetched
+                });
+            }
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use carnax_core::problem::{Problem, ProblemDocument};
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::cpu_bound::Budget;
 use carnax_frontend_base::metadata_client::schemas::{RecordEncoding, Schemas};
+use futures::future::BoxFuture;
 
 use super::idle::IdlePartitions;
 use super::memory::MemoryPermit;
@@ -47,33 +48,35 @@ impl Fetch {
     ///
     /// # Errors
     /// Errors that concern all partitions: a failed metadata query, or no memory.
-    pub async fn fetch_partitions(
-        &self,
+    pub fn fetch_partitions<'a>(
+        &'a self,
         mut requests: Vec<FetchRequest>,
         size: ResponseSize,
         wait: Duration,
-        idle: Option<&IdlePartitions>,
-        interrupt: impl Future<Output = ()>,
-    ) -> Result<FetchedPartitions, Problem> {
-        let names: Vec<_> =
-            requests.iter().map(|request| (request.topic.clone(), request.partition)).collect();
-        let token = requests.first().and_then(|request| request.token.clone());
-        let first = match size.strict_max_bytes {
-            Some(_) => 0,
-            None => self.next_first.fetch_add(1, Ordering::Relaxed) % requests.len().max(1),
-        };
-        requests.rotate_left(first);
-        let (mut results, memory) = self.fetch_all(requests, size, wait, idle, interrupt).await?;
-        results.rotate_right(first);
-        let mut partitions = Vec::with_capacity(names.len());
-        for ((topic, partition), result) in names.into_iter().zip(results) {
-            let result = result.map(|(fetched, found)| {
-                self.count(&fetched, token.as_ref(), &found);
-                fetched
-            });
-            partitions.push(FetchedPartition { topic, partition, result });
-        }
-        Ok(FetchedPartitions { partitions, first, memory })
+        idle: Option<&'a IdlePartitions>,
+        interrupt: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, Result<FetchedPartitions, Problem>> {
+        Box::pin(async move {
+            let names: Vec<_> =
+                requests.iter().map(|request| (request.topic.clone(), request.partition)).collect();
+            let token = requests.first().and_then(|request| request.token.clone());
+            let first = match size.strict_max_bytes {
+                Some(_) => 0,
+                None => self.next_first.fetch_add(1, Ordering::Relaxed) % requests.len().max(1),
+            };
+            requests.rotate_left(first);
+            let (mut results, memory) = self.fetch_all(requests, size, wait, idle, interrupt).await?;
+            results.rotate_right(first);
+            let mut partitions = Vec::with_capacity(names.len());
+            for ((topic, partition), result) in names.into_iter().zip(results) {
+                let result = result.map(|(fetched, found)| {
+                    self.count(&fetched, token.as_ref(), &found);
+                    fetched
+                });
+                partitions.push(FetchedPartition { topic, partition, result });
+            }
+            Ok(FetchedPartitions { partitions, first, memory })
+        })
     }
 }
 

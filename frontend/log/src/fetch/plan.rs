@@ -1,6 +1,5 @@
 //! The second step of a fetch: queries which bytes to read, and waits for new records.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_rpc::{FetchFrom, FetchPlan, IsolatedPlan, PlanFetch, TopicRef};
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
@@ -33,10 +33,9 @@ impl Fetch {
         min_bytes: u64,
         wait: Duration,
         idle: Option<&IdlePartitions>,
-        interrupt: impl Future<Output = ()>,
+        mut interrupt: BoxFuture<'_, ()>,
     ) -> Result<(), Problem> {
         let mut end = Instant::now() + wait;
-        let mut interrupt = pin!(interrupt);
         let wake = idle.map(|idle| idle.restore(targets)).unwrap_or_default();
         let idle = idle.filter(|_| !wait.is_zero() && targets.len() > idle::ALWAYS_PLANNED_MAX);
         loop {
@@ -164,7 +163,7 @@ impl Fetch {
         }
         if plan.topic_id != target.topic.id {
             target.registration = None;
-            match Box::pin(self.topics.refresh(&query.topic.name)).await {
+            match self.topics.refresh(&query.topic.name).await {
                 Ok(topic) => target.topic = topic,
                 Err(problem) => return Some(Err(problem)),
             }

@@ -46,7 +46,7 @@ impl RecordWriter {
                 search(budget, &mut used);
                 used.ids
             });
-            writer.schemas = Box::pin(schemas.resolve(&ids)).await?;
+            writer.schemas = schemas.resolve(&ids).await?;
         }
         Ok(writer)
     }

@@ -13,6 +13,7 @@ use carnax_core::topic::TopicName;
 use carnax_frontend_base::cpu_bound::with_records;
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_rpc::{FetchFrom, FetchPlan, PlannedSlice};
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 
 use super::failure::ReadFailure;
@@ -65,42 +66,53 @@ impl Fetch {
     ///
     /// # Errors
     /// As for a fetch.
-    pub async fn position(&self, mut request: FetchRequest) -> Result<Position, Problem> {
-        let mut topic = self.topic_of(&request).await?;
-        if let FetchFrom::Timestamp(time) = request.from {
-            return self.lookup(&mut request, &mut topic, time).await;
-        }
-        request.max_bytes = 1;
-        let plan = self.plan(&request, &mut topic).await?;
-        let reader = Reader::random(ReaderKind::of(&plan, u64::MAX));
-        for slice in &plan.slices {
-            let on = TopicPartition { topic: plan.topic_id, partition: request.partition };
-            let found = self
-                .first_record(SliceSource::of(&plan, slice), on, plan.start, &topic, Timestamp::MIN, reader)
-                .await;
-            if let Some((_, timestamp)) = found.map_err(ReadFailure::into_problem)? {
-                return Ok(Position { offset: plan.start, timestamp: Some(timestamp) });
+    pub fn position(&self, mut request: FetchRequest) -> BoxFuture<'_, Result<Position, Problem>> {
+        Box::pin(async move {
+            let mut topic = self.topic_of(&request).await?;
+            if let FetchFrom::Timestamp(time) = request.from {
+                return self.lookup(&mut request, &mut topic, time).await;
             }
-        }
-        Ok(Position { offset: plan.start, timestamp: None })
+            request.max_bytes = 1;
+            let plan = self.plan(&request, &mut topic).await?;
+            let reader = Reader::random(ReaderKind::of(&plan, u64::MAX));
+            for slice in &plan.slices {
+                let on = TopicPartition { topic: plan.topic_id, partition: request.partition };
+                let found = self
+                    .first_record(
+                        SliceSource::of(&plan, slice),
+                        on,
+                        plan.start,
+                        &topic,
+                        Timestamp::MIN,
+                        reader,
+                    )
+                    .await;
+                if let Some((_, timestamp)) = found.map_err(ReadFailure::into_problem)? {
+                    return Ok(Position { offset: plan.start, timestamp: Some(timestamp) });
+                }
+            }
+            Ok(Position { offset: plan.start, timestamp: None })
+        })
     }
 
     /// Returns the positions for several partitions of a topic, in the given order.
     ///
     /// # Errors
     /// As for a fetch.
-    pub async fn positions(
-        &self,
-        topic: &TopicName,
+    pub fn positions<'a>(
+        &'a self,
+        topic: &'a TopicName,
         topic_id: TopicId,
         partitions: Vec<PartitionIndex>,
         from: FetchFrom,
-    ) -> Result<Vec<Position>, Problem> {
-        let requests = partitions
-            .into_iter()
-            .map(|partition| FetchRequest::new(topic.clone(), Some(topic_id), partition, from));
-        let positions = futures::stream::iter(requests).map(|request| self.position(request));
-        positions.buffered(CONCURRENT_PARTITIONS).try_collect().await
+    ) -> BoxFuture<'a, Result<Vec<Position>, Problem>> {
+        Box::pin(async move {
+            let requests = partitions
+                .into_iter()
+                .map(|partition| FetchRequest::new(topic.clone(), Some(topic_id), partition, from));
+            let positions = futures::stream::iter(requests).map(|request| self.position(request));
+            positions.buffered(CONCURRENT_PARTITIONS).try_collect().await
+        })
     }
 
     /// Finds the first record at or after a timestamp; if there is none, returns the high watermark.

@@ -15,6 +15,7 @@ use carnax_rpc::{
     LeasedRange, ListedRange, MessageHistory, MessagePosition, MessageRange, MessageState, QueueConfig,
     QueueDescription, ReadableRange,
 };
+use futures::future::BoxFuture;
 
 use crate::fetch::Fetch;
 use crate::fetch::memory::MemoryPermit;
@@ -88,27 +89,36 @@ impl Page {
     ///
     /// # Errors
     /// The errors of a fetch, if not even the first message can be read.
-    pub async fn read(fetch: &Fetch, ranges: &[ListedRange], caller: &Caller) -> Result<Self, Problem> {
-        let Some(first) = ranges.first() else {
-            return Ok(Self { entries: Vec::new(), is_cut: false, memory: None });
-        };
-        let topic = fetch.topics.get(&first.messages.topic).await?;
-        fetch.quotas.charge_fetch_request(caller.account(), [&*topic])?;
-        let leased =
-            ranges.iter().map(|listed| LeasedRange { messages: listed.messages.clone(), deliveries: 0 });
-        let read = Box::pin(read_leased(fetch, leased.collect(), BYTES_MAX as u64, caller.account())).await?;
-        for records in &read.partitions {
-            let count = records.within(Offset::ZERO..Offset::MAX).map(|range| range.count()).sum();
-            fetch.count_records(count, records.fetched.bytes(), caller.account(), &records.topic);
-        }
-        let entries = with_records(|budget| entries(ranges, &read, budget));
-        if entries.is_empty() {
-            return Err(read.error.unwrap_or_else(|| {
-                Problem::new(ErrorCode::TooManyRequests, "messages deleted while they were read: try again")
-            }));
-        }
-        let listed: u64 = ranges.iter().map(|listed| listed.messages.range.count()).sum();
-        Ok(Self { is_cut: (entries.len() as u64) < listed, entries, memory: read.memory })
+    pub fn read<'a>(
+        fetch: &'a Fetch,
+        ranges: &'a [ListedRange],
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<Self, Problem>> {
+        Box::pin(async move {
+            let Some(first) = ranges.first() else {
+                return Ok(Self { entries: Vec::new(), is_cut: false, memory: None });
+            };
+            let topic = fetch.topics.get(&first.messages.topic).await?;
+            fetch.quotas.charge_fetch_request(caller.account(), [&*topic])?;
+            let leased =
+                ranges.iter().map(|listed| LeasedRange { messages: listed.messages.clone(), deliveries: 0 });
+            let read = read_leased(fetch, leased.collect(), BYTES_MAX as u64, caller.account()).await?;
+            for records in &read.partitions {
+                let count = records.within(Offset::ZERO..Offset::MAX).map(|range| range.count()).sum();
+                fetch.count_records(count, records.fetched.bytes(), caller.account(), &records.topic);
+            }
+            let entries = with_records(|budget| entries(ranges, &read, budget));
+            if entries.is_empty() {
+                return Err(read.error.unwrap_or_else(|| {
+                    Problem::new(
+                        ErrorCode::TooManyRequests,
+                        "messages deleted while they were read: try again",
+                    )
+                }));
+            }
+            let listed: u64 = ranges.iter().map(|listed| listed.messages.range.count()).sum();
+            Ok(Self { is_cut: (entries.len() as u64) < listed, entries, memory: read.memory })
+        })
     }
 }
 

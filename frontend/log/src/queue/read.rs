@@ -17,6 +17,7 @@ use carnax_frontend_base::cpu_bound::{Budget, with_records};
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{KeyHashes, LeasedRange, MessageRange, ReadableRange};
+use futures::future::BoxFuture;
 
 use crate::fetch::memory::MemoryPermit;
 use crate::fetch::{Fetch, Fetched, FetchedBatch};
@@ -61,34 +62,36 @@ pub struct DeliveredRange {
 ///
 /// # Errors
 /// Errors that concern all partitions: a failed metadata query, or no memory.
-pub async fn read_leased(
-    fetch: &Fetch,
+pub fn read_leased<'a>(
+    fetch: &'a Fetch,
     leased: Vec<LeasedRange>,
     max_bytes: u64,
-    token: Option<&TokenId>,
-) -> Result<LeasedRead, Problem> {
-    let mut spans = spans(leased);
-    let requests = spans.iter_mut().map(|span| span.request(max_bytes, token)).collect();
-    let (results, memory) = fetch.fetch_planned(requests, max_bytes).await?;
-    let mut read = LeasedRead { memory, ..LeasedRead::default() };
-    for (span, result) in spans.into_iter().zip(results) {
-        // In a queue with an order, later messages must not pass those that are missing.
-        if [read.unread.last(), read.damaged.last()]
-            .into_iter()
-            .flatten()
-            .any(|missing| missing.on == span.on)
-        {
-            read.unread.extend(span.ranges.iter().map(|range| span.range(&range.offsets)));
-            continue;
+    token: Option<&'a TokenId>,
+) -> BoxFuture<'a, Result<LeasedRead, Problem>> {
+    Box::pin(async move {
+        let mut spans = spans(leased);
+        let requests = spans.iter_mut().map(|span| span.request(max_bytes, token)).collect();
+        let (results, memory) = fetch.fetch_planned(requests, max_bytes).await?;
+        let mut read = LeasedRead { memory, ..LeasedRead::default() };
+        for (span, result) in spans.into_iter().zip(results) {
+            // In a queue with an order, later messages must not pass those that are missing.
+            if [read.unread.last(), read.damaged.last()]
+                .into_iter()
+                .flatten()
+                .any(|missing| missing.on == span.on)
+            {
+                read.unread.extend(span.ranges.iter().map(|range| span.range(&range.offsets)));
+                continue;
+            }
+            let result =
+                result.and_then(|(fetched, topic)| Ok((recorded(&fetched, span.end())?, fetched, topic)));
+            match result {
+                Ok((recorded, fetched, topic)) => read.add(&span, &recorded, fetched, topic),
+                Err(problem) => read.add_failed(&span, problem),
+            }
         }
-        let result =
-            result.and_then(|(fetched, topic)| Ok((recorded(&fetched, span.end())?, fetched, topic)));
-        match result {
-            Ok((recorded, fetched, topic)) => read.add(&span, &recorded, fetched, topic),
-            Err(problem) => read.add_failed(&span, problem),
-        }
-    }
-    Ok(read)
+        Ok(read)
+    })
 }
 
 pub(super) type Times = Vec<(TopicPartition, Offset, Timestamp)>;

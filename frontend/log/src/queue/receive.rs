@@ -12,6 +12,7 @@ use carnax_rpc::{
     KeyHashes, LEVEL_0_4, LeaseId, LeasedRange, MessageRange, MessagesReceived, ReadableRange,
     ReceiveMessages, SettleAction,
 };
+use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
 use super::read::{LeasedRead, Times, read_keys, read_leased};
@@ -56,19 +57,21 @@ impl QueueEngine {
     /// # Errors
     /// `queue_not_found`, `forbidden`, `too_many_requests` at a quota or a limit of the queue, and the errors of a fetch
     /// if no message can be read. The settlements may have been applied.
-    pub async fn receive(
-        &self,
-        options: ReceiveOptions<'_>,
-        interrupt: impl Future<Output = ()>,
-    ) -> Result<Received, Problem> {
-        let queue = options.queue.clone();
-        Box::pin(self.poll(options, interrupt)).await.map_err(|problem| named(&queue, problem))
+    pub fn receive<'a>(
+        &'a self,
+        options: ReceiveOptions<'a>,
+        interrupt: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, Result<Received, Problem>> {
+        Box::pin(async move {
+            let queue = options.queue.clone();
+            self.poll(options, interrupt).await.map_err(|problem| named(&queue, problem))
+        })
     }
 
     async fn poll(
         &self,
         options: ReceiveOptions<'_>,
-        interrupt: impl Future<Output = ()>,
+        interrupt: BoxFuture<'_, ()>,
     ) -> Result<Received, Problem> {
         let QueueComponents { feed, quotas, entropy, draining, .. } = &self.components;
         let ReceiveOptions { queue, partitions, caller, max_bytes, .. } = options;

@@ -18,6 +18,7 @@ use carnax_rpc::{
     DescribeQueue, ListMessages, ListedRange, MessagePosition, MessageSelection, MessageState,
     RedriveMessages,
 };
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 
 use self::letters::LetterRedrive;
@@ -58,19 +59,21 @@ pub enum Fate {
 
 impl Redrive<'_> {
     /// Sends the first messages of a selection back. Cancellation: the outcome is unknown.
-    pub async fn run(&self, selection: MessageSelection) -> Result<Redriven, Problem> {
-        let mut max = limits::RECEIVE_MESSAGES_MAX;
-        loop {
-            match Box::pin(self.send_back(selection.clone(), max)).await {
-                // The queue may never have room for that many.
-                Err(Problem { code: ErrorCode::TooManyRequests, facts, .. })
-                    if max > 1 && facts.actual.is_some() =>
-                {
-                    max /= 10
+    pub fn run(&self, selection: MessageSelection) -> BoxFuture<'_, Result<Redriven, Problem>> {
+        Box::pin(async move {
+            let mut max = limits::RECEIVE_MESSAGES_MAX;
+            loop {
+                match Box::pin(self.send_back(selection.clone(), max)).await {
+                    // The queue may never have room for that many.
+                    Err(Problem { code: ErrorCode::TooManyRequests, facts, .. })
+                        if max > 1 && facts.actual.is_some() =>
+                    {
+                        max /= 10
+                    }
+                    result => return result.map_err(|problem| named(self.queue, problem)),
                 }
-                result => return result.map_err(|problem| named(self.queue, problem)),
             }
-        }
+        })
     }
 
     /// Sends either kept messages or dead letters, so that a refusal has no effect.

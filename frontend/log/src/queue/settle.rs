@@ -5,6 +5,7 @@ use carnax_core::problem::Problem;
 use carnax_rpc::{
     LEVEL_0_4, MessageRange, MessagesSettled, SettleAction, SettleMessages, Settlement, Unsettled,
 };
+use futures::future::BoxFuture;
 
 use super::{QueueEngine, named};
 
@@ -15,34 +16,36 @@ impl QueueEngine {
     ///
     /// # Errors
     /// `queue_not_found`, and the errors of a command. Lost leases are in the reply.
-    pub async fn settle(&self, request: SettleMessages) -> Result<MessagesSettled, Problem> {
-        let SettleMessages { queue, mut settlements, release } = request;
-        if settlements.iter().any(Settlement::needs_level_13)
-            && !self.components.client.has_level(LEVEL_0_4).await?
-        {
-            settlements.iter_mut().for_each(downgrade);
-        }
-        let can_be_dead = |settlement: &Settlement| {
-            matches!(
-                settlement.action,
-                SettleAction::Reject | SettleAction::Release { .. } | SettleAction::Retry { .. }
-            )
-        };
-        let has_dead = settlements.iter().any(can_be_dead);
-        let mut unsettled = Vec::new();
-        let mut parts = split(settlements).into_iter();
-        while let Some((first, settlements)) = parts.next() {
-            let release = release.clone().filter(|_| parts.as_slice().is_empty());
-            let command = SettleMessages { queue: queue.clone(), settlements, release };
-            let settled = self.combiner.settle(command).await;
-            for part in settled.map_err(|problem| named(&queue, problem))?.unsettled {
-                unsettled.push(Unsettled { settlement: first + part.settlement, ..part });
+    pub fn settle(&self, request: SettleMessages) -> BoxFuture<'_, Result<MessagesSettled, Problem>> {
+        Box::pin(async move {
+            let SettleMessages { queue, mut settlements, release } = request;
+            if settlements.iter().any(Settlement::needs_level_13)
+                && !self.components.client.has_level(LEVEL_0_4).await?
+            {
+                settlements.iter_mut().for_each(downgrade);
             }
-        }
-        if has_dead {
-            self.dead_letters.notify_one();
-        }
-        Ok(MessagesSettled { unsettled })
+            let can_be_dead = |settlement: &Settlement| {
+                matches!(
+                    settlement.action,
+                    SettleAction::Reject | SettleAction::Release { .. } | SettleAction::Retry { .. }
+                )
+            };
+            let has_dead = settlements.iter().any(can_be_dead);
+            let mut unsettled = Vec::new();
+            let mut parts = split(settlements).into_iter();
+            while let Some((first, settlements)) = parts.next() {
+                let release = release.clone().filter(|_| parts.as_slice().is_empty());
+                let command = SettleMessages { queue: queue.clone(), settlements, release };
+                let settled = self.combiner.settle(command).await;
+                for part in settled.map_err(|problem| named(&queue, problem))?.unsettled {
+                    unsettled.push(Unsettled { settlement: first + part.settlement, ..part });
+                }
+            }
+            if has_dead {
+                self.dead_letters.notify_one();
+            }
+            Ok(MessagesSettled { unsettled })
+        })
     }
 }
 

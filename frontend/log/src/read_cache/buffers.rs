@@ -92,7 +92,7 @@ impl Buffers {
         }
     }
 
-    /// Copies the bytes into buffers of [`BUFFER_BYTES`].
+    /// Copies the bytes into buffers of `BUFFER_BYTES`.
     pub fn copied(&self) -> Self {
         let mut copy = Self::default();
         let mut current = Buffer::with_capacity(self.length.min(BUFFER_BYTES));

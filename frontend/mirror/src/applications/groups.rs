@@ -18,6 +18,7 @@ use carnax_rpc::mirror::{
     DescribeMirroredGroup, GroupChange, GroupStatus, ListAwaitedGroups, Mirror, MirrorChange, MirrorId,
     Place, Position, TopicStatus, WAIT,
 };
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 
 use super::{conflict, queues};
@@ -69,84 +70,94 @@ pub(super) async fn release_awaited(
 }
 
 impl<'a> Groups<'a> {
-    pub async fn open(mirrors: &'a Mirrors, mirror: Mirror) -> Result<Self, Problem> {
-        let source = mirrors.sources.get(&mirror.name).await?;
-        let topics = mirrors.topics(mirror.id).await?;
-        let topics = topics.into_iter().map(|topic| (topic.stored.name.to_string(), topic)).collect();
-        let mut listed = if mirror.options.groups.is_empty() { Vec::new() } else { source.groups().await? };
-        listed.retain(|group| mirror.options.selects_group(&group.group_id));
-        let listed =
-            listed.into_iter().filter_map(|group| Some((group.group_id.parse().ok()?, group))).collect();
-        Ok(Self { mirrors, mirror, source, topics, listed })
+    pub fn open(mirrors: &'a Mirrors, mirror: Mirror) -> BoxFuture<'a, Result<Self, Problem>> {
+        Box::pin(async move {
+            let source = mirrors.sources.get(&mirror.name).await?;
+            let topics = mirrors.topics(mirror.id).await?;
+            let topics = topics.into_iter().map(|topic| (topic.stored.name.to_string(), topic)).collect();
+            let mut listed =
+                if mirror.options.groups.is_empty() { Vec::new() } else { source.groups().await? };
+            listed.retain(|group| mirror.options.selects_group(&group.group_id));
+            let listed =
+                listed.into_iter().filter_map(|group| Some((group.group_id.parse().ok()?, group))).collect();
+            Ok(Self { mirrors, mirror, source, topics, listed })
+        })
     }
 
     /// Moves a group without the source, and so without its latest positions.
-    pub async fn force(
-        mirrors: &Mirrors,
+    pub fn force<'f>(
+        mirrors: &'f Mirrors,
         mirror: MirrorId,
-        name: &GroupName,
+        name: &'f GroupName,
         to: Place,
-    ) -> Result<(), Problem> {
-        Group::read(mirrors, mirror, name).await?.change(GroupChange::Move(to)).await
+    ) -> BoxFuture<'f, Result<(), Problem>> {
+        Box::pin(async move { Group::read(mirrors, mirror, name).await?.change(GroupChange::Move(to)).await })
     }
 
     /// Makes a stopped group active here.
-    pub async fn take(&self, name: &GroupName) -> Result<(), Problem> {
-        let mut group = self.group(name).await?;
-        if group.status.stored.place == Place::Source {
-            self.check_stopped(name).await?;
-            let positions = self.positions(name).await?;
-            if let Some(GroupPosition { topic, partition, offset, .. }) =
-                positions.iter().find(|one| self.is_ahead(one))
-            {
-                let detail = format!(
-                    "the copy of {topic}/{partition} has not reached offset {offset} of group {name}"
-                );
-                return Err(Problem::new(ErrorCode::Unavailable, detail));
+    pub fn take<'f>(&'f self, name: &'f GroupName) -> BoxFuture<'f, Result<(), Problem>> {
+        Box::pin(async move {
+            let mut group = self.group(name).await?;
+            if group.status.stored.place == Place::Source {
+                self.check_stopped(name).await?;
+                let positions = self.positions(name).await?;
+                if let Some(GroupPosition { topic, partition, offset, .. }) =
+                    positions.iter().find(|one| self.is_ahead(one))
+                {
+                    let detail = format!(
+                        "the copy of {topic}/{partition} has not reached offset {offset} of group {name}"
+                    );
+                    return Err(Problem::new(ErrorCode::Unavailable, detail));
+                }
+                self.store(&mut group, &positions).await?;
             }
-            self.store(&mut group, &positions).await?;
-        }
-        group.change(GroupChange::Move(Place::Here)).await?;
-        tracing::info!(mirror = self.mirror.name, group = %name, "group taken from the source");
-        Ok(())
+            group.change(GroupChange::Move(Place::Here)).await?;
+            tracing::info!(mirror = self.mirror.name, group = %name, "group taken from the source");
+            Ok(())
+        })
     }
 
     /// Writes the positions of a stopped group to the source, and makes it active there.
-    pub async fn give_back(&self, name: &GroupName) -> Result<(), Problem> {
-        let mut group = self.group(name).await?;
-        if group.status.stored.place == Place::Source {
-            return Ok(());
-        }
-        if group.status.is_queue {
-            return Err(conflict(format!(
-                "the positions of queue {name} cannot be written to the source: set them there, and add --force"
-            )));
-        }
-        self.check_stopped(name).await?;
-        group.change(GroupChange::Move(Place::Returning)).await?;
-        let last = self.group(name).await?.status.positions;
-        let names = BTreeMap::from_iter(self.topics.iter().map(|(name, topic)| (topic.id, name)));
-        let positions = Vec::from_iter(last.into_iter().filter_map(|Position { on, offset, metadata }| {
-            let topic = (*names.get(&on.topic)?).clone();
-            Some(GroupPosition {
-                topic,
-                partition: on.partition.0.cast_signed(),
-                offset: offset.as_i64(),
-                metadata,
-            })
-        }));
-        for positions in positions.chunks(limits::GROUP_COMMIT_OFFSETS_MAX) {
-            self.source.commit_positions(name.as_str(), positions).await?;
-        }
-        group.change(GroupChange::Move(Place::Source)).await
+    pub fn give_back<'f>(&'f self, name: &'f GroupName) -> BoxFuture<'f, Result<(), Problem>> {
+        Box::pin(async move {
+            let mut group = self.group(name).await?;
+            if group.status.stored.place == Place::Source {
+                return Ok(());
+            }
+            if group.status.is_queue {
+                return Err(conflict(format!(
+                    "the positions of queue {name} cannot be written to the source: set them there, and add --force"
+                )));
+            }
+            self.check_stopped(name).await?;
+            group.change(GroupChange::Move(Place::Returning)).await?;
+            let last = self.group(name).await?.status.positions;
+            let names = BTreeMap::from_iter(self.topics.iter().map(|(name, topic)| (topic.id, name)));
+            let positions =
+                Vec::from_iter(last.into_iter().filter_map(|Position { on, offset, metadata }| {
+                    let topic = (*names.get(&on.topic)?).clone();
+                    Some(GroupPosition {
+                        topic,
+                        partition: on.partition.0.cast_signed(),
+                        offset: offset.as_i64(),
+                        metadata,
+                    })
+                }));
+            for positions in positions.chunks(limits::GROUP_COMMIT_OFFSETS_MAX) {
+                self.source.commit_positions(name.as_str(), positions).await?;
+            }
+            group.change(GroupChange::Move(Place::Source)).await
+        })
     }
 
     /// Copies the groups that read these topics at the source. Fails if one has members: their later work would be repeated.
-    pub async fn copy_stopped(&self, topics: &[&TopicStatus]) -> Result<(), Problem> {
-        let topics = BTreeSet::from_iter(topics.iter().map(|topic| topic.stored.name.to_string()));
-        let copy = |name| self.copy_last(name, &topics).boxed();
-        let names = Vec::from_iter(self.listed.keys().cloned());
-        stream::iter(names).map(copy).buffered(PARALLEL_GROUPS).try_collect().boxed().await
+    pub fn copy_stopped<'f>(&'f self, topics: &'f [&'f TopicStatus]) -> BoxFuture<'f, Result<(), Problem>> {
+        Box::pin(async move {
+            let topics = BTreeSet::from_iter(topics.iter().map(|topic| topic.stored.name.to_string()));
+            let copy = |name| self.copy_last(name, &topics).boxed();
+            let names = Vec::from_iter(self.listed.keys().cloned());
+            stream::iter(names).map(copy).buffered(PARALLEL_GROUPS).try_collect().boxed().await
+        })
     }
 
     /// Returns the problems of single groups.

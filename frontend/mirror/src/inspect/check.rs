@@ -11,7 +11,7 @@ use carnax_kafka::Uuid;
 use carnax_kafka::client::cluster::{AclFilter, ConfigEntry, DescribeTopics, Metadata, Topic};
 use carnax_rpc::acl::Operation;
 use carnax_rpc::mirror::{MirrorOptions, READ_ONLY, TOPICS_MAX};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 
 use super::findings::{Findings, MirrorFinding};
 use super::schemas;
@@ -32,27 +32,29 @@ struct Check<'a> {
 }
 
 /// A failure ends the check, and is a finding too.
-pub async fn check(
-    mirrors: &Mirrors,
-    fetch: &Fetch,
-    name: &str,
-    options: &MirrorOptions,
-) -> Vec<MirrorFinding> {
-    let mut findings = Findings::default();
-    let checking = Box::pin(async {
-        let source = mirrors.sources.get(name).await?;
-        Check { mirrors, source: &source, options, findings: &mut findings }.run(name).await?;
-        schemas::compare(&source, &fetch.schemas, false, &mut findings).await
-    });
-    match tokio::time::timeout(TIME_MAX, checking).await {
-        Ok(Ok(())) => {}
-        Ok(Err(problem)) => findings.error("", problem.detail),
-        Err(_) => findings.error(
-            "",
-            format!("check timed out after {TIME_MAX:?}: a server of the source is slow or silent"),
-        ),
-    }
-    findings.finish()
+pub fn check<'a>(
+    mirrors: &'a Mirrors,
+    fetch: &'a Fetch,
+    name: &'a str,
+    options: &'a MirrorOptions,
+) -> BoxFuture<'a, Vec<MirrorFinding>> {
+    Box::pin(async move {
+        let mut findings = Findings::default();
+        let checking = Box::pin(async {
+            let source = mirrors.sources.get(name).await?;
+            Check { mirrors, source: &source, options, findings: &mut findings }.run(name).await?;
+            schemas::compare(&source, &fetch.schemas, false, &mut findings).await
+        });
+        match tokio::time::timeout(TIME_MAX, checking).await {
+            Ok(Ok(())) => {}
+            Ok(Err(problem)) => findings.error("", problem.detail),
+            Err(_) => findings.error(
+                "",
+                format!("check timed out after {TIME_MAX:?}: a server of the source is slow or silent"),
+            ),
+        }
+        findings.finish()
+    })
 }
 
 impl Check<'_> {

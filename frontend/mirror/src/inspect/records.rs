@@ -2,10 +2,10 @@
 //! without the conversion that the copy uses.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::BoxError;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
@@ -20,6 +20,7 @@ use carnax_frontend_log::fetch::{Fetch, FetchRequest, ResponseSize, Visibility};
 use carnax_kafka::client::records::FetchedPartition;
 use carnax_kafka::{KafkaError, Uuid};
 use carnax_rpc::FetchFrom;
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -88,36 +89,38 @@ struct Digest {
     headers: u128,
 }
 
-pub async fn compare(
-    source: &Source,
-    fetch: &Fetch,
-    range: &MirrorRange,
-) -> Result<ComparedRecords, Problem> {
-    let topic = fetch.topics.get(&range.topic).await?;
-    topic.check_partition(range.partition)?;
-    let mut to = range.to.unwrap_or(Offset::MAX);
-    let mut theirs = Page::new(range.from, to);
-    if range.side != Some(MirrorSide::Copy) {
-        let _memory = fetch.memory.reserve(FETCH_BYTES as u64).await?;
-        theirs.read_source(source, range).await?;
-        to = theirs.next;
-    }
-    let mut ours = Page::new(range.from, to);
-    if range.side != Some(MirrorSide::Source) {
-        ours.read_copy(fetch, &topic, range).await?;
-        to = ours.next;
-        theirs.records.retain(|offset, _| *offset < to);
-    }
-    let start = theirs.start.max(ours.start);
-    Ok(compute(|| ComparedRecords {
-        next_offset: to.max(start),
-        skipped: start > to,
-        end_offset: theirs.end.min(ours.end),
-        records: theirs.records.keys().filter(|offset| ours.records.contains_key(offset)).count(),
-        difference: first_difference(&theirs, &ours, topic.compacted).filter(|_| range.side.is_none()),
-        source_keys: if topic.compacted { theirs.keys() } else { BTreeMap::new() },
-        copy_keys: if topic.compacted { ours.keys() } else { BTreeMap::new() },
-    }))
+pub fn compare<'a>(
+    source: &'a Source,
+    fetch: &'a Fetch,
+    range: &'a MirrorRange,
+) -> BoxFuture<'a, Result<ComparedRecords, Problem>> {
+    Box::pin(async move {
+        let topic = fetch.topics.get(&range.topic).await?;
+        topic.check_partition(range.partition)?;
+        let mut to = range.to.unwrap_or(Offset::MAX);
+        let mut theirs = Page::new(range.from, to);
+        if range.side != Some(MirrorSide::Copy) {
+            let _memory = fetch.memory.reserve(FETCH_BYTES as u64).await?;
+            theirs.read_source(source, range).await?;
+            to = theirs.next;
+        }
+        let mut ours = Page::new(range.from, to);
+        if range.side != Some(MirrorSide::Source) {
+            ours.read_copy(fetch, &topic, range).await?;
+            to = ours.next;
+            theirs.records.retain(|offset, _| *offset < to);
+        }
+        let start = theirs.start.max(ours.start);
+        Ok(compute(|| ComparedRecords {
+            next_offset: to.max(start),
+            skipped: start > to,
+            end_offset: theirs.end.min(ours.end),
+            records: theirs.records.keys().filter(|offset| ours.records.contains_key(offset)).count(),
+            difference: first_difference(&theirs, &ours, topic.compacted).filter(|_| range.side.is_none()),
+            source_keys: if topic.compacted { theirs.keys() } else { BTreeMap::new() },
+            copy_keys: if topic.compacted { ours.keys() } else { BTreeMap::new() },
+        }))
+    })
 }
 
 fn first_difference(theirs: &Page, ours: &Page, is_compacted: bool) -> Option<String> {
@@ -195,14 +198,13 @@ impl Page {
             token: None,
         };
         let size = ResponseSize { min_bytes: 1, max_bytes, strict_max_bytes: Some(max_bytes) };
-        let (mut fetched, _memory) =
-            match Box::pin(fetch.fetch_without_quotas(topic, vec![request], size)).await {
-                Err(problem) if problem.code == ErrorCode::OffsetBelowLogStart => {
-                    self.start = problem.facts.log_start_offset.ok_or(problem)?;
-                    return Ok(());
-                }
-                result => result?,
-            };
+        let (mut fetched, _memory) = match fetch.fetch_without_quotas(topic, vec![request], size).await {
+            Err(problem) if problem.code == ErrorCode::OffsetBelowLogStart => {
+                self.start = problem.facts.log_start_offset.ok_or(problem)?;
+                return Ok(());
+            }
+            result => result?,
+        };
         let fetched = fetched.remove(0);
         let added = compute(|| {
             fetched
@@ -216,7 +218,7 @@ impl Page {
         Ok(())
     }
 
-    fn add_committed(&mut self, fetched: FetchedPartition) -> Result<(), BoxError> {
+    fn add_committed(&mut self, fetched: FetchedPartition) -> Result<(), Box<dyn Error + Send + Sync>> {
         let mut upcoming = fetched.aborted_transactions.unwrap_or_default();
         upcoming.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
         let (mut rest, mut aborting) = (fetched.records.unwrap_or_default(), BTreeSet::new());

@@ -13,7 +13,7 @@ use carnax_kafka::KafkaError;
 use carnax_kafka::client::cluster::Topic;
 use carnax_rpc::mirror::{DescribeMirroredGroup, Mirror, READ_ONLY, TopicStatus};
 use carnax_rpc::{FetchOffsets, TopicConfig};
-use futures::future::{try_join, try_join_all};
+use futures::future::{BoxFuture, try_join, try_join_all};
 
 use super::findings::{Findings, MirrorFinding};
 use super::records::MirrorRange;
@@ -38,45 +38,49 @@ struct Comparison<'a> {
 }
 
 /// `only` is empty for all topics.
-pub async fn verify(
-    mirrors: &Mirrors,
-    fetch: &Fetch,
-    name: &str,
-    only: &BTreeSet<TopicName>,
-) -> Result<(Vec<MirrorFinding>, Vec<MirrorRange>), Problem> {
-    let mirror = mirrors.find(name).await?.0.mirror;
-    let source = mirrors.sources.get(name).await?;
-    // The copies are read first, so that they cannot be ahead of the source.
-    let copies = mirrors.topics(mirror.id).await?.into_iter();
-    let copies = copies.filter(|copy| only.is_empty() || only.contains(&copy.stored.name));
-    let mut copies = BTreeMap::from_iter(copies.map(|copy| (copy.stored.name.to_string(), copy)));
-    let originals = source.metadata(None).await?.topics;
-    let originals = BTreeMap::from_iter(originals.iter().map(|topic| (topic.name.as_str(), topic)));
+pub fn verify<'a>(
+    mirrors: &'a Mirrors,
+    fetch: &'a Fetch,
+    name: &'a str,
+    only: &'a BTreeSet<TopicName>,
+) -> BoxFuture<'a, Result<(Vec<MirrorFinding>, Vec<MirrorRange>), Problem>> {
+    Box::pin(async move {
+        let mirror = mirrors.find(name).await?.0.mirror;
+        let source = mirrors.sources.get(name).await?;
+        // The copies are read first, so that they cannot be ahead of the source.
+        let copies = mirrors.topics(mirror.id).await?.into_iter();
+        let copies = copies.filter(|copy| only.is_empty() || only.contains(&copy.stored.name));
+        let mut copies = BTreeMap::from_iter(copies.map(|copy| (copy.stored.name.to_string(), copy)));
+        let originals = source.metadata(None).await?.topics;
+        let originals = BTreeMap::from_iter(originals.iter().map(|topic| (topic.name.as_str(), topic)));
 
-    let mut findings = Findings::default();
-    let takes_more = only.is_empty() && !mirror.is_closed;
-    let selected = originals.keys().copied().filter(|name| takes_more && mirror.options.selects_topic(name));
-    for name in selected.chain(only.iter().map(TopicName::as_str)).filter(|name| !copies.contains_key(*name))
-    {
-        findings.error(name, "the topic is not copied: see `carnax mirror status`");
-    }
-    if copies.is_empty() {
-        findings.error("", "there is no topic to compare");
-    }
-    copies.retain(|name, copy| is_comparable(copy, originals.get(name.as_str()).copied(), &mut findings));
-    let mut comparison = Comparison { mirrors, source: &source, copies, findings };
-    let ranges = comparison.ranges().await?;
-    // After its promotion, a topic has a configuration and positions of its own.
-    comparison.copies.retain(|_, copy| !copy.stored.phase.is_promoted());
-    comparison.configs().await?;
-    Box::pin(comparison.groups(&mirror)).await?;
-    if mirror.options.acls && !comparison.copies.is_empty() {
-        Box::pin(comparison.acls(&mirror)).await?;
-    }
-    if mirror.options.schemas && !comparison.copies.is_empty() {
-        schemas::compare(&source, &fetch.schemas, true, &mut comparison.findings).await?;
-    }
-    Ok((comparison.findings.finish(), ranges))
+        let mut findings = Findings::default();
+        let takes_more = only.is_empty() && !mirror.is_closed;
+        let selected =
+            originals.keys().copied().filter(|name| takes_more && mirror.options.selects_topic(name));
+        for name in
+            selected.chain(only.iter().map(TopicName::as_str)).filter(|name| !copies.contains_key(*name))
+        {
+            findings.error(name, "the topic is not copied: see `carnax mirror status`");
+        }
+        if copies.is_empty() {
+            findings.error("", "there is no topic to compare");
+        }
+        copies.retain(|name, copy| is_comparable(copy, originals.get(name.as_str()).copied(), &mut findings));
+        let mut comparison = Comparison { mirrors, source: &source, copies, findings };
+        let ranges = comparison.ranges().await?;
+        // After its promotion, a topic has a configuration and positions of its own.
+        comparison.copies.retain(|_, copy| !copy.stored.phase.is_promoted());
+        comparison.configs().await?;
+        Box::pin(comparison.groups(&mirror)).await?;
+        if mirror.options.acls && !comparison.copies.is_empty() {
+            Box::pin(comparison.acls(&mirror)).await?;
+        }
+        if mirror.options.schemas && !comparison.copies.is_empty() {
+            schemas::compare(&source, &fetch.schemas, true, &mut comparison.findings).await?;
+        }
+        Ok((comparison.findings.finish(), ranges))
+    })
 }
 
 fn is_comparable(copy: &TopicStatus, original: Option<&Topic>, findings: &mut Findings) -> bool {

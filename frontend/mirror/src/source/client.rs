@@ -112,7 +112,7 @@ impl Source {
         })
     }
 
-    /// Sends a request. The error codes in the response are left to [`check`](Self::check).
+    /// Sends a request. The error codes in the response are left to `check`.
     pub async fn call<C: Call>(&self, target: Target<'_>, request: &C) -> Result<C::Response> {
         let address = self.address(target).await?;
         let _permit = self.in_flight.acquire().await;

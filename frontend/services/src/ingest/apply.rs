@@ -9,6 +9,7 @@ use carnax_core::time::Timestamp;
 use carnax_frontend_base::config::ingest_rules::IngestRules;
 use carnax_frontend_log::append::accept::bulk::predecessor_failed;
 use carnax_queue::{Queues, send_one};
+use futures::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::message::IngestMessage;
@@ -42,32 +43,39 @@ impl Ingest {
     /// If the memory for appends is exhausted, all messages fail.
     ///
     /// Cancellation: the outcome of all messages is unknown. They must be returned and are recognized when redelivered.
-    pub async fn append_batch(&self, mut messages: Vec<IngestMessage>) -> Vec<FailedMessage> {
-        let arrived = self.services.accept.context.log_time();
-        // `append_all` requires the messages of a group to be adjacent and in order.
-        messages.sort_by_cached_key(|message| (message.order_key(), message.sequence));
-        let bytes: usize = messages.iter().map(IngestMessage::bytes).sum();
-        // Messages are held twice: as received and as records.
-        let permits = u32::try_from(bytes.saturating_mul(2)).unwrap_or(u32::MAX);
-        let failed = match Arc::clone(&self.services.append_memory).try_acquire_many_owned(permits) {
-            Ok(memory) => self.append_or_dead_letter(messages, arrived, Arc::new(memory)).await,
-            Err(_) => {
-                let problem = Problem::new(ErrorCode::TooManyRequests, "memory for appends exhausted");
-                messages.into_iter().map(|message| (message, problem.clone())).collect()
-            }
-        };
-        let failed = failed.into_iter().map(|(IngestMessage { id, queue, .. }, problem)| {
-            let code = problem.code.as_str();
-            tracing::warn!(
-                message_id = id,
-                queue,
-                code,
-                detail = problem.detail,
-                "failed to append message, returning it to its queue"
-            );
-            FailedMessage { id, problem }
-        });
-        failed.collect()
+    pub async fn append_batch(&self, messages: Vec<IngestMessage>) -> Vec<FailedMessage> {
+        self.append_batch_boxed(messages).await
+    }
+
+    /// The body of an `async fn` would be compiled again in each program that awaits it.
+    fn append_batch_boxed(&self, mut messages: Vec<IngestMessage>) -> BoxFuture<'_, Vec<FailedMessage>> {
+        Box::pin(async move {
+            let arrived = self.services.accept.context.log_time();
+            // `append_all` requires the messages of a group to be adjacent and in order.
+            messages.sort_by_cached_key(|message| (message.order_key(), message.sequence));
+            let bytes: usize = messages.iter().map(IngestMessage::bytes).sum();
+            // Messages are held twice: as received and as records.
+            let permits = u32::try_from(bytes.saturating_mul(2)).unwrap_or(u32::MAX);
+            let failed = match Arc::clone(&self.services.append_memory).try_acquire_many_owned(permits) {
+                Ok(memory) => self.append_or_dead_letter(messages, arrived, Arc::new(memory)).await,
+                Err(_) => {
+                    let problem = Problem::new(ErrorCode::TooManyRequests, "memory for appends exhausted");
+                    messages.into_iter().map(|message| (message, problem.clone())).collect()
+                }
+            };
+            let failed = failed.into_iter().map(|(IngestMessage { id, queue, .. }, problem)| {
+                let code = problem.code.as_str();
+                tracing::warn!(
+                    message_id = id,
+                    queue,
+                    code,
+                    detail = problem.detail,
+                    "failed to append message, returning it to its queue"
+                );
+                FailedMessage { id, problem }
+            });
+            failed.collect()
+        })
     }
 
     /// Appends messages and sends invalid ones to the dead-letter queue. Returns the other failed messages.

@@ -21,6 +21,7 @@ use carnax_core::time::{Backoff, jitter};
 use carnax_queue::{
     BATCH_ENTRIES_MAX, MessageQueue, QueueError, RECEIVE_WAIT_MAX, Receipt, Receive, ReceivedMessage,
 };
+use futures::future::BoxFuture;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -64,41 +65,57 @@ impl Ingest {
         settings: PollSettings,
         stop: &CancellationToken,
     ) {
-        let request =
-            Receive { messages_max: BATCH_ENTRIES_MAX, wait: settings.wait, visibility: settings.visibility };
-        let mut failures = 0_u32;
-        let mut receive_failed = false;
-        loop {
-            let received = tokio::select! {
-                biased;
-                () = stop.cancelled() => return,
-                received = queue.receive(request) => received,
+        self.poll_boxed(arn, queue, settings, stop).await;
+    }
+
+    /// The body of an `async fn` would be compiled again in each program that awaits it.
+    fn poll_boxed<'a>(
+        &'a self,
+        arn: &'a str,
+        queue: &'a dyn MessageQueue,
+        settings: PollSettings,
+        stop: &'a CancellationToken,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let request = Receive {
+                messages_max: BATCH_ENTRIES_MAX,
+                wait: settings.wait,
+                visibility: settings.visibility,
             };
-            let succeeded = match received {
-                Ok(messages) => {
-                    let now = self.services.clock.wall().millis() / 1_000;
-                    self.services.metrics.polling.received.with_label_values(&[arn]).set(now);
-                    if std::mem::take(&mut receive_failed) {
-                        tracing::info!(queue = arn, "resumed receiving messages");
-                    }
-                    messages.is_empty() || self.process(arn, queue, settings, messages).await
-                }
-                Err(error) => {
-                    // Log only the first of several failures.
-                    if !std::mem::replace(&mut receive_failed, true) {
-                        tracing::warn!(queue = arn, %error, "failed to receive messages, retrying with backoff");
-                    }
-                    false
-                }
-            };
-            failures = if succeeded { 0 } else { failures.saturating_add(1) };
-            if failures > 0 {
-                tokio::select! {
+            let mut failures = 0_u32;
+            let mut receive_failed = false;
+            loop {
+                let received = tokio::select! {
+                    biased;
                     () = stop.cancelled() => return,
-                    () = tokio::time::sleep(self.backoff(failures)) => {}
+                    received = queue.receive(request) => received,
+                };
+                let succeeded = match received {
+                    Ok(messages) => {
+                        let now = self.services.clock.wall().millis() / 1_000;
+                        self.services.metrics.polling.received.with_label_values(&[arn]).set(now);
+                        if std::mem::take(&mut receive_failed) {
+                            tracing::info!(queue = arn, "resumed receiving messages");
+                        }
+                        messages.is_empty() || self.process(arn, queue, settings, messages).await
+                    }
+                    Err(error) => {
+                        // Log only the first of several failures.
+                        if !std::mem::replace(&mut receive_failed, true) {
+                            tracing::warn!(queue = arn, %error, "failed to receive messages, retrying with backoff");
+                        }
+                        false
+                    }
+                };
+                failures = if succeeded { 0 } else { failures.saturating_add(1) };
+                if failures > 0 {
+                    tokio::select! {
+                        () = stop.cancelled() => return,
+                        () = tokio::time::sleep(self.backoff(failures)) => {}
+                    }
                 }
             }
-        }
+        })
     }
 
     fn backoff(&self, failures: u32) -> Duration {

@@ -12,6 +12,7 @@ use carnax_frontend_base::audit::{Attempt, AuditLog, Change, Event, Origin, Reco
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_frontend_log::append::AppendContext;
 use carnax_rpc::{AuditState, DescribeAudit, OpenAudit};
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
@@ -77,7 +78,7 @@ impl Services {
         change: Change,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        let attempt = Box::pin(self.attempt(caller, change)).await?;
+        let attempt = self.attempt(caller, change).await?;
         let result = work.await;
         attempt.finish(result.as_ref().err().cloned().map(Into::into).as_ref());
         result
@@ -87,37 +88,43 @@ impl Services {
     ///
     /// # Errors
     /// `unavailable` or `no_quorum`: the change must not be made.
-    pub async fn attempt(&self, caller: &Caller, change: Change) -> Result<Attempt, Problem> {
-        let Some(Witness { origin, .. }) = caller.witness() else { return Ok(Attempt::default()) };
-        let record = self.audit.log.attempt(Arc::clone(origin), change);
-        let is_repair = REPAIRS.contains(&record.action);
-        let store = async {
-            let is_recorded = match self.query_audit_state().await? {
-                AuditState::On => true,
-                AuditState::Unused => origin.principal.is_some() || record.action == "token.create",
-                AuditState::Off | AuditState::Unavailable => false,
+    pub fn attempt<'a>(
+        &'a self,
+        caller: &'a Caller,
+        change: Change,
+    ) -> BoxFuture<'a, Result<Attempt, Problem>> {
+        Box::pin(async move {
+            let Some(Witness { origin, .. }) = caller.witness() else { return Ok(Attempt::default()) };
+            let record = self.audit.log.attempt(Arc::clone(origin), change);
+            let is_repair = REPAIRS.contains(&record.action);
+            let store = async {
+                let is_recorded = match self.query_audit_state().await? {
+                    AuditState::On => true,
+                    AuditState::Unused => origin.principal.is_some() || record.action == "token.create",
+                    AuditState::Off | AuditState::Unavailable => false,
+                };
+                if is_recorded {
+                    self.store_audit(std::slice::from_ref(&record)).await?;
+                }
+                Ok(is_recorded)
             };
-            if is_recorded {
-                self.store_audit(std::slice::from_ref(&record)).await?;
-            }
-            Ok(is_recorded)
-        };
-        let stored = match is_repair {
-            true => timeout(SHORT_TIMEOUT, store).await.unwrap_or_else(|_| Err(not_stored("timeout"))),
-            false => store.await,
-        };
-        match stored {
-            Ok(false) => return Ok(Attempt::default()),
-            Ok(true) => {}
-            Err(problem) if !is_repair => return Err(problem),
-            Err(problem) => {
-                tracing::warn!(record = %record.to_json(), code = problem.code.as_str(), "change proceeds without a stored audit record");
-                if origin.principal.is_none() && !self.audit.has_topic.load(Ordering::Relaxed) {
-                    return Ok(Attempt::default());
+            let stored = match is_repair {
+                true => timeout(SHORT_TIMEOUT, store).await.unwrap_or_else(|_| Err(not_stored("timeout"))),
+                false => store.await,
+            };
+            match stored {
+                Ok(false) => return Ok(Attempt::default()),
+                Ok(true) => {}
+                Err(problem) if !is_repair => return Err(problem),
+                Err(problem) => {
+                    tracing::warn!(record = %record.to_json(), code = problem.code.as_str(), "change proceeds without a stored audit record");
+                    if origin.principal.is_none() && !self.audit.has_topic.load(Ordering::Relaxed) {
+                        return Ok(Attempt::default());
+                    }
                 }
             }
-        }
-        Ok(Attempt::new(Arc::clone(&self.audit.log), record))
+            Ok(Attempt::new(Arc::clone(&self.audit.log), record))
+        })
     }
 
     /// Records the authentication of a request, and lets its caller report what it accesses.
@@ -170,7 +177,7 @@ impl Services {
 
     /// Writes the buffer before a suspension, unless that takes long.
     pub async fn flush_audit(&self) {
-        if !matches!(timeout(SHORT_TIMEOUT, Box::pin(self.write_audit_buffer())).await, Ok(Ok(()))) {
+        if !matches!(timeout(SHORT_TIMEOUT, self.write_audit_buffer()).await, Ok(Ok(()))) {
             tracing::warn!("failed to write the audit log");
         }
     }
@@ -182,21 +189,23 @@ impl Services {
     }
 
     /// Cancellation: the records of the current append are written again by the next call.
-    async fn write_audit_buffer(&self) -> Result<(), Problem> {
-        let log = &self.audit.log;
-        let mut period_start = self.audit.period_start.lock().await;
-        loop {
-            let (records, now) = (log.next_write(), self.clock.monotonic());
-            if !records.is_empty() {
-                self.store_audit(&records).await?;
-                log.written(&records);
-            } else if now.saturating_sub(*period_start) >= PERIOD {
-                *period_start = now;
-                log.end_period();
-            } else {
-                return Ok(());
+    fn write_audit_buffer(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async move {
+            let log = &self.audit.log;
+            let mut period_start = self.audit.period_start.lock().await;
+            loop {
+                let (records, now) = (log.next_write(), self.clock.monotonic());
+                if !records.is_empty() {
+                    self.store_audit(&records).await?;
+                    log.written(&records);
+                } else if now.saturating_sub(*period_start) >= PERIOD {
+                    *period_start = now;
+                    log.end_period();
+                } else {
+                    return Ok(());
+                }
             }
-        }
+        })
     }
 
     /// Appends records, unless auditing turns out to be off.
@@ -236,14 +245,16 @@ impl Services {
             }
             *asked = now;
         }
-        let _ = timeout(STATE_TIMEOUT, Box::pin(self.query_audit_state())).await;
+        let _ = timeout(STATE_TIMEOUT, self.query_audit_state()).await;
         self.audit.state().get_or_insert((AuditState::On, now)).0
     }
 
-    pub async fn query_audit_state(&self) -> Result<AuditState, Problem> {
-        let state = or_unavailable(self.client.query(DescribeAudit {}).await)?;
-        *self.audit.state() = Some((state, self.clock.monotonic()));
-        Ok(state)
+    pub fn query_audit_state(&self) -> BoxFuture<'_, Result<AuditState, Problem>> {
+        Box::pin(async move {
+            let state = or_unavailable(self.client.query(DescribeAudit {}).await)?;
+            *self.audit.state() = Some((state, self.clock.monotonic()));
+            Ok(state)
+        })
     }
 }
 

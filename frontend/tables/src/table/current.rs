@@ -12,6 +12,7 @@ use carnax_core::topic::TableReads;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::metadata_client::{CommandError, waits_for_table};
 use carnax_rpc::{TableVersion, TopicRef, TrimPartition, TrimmedPartition};
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Tables;
@@ -29,99 +30,118 @@ impl Tables {
     ///
     /// # Errors
     /// `unavailable` if the table is not current in time, and the errors of an export.
-    pub async fn load(
-        &self,
-        topic: &TopicRef,
+    pub fn load<'a>(
+        &'a self,
+        topic: &'a TopicRef,
         deadline: Option<Instant>,
-    ) -> Result<(Plan, TableVersion), Problem> {
-        let started = Instant::now();
-        let mut plan = self.plan(topic).await?;
-        let name = &topic.name;
-        if plan.config.reads == TableReads::Current && !plan.is_paused() && !plan.covers(&plan) {
-            let Some(current) = self.catch_up(&plan, deadline).await? else {
-                let plan = self.plan_again(&plan).await?;
-                let (backlog, table) = (plan.table.backlog, self.metadata(&plan, plan.table.version).await?);
-                let state = table.rewrite().map_or("are being exported".to_owned(), |rewrite| {
-                    format!(
-                        "wait for a rewrite, which has copied {} of {} files",
-                        rewrite.files,
-                        table.totals().files
-                    )
-                });
-                let detail = format!(
-                    "table {name} is not current yet: {backlog} records {state}; retry, or set table.reads=committed \
-                     to read the last export"
-                );
-                return Err(Problem::new(ErrorCode::Unavailable, detail));
-            };
-            plan = current;
-        }
-        self.metrics.tables.load_seconds.observe(started.elapsed().as_secs_f64());
-        match plan.table.published {
-            Some(version) => Ok((plan, version)),
-            None if plan.is_paused() => Err(Problem::new(
-                ErrorCode::TableNotFound,
-                format!("table {name} was paused before its first export"),
-            )),
-            None => Err(Problem::new(
-                ErrorCode::Unavailable,
-                format!("table {name} waits for its first export; retry"),
-            )),
-        }
+    ) -> BoxFuture<'a, Result<(Plan, TableVersion), Problem>> {
+        Box::pin(async move {
+            let started = Instant::now();
+            let mut plan = self.plan(topic).await?;
+            let name = &topic.name;
+            if plan.config.reads == TableReads::Current && !plan.is_paused() && !plan.covers(&plan) {
+                let Some(current) = self.catch_up(&plan, deadline).await? else {
+                    let plan = self.plan_again(&plan).await?;
+                    let (backlog, table) =
+                        (plan.table.backlog, self.metadata(&plan, plan.table.version).await?);
+                    let state = table.rewrite().map_or("are being exported".to_owned(), |rewrite| {
+                        format!(
+                            "wait for a rewrite, which has copied {} of {} files",
+                            rewrite.files,
+                            table.totals().files
+                        )
+                    });
+                    let detail = format!(
+                        "table {name} is not current yet: {backlog} records {state}; retry, or set table.reads=committed \
+                         to read the last export"
+                    );
+                    return Err(Problem::new(ErrorCode::Unavailable, detail));
+                };
+                plan = current;
+            }
+            self.metrics.tables.load_seconds.observe(started.elapsed().as_secs_f64());
+            match plan.table.published {
+                Some(version) => Ok((plan, version)),
+                None if plan.is_paused() => Err(Problem::new(
+                    ErrorCode::TableNotFound,
+                    format!("table {name} was paused before its first export"),
+                )),
+                None => Err(Problem::new(
+                    ErrorCode::Unavailable,
+                    format!("table {name} waits for its first export; retry"),
+                )),
+            }
+        })
     }
 
     /// Exports a table again from the log start. Workers continue where the time ends.
     ///
     /// # Errors
     /// `conflict` if the table is paused.
-    pub async fn rebuild(&self, topic: &TopicRef, deadline: Option<Instant>) -> Result<Plan, Problem> {
-        let first = self.plan(topic).await?;
-        for _ in 0..COMMIT_ATTEMPTS {
-            // It takes no turn, because a worker can keep one for longer than a client waits.
-            let plan = self.plan_again(&first).await?;
-            check_running(&plan)?;
-            if Box::pin(self.restart(&plan)).await? == Outcome::Committed {
-                tracing::info!(topic = %topic.name, "rebuilding table on request");
-                if let Err(problem) = self.catch_up(&plan, deadline).await {
-                    tracing::warn!(topic = %topic.name, %problem, "failed to export table, leaving it to the workers");
+    pub fn rebuild<'a>(
+        &'a self,
+        topic: &'a TopicRef,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Plan, Problem>> {
+        Box::pin(async move {
+            let first = self.plan(topic).await?;
+            for _ in 0..COMMIT_ATTEMPTS {
+                // It takes no turn, because a worker can keep one for longer than a client waits.
+                let plan = self.plan_again(&first).await?;
+                check_running(&plan)?;
+                if Box::pin(self.restart(&plan)).await? == Outcome::Committed {
+                    tracing::info!(topic = %topic.name, "rebuilding table on request");
+                    if let Err(problem) = self.catch_up(&plan, deadline).await {
+                        tracing::warn!(topic = %topic.name, %problem, "failed to export table, leaving it to the workers");
+                    }
+                    return self.plan_again(&plan).await;
                 }
-                return self.plan_again(&plan).await;
             }
-        }
-        Err(contended(&first))
+            Err(contended(&first))
+        })
     }
 
     /// Exports a table without the records of damaged batches. Workers continue where the time ends.
     ///
     /// # Errors
     /// `conflict` if the table is paused.
-    pub async fn skip_damaged(&self, topic: &TopicRef, deadline: Option<Instant>) -> Result<Plan, Problem> {
-        let plan = self.plan(topic).await?;
-        check_running(&plan)?;
-        self.catch_up_past_damage(&plan, None, deadline).await?;
-        self.plan_again(&plan).await
+    pub fn skip_damaged<'a>(
+        &'a self,
+        topic: &'a TopicRef,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Plan, Problem>> {
+        Box::pin(async move {
+            let plan = self.plan(topic).await?;
+            check_running(&plan)?;
+            self.catch_up_past_damage(&plan, None, deadline).await?;
+            self.plan_again(&plan).await
+        })
     }
 
     /// Trims a partition. Records that its table still needs are exported first, except damaged ones.
-    pub async fn trim(&self, command: TrimPartition) -> Result<TrimmedPartition, Problem> {
-        let client = &self.client;
-        let mut refusal = match client.command(command.clone()).await.map_err(CommandError::into_problem) {
-            Err(problem) if waits_for_table(&problem) => problem,
-            result => return result,
-        };
-        let plan = self.plan(&command.topic).await?;
-        let exported = self.catch_up_past_damage(&plan, Some(&command), None).await;
-        // An export that has not caught up may still have passed these records.
-        match client.command(command).await.map_err(CommandError::into_problem) {
-            Err(problem) if waits_for_table(&problem) => {}
-            result => return result,
-        }
-        let cause = exported.map_or_else(|problem| problem.detail, |()| "the export is running".to_owned());
-        refusal.detail = format!(
-            "records not yet in table {}: {cause}; retry, or set table.mode=off to delete them without an export",
-            plan.topic.name
-        );
-        Err(refusal)
+    pub fn trim(&self, command: TrimPartition) -> BoxFuture<'_, Result<TrimmedPartition, Problem>> {
+        Box::pin(async move {
+            let client = &self.client;
+            let mut refusal = match client.command(command.clone()).await.map_err(CommandError::into_problem)
+            {
+                Err(problem) if waits_for_table(&problem) => problem,
+                result => return result,
+            };
+            let plan = self.plan(&command.topic).await?;
+            let exported = self.catch_up_past_damage(&plan, Some(&command), None).await;
+            // An export that has not caught up may still have passed these records.
+            match client.command(command).await.map_err(CommandError::into_problem) {
+                Err(problem) if waits_for_table(&problem) => {}
+                result => return result,
+            }
+            let cause =
+                exported.map_or_else(|problem| problem.detail, |()| "the export is running".to_owned());
+            refusal.detail = format!(
+                "records not yet in table {}: {cause}; retry, or set table.mode=off to delete them without an export",
+                plan.topic.name
+            );
+            Err(refusal)
+        })
     }
 
     async fn catch_up_past_damage(

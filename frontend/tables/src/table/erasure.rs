@@ -8,6 +8,7 @@ use carnax_core::problem::Problem;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_rpc::TopicRef;
 use carnax_table::{Change, Reason, Run, StoredRow};
+use futures::future::BoxFuture;
 
 use super::commit::Outcome;
 use super::copy::RowReader;
@@ -27,79 +28,83 @@ pub struct ErasedRows {
 
 impl Tables {
     /// Takes one step, which can be repeated. The log must no longer have unexported records of matching rows.
-    pub async fn erase_rows(
-        &self,
-        topic: &TopicRef,
-        matches: Matches<'_>,
-        after: Option<&str>,
-        is_late: IsLate<'_>,
-    ) -> Result<ErasedRows, Problem> {
-        let mut plan = self.plan(topic).await?;
-        let mut upload = Upload::new(self);
-        if plan.compacted && plan.is_paused() {
-            // The time of its version says that all earlier tombstones were applied.
-            upload.latest = plan.log_time;
-            Box::pin(self.erase(&plan)).await?;
-            plan = self.plan_again(&plan).await?;
-        }
-        let table = self.metadata(&plan, plan.table.version).await?;
-        let mut stored = self.files.runs(plan.table.id, &table.manifests()).await?;
-        // The first step only commits a version, so that no export of records that were read earlier can follow.
-        stored.retain(|run| after.is_some_and(|after| *run.cursor() > *after));
-        stored.sort_by_cached_key(Run::cursor);
+    pub fn erase_rows<'a>(
+        &'a self,
+        topic: &'a TopicRef,
+        matches: Matches<'a>,
+        after: Option<&'a str>,
+        is_late: IsLate<'a>,
+    ) -> BoxFuture<'a, Result<ErasedRows, Problem>> {
+        Box::pin(async move {
+            let mut plan = self.plan(topic).await?;
+            let mut upload = Upload::new(self);
+            if plan.compacted && plan.is_paused() {
+                // The time of its version says that all earlier tombstones were applied.
+                upload.latest = plan.log_time;
+                Box::pin(self.erase(&plan)).await?;
+                plan = self.plan_again(&plan).await?;
+            }
+            let table = self.metadata(&plan, plan.table.version).await?;
+            let mut stored = self.files.runs(plan.table.id, &table.manifests()).await?;
+            // The first step only commits a version, so that no export of records that were read earlier can follow.
+            stored.retain(|run| after.is_some_and(|after| *run.cursor() > *after));
+            stored.sort_by_cached_key(Run::cursor);
 
-        let mut cursor = after.unwrap_or_default().to_owned();
-        let mut output = DataFiles::new(&plan, table.columns(), &mut upload);
-        let (mut removed, mut rows) = (Vec::new(), 0);
-        let mut unchecked = stored.into_iter();
-        for run in unchecked.by_ref() {
-            cursor = run.cursor();
-            if self.has_match(&plan, &run, matches).await? {
-                rows += self.copy_without(&run, matches, &mut output).await?;
-                removed.push(run);
+            let mut cursor = after.unwrap_or_default().to_owned();
+            let mut output = DataFiles::new(&plan, table.columns(), &mut upload);
+            let (mut removed, mut rows) = (Vec::new(), 0);
+            let mut unchecked = stored.into_iter();
+            for run in unchecked.by_ref() {
+                cursor = run.cursor();
+                if self.has_match(&plan, &run, matches).await? {
+                    rows += self.copy_without(&run, matches, &mut output).await?;
+                    removed.push(run);
+                }
+                if is_late() {
+                    break;
+                }
             }
-            if is_late() {
-                break;
+            // Until a rebuild ends, readers get other files.
+            let is_done = after.is_some() && unchecked.len() == 0 && !plan.is_rebuilding();
+            if after.is_some() && removed.is_empty() && !is_done {
+                return Ok(ErasedRows { rows, next: Some(cursor) });
             }
-        }
-        // Until a rebuild ends, readers get other files.
-        let is_done = after.is_some() && unchecked.len() == 0 && !plan.is_rebuilding();
-        if after.is_some() && removed.is_empty() && !is_done {
-            return Ok(ErasedRows { rows, next: Some(cursor) });
-        }
-        let columns = table.columns().clone();
-        let change = Change::Replace { columns, removed, runs: output.runs, reason: Reason::Erasure };
-        match self.commit_on_newest(&plan, &change, upload).await? {
-            Outcome::Committed => Ok(ErasedRows { rows, next: (!is_done).then_some(cursor) }),
-            _ => Ok(ErasedRows { rows: 0, next: Some(after.unwrap_or_default().to_owned()) }),
-        }
+            let columns = table.columns().clone();
+            let change = Change::Replace { columns, removed, runs: output.runs, reason: Reason::Erasure };
+            match self.commit_on_newest(&plan, &change, upload).await? {
+                Outcome::Committed => Ok(ErasedRows { rows, next: (!is_done).then_some(cursor) }),
+                _ => Ok(ErasedRows { rows: 0, next: Some(after.unwrap_or_default().to_owned()) }),
+            }
+        })
     }
 
     /// Takes a step that only counts. A row is counted again if a merge moves it between two steps.
-    pub async fn count_rows(
-        &self,
-        topic: &TopicRef,
-        matches: Matches<'_>,
-        after: Option<&str>,
-        is_late: IsLate<'_>,
-    ) -> Result<ErasedRows, Problem> {
-        let plan = self.plan(topic).await?;
-        let table = self.metadata(&plan, plan.table.published).await?;
-        let mut stored = self.files.runs(plan.table.id, &table.manifests()).await?;
-        stored.retain(|run| after.is_none_or(|after| *run.cursor() > *after));
-        stored.sort_by_cached_key(Run::cursor);
-        let mut rows = 0;
-        for run in &stored {
-            let mut reader = RowReader::new(&self.files, &plan, from_ref(run));
-            reader.version = plan.table.published;
-            while let Some(group) = reader.next_group().await? {
-                rows += compute(|| group.rows.iter().filter(|row| matches(row)).count()) as u64;
+    pub fn count_rows<'a>(
+        &'a self,
+        topic: &'a TopicRef,
+        matches: Matches<'a>,
+        after: Option<&'a str>,
+        is_late: IsLate<'a>,
+    ) -> BoxFuture<'a, Result<ErasedRows, Problem>> {
+        Box::pin(async move {
+            let plan = self.plan(topic).await?;
+            let table = self.metadata(&plan, plan.table.published).await?;
+            let mut stored = self.files.runs(plan.table.id, &table.manifests()).await?;
+            stored.retain(|run| after.is_none_or(|after| *run.cursor() > *after));
+            stored.sort_by_cached_key(Run::cursor);
+            let mut rows = 0;
+            for run in &stored {
+                let mut reader = RowReader::new(&self.files, &plan, from_ref(run));
+                reader.version = plan.table.published;
+                while let Some(group) = reader.next_group().await? {
+                    rows += compute(|| group.rows.iter().filter(|row| matches(row)).count()) as u64;
+                }
+                if is_late() {
+                    return Ok(ErasedRows { rows, next: Some(run.cursor()) });
+                }
             }
-            if is_late() {
-                return Ok(ErasedRows { rows, next: Some(run.cursor()) });
-            }
-        }
-        Ok(ErasedRows { rows, next: None })
+            Ok(ErasedRows { rows, next: None })
+        })
     }
 
     pub(super) async fn has_match(

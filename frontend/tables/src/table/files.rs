@@ -15,6 +15,7 @@ use carnax_frontend_base::cpu_bound::with_bytes;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 use carnax_rpc::TableVersion;
 use carnax_table::{Run, Table};
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 
 /// The largest file that is read.
@@ -55,29 +56,37 @@ impl TableFiles {
         Self { store, cache: Mutex::default(), recent: Mutex::default() }
     }
 
-    pub async fn metadata(&self, id: TableId, version: TableVersion) -> Result<Arc<Table>, Problem> {
-        if let Some(table) = self.cached(id, version) {
-            return Ok(table);
-        }
-        let key = metadata_key(id, version);
-        let bytes = self.get(key.clone()).await?;
-        let table = with_bytes(bytes.len(), || Table::parse(&bytes));
-        let table = Arc::new(table.map_err(|error| damaged(&key, error))?);
-        self.remember(id, version, Arc::clone(&table), bytes.len());
-        Ok(table)
+    pub fn metadata(&self, id: TableId, version: TableVersion) -> BoxFuture<'_, Result<Arc<Table>, Problem>> {
+        Box::pin(async move {
+            if let Some(table) = self.cached(id, version) {
+                return Ok(table);
+            }
+            let key = metadata_key(id, version);
+            let bytes = self.get(key.clone()).await?;
+            let table = with_bytes(bytes.len(), || Table::parse(&bytes));
+            let table = Arc::new(table.map_err(|error| damaged(&key, error))?);
+            self.remember(id, version, Arc::clone(&table), bytes.len());
+            Ok(table)
+        })
     }
 
     /// The keys of the metadata file of a version, and of all files of its current snapshot.
-    pub async fn used_by(&self, id: TableId, version: TableVersion) -> Result<BTreeSet<String>, Problem> {
-        let table = self.metadata(id, version).await?;
-        let key = |path: String| table_folder(id) + &path;
-        let mut used = BTreeSet::from([metadata_key(id, version)]);
-        used.extend(table.manifest_list().map(key));
-        for manifests in table.used_manifests().chunks(CONCURRENT_GETS) {
-            used.extend(self.runs(id, manifests).await?.iter().map(|run| key(run.path().to_owned())));
-            used.extend(manifests.iter().cloned().map(key));
-        }
-        Ok(used)
+    pub fn used_by(
+        &self,
+        id: TableId,
+        version: TableVersion,
+    ) -> BoxFuture<'_, Result<BTreeSet<String>, Problem>> {
+        Box::pin(async move {
+            let table = self.metadata(id, version).await?;
+            let key = |path: String| table_folder(id) + &path;
+            let mut used = BTreeSet::from([metadata_key(id, version)]);
+            used.extend(table.manifest_list().map(key));
+            for manifests in table.used_manifests().chunks(CONCURRENT_GETS) {
+                used.extend(self.runs(id, manifests).await?.iter().map(|run| key(run.path().to_owned())));
+                used.extend(manifests.iter().cloned().map(key));
+            }
+            Ok(used)
+        })
     }
 
     /// The data files in manifests.

@@ -15,6 +15,7 @@ use carnax_rpc::{
     TopicConfig, TopicRef,
 };
 use carnax_table::{KeyKind, OffsetRange, Partitioning, Pin, Rules, Table};
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::Tables;
@@ -40,32 +41,34 @@ pub struct Plan {
 impl Tables {
     /// # Errors
     /// `topic_not_found`, `table_not_found`, `no_quorum`.
-    pub async fn plan(&self, topic: &TopicRef) -> Result<Plan, Problem> {
-        // Sent like a command, because only the leader answers.
-        let answer = match self.client.idempotent_command(PlanTable { topic: topic.clone() }).await {
-            Err(CommandError::Unknown(problem)) => {
-                return Err(Problem { code: ErrorCode::NoQuorum, ..problem });
-            }
-            answer => answer.map_err(|error| explain(error.into_problem(), &topic.name))?,
-        };
-        let config = TopicConfig::from_known_entries(&answer.topic.config);
-        let compacted = config.cleanup_compact || answer.table.is_cdc;
-        let partitioning = match config.table_partition {
-            TablePartitioning::Day if !compacted => Partitioning::Day,
-            TablePartitioning::Hour if !compacted => Partitioning::Hour,
-            _ => Partitioning::None,
-        };
-        let types = config.table_types.columns.iter();
-        Ok(Plan {
-            purge_delay: config.table_purge_delay(Duration::from_millis(answer.grace_ms)),
-            pins: types.filter_map(|entry| Pin::new(&entry.column, &entry.kind, entry.unit)).collect(),
-            compacted,
-            partitioning,
-            is_cdc: answer.table.is_cdc,
-            answer,
-            answered: Instant::now(),
-            config: config.table,
-            compaction_lag: config.max_compaction_lag,
+    pub fn plan<'a>(&'a self, topic: &'a TopicRef) -> BoxFuture<'a, Result<Plan, Problem>> {
+        Box::pin(async move {
+            // Sent like a command, because only the leader answers.
+            let answer = match self.client.idempotent_command(PlanTable { topic: topic.clone() }).await {
+                Err(CommandError::Unknown(problem)) => {
+                    return Err(Problem { code: ErrorCode::NoQuorum, ..problem });
+                }
+                answer => answer.map_err(|error| explain(error.into_problem(), &topic.name))?,
+            };
+            let config = TopicConfig::from_known_entries(&answer.topic.config);
+            let compacted = config.cleanup_compact || answer.table.is_cdc;
+            let partitioning = match config.table_partition {
+                TablePartitioning::Day if !compacted => Partitioning::Day,
+                TablePartitioning::Hour if !compacted => Partitioning::Hour,
+                _ => Partitioning::None,
+            };
+            let types = config.table_types.columns.iter();
+            Ok(Plan {
+                purge_delay: config.table_purge_delay(Duration::from_millis(answer.grace_ms)),
+                pins: types.filter_map(|entry| Pin::new(&entry.column, &entry.kind, entry.unit)).collect(),
+                compacted,
+                partitioning,
+                is_cdc: answer.table.is_cdc,
+                answer,
+                answered: Instant::now(),
+                config: config.table,
+                compaction_lag: config.max_compaction_lag,
+            })
         })
     }
 
@@ -172,13 +175,15 @@ impl Deref for Plan {
 }
 
 /// Queries a page of tables. Clusters of earlier versions have none.
-pub async fn list_tables(client: &MetadataClient, query: ListTables) -> Result<TablePage, Problem> {
-    match client.query(query).await {
-        Err(problem) if problem.code == ErrorCode::RouteNotFound => {
-            Ok(TablePage { tables: Vec::new(), more: false, dropped: Vec::new() })
+pub fn list_tables(client: &MetadataClient, query: ListTables) -> BoxFuture<'_, Result<TablePage, Problem>> {
+    Box::pin(async move {
+        match client.query(query).await {
+            Err(problem) if problem.code == ErrorCode::RouteNotFound => {
+                Ok(TablePage { tables: Vec::new(), more: false, dropped: Vec::new() })
+            }
+            page => page.map_err(Problem::described),
         }
-        page => page.map_err(Problem::described),
-    }
+    })
 }
 
 /// Describes the refusal of a call for a table.

@@ -130,8 +130,7 @@ impl<'a> LogReader<'a> {
                 max_bytes: RESPONSE_BYTES,
                 strict_max_bytes: Some(RESPONSE_BYTES),
             };
-            let (fetched, _memory) =
-                Box::pin(self.fetch.fetch_without_quotas(&self.topic, requests, size)).await?;
+            let (fetched, _memory) = self.fetch.fetch_without_quotas(&self.topic, requests, size).await?;
             if compute(|| self.visit_response(&chosen, &fetched, visit))?.is_break() {
                 break;
             }

@@ -2,6 +2,7 @@
 
 use carnax_core::problem::Problem;
 use carnax_table::{Change, Table};
+use futures::future::BoxFuture;
 
 use super::Tables;
 use super::commit::{Outcome, Progress};
@@ -17,13 +18,19 @@ impl Tables {
     }
 
     /// An upper bound of the rows whose records were deleted from the log. It reads only manifests.
-    pub async fn rows_without_records(&self, plan: &Plan, table: &Table) -> Result<u64, Problem> {
-        let starts: Vec<u64> = plan.partitions.iter().map(|partition| partition.log_start.0).collect();
-        let mut rows = 0;
-        for manifest in table.manifests() {
-            let runs = self.files.runs(plan.table.id, &[manifest]).await?;
-            rows += runs.iter().map(|run| run.rows_below(&starts)).sum::<u64>();
-        }
-        Ok(starts.into_iter().fold(0, u64::saturating_add).min(rows))
+    pub fn rows_without_records<'a>(
+        &'a self,
+        plan: &'a Plan,
+        table: &'a Table,
+    ) -> BoxFuture<'a, Result<u64, Problem>> {
+        Box::pin(async move {
+            let starts: Vec<u64> = plan.partitions.iter().map(|partition| partition.log_start.0).collect();
+            let mut rows = 0;
+            for manifest in table.manifests() {
+                let runs = self.files.runs(plan.table.id, &[manifest]).await?;
+                rows += runs.iter().map(|run| run.rows_below(&starts)).sum::<u64>();
+            }
+            Ok(starts.into_iter().fold(0, u64::saturating_add).min(rows))
+        })
     }
 }

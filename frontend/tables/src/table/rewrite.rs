@@ -6,6 +6,7 @@ use std::slice::from_ref;
 use carnax_core::problem::Problem;
 use carnax_rpc::{LEVEL_0_4, TopicRef};
 use carnax_table::{Cast, Change, Columns, Reason, Rewrite, Run, Table};
+use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
 use super::commit::{COMMIT_ATTEMPTS, Outcome, Progress, contended};
@@ -21,27 +22,31 @@ impl Tables {
     ///
     /// # Errors
     /// `conflict` if the table is paused, and `feature_level_too_low`.
-    pub async fn request_rewrite(
-        &self,
-        topic: &TopicRef,
+    pub fn request_rewrite<'a>(
+        &'a self,
+        topic: &'a TopicRef,
         deadline: Option<Instant>,
-    ) -> Result<Plan, Problem> {
-        self.client.check_level(LEVEL_0_4, "rewriting a table").await?;
-        let first = self.plan(topic).await?;
-        check_running(&first)?;
-        let (start, end) = (Instant::now(), end_of_wait(deadline));
-        let is_late = || start.elapsed() >= (end - start) / 2;
-        timeout_at(end, Box::pin(self.start_requested(&first))).await.map_err(|_| contended(&first))??;
-        let steps = async {
-            let _permit = self.turns.request_exports.acquire().await;
-            while !is_late()
-                && Box::pin(self.continue_rewrite(&self.plan_again(&first).await?, &is_late)).await?
-            {
-            }
-            Ok::<_, Problem>(())
-        };
-        timeout_at(end, steps).await.unwrap_or(Ok(()))?;
-        self.plan_again(&first).await
+    ) -> BoxFuture<'a, Result<Plan, Problem>> {
+        Box::pin(async move {
+            self.client.check_level(LEVEL_0_4, "rewriting a table").await?;
+            let first = self.plan(topic).await?;
+            check_running(&first)?;
+            let (start, end) = (Instant::now(), end_of_wait(deadline));
+            let is_late = || start.elapsed() >= (end - start) / 2;
+            timeout_at(end, Box::pin(self.start_requested(&first)))
+                .await
+                .map_err(|_| contended(&first))??;
+            let steps = async {
+                let _permit = self.turns.request_exports.acquire().await;
+                while !is_late()
+                    && Box::pin(self.continue_rewrite(&self.plan_again(&first).await?, &is_late)).await?
+                {
+                }
+                Ok::<_, Problem>(())
+            };
+            timeout_at(end, steps).await.unwrap_or(Ok(()))?;
+            self.plan_again(&first).await
+        })
     }
 
     /// Starts the rewrite that the result of a survey needs. Returns whether the export must wait for one.

@@ -6,6 +6,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::TopicRef;
 use carnax_table::{Change, Merge, Run, Table};
+use futures::future::BoxFuture;
 
 use super::commit::{COMMIT_ATTEMPTS, Outcome, Progress, contended};
 use super::copy::{RowReader, rows};
@@ -15,31 +16,37 @@ use super::{IsLate, Tables};
 
 impl Tables {
     /// Does the due work until `is_late`, but one step of each kind in any case, so that none is starved.
-    pub async fn maintain(&self, topic: &TopicRef, is_late: IsLate<'_>) -> Result<(), Problem> {
-        let plan = self.plan(topic).await?;
-        let exported = self.export_backlog(&plan, is_late).await;
-        let rewritten = Box::pin(self.continue_rewrite(&self.plan_again(&plan).await?, is_late)).await;
-        if matches!(rewritten, Ok(true)) {
-            // The other work would make it start again.
-            return exported;
-        }
-        let exported = exported.and(rewritten.map(drop));
-        let expired = self.expire(&plan).await.and(self.purge(&plan, is_late).await);
-        if plan.compacted && (plan.is_paused() || exported.is_err() && is_overdue(&plan)) {
-            let plan = self.plan_again(&plan).await?;
-            let erased = Box::pin(self.erase(&plan)).await;
-            return exported.and(expired).and(erased);
-        }
-        loop {
-            let plan = self.plan_again(&plan).await?;
-            let table = self.metadata(&plan, plan.table.version).await?;
-            let Some(merge) = table.next_merge().filter(|_| !plan.is_paused()) else { break };
-            Box::pin(self.merge(&plan, &table, merge)).await?;
-            if is_late() {
-                break;
+    pub fn maintain<'a>(
+        &'a self,
+        topic: &'a TopicRef,
+        is_late: IsLate<'a>,
+    ) -> BoxFuture<'a, Result<(), Problem>> {
+        Box::pin(async move {
+            let plan = self.plan(topic).await?;
+            let exported = self.export_backlog(&plan, is_late).await;
+            let rewritten = Box::pin(self.continue_rewrite(&self.plan_again(&plan).await?, is_late)).await;
+            if matches!(rewritten, Ok(true)) {
+                // The other work would make it start again.
+                return exported;
             }
-        }
-        exported.and(expired)
+            let exported = exported.and(rewritten.map(drop));
+            let expired = self.expire(&plan).await.and(self.purge(&plan, is_late).await);
+            if plan.compacted && (plan.is_paused() || exported.is_err() && is_overdue(&plan)) {
+                let plan = self.plan_again(&plan).await?;
+                let erased = Box::pin(self.erase(&plan)).await;
+                return exported.and(expired).and(erased);
+            }
+            loop {
+                let plan = self.plan_again(&plan).await?;
+                let table = self.metadata(&plan, plan.table.version).await?;
+                let Some(merge) = table.next_merge().filter(|_| !plan.is_paused()) else { break };
+                Box::pin(self.merge(&plan, &table, merge)).await?;
+                if is_late() {
+                    break;
+                }
+            }
+            exported.and(expired)
+        })
     }
 
     async fn export_backlog(&self, first: &Plan, is_late: IsLate<'_>) -> Result<(), Problem> {

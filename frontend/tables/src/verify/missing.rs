@@ -14,6 +14,7 @@ use carnax_core::offset::Offset;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
 use carnax_rpc::{FetchFrom, ListTables, MissingObject, MissingObjects, MissingRecords, PlanFetch, TopicRef};
+use futures::future::BoxFuture;
 
 use crate::table::files::TableFiles;
 use crate::table::list_tables;
@@ -28,50 +29,53 @@ pub struct MissingCheck(Mutex<Option<(Incarnation, usize)>>);
 
 impl MissingCheck {
     /// Describes the first object that is still missing. If the future is dropped, the next call continues its work.
-    pub async fn concern(
-        &self,
-        client: &MetadataClient,
-        store: &Arc<dyn ObjectStore>,
+    pub fn concern<'a>(
+        &'a self,
+        client: &'a MetadataClient,
+        store: &'a Arc<dyn ObjectStore>,
         incarnation: Incarnation,
-    ) -> Result<Option<String>> {
-        let progress = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut done = progress.filter(|(known, _)| *known == incarnation).map_or(0, |(_, done)| done);
-        let set_done =
-            |done: usize| *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((incarnation, done));
-        if incarnation == Incarnation(1) || done == ALL {
-            return Ok(None);
-        }
-        let key = MissingObjects::key(incarnation);
-        let Some(bytes) = read(&**store, &key, MissingObjects::BYTES_MAX).await? else {
-            set_done(ALL);
-            return Ok(None);
-        };
-        let list: MissingObjects = cluster_document::parse(&bytes)?;
-        let mut count = 1;
-        while done < list.objects.len() {
-            let mut checks = Vec::new();
-            for object in list.objects.iter().skip(done).take(count) {
-                checks.push(is_missing(client, store, object));
+    ) -> BoxFuture<'a, Result<Option<String>>> {
+        Box::pin(async move {
+            let progress = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut done = progress.filter(|(known, _)| *known == incarnation).map_or(0, |(_, done)| done);
+            let set_done = |done: usize| {
+                *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((incarnation, done))
+            };
+            if incarnation == Incarnation(1) || done == ALL {
+                return Ok(None);
             }
-            for is_missing in futures::future::try_join_all(checks).await? {
-                if is_missing {
-                    return Ok(Some(describe(&list.objects[done])));
+            let key = MissingObjects::key(incarnation);
+            let Some(bytes) = read(&**store, &key, MissingObjects::BYTES_MAX).await? else {
+                set_done(ALL);
+                return Ok(None);
+            };
+            let list: MissingObjects = cluster_document::parse(&bytes)?;
+            let mut count = 1;
+            while done < list.objects.len() {
+                let mut checks = Vec::new();
+                for object in list.objects.iter().skip(done).take(count) {
+                    checks.push(is_missing(client, store, object));
                 }
-                done += 1;
-                set_done(done);
+                for is_missing in futures::future::try_join_all(checks).await? {
+                    if is_missing {
+                        return Ok(Some(describe(&list.objects[done])));
+                    }
+                    done += 1;
+                    set_done(done);
+                }
+                count = CONCURRENT_OBJECTS;
             }
-            count = CONCURRENT_OBJECTS;
-        }
-        if list.more {
-            return Ok(Some(format!(
-                "more objects were missing at the restore than {key} lists: delete it when `carnax cluster verify` \
-                 finds no problem"
-            )));
-        }
-        set_done(ALL);
-        // If this fails, other frontends repeat the check once.
-        store.delete_many(&[key]).await;
-        Ok(None)
+            if list.more {
+                return Ok(Some(format!(
+                    "more objects were missing at the restore than {key} lists: delete it when `carnax cluster verify` \
+                     finds no problem"
+                )));
+            }
+            set_done(ALL);
+            // If this fails, other frontends repeat the check once.
+            store.delete_many(&[key]).await;
+            Ok(None)
+        })
     }
 }
 

@@ -12,6 +12,7 @@ use carnax_core::problem::Problem;
 use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
 use form_urlencoded::{Serializer, byte_serialize};
+use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Request, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -103,69 +104,74 @@ impl SignIn {
     }
 
     /// The provider checks `redirect_uri` against those that are registered with it.
-    pub async fn begin(
-        &self,
-        redirect_uri: &str,
-        entropy: &dyn Entropy,
-        clock: &dyn Clock,
-    ) -> Result<SignInAttempt, Problem> {
-        let published = self.issuer.keys.published(clock).await?;
-        let Discovery { authorization_endpoint, scopes_supported, .. } = &published.discovery;
-        let endpoint = authorization_endpoint.as_deref().unwrap_or_default();
-        remote::check_url(endpoint)
-            .context("authorization_endpoint")
-            .map_err(|error| self.issuer.keys.report(&error))?;
-        let mut scopes = vec!["openid"];
-        match &self.scopes {
-            Some(configured) => {
-                scopes.extend(configured.iter().map(String::as_str).filter(|scope| *scope != "openid"))
+    pub fn begin<'a>(
+        &'a self,
+        redirect_uri: &'a str,
+        entropy: &'a dyn Entropy,
+        clock: &'a dyn Clock,
+    ) -> BoxFuture<'a, Result<SignInAttempt, Problem>> {
+        Box::pin(async move {
+            let published = self.issuer.keys.published(clock).await?;
+            let Discovery { authorization_endpoint, scopes_supported, .. } = &published.discovery;
+            let endpoint = authorization_endpoint.as_deref().unwrap_or_default();
+            remote::check_url(endpoint)
+                .context("authorization_endpoint")
+                .map_err(|error| self.issuer.keys.report(&error))?;
+            let mut scopes = vec!["openid"];
+            match &self.scopes {
+                Some(configured) => {
+                    scopes.extend(configured.iter().map(String::as_str).filter(|scope| *scope != "openid"))
+                }
+                None => scopes.extend(
+                    scopes_supported.iter().map(String::as_str).filter(|scope| SCOPES.contains(scope)),
+                ),
             }
-            None => scopes
-                .extend(scopes_supported.iter().map(String::as_str).filter(|scope| SCOPES.contains(scope))),
-        }
-        let [state, nonce, code_verifier] = [[0; 32]; 3].map(|mut bytes| {
-            entropy.fill(&mut bytes);
-            URL_SAFE_NO_PAD.encode(bytes)
-        });
-        let query = form(&[
-            ("response_type", "code"),
-            ("client_id", &self.client_id),
-            ("redirect_uri", redirect_uri),
-            ("scope", &scopes.join(" ")),
-            ("state", &state),
-            ("nonce", &nonce),
-            ("code_challenge", &URL_SAFE_NO_PAD.encode(Sha256::digest(&code_verifier))),
-            ("code_challenge_method", "S256"),
-        ]);
-        let separator = if endpoint.contains('?') { '&' } else { '?' };
-        Ok(SignInAttempt { url: format!("{endpoint}{separator}{query}"), state, nonce, code_verifier })
+            let [state, nonce, code_verifier] = [[0; 32]; 3].map(|mut bytes| {
+                entropy.fill(&mut bytes);
+                URL_SAFE_NO_PAD.encode(bytes)
+            });
+            let query = form(&[
+                ("response_type", "code"),
+                ("client_id", &self.client_id),
+                ("redirect_uri", redirect_uri),
+                ("scope", &scopes.join(" ")),
+                ("state", &state),
+                ("nonce", &nonce),
+                ("code_challenge", &URL_SAFE_NO_PAD.encode(Sha256::digest(&code_verifier))),
+                ("code_challenge_method", "S256"),
+            ]);
+            let separator = if endpoint.contains('?') { '&' } else { '?' };
+            Ok(SignInAttempt { url: format!("{endpoint}{separator}{query}"), state, nonce, code_verifier })
+        })
     }
 
     /// Gets an ID token from the provider, and checks that it belongs to this sign-in. The caller must verify it like any JWT.
-    pub async fn complete(
-        &self,
-        request: &LoginRequest,
-        clock: &dyn Clock,
-    ) -> Result<LoginResponse, Problem> {
-        let published = self.issuer.keys.published(clock).await?;
-        let response = self.relay(request, &published.discovery).await;
-        let TokenResponse { id_token, refresh_token, error } =
-            response.map_err(|error| self.issuer.keys.report(&error))?;
-        let reason = error.as_deref().unwrap_or("no ID token");
-        let token = id_token
-            .ok_or_else(|| unauthenticated(&format!("sign-in refused by the provider: {reason:.100}")))?;
-        let jwt = Jwt::parse(&token)?;
-        jwt.check_audience(std::slice::from_ref(&self.client_id))?;
-        let has_nonce = match request {
-            LoginRequest::Code { nonce, .. } => jwt.text("nonce")? == nonce,
-            LoginRequest::Refresh { .. } => true,
-        };
-        if !has_nonce || jwt.text("iss")? != self.issuer.name {
-            return Err(unauthenticated("ID token belongs to another sign-in"));
-        }
-        let expires_in_ms =
-            u64::try_from(jwt.time("exp")?.since(clock.wall()).as_millis()).unwrap_or(u64::MAX);
-        Ok(LoginResponse { token, expires_in_ms, refresh_token })
+    pub fn complete<'a>(
+        &'a self,
+        request: &'a LoginRequest,
+        clock: &'a dyn Clock,
+    ) -> BoxFuture<'a, Result<LoginResponse, Problem>> {
+        Box::pin(async move {
+            let published = self.issuer.keys.published(clock).await?;
+            let response = self.relay(request, &published.discovery).await;
+            let TokenResponse { id_token, refresh_token, error } =
+                response.map_err(|error| self.issuer.keys.report(&error))?;
+            let reason = error.as_deref().unwrap_or("no ID token");
+            let token = id_token
+                .ok_or_else(|| unauthenticated(&format!("sign-in refused by the provider: {reason:.100}")))?;
+            let jwt = Jwt::parse(&token)?;
+            jwt.check_audience(std::slice::from_ref(&self.client_id))?;
+            let has_nonce = match request {
+                LoginRequest::Code { nonce, .. } => jwt.text("nonce")? == nonce,
+                LoginRequest::Refresh { .. } => true,
+            };
+            if !has_nonce || jwt.text("iss")? != self.issuer.name {
+                return Err(unauthenticated("ID token belongs to another sign-in"));
+            }
+            let expires_in_ms =
+                u64::try_from(jwt.time("exp")?.since(clock.wall()).as_millis()).unwrap_or(u64::MAX);
+            Ok(LoginResponse { token, expires_in_ms, refresh_token })
+        })
     }
 
     async fn relay(&self, login: &LoginRequest, discovery: &Discovery) -> anyhow::Result<TokenResponse> {

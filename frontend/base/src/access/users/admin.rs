@@ -6,6 +6,7 @@ use carnax_core::problem::Problem;
 use carnax_rpc::acl::{self, ChangeAcls, FindRights, Permissions, REQUEST_ACLS_MAX, USER_PREFIX};
 use carnax_rpc::user::{AlterUsers, REQUEST_USERS_MAX, UserRefusal};
 use carnax_rpc::{FindToken, LEVEL_0_4};
+use futures::future::BoxFuture;
 
 use crate::access::Access;
 use crate::metadata_client::CommandError;
@@ -13,24 +14,32 @@ use crate::metadata_client::CommandError;
 impl Access {
     /// # Errors
     /// `invalid_value`, `too_large`, `feature_level_too_low`, and those of a command.
-    pub async fn change_acls(&self, command: ChangeAcls) -> Result<(), Problem> {
-        check_count("ACLs", command.add.len() + command.remove.len(), REQUEST_ACLS_MAX)?;
-        let checked = command.add.iter().chain(&command.remove).try_for_each(acl::Acl::check);
-        checked.map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
-        self.client.check_level(LEVEL_0_4, "an ACL").await?;
-        let changed = self.client.idempotent_command(command).await.map_err(CommandError::into_problem)?;
-        self.rights.note_change(changed.revision);
-        Ok(())
+    pub fn change_acls(&self, command: ChangeAcls) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async move {
+            check_count("ACLs", command.add.len() + command.remove.len(), REQUEST_ACLS_MAX)?;
+            let checked = command.add.iter().chain(&command.remove).try_for_each(acl::Acl::check);
+            checked.map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
+            self.client.check_level(LEVEL_0_4, "an ACL").await?;
+            let changed =
+                self.client.idempotent_command(command).await.map_err(CommandError::into_problem)?;
+            self.rights.note_change(changed.revision);
+            Ok(())
+        })
     }
 
     /// # Errors
     /// `too_large`, `feature_level_too_low`, and those of a command.
-    pub async fn alter_users(&self, command: AlterUsers) -> Result<Vec<Option<UserRefusal>>, Problem> {
-        check_count("users", command.changes.len(), REQUEST_USERS_MAX)?;
-        self.client.check_level(LEVEL_0_4, "a user").await?;
-        let altered = self.client.command(command).await.map_err(CommandError::into_problem)?;
-        self.rights.note_change(altered.revision);
-        Ok(altered.refusals)
+    pub fn alter_users(
+        &self,
+        command: AlterUsers,
+    ) -> BoxFuture<'_, Result<Vec<Option<UserRefusal>>, Problem>> {
+        Box::pin(async move {
+            check_count("users", command.changes.len(), REQUEST_USERS_MAX)?;
+            self.client.check_level(LEVEL_0_4, "a user").await?;
+            let altered = self.client.command(command).await.map_err(CommandError::into_problem)?;
+            self.rights.note_change(altered.revision);
+            Ok(altered.refusals)
+        })
     }
 
     /// The current permissions of any principal, and the groups of its last login, which they include.

@@ -70,7 +70,7 @@ pub(crate) async fn verify(
     body: Body,
 ) -> Result<Json<VerifyMirrorResponse>, Failure> {
     let VerifyMirrorRequest { topics } = read_document(&services, body, &headers).await?;
-    let (findings, ranges) = Box::pin(inspect::verify(&mirrors, &services.fetch, &name, &topics)).await?;
+    let (findings, ranges) = inspect::verify(&mirrors, &services.fetch, &name, &topics).await?;
     Ok(Json(VerifyMirrorResponse { findings, ranges }))
 }
 
@@ -89,5 +89,5 @@ pub(crate) async fn records(
 ) -> Result<Json<ComparedRecords>, Failure> {
     let range: MirrorRange = read_document(&services, body, &headers).await?;
     let source = mirrors.sources.get(&name).await.map_err(Problem::from)?;
-    Ok(Json(Box::pin(inspect::compare(&source, &services.fetch, &range)).await?))
+    Ok(Json(inspect::compare(&source, &services.fetch, &range).await?))
 }

@@ -96,7 +96,7 @@ pub(crate) async fn receive(
     // A long poll must not hold the memory that heartbeats and settlements need.
     let _memory = services.requests.reserve_waiting(parsed.num_permits())?;
     drop(parsed);
-    let received = services.queues.receive(options, std::future::pending()).await?;
+    let received = services.queues.receive(options, Box::pin(std::future::pending())).await?;
     // The token may have been revoked during a long poll.
     if services.clock.monotonic().saturating_sub(started) >= CACHE_TTL {
         check_access(&services.access.reauthenticate_after_poll(&caller).await?, &received)?;

@@ -44,7 +44,7 @@ pub(crate) async fn fetch(
     caller: &Caller,
     format: MessageFormat,
     mut request: FetchRequest,
-    interrupt: impl Future<Output = ()>,
+    interrupt: impl Future<Output = ()> + Send,
 ) -> (Throttled<FetchResponse>, Option<MemoryPermit>) {
     request.max_bytes = request.max_bytes.min(RESPONSE_BYTES_MAX);
     let interrupt = interrupt.shared();

@@ -7,6 +7,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
+use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::atomic::AtomicAppend;
@@ -54,39 +55,46 @@ impl Accept {
     ///   An order key therefore never has undecided requests in two segments.
     /// - Within a segment, the requests of an order key are adjacent. Each is decided on the state that its predecessor
     ///   left: if a quota or limit rejects one, it also rejects the next.
-    pub async fn append_all(
-        &self,
+    pub fn append_all<'a>(
+        &'a self,
         appends: Vec<BulkAppend>,
-        memory: &Arc<OwnedSemaphorePermit>,
-    ) -> Vec<Result<Appended, Problem>> {
-        let _in_progress = self.context.in_progress.token();
-        let mut order_keys = Vec::with_capacity(appends.len());
-        let mut requests = Vec::with_capacity(appends.len());
-        for BulkAppend { records, deduplication, order_key } in appends {
-            order_keys.push(order_key);
-            let records = AppendRecords::Atomic(Box::new(records));
-            requests.push(AppendRequest { records, deduplication, memory: Arc::clone(memory), token: None });
-        }
-        let mut results = Results { results: requests.iter().map(|_| None).collect(), order_keys };
-        let mut previous_topics = None;
-        for round in 0..ROUTINGS_MAX {
-            if results.results.iter().all(|result| is_final(result.as_ref())) {
-                break;
+        memory: &'a Arc<OwnedSemaphorePermit>,
+    ) -> BoxFuture<'a, Vec<Result<Appended, Problem>>> {
+        Box::pin(async move {
+            let _in_progress = self.context.in_progress.token();
+            let mut order_keys = Vec::with_capacity(appends.len());
+            let mut requests = Vec::with_capacity(appends.len());
+            for BulkAppend { records, deduplication, order_key } in appends {
+                order_keys.push(order_key);
+                let records = AppendRecords::Atomic(Box::new(records));
+                requests.push(AppendRequest {
+                    records,
+                    deduplication,
+                    memory: Arc::clone(memory),
+                    token: None,
+                });
             }
-            let topics = match self.topics_of(&requests, round > 0).await {
-                Ok(topics) => topics,
-                Err(problem) => return results.finish(&problem),
-            };
-            if previous_topics.as_ref() == Some(&topics) {
-                // The metadata was current, so the errors are final. The state machine found no stored responses, so
-                // unchecked id mismatches are the actual errors.
-                results.replace_by_id_errors(&requests, &topics);
-                break;
+            let mut results = Results { results: requests.iter().map(|_| None).collect(), order_keys };
+            let mut previous_topics = None;
+            for round in 0..ROUTINGS_MAX {
+                if results.results.iter().all(|result| is_final(result.as_ref())) {
+                    break;
+                }
+                let topics = match self.topics_of(&requests, round > 0).await {
+                    Ok(topics) => topics,
+                    Err(problem) => return results.finish(&problem),
+                };
+                if previous_topics.as_ref() == Some(&topics) {
+                    // The metadata was current, so the errors are final. The state machine found no stored responses, so
+                    // unchecked id mismatches are the actual errors.
+                    results.replace_by_id_errors(&requests, &topics);
+                    break;
+                }
+                self.submit_round(&requests, &topics, &mut results).await;
+                previous_topics = Some(topics);
             }
-            self.submit_round(&requests, &topics, &mut results).await;
-            previous_topics = Some(topics);
-        }
-        results.finish(&predecessor_failed())
+            results.finish(&predecessor_failed())
+        })
     }
 
     async fn topics_of(&self, requests: &[AppendRequest], fresh: bool) -> Result<TopicsByName, Problem> {

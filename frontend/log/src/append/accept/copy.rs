@@ -8,6 +8,7 @@ use carnax_core::segment::PartitionBatches;
 use carnax_platform::requests::Cause;
 use carnax_rpc::mirror::UnitCopy;
 use carnax_rpc::{Condition, ConditionKind, UnitCommit};
+use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{Accept, no_result};
@@ -25,32 +26,42 @@ pub struct PartitionCopy {
 
 impl Accept {
     /// Submits a unit for each partition, and returns their pending results. Waits while the queue of the pipeline is full.
-    pub async fn submit_copies(
+    pub fn submit_copies(
         &self,
         copies: Vec<PartitionCopy>,
         memory: OwnedSemaphorePermit,
-    ) -> Vec<impl Future<Output = Result<(), Problem>> + use<>> {
-        let memory = Arc::new(memory);
-        let (mut submissions, mut results) = (Vec::new(), Vec::new());
-        for PartitionCopy { part, base, copy, has_delivery_times } in copies {
-            let conditions = vec![Condition { on: part.on, kind: ConditionKind::ExpectedNextOffset(base) }];
-            let commit = UnitCommit { conditions, copy: Some(Box::new(copy)), ..UnitCommit::default() };
-            let mut unit = Box::new(Unit { parts: vec![part], commit, quorum: false, has_delivery_times });
-            let (reply, result) = oneshot::channel();
-            let marked = self.mark_scheduled(&mut unit).await;
-            if marked.is_ok() {
-                let (content, memory) = (Content::Unit(unit), Arc::clone(&memory));
-                submissions.push(Submission { content, reply, memory, token: None, cause: Cause::current() });
+    ) -> BoxFuture<'_, Vec<impl Future<Output = Result<(), Problem>> + use<>>> {
+        Box::pin(async move {
+            let memory = Arc::new(memory);
+            let (mut submissions, mut results) = (Vec::new(), Vec::new());
+            for PartitionCopy { part, base, copy, has_delivery_times } in copies {
+                let conditions =
+                    vec![Condition { on: part.on, kind: ConditionKind::ExpectedNextOffset(base) }];
+                let commit = UnitCommit { conditions, copy: Some(Box::new(copy)), ..UnitCommit::default() };
+                let mut unit =
+                    Box::new(Unit { parts: vec![part], commit, quorum: false, has_delivery_times });
+                let (reply, result) = oneshot::channel();
+                let marked = self.mark_scheduled(&mut unit).await;
+                if marked.is_ok() {
+                    let (content, memory) = (Content::Unit(unit), Arc::clone(&memory));
+                    submissions.push(Submission {
+                        content,
+                        reply,
+                        memory,
+                        token: None,
+                        cause: Cause::current(),
+                    });
+                }
+                results.push(async move {
+                    marked?;
+                    result.await.unwrap_or_else(|_| Err(no_result())).map(drop)
+                });
             }
-            results.push(async move {
-                marked?;
-                result.await.unwrap_or_else(|_| Err(no_result())).map(drop)
-            });
-        }
-        if !submissions.is_empty() {
-            // If the pipeline has stopped, each result says so.
-            let _ = self.submissions.send(submissions).await;
-        }
-        results
+            if !submissions.is_empty() {
+                // If the pipeline has stopped, each result says so.
+                let _ = self.submissions.send(submissions).await;
+            }
+            results
+        })
     }
 }

@@ -23,6 +23,7 @@ use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_frontend_base::metrics::Metrics;
 use carnax_platform::requests::Cause;
 use carnax_rpc::{BatchStamp, UnitCommit, UnitSlice, UnitTransaction};
+use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -131,62 +132,68 @@ impl Accept {
 
     /// Validates and submits appends in order. Waits while the queue of the pipeline is full. Returns one result for each
     /// append. `producers` is the error for batches of idempotent producers, if the cluster does not support them.
-    pub async fn submit_partitions(
-        &self,
+    pub fn submit_partitions<'a>(
+        &'a self,
         appends: Vec<PartitionAppend>,
-        producers: &Result<(), Problem>,
+        producers: &'a Result<(), Problem>,
         mut memory: OwnedSemaphorePermit,
-        token: Option<&TokenId>,
-    ) -> Vec<Result<SubmittedAppend, RefusedAppend>> {
-        let (targets, results) = read_appends(appends);
-        // Kafka clients send one batch per partition, which counts as part of the request.
-        let extra = results.iter().flatten().map(|valid| valid.extra_memory(1)).sum();
-        if let Err(problem) = reserve_more(&mut memory, extra, self.context.settings.append_memory_bytes) {
-            return targets.iter().map(|_| Err(problem.clone().into())).collect();
-        }
-        let memory = Arc::new(memory);
-        let mut submissions = Vec::with_capacity(targets.len());
-        let mut submitted = Vec::with_capacity(targets.len());
-        let mut queries = Queries::default();
-        for (target, result) in targets.into_iter().zip(results) {
-            let log_append_time = target.topic.log_append_time;
-            let topic = Arc::clone(&target.topic);
-            let accepted = match result {
-                Ok(valid) => self.accept_batches(target, valid, producers, &mut queries).await,
-                Err(problem) => Err(problem.into()),
-            };
-            let (reply, result) = oneshot::channel();
-            submitted.push(accepted.map(|accepted| SubmittedAppend {
-                result: match accepted {
-                    Accepted::Empty => None,
-                    Accepted::Stored(appended) => reply.send(Ok(appended)).ok().map(|()| result),
-                    Accepted::Submit(unit) => {
-                        let (content, memory, token) =
-                            (Content::Unit(unit), Arc::clone(&memory), token.cloned());
-                        self.split_keys.observe(&self.context, &topic, &content);
-                        submissions.push(Submission {
-                            content,
-                            reply,
-                            memory,
-                            token,
-                            cause: Cause::current(),
-                        });
-                        Some(result)
-                    }
-                },
-                log_append_time,
-                submitted: Instant::now(),
-                metrics: Arc::clone(&self.context.metrics),
-                _in_progress: self.context.in_progress.token(),
-            }));
-        }
-        if submissions.is_empty() {
-            return submitted;
-        }
-        if self.context.draining.is_cancelled() || self.submissions.send(submissions).await.is_err() {
-            return submitted.into_iter().map(|result| result.and_then(|_| Err(draining().into()))).collect();
-        }
-        submitted
+        token: Option<&'a TokenId>,
+    ) -> BoxFuture<'a, Vec<Result<SubmittedAppend, RefusedAppend>>> {
+        Box::pin(async move {
+            let (targets, results) = read_appends(appends);
+            // Kafka clients send one batch per partition, which counts as part of the request.
+            let extra = results.iter().flatten().map(|valid| valid.extra_memory(1)).sum();
+            if let Err(problem) = reserve_more(&mut memory, extra, self.context.settings.append_memory_bytes)
+            {
+                return targets.iter().map(|_| Err(problem.clone().into())).collect();
+            }
+            let memory = Arc::new(memory);
+            let mut submissions = Vec::with_capacity(targets.len());
+            let mut submitted = Vec::with_capacity(targets.len());
+            let mut queries = Queries::default();
+            for (target, result) in targets.into_iter().zip(results) {
+                let log_append_time = target.topic.log_append_time;
+                let topic = Arc::clone(&target.topic);
+                let accepted = match result {
+                    Ok(valid) => self.accept_batches(target, valid, producers, &mut queries).await,
+                    Err(problem) => Err(problem.into()),
+                };
+                let (reply, result) = oneshot::channel();
+                submitted.push(accepted.map(|accepted| SubmittedAppend {
+                    result: match accepted {
+                        Accepted::Empty => None,
+                        Accepted::Stored(appended) => reply.send(Ok(appended)).ok().map(|()| result),
+                        Accepted::Submit(unit) => {
+                            let (content, memory, token) =
+                                (Content::Unit(unit), Arc::clone(&memory), token.cloned());
+                            self.split_keys.observe(&self.context, &topic, &content);
+                            submissions.push(Submission {
+                                content,
+                                reply,
+                                memory,
+                                token,
+                                cause: Cause::current(),
+                            });
+                            Some(result)
+                        }
+                    },
+                    log_append_time,
+                    submitted: Instant::now(),
+                    metrics: Arc::clone(&self.context.metrics),
+                    _in_progress: self.context.in_progress.token(),
+                }));
+            }
+            if submissions.is_empty() {
+                return submitted;
+            }
+            if self.context.draining.is_cancelled() || self.submissions.send(submissions).await.is_err() {
+                return submitted
+                    .into_iter()
+                    .map(|result| result.and_then(|_| Err(draining().into())))
+                    .collect();
+            }
+            submitted
+        })
     }
 
     /// Validates values with cached rules, and before a refusal with current ones: their schema may be new.

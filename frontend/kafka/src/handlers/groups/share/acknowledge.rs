@@ -102,7 +102,7 @@ pub(super) async fn settle(
         .map(|&(range, action)| Settlement { range, lease: lease.clone(), action, error: None })
         .collect();
     let command = SettleMessages { queue: member.queue.clone(), settlements, release: None };
-    match Box::pin(server.services.queues.settle(command)).await {
+    match server.services.queues.settle(command).await {
         Ok(reply) => {
             for part in reply.unsettled {
                 let Some((range, action)) = ranges.get(part.settlement) else { continue };

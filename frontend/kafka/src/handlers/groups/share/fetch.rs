@@ -57,7 +57,7 @@ pub(crate) async fn fetch(
     caller: &Caller,
     (session, incoming): (&ShareSession, &Incoming),
     request: &ShareFetchRequest,
-    interrupt: impl Future<Output = ()>,
+    interrupt: impl Future<Output = ()> + Send,
 ) -> (ShareFetchResponse, Option<MemoryPermit>) {
     let started = Instant::now();
     let (member, wanted) = match enter_session(server, caller, session, request).await {
@@ -130,7 +130,7 @@ impl Fetch<'_> {
         &self,
         wanted: &[PartitionKey],
         answer: &mut Answer,
-        interrupt: impl Future<Output = ()>,
+        interrupt: impl Future<Output = ()> + Send,
     ) -> Option<Received> {
         let redirecting = &self.server.hand_over.redirecting;
         let mut partitions = Vec::new();
@@ -165,7 +165,7 @@ impl Fetch<'_> {
         &self,
         partitions: Vec<TopicPartition>,
         wait: Duration,
-        interrupt: impl Future<Output = ()>,
+        interrupt: impl Future<Output = ()> + Send,
     ) -> Result<Option<Received>, Problem> {
         let options = ReceiveOptions {
             queue: self.member.queue.clone(),
@@ -179,7 +179,7 @@ impl Fetch<'_> {
             caller: self.caller,
         };
         let mut interrupt = pin!(interrupt.fuse());
-        match self.server.services.queues.receive(options, &mut interrupt).await {
+        match self.server.services.queues.receive(options, Box::pin(&mut interrupt)).await {
             Ok(received) => Ok(self.is_still_allowed().await.then_some(received)),
             // The protocol has no error for a quota or a full queue. Clients ask again as soon as they have a response.
             Err(problem) if problem.code == ErrorCode::TooManyRequests => {

@@ -122,7 +122,7 @@ impl ShareSession {
         }
         let release = Some(HeldLeases { holder: member.id, partitions: Some(partitions) });
         let command = SettleMessages { queue: member.queue, settlements: Vec::new(), release };
-        if let Err(problem) = Box::pin(server.services.queues.settle(command)).await {
+        if let Err(problem) = server.services.queues.settle(command).await {
             report(server, "end of a share session", &problem);
         }
     }
