@@ -31,7 +31,7 @@ x-metadata-environment: &metadata-environment
   CARNAX_NODE_HTTP_LISTEN: 0.0.0.0:7101
   CARNAX_NODE_DIR: /var/lib/carnax
   CARNAX_BOOTSTRAP: *nodes
-  # All containers run on one machine. For several machines, see docs/security/README.md.
+  # All containers run on one machine. For several machines, see docs/security/tls.md.
   CARNAX_PLAINTEXT_BETWEEN_MACHINES: "true"
 
 x-frontend: &frontend
@@ -51,7 +51,7 @@ x-frontend-environment: &frontend-environment
   CARNAX_KAFKA_LISTEN: 0.0.0.0:9092
   CARNAX_KAFKA_EXTERNAL_LISTEN: 0.0.0.0:9094
   CARNAX_KAFKA_EXTERNAL_ADVERTISE: frontends:9094
-  # The ports are published only on this machine. `tokens` also requires CARNAX_ADMIN_TOKEN at the nodes: docs/security/README.md.
+  # The ports are published only on this machine. `tokens` also requires CARNAX_ADMIN_TOKEN at the nodes: docs/security/tokens.md.
   CARNAX_ACCESS: open-to-the-network
   CARNAX_METADATA: *nodes
   CARNAX_PLAINTEXT_BETWEEN_MACHINES: "true"

@@ -27,5 +27,5 @@ configMapGenerator:
       # For Kafka clients outside Kubernetes, with the address of a load balancer for the port kafka-external:
       # - CARNAX_KAFKA_EXTERNAL_LISTEN=0.0.0.0:9094
       # - CARNAX_KAFKA_EXTERNAL_ADVERTISE=kafka.example.com:9094
-      # A network policy keeps other pods away from the metadata nodes. For encryption, see docs/security/README.md.
+      # A network policy keeps other pods away from the metadata nodes. For encryption, see docs/security/tls.md.
       - CARNAX_PLAINTEXT_BETWEEN_MACHINES=true

@@ -31,7 +31,7 @@ variable "lambda_zip" {
 }
 
 variable "low_latency" {
-  description = "Whether new topics get append.durability=quorum, with up to 2 MiB per second of small appends per frontend. Their traffic between zones has a price (docs/operate/deployment.md)."
+  description = "Whether new topics get append.durability=quorum, with up to 2 MiB per second of small appends per frontend. Their traffic between zones has a price (docs/operate/cost.md)."
   type        = bool
   default     = false
 }
@@ -119,7 +119,7 @@ variable "queues" {
 }
 
 variable "wakeup_queues" {
-  description = "Names of queues for wake-ups. They require an interface endpoint, which has a monthly cost (docs/reference/benchmarks.md)."
+  description = "Names of queues for wake-ups. They require an interface endpoint, which has a monthly cost (docs/operate/cost.md)."
   type        = set(string)
   default     = []
 }

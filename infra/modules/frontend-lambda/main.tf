@@ -20,7 +20,7 @@ locals {
       CARNAX_METADATA      = join(",", var.metadata_addresses)
       CARNAX_OBJECT_STORE  = var.object_store
       CARNAX_S3_PATH_STYLE = tostring(var.s3_path_style)
-      # The subnets are private, and security groups restrict the connections. For TLS, see docs/security/README.md.
+      # The subnets are private, and security groups restrict the connections. For TLS, see docs/security/tls.md.
       CARNAX_PLAINTEXT_BETWEEN_MACHINES = "true"
       CARNAX_ACCESS                     = coalesce(var.access, var.url_authorization == "AWS_IAM" ? "open-to-the-network" : "tokens")
     },
