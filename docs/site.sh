@@ -28,7 +28,7 @@ contents() {
 rm -rf "$site"
 mkdir -p "$site/src"
 cp --recursive --parents README.md docs "${OTHER_PAGES[@]}" "$site/src"
-mv "$site/src/docs/book.toml" "$site"
+mv "$site"/src/docs/{book.toml,site.css} "$site"
 contents >"$site/src/SUMMARY.md"
 
 mdbook build "$site"
