@@ -123,6 +123,24 @@ change PUT /v1/topics/orders '{"partitions":1,"config":{"retention.ms":"-1","tab
 change POST '/v1/topics/orders/records?encoding=schema' '{"records":[{"value":{"item":"belt"}},{"value":{"item":"hat"}}]}'
 change GET /iceberg/v1/namespaces/topics/tables/orders
 
+change PUT /v1/topics/changes '{"partitions":1,"config":{"retention.ms":"-1","table.mode":"cdc"}}'
+change POST /v1/topics/changes/records "$(jq --null-input '{records: [[1, 10, "c"], [2, 20, "c"], [1, 11, "u"]] | map({
+  key: {id: .[0]} | tojson, value: {before: null, after: {id: .[0], total: .[1]}, source: {}, op: .[2]} | tojson})}')"
+change GET /iceberg/v1/namespaces/topics/tables/changes
+
+for topic in later people mistake; do
+  change PUT "/v1/topics/$topic" '{"partitions":1,"config":{"retention.ms":"-1"}}'
+done
+change PUT /v1/queues/reminders '{"topics":["later"]}'
+change POST /v1/topics/later/records '{"records":[{"value":"tomorrow","deliver_at":'"$((($(date +%s) + 86400) * 1000))"'}]}'
+change POST /v1/queues/reminders/receive '{}'
+change POST /v1/topics/people/records '{"records":[{"key":"erased","value":"a"},{"key":"kept","value":"b"}]}'
+"$carnax" topic erase people --key erased </dev/null >>"$scratch/log"
+change POST /v1/topics/mistake/records '{"records":[{"value":"recoverable"}]}'
+change DELETE /v1/topics/mistake
+"$carnax" user set billing --password-stdin <<<"a password of public test data" >>"$scratch/log"
+"$carnax" acl add User:billing 'read:topic/codecs' >>"$scratch/log"
+
 for job in merge compact_keys page_out collect_dead; do
   until has_finished "$job"; do sleep 0.2; done
 done
@@ -130,10 +148,10 @@ done
 change PUT /v1/topics/small '{"partitions":1,"config":{"retention.ms":"-1","append.durability":"quorum"}}'
 change POST /v1/topics/small/records '{"records":[{"value":"small"}]}'
 
-for topic in codecs bytes table many kafka small paid orders; do
+for topic in codecs bytes table many kafka small paid orders changes; do
   record GET "/v1/topics/$topic"
 done
-for partition in codecs/partitions/0 bytes/partitions/0 table/partitions/0 table/partitions/1 many/partitions/0 {kafka,small,paid,dead}/partitions/0; do
+for partition in codecs/partitions/0 bytes/partitions/0 table/partitions/{0,1} many/partitions/0 {kafka,small,paid,dead,later,people}/partitions/0; do
   record GET "/v1/topics/$partition/records?at=earliest&max_records=1000&encoding=base64"
 done
 record GET /v1/topics/bytes/partitions/0/fencing-token
@@ -142,12 +160,19 @@ record GET '/v1/groups/billing/offsets?limit=100'
 record GET /v1/groups/classic/offsets
 record GET /v1/groups/consumer/offsets
 record GET /v1/producers/writer-zstd
-FILTER='del(.open_ms)' record GET /v1/transactions/payer
-record GET /v1/queues/work
+# jq would round the producer id.
+FILTER='del(.open_ms, .producer_id)' record GET /v1/transactions/payer
+FILTER='del(.oldest_age_ms)' record GET /v1/queues/work
 record GET /registry/subjects/orders-value/versions/1
 record GET '/v1/topics/orders/partitions/0/records?at=earliest&encoding=schema'
-FILTER='{metadata: .metadata | {"table-uuid", schemas, snapshots: [.snapshots[] | {summary}]}}' \
-  record GET /iceberg/v1/namespaces/topics/tables/orders
+for table in orders changes; do
+  FILTER='{metadata: .metadata | {"table-uuid", schemas, snapshots: [.snapshots[] | {summary}]}}' \
+    record GET "/iceberg/v1/namespaces/topics/tables/$table"
+done
+record GET '/v1/queues/reminders/messages?state=scheduled'
+record GET /v1/deleted-topics
+record GET /v1/users
+record GET /v1/acls
 record GET /v1/tokens
 record GET /v1/cluster/settings
 # A duplicate: the response must have the first offsets.
