@@ -1,7 +1,7 @@
 //! Paths of the binaries under test.
 //!
-//! `cargo test -p` does not build the binaries of other packages. The first use of a binary therefore builds the
-//! workspace, which takes a second if everything is current.
+//! They are taken from the folder in `CARNAX_BIN_DIR`. Without it, the first use of a binary builds the workspace,
+//! because `cargo test -p` does not build the binaries of other packages.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,19 +9,17 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 
-/// A debug build selects the features of the tests, because most crates would otherwise be compiled again. A release
-/// build replaces the programs that users install, so these are built apart from the examples.
-const BUILD_COMMANDS: &[&str] = if cfg!(debug_assertions) {
-    &["cargo test --quiet --workspace --no-run"]
-} else {
-    &[
-        "cargo build --quiet --release",
-        "cargo build --quiet --release -p carnax -p carnax-woken-consumer --bins --examples",
-    ]
-};
+/// A relative path starts at the root of the repository, because Cargo runs each test in the folder of its package.
+const FOLDER_VARIABLE: &str = "CARNAX_BIN_DIR";
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// Whether the workspace was built by this process.
-static IS_BUILT: Mutex<bool> = Mutex::new(false);
+/// The folder of the binaries, once it is chosen or built.
+static FOLDER: Mutex<Option<PathBuf>> = Mutex::new(None);
+
+/// Takes all binaries from this folder, and builds none.
+pub fn use_folder(folder: PathBuf) {
+    *FOLDER.lock().unwrap_or_else(PoisonError::into_inner) = Some(folder);
+}
 
 /// The two servers.
 #[derive(Debug, Clone)]
@@ -41,12 +39,12 @@ impl Binaries {
         Ok(Self { node: find(folder, "carnax-metadata-node")?, frontend: find(folder, "carnax-frontend")? })
     }
 
-    /// Uses the binaries next to the running program.
+    /// Uses the given binaries, or those next to the running program.
     ///
     /// # Errors
     /// The build fails.
     pub fn of_this_build() -> Result<Self> {
-        Self::in_folder(&build()?)
+        Self::in_folder(&folder()?)
     }
 }
 
@@ -55,7 +53,7 @@ impl Binaries {
 /// # Errors
 /// The build fails.
 pub fn command_line() -> Result<PathBuf> {
-    find(&build()?, "carnax")
+    find(&folder()?, "carnax")
 }
 
 /// The frontend as a Lambda function.
@@ -63,7 +61,7 @@ pub fn command_line() -> Result<PathBuf> {
 /// # Errors
 /// The build fails.
 pub fn lambda() -> Result<PathBuf> {
-    find(&build()?, "carnax-lambda")
+    find(&folder()?, "carnax-lambda")
 }
 
 /// The example of a consumer as a Lambda function.
@@ -71,7 +69,7 @@ pub fn lambda() -> Result<PathBuf> {
 /// # Errors
 /// The build fails.
 pub fn woken_consumer() -> Result<PathBuf> {
-    find(&build()?, "carnax-woken-consumer")
+    find(&folder()?, "carnax-woken-consumer")
 }
 
 /// An example of the SDK.
@@ -79,7 +77,7 @@ pub fn woken_consumer() -> Result<PathBuf> {
 /// # Errors
 /// The build fails.
 pub fn example(name: &str) -> Result<PathBuf> {
-    find(&build()?.join("examples"), name)
+    find(&folder()?.join("examples"), name)
 }
 
 fn find(folder: &Path, name: &str) -> Result<PathBuf> {
@@ -88,17 +86,30 @@ fn find(folder: &Path, name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Builds the workspace once, and returns the folder of the running program.
+fn folder() -> Result<PathBuf> {
+    let mut known = FOLDER.lock().unwrap_or_else(PoisonError::into_inner);
+    let folder = match (known.take(), std::env::var_os(FOLDER_VARIABLE)) {
+        (Some(folder), _) => folder,
+        (None, Some(given)) => Path::new(ROOT).join(given),
+        (None, None) => build()?,
+    };
+    Ok(known.insert(folder).clone())
+}
+
+/// Builds the binaries with the profile of the running program, and returns their folder.
 fn build() -> Result<PathBuf> {
     let program = std::env::current_exe().context("failed to get the path of this program")?;
     let folder = program.parent().context("program without a parent folder")?;
     let folder = if folder.ends_with("deps") { folder.parent().unwrap_or(folder) } else { folder };
-    let mut is_built = IS_BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-    if !*is_built {
-        for command in BUILD_COMMANDS {
-            run_cargo(command)?;
-        }
-        *is_built = true;
+    let profile = folder.file_name().unwrap_or_default().to_string_lossy();
+    if profile == "debug" {
+        run_cargo("cargo test --quiet --workspace --no-run")?;
+    } else {
+        // Users may install these programs, so they are built apart from the examples, which have test features.
+        run_cargo(&format!("cargo build --quiet --profile {profile}"))?;
+        run_cargo(&format!(
+            "cargo build --quiet --profile {profile} -p carnax -p carnax-woken-consumer --bins --examples"
+        ))?;
     }
     Ok(folder.to_owned())
 }
@@ -106,8 +117,7 @@ fn build() -> Result<PathBuf> {
 fn run_cargo(line: &str) -> Result<()> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    command.args(line.split(' ').skip(1)).current_dir(root);
+    command.args(line.split(' ').skip(1)).current_dir(ROOT);
     // Cargo describes the package of a running test in these variables. Build scripts would notice the difference, and
     // most crates would be compiled again.
     for (name, _) in std::env::vars_os() {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use carnax_acceptance::binaries::Binaries;
+use carnax_acceptance::binaries::{Binaries, use_folder};
 use carnax_acceptance::flights::Flights;
 use carnax_acceptance::isolation;
 use carnax_acceptance::scenario::Scenario;
@@ -30,7 +30,7 @@ struct Arguments {
     /// Records per batch of a group member; producers send a tenth of it per request
     #[arg(long, value_name = "N", default_value_t = 500)]
     chunk: usize,
-    /// Folder of the servers to test [default: those of this build, which are built if necessary]
+    /// Folder of the programs to test [default: $CARNAX_BIN_DIR, or those of this build, which are built if necessary]
     #[arg(long, value_name = "DIR")]
     bin_dir: Option<PathBuf>,
     /// Folder of the previous version, for `upgrade` and `benchmark` [default for `upgrade`: this build with a lower feature level]
@@ -73,10 +73,10 @@ fn main() -> Result<()> {
 }
 
 async fn run(arguments: Arguments) -> Result<()> {
-    let binaries = match &arguments.bin_dir {
-        Some(folder) => Binaries::in_folder(folder)?,
-        None => Binaries::of_this_build()?,
-    };
+    if let Some(folder) = &arguments.bin_dir {
+        use_folder(std::path::absolute(folder)?);
+    }
+    let binaries = Binaries::of_this_build()?;
     let old_binaries = arguments.old_bin_dir.as_deref().map(Binaries::in_folder).transpose()?;
     let flights = arguments.input.as_deref().map_or_else(Flights::sample, Flights::read)?;
     let flights = Arc::new(flights);
