@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Runs at the same time.
 const THREADS: usize = 2;
-/// Random seeds in each run of this test. `.ci/run` runs more.
+/// Random seeds in each run of this test. `.ci/run --long` runs more.
 const FRESH_SEEDS: &str = "1";
 /// Seeds in which a deliberate bug may break only other promises than the expected one.
 const OTHER_ERRORS_MAX: usize = 10;
@@ -248,13 +248,30 @@ fn count(output: &str, event: &str) -> u64 {
 }
 
 #[test]
-fn fresh_seeds_keep_all_promises() {
+fn a_seed_with_maintenance_keeps_all_promises() {
+    run_selected(&REPEATED_SEEDS[..1], &[], &["objects merged"]);
+}
+
+#[test]
+fn a_seed_with_transactions_and_a_queue_keeps_all_promises() {
+    run_selected(&PIPELINES[..1], &[], &["aborts", "results"]);
+}
+
+#[test]
+fn a_seed_with_tables_keeps_all_promises() {
+    run_selected(&[REPEATED_TABLES], &[], &["table rows read"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_fresh_seeds_keep_all_promises() {
     let output = simulate(&["--count", FRESH_SEEDS]);
     assert!(output.status.success(), "{}", text(&output));
 }
 
 #[test]
-fn selected_seeds_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
+#[ignore = "slow"]
+fn slow_selected_seeds_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
     run_selected(&FORMER_FAILURES, &REPEATED_SEEDS, &EVENTS);
 }
 
@@ -274,17 +291,20 @@ fn one_way_resets_keep_all_promises_and_repeat_byte_for_byte() {
 }
 
 #[test]
-fn pipelines_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
+#[ignore = "slow"]
+fn slow_pipelines_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
     run_selected(&PIPELINES, &[REPEATED_PIPELINE], &PIPELINE_EVENTS);
 }
 
 #[test]
-fn tables_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
+#[ignore = "slow"]
+fn slow_tables_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
     run_selected(&TABLES, &[REPEATED_TABLES], &TABLE_EVENTS);
 }
 
 #[test]
-fn combined_seeds_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
+#[ignore = "slow"]
+fn slow_combined_seeds_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
     run_selected(&COMBINED, &[REPEATED_COMBINED], &COMBINED_EVENTS);
 }
 
@@ -325,24 +345,10 @@ fn seeds_with_features_keep_all_promises_and_pauses_repeat_byte_for_byte() {
 }
 
 #[test]
-fn each_kind_of_error_is_found_with_a_deliberate_bug() {
-    find_bugs(is_first_of_its_kind);
-}
-
-/// `.ci/run` skips this test.
-#[test]
-fn the_other_deliberate_bugs_are_found() {
-    find_bugs(|bug| !is_first_of_its_kind(bug));
-}
-
-fn is_first_of_its_kind(bug: &Bug) -> bool {
-    BUGS.iter().find(|other| other.expected == bug.expected).is_some_and(|first| first.name == bug.name)
-}
-
 #[expect(clippy::explicit_write, reason = "unlike `eprintln!`, it also prints if the test passes")]
-fn find_bugs(is_selected: impl Fn(&Bug) -> bool) {
-    let bugs: Vec<&Bug> = BUGS.iter().filter(|bug| is_selected(bug)).collect();
-    for_each(&bugs, |Bug { name, expected, first_seed, feature }| {
+#[ignore = "slow"]
+fn slow_all_deliberate_bugs_are_found() {
+    for_each(&BUGS, |Bug { name, expected, first_seed, feature }| {
         let mut from = *first_seed;
         let mut runs = 0;
         for _ in 0..OTHER_ERRORS_MAX {

@@ -1,4 +1,5 @@
 //! Tests that need other programs are in a module `external`, so that `cargo test -- --ignored external::` runs them.
+//! Slow tests have the prefix `slow_`, so that `cargo test -- --ignored slow_` runs them.
 
 use crate::tree::{TextFile, Violation, assert_none, files_ending};
 
@@ -12,6 +13,16 @@ fn check_ignored(file: &TextFile) -> Vec<Violation> {
             is_external = is_in_module;
         }
         let Some(reason) = line.trim_start().strip_prefix("#[ignore") else { continue };
+        if reason.starts_with(" = \"slow") {
+            let function = file.text.lines().skip(number).find(|line| line.contains("fn "));
+            if !function.is_some_and(|line| line.contains("fn slow_")) {
+                violations.push(Violation::new(
+                    &file.path,
+                    number,
+                    "the name of a slow test starts with `slow_`",
+                ));
+            }
+        }
         if reason.starts_with(" = \"needs ") != is_external {
             let message = "a test is in `mod external` if, and only if, its reason starts with `needs`";
             violations.push(Violation::new(&file.path, number, message));
@@ -27,6 +38,8 @@ fn a_test_that_no_command_runs_is_found() {
     assert_eq!(count(&format!("mod external {{\n    {needs}\n}}\n#[ignore = \"writes a file\"]\n")), 0);
     assert_eq!(count(&format!("mod external {{\n}}\n{needs}\n")), 1);
     assert_eq!(count("mod external {\n    #[ignore]\n}\n"), 1);
+    assert_eq!(count("#[ignore = \"slow\"]\nasync fn slow_restore() {}\n"), 0);
+    assert_eq!(count("#[ignore = \"slow\"]\nfn restore() {}\n"), 1);
 }
 
 #[test]

@@ -41,13 +41,15 @@ async fn killed_servers_and_lost_disks_lose_duplicate_and_reorder_no_records() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_counts_every_record_once_while_its_members_are_killed() -> Result<()> {
+#[ignore = "slow"]
+async fn slow_a_group_counts_every_record_once_while_its_members_are_killed() -> Result<()> {
     run(Scenario::ExactlyOnce, 4).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_message_of_a_queue_has_one_result_or_one_dead_letter_while_processes_are_killed() -> Result<()>
-{
+#[ignore = "slow"]
+async fn slow_each_message_of_a_queue_has_one_result_or_one_dead_letter_while_processes_are_killed()
+-> Result<()> {
     run(Scenario::Queue, 600).await
 }
 
@@ -57,7 +59,8 @@ async fn a_cluster_without_disks_is_restored_from_its_bucket() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_upgrade_loses_and_duplicates_no_records() -> Result<()> {
+#[ignore = "slow"]
+async fn slow_a_rolling_upgrade_loses_and_duplicates_no_records() -> Result<()> {
     run(Scenario::Upgrade, 1).await
 }
 
@@ -72,7 +75,8 @@ async fn an_idle_cluster_sends_no_requests_to_the_object_store() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_time_per_topic_does_not_grow_with_the_number_of_topics() -> Result<()> {
+#[ignore = "slow"]
+async fn slow_the_time_per_topic_does_not_grow_with_the_number_of_topics() -> Result<()> {
     run(Scenario::ManyTopics, 400).await
 }
 
@@ -82,7 +86,8 @@ async fn a_request_is_found_by_its_id_in_all_logs_and_in_one_trace() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_latency_of_appends_is_compared_with_that_of_a_slow_object_store() -> Result<()> {
+#[ignore = "slow"]
+async fn slow_the_latency_of_appends_is_compared_with_that_of_a_slow_object_store() -> Result<()> {
     run(Scenario::Benchmark, 2).await
 }
 

@@ -14,7 +14,8 @@ const OUTAGE: Duration = Duration::from_secs(60);
 const OUTAGE_LINES_LIMIT: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_quorum_shows_in_the_metrics_and_in_a_few_log_lines() -> Result<()> {
+#[ignore = "slow"]
+async fn slow_a_lost_quorum_shows_in_the_metrics_and_in_a_few_log_lines() -> Result<()> {
     let _permit = super::CLUSTERS.acquire().await?;
     let plan = Plan { frontends: 1, ..Plan::new(&Binaries::of_this_build()?) };
     let mut cluster = ProcessCluster::start(&plan).await?;
