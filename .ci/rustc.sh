@@ -5,12 +5,7 @@ set -euo pipefail
 # Cargo also asks for the version and the properties of the compiler.
 [[ $* == *--emit=* ]] || exec "$@"
 
-# Cargo.toml optimizes some libraries for the simulation, and cannot exempt their tests, which would take longer to optimize than to run.
-if [[ " $* " == *" --crate-type lib "* ]]; then
-  "$@"
-else
-  "$@" --codegen opt-level=0
-fi
+"$@"
 
 tools=$("$1" --print sysroot)/bin
 shift

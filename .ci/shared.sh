@@ -5,9 +5,11 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 # For the package testing/harness.
 export PYTHONPATH=$PWD/testing PYTHONDONTWRITEBYTECODE=1
-# The commits of versions 0.1, 0.2 and 0.3.
+# The programs under test.
+programs=$(realpath --canonicalize-missing "${CARNAX_BIN_DIR:-$target/debug}")
+PATH=$target/ci-tools/bin:$PATH
 # shellcheck disable=SC2034
-RELEASES=(ccc5319 0d737fb 2b60981)
+mapfile -t RELEASES < <(cut --delimiter ' ' --fields 1 testing/released/releases.txt)
 
 has() {
   local program
@@ -31,9 +33,11 @@ offline() {
   report offline "${CARNAX_CI_STEP:+$CARNAX_CI_STEP: }$1"
 }
 
-# Prints the files of the test build whose names match a regular expression.
-built() {
-  cargo test --workspace --no-run --quiet --message-format json | grep --only-matching --extended-regexp "/[^\"]*/$1\"" | tr --delete '"' | sort --unique
+# build_tests PROFILE: builds all programs and tests, and lists their libraries in libraries.txt beside the programs.
+build_tests() {
+  local messages
+  messages=$(cargo test --workspace --no-run --profile "$1" --message-format json-render-diagnostics) || return
+  grep --only-matching '/[^"]*\.rlib' <<<"$messages" | sort --unique >"$target/${1/test/debug}/libraries.txt"
 }
 
 # extract RELEASE FOLDER [PATH...]: the files of a release, from the history.
@@ -46,10 +50,6 @@ has_history() {
   git cat-file -e "$1^{commit}" 2>/dev/null
 }
 
-has_kafka_clients() {
-  python3 -c 'import aiokafka, confluent_kafka, kafka' 2>/dev/null
-}
-
 install_typescript_tools() {
   [[ sdk/typescript/node_modules/.package-lock.json -nt sdk/typescript/package-lock.json ]] ||
     npm ci --prefix sdk/typescript --no-audit --no-fund --loglevel error
@@ -59,7 +59,7 @@ install_typescript_tools() {
 start_dev() {
   scratch=$(mktemp -d)
   touch "$scratch/endpoint" "$scratch/log"
-  "${CARNAX_BIN_DIR:-$target/debug}/carnax" dev --dir "$scratch/data" --listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0 \
+  "$programs/carnax" dev --dir "$scratch/data" --listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0 \
     >"$scratch/endpoint" 2>"$scratch/log" &
   dev=$!
   trap 'jobs -p | xargs sh -c "kill \$*" sh 2>/dev/null || true; wait; rm -rf "$scratch"' EXIT

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the TypeScript client: `.ci/typescript.sh [package] [test]`, both by default. The tests need target/debug/carnax.
+# Checks the TypeScript client: `.ci/typescript.sh [package] [build] [test]`, all by default. The tests need the program carnax.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/shared.sh"
@@ -15,14 +15,21 @@ check_package() {
   node --input-type=module --eval 'import { Carnax } from "carnax"; new Carnax().topic("orders");'
 }
 
+check_build() {
+  node sdk/typescript/test/readme.js
+  npm run --prefix sdk/typescript build
+}
+
+# `npm test` would write the compiled files again, while other suites read them.
 check_test() {
   has chromium || left_out "the TypeScript client in a browser (there is no Chromium)"
-  CARNAX_BIN=${CARNAX_BIN:-$target/debug/carnax} npm test --prefix sdk/typescript
+  cd sdk/typescript
+  CARNAX_BIN_DIR=$programs node --test --test-concurrency=3 dist/test/*.test.js
 }
 
 has npm || { left_out "the TypeScript client (there is no npm)"; exit; }
 install_typescript_tools
-(($#)) || set -- package test
+(($#)) || set -- package build test
 for part; do
   ("check_$part")
 done

@@ -13,7 +13,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/debug")
     parser.add_argument("--only", action="append", choices=PARTS, help="run this part; repeatable")
-    parser.add_argument("--short", action="store_true", help="the sizes of CI")
+    parser.add_argument("--short", action="store_true", help="use small sizes")
     arguments = parser.parse_args()
     for part in arguments.only or PARTS:
         started = time.monotonic()

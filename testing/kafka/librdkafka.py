@@ -3,7 +3,7 @@
 
 The clients log in with an administrator's token. MECHANISM is PLAIN (default), SCRAM-SHA-256 or SCRAM-SHA-512.
 
-Needs the servers and `carnax-s3-test-server` in target/release or CARNAX_BIN_DIR, a C and a C++ compiler, and OpenSSL and zlib with headers. The
+Needs the servers and `carnax-s3-test-server` in target/optimized or CARNAX_BIN_DIR, a C and a C++ compiler, and OpenSSL and zlib with headers. The
 source of librdkafka and its tests is part of the crate rdkafka-sys. It is built once, in target/librdkafka.
 
   PYTHONPATH=testing testing/kafka/librdkafka.py              all tests, about 10 minutes
@@ -74,7 +74,7 @@ def run_tests(numbers: list[str], servers: str, token: str | None) -> dict[str, 
 
 
 def run_on_new_cluster(numbers: list[str], token: str | None) -> dict[str, str]:
-    programs = pathlib.Path(os.environ.get("CARNAX_BIN_DIR", TARGET / "release")).resolve()
+    programs = pathlib.Path(os.environ.get("CARNAX_BIN_DIR", TARGET / "optimized")).resolve()
     with Cluster(programs, programs / "carnax-s3-test-server", Loopback(), has_tokens=token is not None) as cluster:
         for frontend in cluster.frontends:
             # Kafka's own configuration for these tests has four partitions as well. A test expects that a changed topic configuration

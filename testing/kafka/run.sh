@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests a debug build with Kafka clients, which it installs first (testing/kafka/interop/install.sh).
 #
-#   testing/kafka/run.sh                                    the short version, as in CI
+#   testing/kafka/run.sh                                    all clients, with few records
 #   testing/kafka/run.sh --long                             more records, all Java checks, restarts of frontends, and Debezium, which needs PostgreSQL
 #   testing/kafka/run.sh --test restarts --client java      a part of testing/kafka/interop/main.py; --help lists its options
 #
@@ -9,8 +9,6 @@
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
-
-programs=${CARNAX_BIN_DIR:-$target/debug}
 
 # On `carnax dev` without tokens: groups whose members join, leave and are killed, readers of transactions, and kafka-go, which cannot log in.
 groups_on_dev() {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the chart and the manifests on a real Kubernetes: `testing/kubernetes/run.sh [chart] [upgrade] [identity] [manifests]`, all by default.
 # Needs root on Debian 12, micromamba, a debug build and the tools of .ci/install.sh. `upgrade` needs the programs of 0.3 in
-# CARNAX_RELEASED_DIR (see testing/released/upgrade.sh). Tools and logs are kept in target/kubernetes; nothing else on the machine changes.
+# CARNAX_RELEASED_DIR (see testing/released/servers.sh). Tools and logs are kept in target/kubernetes; nothing else on the machine changes.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
@@ -18,7 +18,6 @@ if [[ ! -f $folder/installed ]]; then
   touch "$folder/installed"
 fi
 
-programs=$(realpath "${CARNAX_BIN_DIR:-$target/debug}")
 released=$(realpath --canonicalize-missing "${CARNAX_RELEASED_DIR:-../shared/released}")
 (($#)) || set -- chart upgrade identity manifests
 for scenario; do

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks that the largest HTTP requests of every kind stay within the memory that docs/reference/limits.md states.
 
-    PYTHONPATH=testing testing/memory/memory_http.py target/release [--only TEXT] [--connections 20]
+    PYTHONPATH=testing testing/memory/memory_http.py target/optimized [--only TEXT] [--connections 20]
 
 Each kind gets a new frontend, and is sent from 20 connections at once. The frontend must answer each request with one of
 the expected statuses, and its peak resident memory must stay below the documented sum. Needs Linux.

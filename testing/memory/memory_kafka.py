@@ -2,7 +2,7 @@
 """Sends the largest allowed Kafka requests of every kind from 20 connections at once, and compares the peak resident
 memory of the frontend with the limits in docs/reference/limits.md. Linux only.
 
-    PYTHONPATH=testing testing/memory/memory_kafka.py target/release                 all kinds
+    PYTHONPATH=testing testing/memory/memory_kafka.py target/optimized                 all kinds
     PYTHONPATH=testing testing/memory/memory_kafka.py target/debug --only Fetch     those whose name matches
 
 Each kind gets a new frontend. The connections read nothing until the frontend has stopped working on their requests.

@@ -64,7 +64,7 @@ def check_idle(programs: pathlib.Path, source: Cluster) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/release")
+    parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/optimized")
     parser.add_argument("--megabytes", type=int, default=300, help="the smaller backlog; the run needs about 30 times as much disk")
     arguments = parser.parse_args()
     programs = arguments.programs.resolve()

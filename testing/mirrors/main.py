@@ -18,7 +18,7 @@ def main() -> None:
     parser.add_argument("--kafka", help="folder of an installation of Apache Kafka 3.9 or later, or its class path")
     parser.add_argument("--brokers", type=int, default=1, help="brokers or frontends of the source")
     parser.add_argument("--only", action="append", choices=PARTS, help="run this part; repeatable")
-    parser.add_argument("--short", action="store_true", help="the sizes of CI")
+    parser.add_argument("--short", action="store_true", help="use small sizes")
     arguments = parser.parse_args()
     programs, brokers = arguments.programs.resolve(), arguments.brokers
     with clusters.kafka(arguments.kafka, brokers) if arguments.kafka else clusters.carnax(programs, brokers) as source:

@@ -4,5 +4,4 @@ set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
 
-PATH=$target/ci-tools/bin:$PATH
-python3 testing/mirrors/main.py "${CARNAX_BIN_DIR:-$target/debug}" "$@"
+python3 testing/mirrors/main.py "$programs" "$@"

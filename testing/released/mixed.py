@@ -15,6 +15,9 @@ from harness.network import Loopback
 from harness.servers import Cluster, Server
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
+# Frontends of earlier levels ignore ACLs.
+ACL_LEVEL = 13
+
 
 def check_queue(frontend: Server, name: str) -> None:
     topic, queue = f"/v1/topics/{name}", f"/v1/queues/{name}"
@@ -76,16 +79,19 @@ def check(cluster: Cluster, versions: list[pathlib.Path], phase: str) -> None:
         print(f"The frontend in {programs} works with {phase}.")
 
 
-def check_denies(cluster: Cluster, old: pathlib.Path) -> None:
-    """An old frontend would ignore a deny, so it must refuse the token."""
+def check_denies(cluster: Cluster, old: pathlib.Path, knows_acls: bool) -> None:
+    """An old frontend either applies a deny, or refuses the token."""
     [frontend] = cluster.frontends
+    frontend.call("PUT", "/v1/topics/secret", {"partitions": 1})
     token = cluster.carnax("token", "create", "--grant", "read:topic/*").strip()
     cluster.carnax("acl", "add", "User:*", "--deny", "read:topic/secret")
     replace(frontend, old, cluster)
     try:
-        raise AssertionError(frontend.call("GET", "/v1/topics", headers={"authorization": f"Bearer {token}"}))
+        raise AssertionError(frontend.call("GET", "/v1/topics/secret/partitions/0/records?at=earliest", headers={"authorization": f"Bearer {token}"}))
     except urllib.error.HTTPError as refusal:
-        assert b"too old for the ACLs" in refusal.read()
+        problem = refusal.read()
+        assert (b"too old for the ACLs" in problem) != knows_acls, problem
+        assert not knows_acls or refusal.code == 403, problem
 
 
 def main() -> None:
@@ -93,6 +99,8 @@ def main() -> None:
     with Cluster(old, new / "carnax-s3-test-server", Loopback(), frontends=1) as cluster:
         cluster.start(store_options=cluster.folder_store())
         cluster.programs = new
+        [frontend] = cluster.frontends
+        knows_acls = frontend.call("GET", "/v1/cluster")["metadata"]["feature_level"] >= ACL_LEVEL
         check(cluster, [new], "old nodes")
         first, *others = cluster.nodes
         replace(first, new, cluster)
@@ -102,12 +110,13 @@ def main() -> None:
         check(cluster, [old, new], "a new leader of old nodes")
         for node in others:
             replace(node, new, cluster)
-        replace(cluster.frontends[0], old, cluster)
-        wait_for("refusal of the upgrade", lambda: "ignore ACLs" in str(cluster.frontends[0].call("POST", "/v1/cluster/upgrade", {"dry_run": True})))
-        replace(cluster.frontends[0], new, cluster)
+        if not knows_acls:
+            replace(frontend, old, cluster)
+            wait_for("refusal of the upgrade", lambda: "ignore ACLs" in str(frontend.call("POST", "/v1/cluster/upgrade", {"dry_run": True})))
+            replace(frontend, new, cluster)
         cluster.carnax("cluster", "upgrade")
         check(cluster, [old, new], "the new feature level")
-        check_denies(cluster, old)
+        check_denies(cluster, old, knows_acls)
 
 
 if __name__ == "__main__":

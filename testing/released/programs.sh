@@ -2,9 +2,10 @@
 # Programs that were written for a release still compile and run. They come from the history, and use the libraries of the test build:
 #
 # - The examples of the Rust SDK and of the TypeScript client run against `carnax dev`.
-# - The tests of the SDK and of the formats, and the examples of the TypeScript README, only compile.
+# - So do the example of the Python README and the tutorial of the job queue.
+# - The tests of the SDK and of the formats, and the examples of the TypeScript README, only compile. The Python worker is only type-checked.
 #
-# Needs the build of .ci/typescript.sh.
+# `testing/released/programs.sh [COMMIT...]` checks all releases by default. Needs .ci/install.sh and the build of .ci/typescript.sh.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
@@ -14,7 +15,7 @@ CRATES=(anyhow bytes carnax carnax_core carnax_test_certificates futures http ht
 
 # Cargo would build the dependencies again for another workspace.
 compile() {
-  CARGO_MANIFEST_DIR=. rustc --edition 2024 --cap-lints allow -L "dependency=$target/debug/deps" "${libraries[@]}" --out-dir "$scratch" "$@"
+  CARGO_MANIFEST_DIR=. rustc --edition 2024 --cap-lints allow -L "dependency=$programs/deps" "${libraries[@]}" --out-dir "$scratch" "$@"
 }
 
 # eventually EXPECTED COMMAND...: waits until the command prints this.
@@ -77,24 +78,44 @@ check_typescript() {
   node dist/examples/cron.js | diff <(echo 0 orders processed) -
 }
 
+# The package of the current tree is installed among the tools.
+check_python() {
+  local root=$1
+  cd "$scratch"
+  # shellcheck disable=SC2016 # The backticks are those of Markdown.
+  sed -n '/^```python$/,/^```$/{/^```/!p}' sdk/python/README.md >readme.py
+  mypy --config-file "$root/.ci/mypy.ini" --cache-dir /dev/null readme.py testing/sdks/driver.py
+  # The TypeScript examples have used the same name.
+  "$programs/carnax" topic delete orders </dev/null
+  python3 readme.py | diff <(echo 1041 hat) -
+  python3 "$root/testing/tutorials/main.py" "$programs" "$(find docs -name job-queue.md)"
+}
+
 check_release() {
-  local client=$PWD/sdk/typescript
+  local root=$PWD
   start_dev
   extract "$release" "$scratch"
   check_rust
   echo "The Rust programs of $release work."
   [[ -d sdk/typescript ]] || return 0
   has node || { left_out "the TypeScript programs of $release (there is no Node.js)"; return; }
-  check_typescript "$client"
+  check_typescript "$root/sdk/typescript"
   echo "The TypeScript programs of $release work."
+  [[ -d $scratch/sdk/python ]] || return 0
+  has mypy || { left_out "the Python programs of $release (there is no mypy)"; return; }
+  check_python "$root"
+  echo "The Python programs of $release work."
 }
 
+[[ -n ${CARNAX_BIN_DIR:-} ]] || build_tests test
+[[ -f $programs/libraries.txt ]] || { echo "missing list of libraries: $programs/libraries.txt; run .ci/run build" >&2; exit 1; }
 libraries=()
 while read -r library; do
   [[ $library =~ /lib([a-z0-9_]+)[^/]*$ && " ${CRATES[*]} " == *" ${BASH_REMATCH[1]} "* ]] || continue
   libraries+=(--extern "${BASH_REMATCH[1]}=$library")
-done < <(built 'lib[^/"]*\.rlib')
-for release in "${RELEASES[@]}"; do
+done <"$programs/libraries.txt"
+(($#)) || set -- "${RELEASES[@]}"
+for release; do
   if has_history "$release"; then
     (check_release)
   else

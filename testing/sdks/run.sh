@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
-# Checks the Python package, and runs the scenarios of all SDKs: `testing/sdks/run.sh [package] [python] [short] [released] [long]`, all but
-# the last by default. Needs .ci/install.sh, `cargo test --workspace --no-run` and the build of .ci/typescript.sh.
-# `released` uses the servers that testing/released/upgrade.sh has prepared.
+# Checks the Python package, and runs the scenarios of all SDKs: `testing/sdks/run.sh [package] [python] [short] [released] [previous] [long]`,
+# all but the last by default. `released` uses the servers of version 0.3, and `previous` those of the newest release.
+# Needs .ci/install.sh, `cargo test --workspace --no-run` and the build of .ci/typescript.sh.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
-PATH=$target/ci-tools/bin:$PATH
-programs=${CARNAX_BIN_DIR:-$target/debug}
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -27,19 +25,26 @@ check_package() {
 }
 
 scenarios() {
-  [[ -x $2/carnax-frontend || $1 != released ]] || { offline "the SDKs with the servers of version 0.3 (they are not in $2)"; return; }
-  "$scratch/wheel/bin/python" testing/sdks/main.py "$1" "$2" "$target/debug/examples/scenario-driver"
+  "$scratch/wheel/bin/python" testing/sdks/main.py "$1" "$2" "$programs/examples/scenario-driver"
+}
+
+# on_release LIST COMMIT
+on_release() {
+  local servers
+  servers=$(testing/released/servers.sh "$2")
+  [[ -z $servers ]] || scenarios "$1" "$servers"
 }
 
 has uv node || { left_out "the scenarios of the SDKs (there is no uv or Node.js)"; exit; }
 uv build --quiet --wheel --out-dir "$scratch" sdk/python
 install_client wheel "$scratch"/*.whl
-(($#)) || set -- package python short released
+(($#)) || set -- package python short released previous
 for part; do
   case $part in
     package) check_package ;;
     python) CARNAX_BIN_DIR=$programs python3 -m unittest discover --start-directory sdk/python/tests ;;
-    released) scenarios "$part" "$target/released/2b60981" ;;
+    released) on_release released 2b60981 ;;
+    previous) on_release short "${RELEASES[-1]}" ;;
     *) scenarios "$part" "$programs" ;;
   esac
 done

@@ -83,7 +83,7 @@ def measure(deployment: Deployment, topic: str, keys: int, seconds: int) -> Cost
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/release")
+    parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/optimized")
     parser.add_argument("--keys", type=int, nargs="+", default=[1_000_000, 10_000_000], help="the sizes of the tables")
     parser.add_argument("--seconds", type=int, default=120, help="the duration for each size")
     parser.add_argument("--compacted", action="store_true", help="use table.mode=columns on a compacted topic instead of cdc")

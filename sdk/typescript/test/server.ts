@@ -1,11 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve as resolvePath } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 
-const PROGRAM = process.env['CARNAX_BIN'] ?? fileURLToPath(new URL('../../../../target/debug/carnax', import.meta.url));
+const ROOT = fileURLToPath(new URL('../../../../', import.meta.url));
+const PROGRAM = resolvePath(ROOT, process.env['CARNAX_BIN_DIR'] ?? 'target/debug', 'carnax');
 
 /** The token of servers that require one. */
 export const ADMIN_TOKEN = `carnax_admin_${'0123456789'.repeat(4)}`;

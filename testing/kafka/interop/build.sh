@@ -5,6 +5,10 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$here/../../.."
 clients=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/ci-clients")
 
+inputs=$(find "$here"/{build.sh,java,go,node} -type f && find "$clients" -maxdepth 2 -name installed)
+version=$(sort <<<"$inputs" | xargs --delimiter '\n' stat --format '%n %y' | cksum)
+[[ $(cat "$clients/built" 2>/dev/null) != "$version" ]] || exit 0
+
 if [[ -f $clients/java/installed ]]; then
   rm -rf "$clients/java/classes"
   # The warnings about paths and class files concern the jars.
@@ -33,3 +37,4 @@ if [[ -f $clients/node/installed ]]; then
   NODE_PATH=$clients/node/node_modules "$clients/node/node_modules/.bin/eslint" --max-warnings 0 .
   "$clients/node/node_modules/.bin/prettier" --check --log-level warn --single-quote --arrow-parens avoid --print-width 120 .
 fi
+echo "$version" >"$clients/built"

@@ -39,7 +39,8 @@ LOGIN, OLD_VERSIONS = "login/", "old_versions/"
 
 
 def main() -> int:
-    programs = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", FOLDER.parents[2] / "target"), "debug")
+    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", FOLDER.parents[2] / "target"))
+    programs = pathlib.Path(os.environ.get("CARNAX_BIN_DIR", target / "debug"))
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("mode", nargs="?", choices=["check", "record"], default="check")
     parser.add_argument("bootstrap", nargs="?", help="the address of the broker to record")

@@ -3,7 +3,7 @@
 //! object store are counted, and their time is calculated.
 //!
 //! ```sh
-//! cargo run --release -p carnax-scale -- minutes=5 partitions=4000
+//! cargo run --profile optimized -p carnax-scale -- minutes=5 partitions=4000
 //! ```
 //!
 //! The arguments are the fields of [`Workload`].

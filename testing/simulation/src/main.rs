@@ -160,7 +160,7 @@ fn run_seeds(arguments: &Arguments) -> anyhow::Result<ExitCode> {
                 print!("{}", String::from_utf8_lossy(&output.stderr));
                 println!(
                     "seed {seed} broke a promise; to replay it: \
-                     cargo run --release -p carnax-simulation -- --seed {seed}"
+                     cargo run --profile optimized -p carnax-simulation -- --seed {seed}"
                 );
             }
         }

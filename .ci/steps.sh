@@ -1,0 +1,195 @@
+# shellcheck shell=bash
+# The steps of .ci/run, which also decides their order. A step is a function `step_NAME`, and the comment above it is its entry in the list.
+# `set -e` has no effect inside a step, so its commands are joined with &&.
+
+SUITES=testing/suites/test_suites.py
+# The arguments of .ci/run change these.
+profile="test"
+suites=()
+
+is_long() {
+  [[ $profile == optimized ]]
+}
+
+all_steps() {
+  sed -n 's/^step_\(.*\)() {$/\1/p' .ci/steps.sh | tr _ -
+}
+
+all_suites() {
+  sed -n 's/^def test_\([a-z_]*\)(.*/\1/p' "$SUITES" | tr _ -
+}
+
+list_steps() {
+  local name
+  for name in $(all_steps); do
+    printf '%-20s %s\n' "$name" "$(grep --before-context 1 "^step_${name//-/_}()" .ci/steps.sh | sed -n 's/^# //p')"
+  done
+  printf '\nEach suite is also a step:\n'
+  for name in $(all_suites); do
+    printf '%-20s %s\n' "$name" "$(grep --after-context 1 "^def test_${name//-/_}(" "$SUITES" | sed -n 's/ *"""//gp')"
+  done
+}
+
+# Prints the steps that a step or a suite needs.
+prerequisites() {
+  case $1 in
+    dependencies | linters | infra | site) echo installation ;;
+    acceptance) echo build ;;
+    external-tests) echo installation build ;;
+    suites) echo installation; [[ -n ${CARNAX_BIN_DIR:-} ]] || echo build ;;
+    typescript | sdks | released-programs) echo typescript-build ;;
+    kafka | benchmark) echo kafka-clients ;;
+    identity | mirrors) ! is_long || echo kafka-clients ;;
+  esac
+}
+
+# Checks the format of the Rust code.
+step_format() {
+  cargo fmt --all --check
+}
+
+# Builds all programs and tests.
+step_build() {
+  build_tests "$profile" || return
+  # The benchmarks are built only for the lints of .ci/rustc.sh.
+  [[ ${RUSTC_WORKSPACE_WRAPPER:-} != */.ci/rustc.sh ]] || cargo test --workspace --no-run --bench '*'
+}
+
+# Installs the tools of the checks, unless they are current.
+step_installation() {
+  .ci/install.sh
+}
+
+# Checks the licences, sources, duplicates and advisories of crates.
+step_dependencies() {
+  has cargo-deny || { left_out "the checks of dependencies (there is no cargo-deny)"; return; }
+  local checks=(bans licenses sources)
+  if timeout 20 git ls-remote --exit-code https://github.com/RustSec/advisory-db HEAD >/dev/null 2>&1; then
+    checks+=(advisories)
+  else
+    offline "the advisories of dependencies (their database cannot be reached)"
+  fi
+  cargo deny --workspace check --hide-inclusion-graph "${checks[@]}"
+}
+
+# Lints Python, the console and shell scripts.
+step_linters() {
+  .ci/lint.sh
+}
+
+# Checks Terraform, the chart, images, workflows and alerts.
+step_infra() {
+  infra/check.sh
+}
+
+# Builds the manual as a site, and checks its links.
+step_site() {
+  has mdbook lychee || { left_out "the site of the manual (there is no mdbook or lychee)"; return; }
+  docs/site.sh
+}
+
+# Lints the TypeScript client, and installs it from the last commit.
+step_typescript_package() {
+  .ci/typescript.sh package
+}
+
+# Compiles the TypeScript client, its tests and its examples.
+step_typescript_build() {
+  .ci/typescript.sh build
+}
+
+# Installs Kafka clients, and lints and compiles the programs that use them.
+step_kafka_clients() {
+  testing/kafka/interop/install.sh && testing/kafka/interop/build.sh
+}
+
+# Lints the Rust code.
+step_clippy() {
+  cargo clippy --workspace --all-targets -- --deny warnings
+}
+
+# Checks the doc comments.
+step_rustdoc() {
+  RUSTDOCFLAGS='--deny warnings' cargo doc --workspace --no-deps --lib
+}
+
+# Compares the API of the Rust SDK with sdk/public-api.txt.
+step_public_api() {
+  python3 testing/api/test_check.py && python3 testing/api/check.py
+}
+
+# Runs all suites that start processes.
+step_suites() {
+  has pytest || { left_out "the suites (there is no pytest)"; return; }
+  local tests=("${suites[@]//-/_}") result=0
+  tests=("${tests[@]/#/$SUITES::test_}")
+  if is_long; then
+    pytest "${tests[@]}" -m ''
+    return
+  fi
+  # Most suites wait more than they compute. The exit code 5 means that a selection is empty.
+  pytest "${tests[@]}" -m 'not long and not alone' --numprocesses 3 --maxschedchunk 1 || result=$?
+  pytest "${tests[@]}" -m 'not long and alone'
+  [[ "$result $?" =~ ^(0 0|0 5|5 0)$ ]]
+}
+
+# Tests the crates that `cargo test` omits: released data, acceptance scenarios and fuzz targets.
+step_acceptance() {
+  local packages
+  mapfile -t packages < <(comm -13 <(members) <(members --workspace --exclude carnax-simulation))
+  ((${#packages[@]})) && run_tier "${packages[@]/#/--package=}"
+}
+
+# Runs the Rust tests that need other programs.
+step_external_tests() {
+  local skipped=() pythons="${PYENV_ROOT:-$HOME/.pyenv}/versions/3.13.*/bin/python3.13"
+  if ! has chromedriver; then
+    left_out "the test of the console in a browser (there is no chromedriver)"
+    skipped+=(--skip in_a_browser)
+  fi
+  if ! is_long; then
+    skipped+=(--skip on_localstack)
+  elif ! has terraform || { [[ -z ${LOCALSTACK_ENDPOINT:-} ]] && ! python3.13 --version && ! compgen -G "$pythons"; } >/dev/null 2>&1; then
+    left_out "the test on LocalStack (there is no Terraform or no Python 3.13)"
+    skipped+=(--skip on_localstack)
+  fi
+  if ! has azurite-blob; then
+    left_out "the test of Azure Blob Storage (there is no Azurite)"
+    skipped+=(--skip on_azurite)
+  fi
+  if ! python3 -c 'import duckdb, pyarrow, pyiceberg' 2>/dev/null; then
+    left_out "the tests of table files (there are no query engines for Python)"
+    skipped+=(--skip pyarrow --skip duckdb)
+  fi
+  cargo_test --workspace --tests -- --ignored external:: "${skipped[@]}"
+}
+
+# Runs a seed of the simulation for each feature; with --long, all seeds and deliberate bugs.
+step_seeds() {
+  # The simulation only computes and has its own clock, so it gets the processor time that the other tests leave while they wait.
+  runner="nice -n 19" run_tier --package carnax-simulation || return
+  ! is_long || "$CARNAX_BIN_DIR/carnax-simulation" --count "${CARNAX_CI_SEEDS:-100}" --jobs "$(nproc)" --all
+}
+
+# Runs `cargo test`; with --long, also the slow tests and more random cases.
+step_tests() {
+  if is_long; then
+    export CDC_SEEDS=30 COLUMN_SEEDS=30 DISK_SEEDS=0..20 QUEUE_SEEDS=300 TABLE_SEEDS=200 TRANSACTION_SEEDS=0..500
+  fi
+  run_tier
+}
+
+members() {
+  cargo tree --depth 0 --prefix none "$@" | awk 'NF { print $1 }' | sort --unique
+}
+
+run_tier() {
+  local result=0
+  ! is_long || cargo_test "$@" --tests -- --ignored slow_ || result=$?
+  cargo_test "$@" && return "$result"
+}
+
+# A test program that hangs is ended with its child processes, so that the other checks and the summary still follow.
+cargo_test() {
+  cargo test --profile "$profile" --no-fail-fast --config "target.'cfg(unix)'.runner = '${runner:-timeout --verbose --kill-after 10s 20m}'" "$@"
+}

@@ -1,0 +1,156 @@
+"""The suites that start processes. Each function is a step of .ci/run, and its docstring is its entry in `.ci/run --list`.
+
+The longest suites come first, so that parallel workers finish at about the same time.
+"""
+
+import pytest
+
+from commands import PROGRAMS, RELEASES, ROOT, need_modules, need_namespaces, need_programs, released_servers, run
+
+VERSIONS = list(RELEASES)
+KAFKA_CLIENTS = ["aiokafka", "confluent_kafka", "kafka"]
+QUERY_ENGINES = ["duckdb", "pyarrow", "pyiceberg"]
+# The suite `sdks` follows the tutorial of the job queue.
+TUTORIALS = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/tutorials/*.md") if page.name != "job-queue.md")
+
+
+def cases(*short: str, long: list[str] | None = None) -> pytest.MarkDecorator:
+    """Runs a test once for each value of its argument `case`."""
+    return pytest.mark.parametrize("case", [*short, *(pytest.param(case, marks=pytest.mark.long, id=case or "all") for case in long or [])])
+
+
+@cases(*VERSIONS)
+def test_upgrades(case: str) -> None:
+    """Upgrades a cluster of each release under load, downgrades it, and upgrades it again."""
+    run(PROGRAMS / "carnax-acceptance", "upgrade", "--old-bin-dir", released_servers(case), "--chunk", "10", "--rounds", "1")
+
+
+def test_typescript() -> None:
+    """Tests the TypeScript client, also in Chromium."""
+    run(".ci/typescript.sh", "test")
+
+
+@cases("--short --without-java", long=[""])
+def test_tables(case: str) -> None:
+    """Queries tables with DuckDB and PyIceberg; with --long, with all engines and Debezium."""
+    need_modules(*QUERY_ENGINES)
+    run("testing/tables/run.sh", *case.split())
+
+
+# Version 0.1 has no Kafka protocol.
+@cases(VERSIONS[-1], long=VERSIONS[1:-1])
+def test_kafka_upgrades(case: str) -> None:
+    """Upgrades a cluster under Kafka clients and small appends."""
+    need_modules(*KAFKA_CLIENTS)
+    run("testing/faults/upgrade.py", released_servers(case), PROGRAMS)
+
+
+# Queues and transactions exist since version 0.3.
+@cases(*VERSIONS[2:])
+def test_mixed_versions(case: str) -> None:
+    """Compares old and new frontends in each phase of an upgrade."""
+    need_modules(*KAFKA_CLIENTS)
+    run("testing/released/mixed.py", released_servers(case), PROGRAMS)
+
+
+@cases("45", long=["300"])
+def test_openapi(case: str) -> None:
+    """Tests the description of the HTTP API with generated clients and requests."""
+    run("testing/openapi/run.sh", case)
+
+
+@cases(*VERSIONS)
+def test_released_programs(case: str) -> None:
+    """Runs the Rust, TypeScript and Python programs of each release with the current SDKs."""
+    run("testing/released/programs.sh", RELEASES[case])
+
+
+@cases("short", "previous", "python", "released", "package", long=["long"])
+def test_sdks(case: str) -> None:
+    """Runs the same scenarios with all SDKs, and tests the Python package."""
+    run("testing/sdks/run.sh", case)
+
+
+@cases("--short --only acls --only logins --only matrix", long=[""])
+def test_identity(case: str) -> None:
+    """Tests logins and permissions; with --long, also single sign-on, the audit log and undo."""
+    need_modules(*KAFKA_CLIENTS)
+    run("testing/identity/run.sh", *case.split())
+
+
+@cases("--short --only contents --only following --only recorded", long=[""])
+def test_mirrors(case: str) -> None:
+    """Mirrors a second cluster and recorded responses of Apache Kafka; with --long, also moves applications."""
+    need_modules(*KAFKA_CLIENTS)
+    need_programs("kcat", "java")
+    run("testing/mirrors/run.sh", *case.split())
+
+
+def test_tutorials() -> None:
+    """Follows the tutorials, and compares their output."""
+    need_modules(*QUERY_ENGINES, "confluent_kafka", "fastavro")
+    need_programs("chromedriver", "curl")
+    run("testing/tutorials/main.py", PROGRAMS, *TUTORIALS)
+
+
+def test_schemas() -> None:
+    """Tests the schema registry with real serializers."""
+    run("testing/schemas/run.sh")
+
+
+def test_restores() -> None:
+    """Restores clusters from their backups."""
+    run("testing/faults/restores.py", PROGRAMS)
+
+
+@pytest.mark.alone
+@cases("--test exchange --test share --client librdkafka", long=["--long"])
+def test_kafka(case: str) -> None:
+    """Tests a cluster with librdkafka; with --long, with all clients, Connect and Debezium."""
+    run("testing/kafka/run.sh", *case.split())
+
+
+@pytest.mark.alone
+def test_kafka_reference() -> None:
+    """Compares responses with the recorded ones of Apache Kafka."""
+    need_modules(*KAFKA_CLIENTS)
+    run("testing/kafka/reference/compare.py", "--carnax", PROGRAMS / "carnax")
+
+
+@pytest.mark.alone
+@cases("--short", long=[""])
+def test_transactions(case: str) -> None:
+    """Counts flights in transactions while workers and servers are killed."""
+    need_modules(*KAFKA_CLIENTS)
+    run("testing/faults/transactions.py", PROGRAMS, *case.split())
+
+
+@pytest.mark.long
+def test_erasure() -> None:
+    """Searches all objects and disks for erased values. It needs --long."""
+    need_modules(*KAFKA_CLIENTS, "pyarrow")
+    run("testing/faults/erasure.py", PROGRAMS)
+
+
+@pytest.mark.long
+def test_outages() -> None:
+    """Kills, pauses and isolates each server. It needs --long."""
+    need_modules(*KAFKA_CLIENTS)
+    need_namespaces()
+    run("testing/faults/outages.py", PROGRAMS)
+
+
+@pytest.mark.long
+def test_alerts() -> None:
+    """Fires the alerts in a real Prometheus. It needs --long."""
+    need_modules(*KAFKA_CLIENTS)
+    need_programs("prometheus")
+    run("testing/faults/alerts.py", PROGRAMS, "--short")
+
+
+@pytest.mark.long
+def test_benchmark() -> None:
+    """Checks that the benchmark loses, duplicates and reorders no records. It needs --long."""
+    need_modules(*KAFKA_CLIENTS)
+    run("testing/acceptance/benchmark/test_records.py")
+    run(PROGRAMS / "carnax-acceptance", "benchmark", "--parts", "kafka", "--rounds", "10", "--rows", "producers-quorum,idle-partitions")
