@@ -20,11 +20,11 @@ fix:
 
 # Starts a metadata node and a frontend in one process, with the folder data/.
 dev:
-    cargo run --profile optimized --bin carnax -- dev --dir data --listen 127.0.0.1:8080
+    cargo run --profile optimized --bin carnax --features carnax-dev-features/tests -- dev --dir data --listen 127.0.0.1:8080
 
 # Measures appends and fetches of the server that `just dev` started.
 bench *ARGS:
-    cargo run --profile optimized --bin carnax -- bench {{ARGS}}
+    cargo run --profile optimized --bin carnax --features carnax-dev-features/tests -- bench {{ARGS}}
 
 # Runs acceptance scenarios at full size: `just prove --input flights.ndjson.gz` (docs/dev/tests.md).
 prove *ARGS:

@@ -33,10 +33,12 @@ offline() {
   report offline "${CARNAX_CI_STEP:+$CARNAX_CI_STEP: }$1"
 }
 
-# build_tests PROFILE: builds all programs and tests, and lists their libraries in libraries.txt beside the programs.
-build_tests() {
-  local messages
-  messages=$(cargo test --workspace --no-run --profile "$1" --message-format json-render-diagnostics) || return
+# build_programs test|optimized: builds all programs, and lists their libraries in libraries.txt beside them.
+# Optimized tests take long to build, so they are left to the steps that run them.
+build_programs() {
+  local messages command=(test --no-run)
+  [[ $1 == test ]] || command=(build --bins --examples)
+  messages=$(cargo "${command[@]}" --workspace --profile "$1" --message-format json-render-diagnostics) || return
   grep --only-matching '/[^"]*\.rlib' <<<"$messages" | sort --unique >"$target/${1/test/debug}/libraries.txt"
 }
 

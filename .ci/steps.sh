@@ -48,9 +48,9 @@ step_format() {
   cargo fmt --all --check
 }
 
-# Builds all programs and tests.
+# Builds all programs and tests; with --long, only the programs.
 step_build() {
-  build_tests "$profile" || return
+  build_programs "$profile" || return
   # The benchmarks are built only for the lints of .ci/rustc.sh.
   [[ ${RUSTC_WORKSPACE_WRAPPER:-} != */.ci/rustc.sh ]] || cargo test --workspace --no-run --bench '*'
 }

@@ -107,7 +107,7 @@ check_release() {
   echo "The Python programs of $release work."
 }
 
-[[ -n ${CARNAX_BIN_DIR:-} ]] || build_tests test
+[[ -n ${CARNAX_BIN_DIR:-} ]] || build_programs test
 [[ -f $programs/libraries.txt ]] || { echo "missing list of libraries: $programs/libraries.txt; run .ci/run build" >&2; exit 1; }
 libraries=()
 while read -r library; do

@@ -104,6 +104,8 @@ fn build() -> Result<PathBuf> {
     let profile = folder.file_name().unwrap_or_default().to_string_lossy();
     if profile == "debug" {
         run_cargo("cargo test --quiet --workspace --no-run")?;
+    } else if profile == "optimized" {
+        run_cargo("cargo build --quiet --profile optimized --workspace --bins --examples")?;
     } else {
         // Users may install these programs, so they are built apart from the examples, which have test features.
         run_cargo(&format!("cargo build --quiet --profile {profile}"))?;

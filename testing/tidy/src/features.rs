@@ -39,6 +39,8 @@ fn selection(text: &str) -> Option<Vec<String>> {
         match word {
             // Scripts name the package with a variable.
             "-p" | "--package" => packages.push(words.next().unwrap_or("carnax-lambda")),
+            // This profile is for tests and benchmarks, and its programs are not shipped.
+            "optimized" => return None,
             "--features" => arguments.push(format!("--features={}", words.next().unwrap_or_default())),
             "--workspace" | "--all-features" => arguments.push(word.to_owned()),
             "--all-targets" | "--benches" | "--example" | "--examples" | "--tests" => {
