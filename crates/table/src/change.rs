@@ -8,7 +8,7 @@ use crate::iceberg::manifest::Entry;
 use crate::iceberg::manifest_list::Manifest;
 use crate::limits::MANIFEST_FILES_MAX;
 use crate::merge::{Merge, level_of_size};
-use crate::rewrite::Rewrite;
+use crate::rewrite_state::Rewrite;
 use crate::run::{Contents, Run, Totals};
 
 /// The difference between two versions. Runs without rows are ignored.

@@ -2,6 +2,7 @@
 
 mod column;
 mod evolution;
+mod history;
 mod names;
 mod notes;
 mod pin;
@@ -13,12 +14,11 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use column::{Column, Kind, envelope};
 pub(crate) use evolution::Evolution;
+pub(crate) use history::{History, Retired};
 pub(crate) use names::{KEY_FIELD, SCHEMA_ID_FIELD, TYPE_FIELD};
 pub(crate) use notes::{Evidence, Source};
 pub use pin::Pin;
 pub(crate) use primitive::Primitive;
-
-use crate::history::History;
 
 /// The columns of a table. The default has only the envelope.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

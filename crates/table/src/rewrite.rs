@@ -9,54 +9,15 @@ mod strays;
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
-
 pub use self::cast::Cast;
 pub use self::source::Source;
 pub use self::strays::Stray;
-use crate::change::Change;
 use crate::columns::{Column, Columns, join};
-use crate::error::Error;
-use crate::iceberg::manifest::{Entry, Origin};
+use crate::rewrite_state::Rewrite;
 use crate::run::Run;
 use crate::table::Table;
-use crate::version::Version;
-
-/// A rewrite in progress.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rewrite {
-    /// The new columns, still with the ids of the old ones.
-    wanted: Columns,
-    /// A requested rewrite also joins split columns, and forgets empty ones.
-    pub is_requested: bool,
-    /// Whether exports wait for its end.
-    pub holds_exports: bool,
-    /// The sequence number at its start.
-    started: i64,
-    /// The number of old files that were copied.
-    pub files: usize,
-    /// The paths of the manifests with the new files.
-    pub staged: Vec<String>,
-    /// The ids of the columns that have a value in these files.
-    filled: BTreeSet<i32>,
-}
-
-impl Rewrite {
-    /// What remains of it after the snapshot `sequence`, which has the same columns.
-    pub(crate) fn after(self, change: &Change, sequence: i64) -> Self {
-        if matches!(change, Change::Append { .. }) && !self.holds_exports {
-            return self;
-        }
-        Self { started: sequence, files: 0, staged: Vec::new(), filled: BTreeSet::new(), ..self }
-    }
-}
 
 impl Table {
-    /// The rewrite in progress.
-    pub fn rewrite(&self) -> Option<&Rewrite> {
-        self.progress.rewrite.as_ref()
-    }
-
     /// Returns this table with a rewrite for which exports wait, if it cannot take the result of a survey without one.
     pub fn rewriting_for(&self, surveyed: &Columns) -> Option<Self> {
         let rewrite = match self.rewrite() {
@@ -105,30 +66,6 @@ impl Table {
         table.progress.rewrite = rewrite;
         table.metadata.set_columns(columns);
         table
-    }
-}
-
-impl Version {
-    /// Applies [`Change::Stage`].
-    pub(crate) fn stage(
-        &mut self,
-        from: &Rewrite,
-        files: usize,
-        runs: &[Run],
-        new_path: &mut dyn FnMut() -> String,
-    ) -> Result<(), Error> {
-        let is_same =
-            |now: &Rewrite| (now.started, now.files, &now.wanted) == (from.started, from.files, &from.wanted);
-        let mut rewrite = self.table.progress.rewrite.take().filter(is_same).ok_or(Error::Stale)?;
-        let origin = Origin { snapshot_id: 0, sequence: 0 };
-        let entries = runs.iter().map(|run| Entry { origin, file: run.file.clone() }).collect();
-        let manifests = self.write_manifests(origin, entries, false, new_path);
-        rewrite.staged.extend(manifests.into_iter().map(|manifest| manifest.path));
-        rewrite.filled.extend(runs.iter().flat_map(|run| &run.filled));
-        rewrite.files += files;
-        rewrite.holds_exports |= from.holds_exports;
-        self.table.progress.rewrite = Some(rewrite);
-        Ok(())
     }
 }
 

@@ -4,16 +4,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::columns::{Columns, Stage};
+use crate::columns::{Columns, History, Stage};
 use crate::error::Error;
-use crate::history::History;
 use crate::iceberg::manifest_list::Manifest;
 use crate::iceberg::metadata::{Metadata, Schema, Snapshot};
 use crate::iceberg::relative_path;
 use crate::keyed::CdcSource;
 use crate::merge::Merge;
 use crate::period::Partitioning;
-use crate::rewrite::Rewrite;
+use crate::rewrite_state::Rewrite;
 use crate::run::Totals;
 
 /// The table property with the [`Progress`]. Its name has the version of the format.
@@ -137,6 +136,11 @@ impl Table {
     /// The current columns.
     pub fn columns(&self) -> &Columns {
         &self.metadata.schema().fields
+    }
+
+    /// The rewrite in progress.
+    pub fn rewrite(&self) -> Option<&Rewrite> {
+        self.progress.rewrite.as_ref()
     }
 
     /// The size of the current snapshot.

@@ -11,7 +11,8 @@ use crate::iceberg::manifest_list::{self, Manifest, OpenRun};
 use crate::iceberg::metadata::{COMMITTED_KEY, Snapshot};
 use crate::keyed::Deletes;
 use crate::limits::MANIFEST_FILES_MAX;
-use crate::run::{Contents, Totals};
+use crate::rewrite_state::Rewrite;
+use crate::run::{Contents, Run, Totals};
 use crate::table::Table;
 
 /// Room for the snapshots between two complete exports, each of which needs a millisecond of its own.
@@ -156,7 +157,8 @@ impl Table {
         next.files.push((list, manifest_list::encode(self.location(), origin, &listed, &removals)));
         progress.removals = removals.into_iter().map(|manifest| manifest.path).collect();
         let rewrite = progress.rewrite.take().filter(|_| metadata.schema() == self.metadata.schema());
-        progress.rewrite = rewrite.map(|rewrite| rewrite.after(change, sequence));
+        let is_append = matches!(change, Change::Append { .. });
+        progress.rewrite = rewrite.map(|rewrite| rewrite.after(sequence, is_append));
         progress.complete_at_ms = commit.complete_at_ms.or(progress.complete_at_ms);
         metadata.push(snapshot);
         Ok(())
@@ -216,8 +218,30 @@ impl Table {
 }
 
 impl Version {
+    /// Applies [`Change::Stage`].
+    fn stage(
+        &mut self,
+        from: &Rewrite,
+        files: usize,
+        runs: &[Run],
+        new_path: &mut dyn FnMut() -> String,
+    ) -> Result<(), Error> {
+        let is_same =
+            |now: &Rewrite| (now.started, now.files, &now.wanted) == (from.started, from.files, &from.wanted);
+        let mut rewrite = self.table.progress.rewrite.take().filter(is_same).ok_or(Error::Stale)?;
+        let origin = Origin { snapshot_id: 0, sequence: 0 };
+        let entries = runs.iter().map(|run| Entry { origin, file: run.file.clone() }).collect();
+        let manifests = self.write_manifests(origin, entries, false, new_path);
+        rewrite.staged.extend(manifests.into_iter().map(|manifest| manifest.path));
+        rewrite.filled.extend(runs.iter().flat_map(|run| &run.filled));
+        rewrite.files += files;
+        rewrite.holds_exports |= from.holds_exports;
+        self.table.progress.rewrite = Some(rewrite);
+        Ok(())
+    }
+
     /// Adds the files of manifests, each of which has one partitioning.
-    pub(crate) fn write_manifests(
+    fn write_manifests(
         &mut self,
         origin: Origin,
         mut entries: Vec<Entry>,

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::columns::Columns;
-use crate::history::History;
+use crate::columns::{Columns, History};
 use crate::limits::{SCHEMAS_MAX, SNAPSHOTS_MAX};
 use crate::period::Partitioning;
 

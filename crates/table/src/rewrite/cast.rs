@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::Rewrite;
-use crate::columns::{Column, Columns, Kind};
-use crate::history::{History, Retired};
+use crate::columns::{Column, Columns, History, Kind, Retired};
 use crate::limits::RETIRED_COLUMNS_MAX;
+use crate::rewrite_state::Rewrite;
 use crate::table::Table;
 
 /// The columns of a rewrite. A type that is no Iceberg promotion gets a new id, and all other ids stay.

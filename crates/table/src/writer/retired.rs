@@ -1,9 +1,8 @@
-//! Fills the [retired](crate::history::Retired) columns, which are the last ones of a file.
+//! Fills the [`Retired`] columns, which are the last ones of a file.
 
 use super::group::TOP_LEVEL;
 use super::leaf::Leaf;
-use crate::columns::{Column, Columns, Kind};
-use crate::history::Retired;
+use crate::columns::{Column, Columns, Kind, Retired};
 use crate::scalar::Scalar;
 
 pub(super) fn columns(columns: &Columns) -> impl Iterator<Item = Column> {
