@@ -1,4 +1,4 @@
-//! Checks of the source tree that the compiler does not do: sizes of files and functions, dependencies between
+//! Checks of the source tree that the compiler does not do: sizes of files, dependencies between
 //! crates, and names in `docs/`. All checks are tests, and each one has a test with a wrong example that it must find.
 //!
 //! The checks read only files of the repository and build nothing. With `UPDATE_DOCS=1`, they update the generated pages in

@@ -1,4 +1,4 @@
-//! Removes comments and literals from Rust code, so that braces can be counted.
+//! Removes comments and literals from Rust code, so that a search finds only code.
 
 /// Replaces comments, strings and characters by spaces. Line breaks stay.
 pub(crate) fn without_comments_and_literals(text: &str) -> String {
