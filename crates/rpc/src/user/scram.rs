@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use ring::{digest, hmac, pbkdf2};
+use carnax_core::access::scram::{KeyPair, SaltedPassword, ScramHash};
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
@@ -35,21 +35,14 @@ pub struct ScramCredential {
 
 impl ScramCredential {
     pub fn of_salted_password(mechanism: Mechanism, iterations: u32, salt: &[u8], salted: &[u8]) -> Self {
-        Self {
-            mechanism,
-            iterations,
-            salt: Bytes::copy_from_slice(salt),
-            stored_key: mechanism.digest(&mechanism.sign(salted, b"Client Key")),
-            server_key: mechanism.sign(salted, b"Server Key"),
-        }
+        Self::new(mechanism, iterations, salt, &SaltedPassword::new(mechanism.hash_function(), salted))
     }
 
     /// Takes a few milliseconds.
     pub fn of_password(mechanism: Mechanism, iterations: u32, salt: &[u8], password: &[u8]) -> Self {
-        let mut salted = vec![0; mechanism.bytes()];
         let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
-        pbkdf2::derive(mechanism.algorithms().1, rounds, salt, password, &mut salted);
-        Self::of_salted_password(mechanism, iterations, salt, &salted)
+        let salted = SaltedPassword::derive(mechanism.hash_function(), rounds, salt, password);
+        Self::new(mechanism, iterations, salt, &salted)
     }
 
     /// A secret that changes with the password.
@@ -60,7 +53,7 @@ impl ScramCredential {
     pub fn is_valid(&self) -> bool {
         SCRAM_ITERATIONS.contains(&self.iterations)
             && (1..=SCRAM_SALT_BYTES_MAX).contains(&self.salt.len())
-            && [&self.stored_key, &self.server_key].iter().all(|key| key.len() == self.mechanism.bytes())
+            && self.keys().is_valid(self.mechanism.hash_function())
     }
 
     /// Takes a few milliseconds.
@@ -71,12 +64,16 @@ impl ScramCredential {
 
     /// Returns the server's signature of the exchanged messages if the client's proof for them is right.
     pub fn verify(&self, messages: &[u8], proof: &[u8]) -> Option<Bytes> {
-        let Self { mechanism, stored_key, server_key, .. } = self;
-        let signature = mechanism.sign(stored_key, messages);
-        let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(left, right)| left ^ right).collect();
-        let is_right =
-            proof.len() == mechanism.bytes() && mechanism.digest(&client_key).ct_eq(stored_key).into();
-        is_right.then(|| mechanism.sign(server_key, messages))
+        self.keys().verify(self.mechanism.hash_function(), messages, proof)
+    }
+
+    fn new(mechanism: Mechanism, iterations: u32, salt: &[u8], salted: &SaltedPassword) -> Self {
+        let KeyPair { stored_key, server_key } = salted.keys();
+        Self { mechanism, iterations, salt: Bytes::copy_from_slice(salt), stored_key, server_key }
+    }
+
+    fn keys(&self) -> KeyPair {
+        KeyPair { stored_key: self.stored_key.clone(), server_key: self.server_key.clone() }
     }
 }
 
@@ -89,22 +86,10 @@ impl fmt::Debug for ScramCredential {
 impl Mechanism {
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    fn algorithms(self) -> (hmac::Algorithm, pbkdf2::Algorithm) {
+    fn hash_function(self) -> ScramHash {
         match self {
-            Self::Sha256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
-            Self::Sha512 => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
+            Self::Sha256 => ScramHash::Sha256,
+            Self::Sha512 => ScramHash::Sha512,
         }
-    }
-
-    fn bytes(self) -> usize {
-        self.algorithms().0.digest_algorithm().output_len()
-    }
-
-    fn digest(self, message: &[u8]) -> Bytes {
-        Bytes::copy_from_slice(digest::digest(self.algorithms().0.digest_algorithm(), message).as_ref())
-    }
-
-    fn sign(self, key: &[u8], message: &[u8]) -> Bytes {
-        Bytes::copy_from_slice(hmac::sign(&hmac::Key::new(self.algorithms().0, key), message).as_ref())
     }
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use carnax_core::access::scram::{SaltedPassword, ScramHash};
 use carnax_frontend_base::cpu_bound::run_blocking;
 use carnax_kafka::client::cluster::{Challenge, SaslHandshake};
 use carnax_kafka::message::sasl::SaslAuthenticateRequest;
 use carnax_rpc::user::SCRAM_ITERATIONS;
-use ring::{digest, hmac, pbkdf2};
 use serde::Deserialize;
 
 use super::connection::Connection;
@@ -85,30 +85,20 @@ pub(super) fn scram_proof(
     first: &str,
     challenge: &str,
 ) -> Option<(String, String)> {
-    let (algorithm, derivation) = match mechanism {
-        "SCRAM-SHA-256" => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
-        _ => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
-    };
-    let sign = |key: &[u8], text: &str| hmac::sign(&hmac::Key::new(algorithm, key), text.as_bytes());
+    let hash = if mechanism == "SCRAM-SHA-256" { ScramHash::Sha256 } else { ScramHash::Sha512 };
     let mut fields = challenge.split(',');
     let mut field = |name| fields.next()?.strip_prefix(name);
     let own_nonce = first.rsplit_once(",r=")?.1;
     let nonce = field("r=").filter(|nonce| nonce.starts_with(own_nonce))?;
     let salt = BASE64_STANDARD.decode(field("s=")?).ok()?;
     let iterations = field("i=")?.parse().ok().filter(|count| SCRAM_ITERATIONS.contains(count))?;
-    let mut salted = vec![0; algorithm.digest_algorithm().output_len()];
-    pbkdf2::derive(derivation, NonZeroU32::new(iterations)?, &salt, password.as_bytes(), &mut salted);
+    let salted = SaltedPassword::derive(hash, NonZeroU32::new(iterations)?, &salt, password.as_bytes());
 
     let last = format!("c=biws,r={nonce}");
     let messages = format!("{first},{challenge},{last}");
-    let key = sign(&salted, "Client Key");
-    let signature = sign(digest::digest(algorithm.digest_algorithm(), key.as_ref()).as_ref(), &messages);
-    let proof: Vec<u8> =
-        key.as_ref().iter().zip(signature.as_ref()).map(|(left, right)| left ^ right).collect();
-    let expected = sign(sign(&salted, "Server Key").as_ref(), &messages);
     Some((
-        format!("{last},p={}", BASE64_STANDARD.encode(proof)),
-        format!("v={}", BASE64_STANDARD.encode(expected)),
+        format!("{last},p={}", BASE64_STANDARD.encode(salted.proof(messages.as_bytes()))),
+        format!("v={}", BASE64_STANDARD.encode(salted.server_signature(messages.as_bytes()))),
     ))
 }
 
