@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use carnax_platform::cache::Cache;
 use futures::FutureExt;
 
 use crate::error::{Call, Failure, QueueError};
@@ -11,7 +12,7 @@ use crate::memory::MemoryQueue;
 use crate::queue::{MessageQueue, QueueFuture};
 use crate::sqs::{SqsQueue, SqsSettings};
 
-/// Maximum number of cached queues; the cache is cleared beyond it.
+/// Maximum number of cached queues.
 const OPEN_MAX: usize = 1_000;
 
 /// Opens queues on demand.
@@ -46,15 +47,15 @@ impl Queues for MemoryQueues {
 }
 
 /// Queues of Amazon SQS. Each queue is opened on first use and then shared.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct SqsQueues {
     settings: SqsSettings,
-    open: Mutex<BTreeMap<String, Arc<SqsQueue>>>,
+    open: Mutex<Cache<String, Arc<SqsQueue>>>,
 }
 
 impl SqsQueues {
     pub fn new(settings: SqsSettings) -> Self {
-        Self { settings, open: Mutex::default() }
+        Self { settings, open: Mutex::new(Cache::new(OPEN_MAX)) }
     }
 
     async fn opened(&self, url: &str) -> Result<Arc<dyn MessageQueue>, QueueError> {
@@ -62,16 +63,18 @@ impl SqsQueues {
             return Ok(Arc::clone(queue) as _);
         }
         let queue = Arc::new(SqsQueue::open(url, &self.settings).await?);
-        let mut known = self.known();
-        if known.len() >= OPEN_MAX {
-            known.clear();
-        }
         // If two tasks opened the queue concurrently, the first one is kept.
-        Ok(Arc::clone(known.entry(url.to_owned()).or_insert(queue)) as _)
+        Ok(self.known().get_or_insert_with(url.to_owned(), || queue) as _)
     }
 
-    fn known(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Arc<SqsQueue>>> {
+    fn known(&self) -> std::sync::MutexGuard<'_, Cache<String, Arc<SqsQueue>>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Default for SqsQueues {
+    fn default() -> Self {
+        Self::new(SqsSettings::default())
     }
 }
 

@@ -1,20 +1,20 @@
 //! Decodes values with their registered schemas.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use carnax::{ConsumedRecord, Registry, SchemaType};
+use carnax_platform::cache::Cache;
 use carnax_schema::{Format, Frame, Reference, Schema, SchemaId, VALUE_HEADER};
 
 use crate::exit;
 use crate::output::{message, printable};
 
-/// The cache is cleared when it is full.
 const CACHED_SCHEMAS_MAX: usize = 1_000;
 
 pub(super) struct Decoder {
     registry: Registry,
     /// Each schema with its id, or why there is none.
-    schemas: BTreeMap<SchemaId, Result<(u32, Schema), String>>,
+    schemas: Cache<SchemaId, Result<(u32, Schema), String>>,
     has_warned: bool,
 }
 
@@ -25,7 +25,7 @@ pub(super) struct Decoded {
 
 impl Decoder {
     pub(super) fn new(registry: Registry) -> Self {
-        Self { registry, schemas: BTreeMap::new(), has_warned: false }
+        Self { registry, schemas: Cache::new(CACHED_SCHEMAS_MAX), has_warned: false }
     }
 
     /// None if the value names no schema, or cannot be decoded.
@@ -38,17 +38,18 @@ impl Decoder {
         let Some(frame) = record.value.as_deref().and_then(|value| Frame::parse(value, header)) else {
             return Ok(None);
         };
-        if !self.schemas.contains_key(&frame.id) {
-            let schema = match Box::pin(self.load(frame.id)).await {
-                Err(error) if exit::is_temporary(&error) => return Err(error),
-                result => result.map_err(|error| format!("{error:#}")),
-            };
-            if self.schemas.len() >= CACHED_SCHEMAS_MAX {
-                self.schemas.clear();
+        let schema = match self.schemas.get(&frame.id).cloned() {
+            Some(schema) => schema,
+            None => {
+                let schema = match Box::pin(self.load(frame.id)).await {
+                    Err(error) if exit::is_temporary(&error) => return Err(error),
+                    result => result.map_err(|error| format!("{error:#}")),
+                };
+                self.schemas.insert(frame.id, schema.clone(), 1);
+                schema
             }
-            self.schemas.insert(frame.id, schema);
-        }
-        let decoded = self.schemas[&frame.id].clone().and_then(|(schema_id, schema)| {
+        };
+        let decoded = schema.and_then(|(schema_id, schema)| {
             Ok(Decoded { schema_id, json: schema.to_json(&frame).map_err(|error| error.to_string())? })
         });
         if let Err(reason) = &decoded

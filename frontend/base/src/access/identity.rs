@@ -18,13 +18,13 @@ mod remote;
 pub mod sign_in;
 mod subject;
 
-use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use carnax_core::problem::Problem;
+use carnax_platform::cache::Cache;
 use carnax_platform::clock::Clock;
 use carnax_platform::log_repeated;
 use carnax_platform::tls::ServerTls;
@@ -55,14 +55,13 @@ pub struct Providers {
 /// One version of the files, and what was verified with it.
 struct Trust {
     file: IdentityFile,
-    verified: Mutex<Verified>,
+    verified: Mutex<Cache<[u8; 32], Verified>>,
 }
 
-#[derive(Default)]
 struct Verified {
-    /// With the monotonic time of the verification.
-    principals: HashMap<[u8; 32], (Arc<Principal>, Duration)>,
-    bytes: usize,
+    principal: Arc<Principal>,
+    /// The time of the verification, by the monotonic clock.
+    time: Duration,
 }
 
 impl Providers {
@@ -79,7 +78,7 @@ impl Providers {
     pub async fn verify(&self, evidence: &Evidence) -> Result<Arc<Principal>, Problem> {
         let (trust, now) = (self.trust(), self.clock.monotonic());
         let verified = || trust.verified.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((principal, time)) = verified().principals.get(&evidence.hash)
+        if let Some(Verified { principal, time }) = verified().get(&evidence.hash)
             && now < *time + VERIFIED_TTL
         {
             return Ok(Arc::clone(principal));
@@ -96,7 +95,8 @@ impl Providers {
                 Box::pin(issuer.ok_or_else(unknown)?.verify(&jwt, &*self.clock)).await?
             }
         });
-        verified().insert(evidence.hash, Arc::clone(&principal), now);
+        let entry = Verified { principal: Arc::clone(&principal), time: now };
+        verified().insert(evidence.hash, entry, cached_bytes(&principal));
         Ok(principal)
     }
 
@@ -165,19 +165,7 @@ impl Trust {
                 "client_ca needs TLS: set --https-cert and --https-key"
             ),
         }
-        Ok(Arc::new(Self { file, verified: Mutex::default() }))
-    }
-}
-
-impl Verified {
-    fn insert(&mut self, hash: [u8; 32], principal: Arc<Principal>, now: Duration) {
-        if self.bytes >= VERIFIED_BYTES_MAX {
-            *self = Self::default();
-        }
-        let names = principal.groups.iter().chain([&principal.name, &principal.provider]);
-        self.bytes += 2 * size_of::<Principal>()
-            + names.map(|name| size_of::<String>() + name.capacity()).sum::<usize>();
-        self.principals.insert(hash, (principal, now));
+        Ok(Arc::new(Self { file, verified: Mutex::new(Cache::new(VERIFIED_BYTES_MAX)) }))
     }
 }
 
@@ -185,4 +173,9 @@ impl fmt::Debug for Providers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Providers").field("source", &self.source).finish_non_exhaustive()
     }
+}
+
+fn cached_bytes(principal: &Principal) -> usize {
+    let names = principal.groups.iter().chain([&principal.name, &principal.provider]);
+    2 * size_of::<Principal>() + names.map(|name| size_of::<String>() + name.capacity()).sum::<usize>()
 }

@@ -3,7 +3,6 @@
 //! Each lookup of a token returns the revision of all of them. An entry is valid until that grows, so it is as current as a
 //! cached token, and costs no queries while nothing changes.
 
-use std::collections::HashMap;
 use std::iter;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
+use carnax_platform::cache::Cache;
 use carnax_platform::clock::Clock;
 use carnax_rpc::acl::{ACLS_MAX, ALL_USERS, FindRights, Rights, RightsFound, Rules};
 use carnax_rpc::user::{Login, ScramCredential};
@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use super::token_cache::CACHE_TTL;
 use crate::metadata_client::MetadataClient;
 
-/// The cache is cleared at this weight, of which an ACL has 1. Outdated entries stay until then, because the
+/// Maximum weight of the cache, of which an ACL has 1. Outdated entries stay until they are evicted, because the
 /// [last known tokens](super::token_cache::TokenCache::last_known) need them in an outage.
 const WEIGHT_MAX: usize = 3 * ACLS_MAX;
 const ENTRY_WEIGHT: usize = 4;
@@ -38,10 +38,9 @@ pub(super) struct RightsCache {
     pub(super) derivations: Semaphore,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
-    entries: HashMap<String, Arc<CachedRights>>,
-    weight: usize,
+    entries: Cache<String, Arc<CachedRights>>,
     /// The newest revision that is known from another source than tokens, and its time by the monotonic clock.
     announced: Option<(u64, Duration)>,
 }
@@ -64,7 +63,7 @@ impl RightsCache {
         Self {
             client,
             clock,
-            state: Mutex::default(),
+            state: Mutex::new(State { entries: Cache::new(WEIGHT_MAX), announced: None }),
             queries: Semaphore::new(QUERIES_MAX),
             logins: Semaphore::new(LOGINS_MAX),
             derivations: Semaphore::new(1),
@@ -141,7 +140,7 @@ impl RightsCache {
     }
 
     fn take_cached(&self, missing: &mut Vec<&str>, revision: u64) -> Vec<Arc<CachedRights>> {
-        let state = self.lock();
+        let mut state = self.lock();
         let revision = self.current(&state, revision);
         let mut found = Vec::with_capacity(missing.len());
         missing.retain(|principal| {
@@ -169,14 +168,8 @@ impl RightsCache {
         };
         let loaded: Vec<_> = rights.into_iter().take(principals.len()).map(entry).collect();
         let mut state = self.lock();
-        if state.weight >= WEIGHT_MAX {
-            state.entries.clear();
-            state.weight = 0;
-        }
         for (name, entry) in principals.iter().zip(&loaded) {
-            state.weight += ENTRY_WEIGHT + entry.rules.len();
-            let former = state.entries.insert((*name).to_owned(), Arc::clone(entry));
-            state.weight -= former.map_or(0, |former| ENTRY_WEIGHT + former.rules.len());
+            state.entries.insert((*name).to_owned(), Arc::clone(entry), ENTRY_WEIGHT + entry.rules.len());
         }
         Ok(loaded)
     }

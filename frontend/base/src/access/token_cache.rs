@@ -1,6 +1,5 @@
 //! A cache of access tokens.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_platform::cache::Cache;
 use carnax_platform::clock::Clock;
 use carnax_rpc::{FindScramKeys, FindToken, KnownToken, TokenFound};
 use futures::future::BoxFuture;
@@ -26,7 +26,7 @@ const CACHE_TTL_OFFLINE: Duration = Duration::from_secs(8);
 const ABSENT_TTL: Duration = Duration::from_millis(500);
 /// Delay after a failed query; until then, lookups of the token fail with the same error.
 const FAILURE_TTL: Duration = Duration::from_millis(500);
-/// Maximum number of entries, including unknown ids; the cache is cleared when it is full.
+/// Maximum number of entries, including unknown ids.
 const ENTRIES_MAX: usize = limits::TOKENS_MAX * 2;
 /// Concurrent queries for ids that are not known to exist.
 const UNKNOWN_QUERIES_MAX: usize = 64;
@@ -63,19 +63,19 @@ pub(super) struct TokenCache {
     client: Arc<MetadataClient>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
-    entries: Mutex<BTreeMap<Option<TokenId>, Arc<AsyncMutex<Entry>>>>,
+    entries: Mutex<Cache<Option<TokenId>, Arc<AsyncMutex<Entry>>>>,
     /// Limits queries for unknown ids, so that clients with invalid tokens cannot overload the metadata nodes.
     unknown_queries: Semaphore,
     /// Apart from the entries, which are locked during a query.
     last_known: Mutex<LastKnown>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct LastKnown {
     /// The number of tokens in the cluster.
     count: u64,
     /// The tokens that existed, with the time of their last use by the monotonic clock.
-    tokens: BTreeMap<TokenId, (Answer, Duration)>,
+    tokens: Cache<TokenId, (Answer, Duration)>,
 }
 
 #[derive(Debug, Default)]
@@ -118,9 +118,9 @@ impl TokenCache {
             client,
             clock,
             metrics,
-            entries: Mutex::default(),
+            entries: Mutex::new(Cache::new(ENTRIES_MAX)),
             unknown_queries,
-            last_known: Mutex::default(),
+            last_known: Mutex::new(LastKnown { count: 0, tokens: Cache::new(ENTRIES_MAX) }),
         }
     }
 
@@ -202,11 +202,8 @@ impl TokenCache {
         let mut known = self.lock_last_known();
         known.count = answer.count;
         let Some(id) = id else { return };
-        if known.tokens.len() >= ENTRIES_MAX {
-            known.tokens.clear();
-        }
         if answer.token.is_some() {
-            known.tokens.insert(id.clone(), (answer.clone(), answer.queried));
+            known.tokens.insert(id.clone(), (answer.clone(), answer.queried), 1);
         } else {
             known.tokens.remove(id);
         }
@@ -247,11 +244,7 @@ impl TokenCache {
 
     fn entry(&self, id: Option<&TokenId>) -> Arc<AsyncMutex<Entry>> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        let id = id.cloned();
-        if entries.len() >= ENTRIES_MAX && !entries.contains_key(&id) {
-            entries.clear();
-        }
-        Arc::clone(entries.entry(id).or_default())
+        entries.get_or_insert_with(id.cloned(), Arc::default)
     }
 }
 

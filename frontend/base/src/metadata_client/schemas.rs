@@ -29,7 +29,7 @@ use futures::future::BoxFuture;
 
 use super::MetadataClient;
 use crate::cpu_bound::run_blocking;
-use cache::Cache;
+use cache::SchemaCache;
 use rules::{ValueRules, value_subject};
 
 pub use encoding::RecordEncoding;
@@ -46,7 +46,7 @@ const RESOLVED_BYTES_MAX: usize = 128 * 1024 * 1024;
 pub struct Schemas {
     client: Arc<MetadataClient>,
     clock: Arc<dyn Clock>,
-    cache: Arc<Mutex<Cache>>,
+    cache: Arc<Mutex<SchemaCache>>,
 }
 
 impl Schemas {
@@ -246,7 +246,7 @@ impl Schemas {
         Ok(versions)
     }
 
-    fn cache(&self) -> MutexGuard<'_, Cache> {
+    fn cache(&self) -> MutexGuard<'_, SchemaCache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -14,6 +14,7 @@ use carnax_core::name::SubjectName;
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
 use carnax_core::topic::{AppendDurability, SchemaValidation, TimestampType, TopicName};
+use carnax_platform::cache::Cache;
 use carnax_platform::clock::Clock;
 use carnax_rpc::mirror::TopicMirror;
 use carnax_rpc::{DescribeTopic, ListTopics, TopicConfig, TopicDescription, TopicRef};
@@ -22,7 +23,7 @@ use futures::future::BoxFuture;
 use super::MetadataClient;
 use super::schemas::rules::ValueRules;
 
-/// Maximum number of entries; the cache is cleared when it is full.
+/// Maximum number of entries.
 const TOPICS_MAX: usize = 10_000;
 /// A minute after its deletion, a topic may accept appends under another name. No entry may still lead to it then.
 const AGE_MAX: Duration = Duration::from_secs(30);
@@ -64,9 +65,9 @@ pub struct Topics {
     entries: Mutex<Entries>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Entries {
-    by_name: BTreeMap<TopicName, Entry>,
+    by_name: Cache<TopicName, Entry>,
     /// The key of each entry.
     names: BTreeMap<TopicId, TopicName>,
 }
@@ -80,7 +81,7 @@ struct Entry {
 
 impl Topics {
     pub fn new(client: Arc<MetadataClient>, clock: Arc<dyn Clock>, age_max: Duration) -> Self {
-        Self { client, clock, age_max: age_max.min(AGE_MAX), entries: Mutex::default() }
+        Self { client, clock, age_max: age_max.min(AGE_MAX), entries: Mutex::new(Entries::new(TOPICS_MAX)) }
     }
 
     /// Returns the topic from the cache if the entry is not too old, otherwise queries it.
@@ -136,17 +137,7 @@ impl Topics {
     /// Adds or replaces an entry.
     pub fn insert(&self, description: &TopicDescription) -> Arc<Topic> {
         let topic = Arc::new(Topic::from_description(description));
-        let mut entries = self.entries();
-        entries.remove(&topic.name);
-        if let Some(former_name) = entries.names.remove(&topic.id) {
-            entries.remove(&former_name);
-        }
-        if entries.by_name.len() >= TOPICS_MAX {
-            *entries = Entries::default();
-        }
-        let entry = Entry { updated: self.clock.monotonic(), topic: Arc::clone(&topic) };
-        entries.by_name.insert(topic.name.clone(), entry);
-        entries.names.insert(topic.id, topic.name.clone());
+        self.entries().insert(Entry { updated: self.clock.monotonic(), topic: Arc::clone(&topic) });
         topic
     }
 
@@ -165,7 +156,22 @@ impl Topics {
 }
 
 impl Entries {
-    fn with_id(&self, id: TopicId) -> Option<&Entry> {
+    fn new(topics_max: usize) -> Self {
+        Self { by_name: Cache::new(topics_max), names: BTreeMap::new() }
+    }
+
+    fn insert(&mut self, entry: Entry) {
+        let (id, name) = (entry.topic.id, entry.topic.name.clone());
+        self.remove(&name);
+        if let Some(former_name) = self.names.insert(id, name.clone()) {
+            self.by_name.remove(&former_name);
+        }
+        for evicted in self.by_name.insert(name, entry, 1) {
+            self.names.remove(&evicted.topic.id);
+        }
+    }
+
+    fn with_id(&mut self, id: TopicId) -> Option<&Entry> {
         self.by_name.get(self.names.get(&id)?)
     }
 
@@ -260,4 +266,24 @@ pub fn resolved_topic<'a>(topics: &'a TopicsByName, name: &TopicName) -> Result<
     topics
         .get(name)
         .ok_or_else(|| Problem::new(ErrorCode::Internal, format!("topic {name} was not resolved")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_follow_evicted_renamed_and_recreated_topics() {
+        let mut entries = Entries::new(2);
+        let steps = [(1, "a", "a"), (2, "b", "ab"), (3, "c", "bc"), (3, "d", "bd"), (4, "b", "db")];
+        for (id, name, names_by_id) in steps {
+            let topic = Arc::new(Topic {
+                id: TopicId::from_bytes([id; 16]),
+                ..Topic::missing(name.parse().unwrap())
+            });
+            entries.insert(Entry { updated: Duration::ZERO, topic: Arc::clone(&topic) });
+            assert_eq!(entries.with_id(topic.id).unwrap().topic, topic);
+            assert_eq!(entries.names.values().map(TopicName::as_str).collect::<String>(), names_by_id);
+        }
+    }
 }

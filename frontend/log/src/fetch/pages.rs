@@ -1,7 +1,6 @@
 //! Manifest pages, which list the slices of old records. If a plan starts in a page, the frontend reads the page and
 //! adds its slices to the plan.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use carnax_core::limits;
 use carnax_core::manifest_page::ManifestPage;
 use carnax_core::object_key::PageKey;
 use carnax_object_store::{GetRange, ObjectStore};
+use carnax_platform::cache::Cache;
 use carnax_rpc::{FetchFrom, FetchPlan, PlannedPage, PlannedSlice};
 use tokio::sync::OnceCell;
 
@@ -16,7 +16,7 @@ use super::failure::ReadFailure;
 use super::resolve::max_timestamp;
 use crate::read_cache::ReadError;
 
-/// Maximum number of slices in all cached pages; beyond it, the cache is cleared.
+/// Maximum number of slices in all cached pages.
 const SLICES_MAX: usize = 400_000;
 
 /// A page that is cached or being read.
@@ -27,19 +27,13 @@ type PageCell = Arc<OnceCell<Arc<ManifestPage>>>;
 pub struct PageCache {
     store: Arc<dyn ObjectStore>,
     timeout: Duration,
-    pages: Mutex<Pages>,
-}
-
-#[derive(Debug, Default)]
-struct Pages {
-    by_key: BTreeMap<PageKey, PageCell>,
-    slices: usize,
+    pages: Mutex<Cache<PageKey, PageCell>>,
 }
 
 impl PageCache {
     /// `timeout`: the maximum time for reading a page.
     pub fn new(store: Arc<dyn ObjectStore>, timeout: Duration) -> Self {
-        Self { store, timeout, pages: Mutex::default() }
+        Self { store, timeout, pages: Mutex::new(Cache::new(SLICES_MAX)) }
     }
 
     /// Adds the slices of the page in which the plan starts, if any: at least one slice and about `max_bytes`.
@@ -77,10 +71,16 @@ impl PageCache {
     }
 
     async fn read(&self, planned: PlannedPage) -> Result<Arc<ManifestPage>, ReadFailure> {
-        let cell = Arc::clone(self.pages().by_key.entry(planned.key).or_default());
-        let page = cell.get_or_try_init(|| self.get(planned)).await;
+        let cell = self.pages().get_or_insert_with(planned.key, PageCell::default);
+        let load = || async {
+            let page = self.get(planned).await?;
+            // The weight was unknown before the read.
+            self.pages().insert(planned.key, Arc::clone(&cell), page.slices().len());
+            Ok(page)
+        };
+        let page = cell.get_or_try_init(load).await;
         if page.is_err() {
-            self.pages().by_key.remove(&planned.key);
+            self.pages().remove(&planned.key);
         }
         page.cloned()
     }
@@ -97,15 +97,10 @@ impl PageCache {
         if page.on() != planned.key.on {
             return Err(damaged(format!("expected a page of {}, got one of {}", planned.key.on, page.on())));
         }
-        let mut pages = self.pages();
-        pages.slices += page.slices().len();
-        if pages.slices > SLICES_MAX {
-            *pages = Pages { by_key: BTreeMap::new(), slices: page.slices().len() };
-        }
         Ok(Arc::new(page))
     }
 
-    fn pages(&self) -> MutexGuard<'_, Pages> {
+    fn pages(&self) -> MutexGuard<'_, Cache<PageKey, PageCell>> {
         self.pages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

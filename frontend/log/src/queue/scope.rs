@@ -2,7 +2,7 @@
 //!
 //! Those of a queue are cached with its version. The metadata cluster refuses a receive with an outdated one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use carnax_core::error_code::ErrorCode;
@@ -13,17 +13,18 @@ use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_frontend_base::metadata_client::topics::{Topic, Topics};
+use carnax_platform::cache::Cache;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{DescribeQueue, QueueDescription, QueueTopic, ReceiveScope};
 
-/// Maximum number of cached queues and topics together; the cache is cleared when it is full.
+/// Maximum number of cached queues and topics together.
 const ENTRIES_MAX: usize = 20_000;
 
 #[derive(Debug)]
 pub(super) struct Scopes {
     client: Arc<MetadataClient>,
     topics: Arc<Topics>,
-    cache: Mutex<Cache>,
+    cache: Mutex<Cache<GroupName, Arc<QueueTopics>>>,
 }
 
 /// Partitions that a caller may read, with those of their topics that exist.
@@ -31,13 +32,6 @@ pub(super) struct Scopes {
 pub(super) struct Scope {
     pub(super) partitions: ReceiveScope,
     pub(super) topics: Vec<Arc<Topic>>,
-}
-
-#[derive(Debug, Default)]
-struct Cache {
-    queues: BTreeMap<GroupName, Arc<QueueTopics>>,
-    /// Queues and topics that were added since it was cleared.
-    added: usize,
 }
 
 #[derive(Debug)]
@@ -58,7 +52,7 @@ impl Scope {
 
 impl Scopes {
     pub(super) fn new(client: Arc<MetadataClient>, topics: Arc<Topics>) -> Self {
-        Self { client, topics, cache: Mutex::default() }
+        Self { client, topics, cache: Mutex::new(Cache::new(ENTRIES_MAX)) }
     }
 
     /// The scope of some partitions, or of the whole queue.
@@ -78,7 +72,7 @@ impl Scopes {
             return Ok(Scope { partitions: ReceiveScope::Partitions(partitions.to_vec()), topics });
         }
         let is_hidden = |topic: &QueueTopic| topic.id.is_some() && check(&topic.name).is_err();
-        let cached = self.cache().queues.get(queue).cloned();
+        let cached = self.cache().get(queue).cloned();
         // The version is only checked in a receive from the whole queue.
         let known = match cached.filter(|known| !known.topics.iter().any(is_hidden)) {
             Some(known) => known,
@@ -102,19 +96,14 @@ impl Scopes {
     }
 
     pub(super) fn forget(&self, queue: &GroupName) {
-        self.cache().queues.remove(queue);
+        self.cache().remove(queue);
     }
 
     async fn query(&self, queue: &GroupName) -> Result<Arc<QueueTopics>, Problem> {
         let query = DescribeQueue { queue: queue.clone(), with_details: false };
         let QueueDescription { version, topics, .. } = self.client.query(query).await?;
         let known = Arc::new(QueueTopics { version, topics });
-        let mut cache = self.cache();
-        if cache.added >= ENTRIES_MAX {
-            *cache = Cache::default();
-        }
-        cache.added += 1 + known.topics.len();
-        cache.queues.insert(queue.clone(), Arc::clone(&known));
+        self.cache().insert(queue.clone(), Arc::clone(&known), 1 + known.topics.len());
         Ok(known)
     }
 
@@ -130,7 +119,7 @@ impl Scopes {
         Ok(topics)
     }
 
-    fn cache(&self) -> MutexGuard<'_, Cache> {
+    fn cache(&self) -> MutexGuard<'_, Cache<GroupName, Arc<QueueTopics>>> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

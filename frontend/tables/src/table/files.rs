@@ -2,7 +2,7 @@
 
 mod recent;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -13,6 +13,7 @@ use carnax_core::object_key::{table_folder, table_metadata};
 use carnax_core::problem::Problem;
 use carnax_frontend_base::cpu_bound::with_bytes;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError};
+use carnax_platform::cache::Cache;
 use carnax_rpc::TableVersion;
 use carnax_table::{Run, Table};
 use futures::future::BoxFuture;
@@ -20,7 +21,7 @@ use futures::{StreamExt, TryStreamExt};
 
 /// The largest file that is read.
 const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// The size of all cached metadata files; the cache is cleared when it is full.
+/// The size of all cached metadata files.
 const CACHE_BYTES_MAX: usize = 16 * 1024 * 1024;
 const CONCURRENT_GETS: usize = 8;
 const CONCURRENT_PUTS: usize = 32;
@@ -28,22 +29,15 @@ const CONCURRENT_PUTS: usize = 32;
 #[derive(Debug)]
 pub struct TableFiles {
     pub store: Arc<dyn ObjectStore>,
-    cache: Mutex<Cache>,
-    recent: Mutex<recent::Recent>,
-}
-
-/// The version of each table that was used last.
-#[derive(Debug, Default)]
-struct Cache {
-    tables: BTreeMap<TableId, Cached>,
-    bytes: usize,
+    /// The version of each table that was used last.
+    cache: Mutex<Cache<TableId, Cached>>,
+    recent: Mutex<Cache<String, Bytes>>,
 }
 
 #[derive(Debug)]
 struct Cached {
     version: TableVersion,
     table: Arc<Table>,
-    bytes: usize,
 }
 
 /// The key of the metadata file of a version.
@@ -53,7 +47,11 @@ pub fn metadata_key(id: TableId, version: TableVersion) -> String {
 
 impl TableFiles {
     pub fn new(store: Arc<dyn ObjectStore>) -> Self {
-        Self { store, cache: Mutex::default(), recent: Mutex::default() }
+        Self {
+            store,
+            cache: Mutex::new(Cache::new(CACHE_BYTES_MAX)),
+            recent: Mutex::new(Cache::new(recent::BYTES_MAX)),
+        }
     }
 
     pub fn metadata(&self, id: TableId, version: TableVersion) -> BoxFuture<'_, Result<Arc<Table>, Problem>> {
@@ -115,21 +113,12 @@ impl TableFiles {
 
     pub(super) fn remember(&self, id: TableId, version: TableVersion, table: Arc<Table>, bytes: usize) {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        cache.bytes -= cache.tables.remove(&id).map_or(0, |old| old.bytes);
-        if cache.bytes + bytes > CACHE_BYTES_MAX {
-            *cache = Cache::default();
-        }
-        cache.bytes += bytes;
-        cache.tables.insert(id, Cached { version, table, bytes });
+        cache.insert(id, Cached { version, table }, bytes);
     }
 
     fn cached(&self, id: TableId, version: TableVersion) -> Option<Arc<Table>> {
-        let cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        cache
-            .tables
-            .get(&id)
-            .filter(|cached| cached.version == version)
-            .map(|cached| Arc::clone(&cached.table))
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.get(&id).filter(|cached| cached.version == version).map(|cached| Arc::clone(&cached.table))
     }
 
     pub(super) async fn get(&self, key: String) -> Result<Bytes, Problem> {

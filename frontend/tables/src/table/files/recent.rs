@@ -1,6 +1,5 @@
 //! What each export of a table with keys reads again: manifests, delete files and the prefixes of key indexes.
 
-use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -10,23 +9,16 @@ use carnax_core::offset::ByteRange;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::cpu_bound::{compute, with_bytes};
 use carnax_object_store::GetRange;
+use carnax_platform::cache::Cache;
 use carnax_table::{Deletes, Positions, Run, Table};
 use futures::{StreamExt, TryStreamExt};
 
 use super::{CONCURRENT_GETS, TableFiles, damaged};
 
 /// Enough for 20 million keys.
-const BYTES_MAX: usize = 96 * 1024 * 1024;
+pub(super) const BYTES_MAX: usize = 96 * 1024 * 1024;
 /// The keys and nodes of an entry.
 const ENTRY_BYTES: usize = 512;
-
-/// Evicts the entries that were used least recently.
-#[derive(Debug, Default)]
-pub(super) struct Recent {
-    entries: BTreeMap<String, (u64, Bytes)>,
-    by_use: BTreeMap<u64, String>,
-    bytes: usize,
-}
 
 impl TableFiles {
     /// The data files of a version.
@@ -73,7 +65,7 @@ impl TableFiles {
         part: Option<ByteRange>,
     ) -> Result<Bytes, Problem> {
         let key = table_folder(id) + path;
-        if let Some(bytes) = self.recent().get(&key) {
+        if let Some(bytes) = self.recent().get(&key).cloned() {
             return Ok(bytes);
         }
         let bytes = match part {
@@ -94,9 +86,13 @@ impl TableFiles {
     }
 
     pub(in crate::table) fn keep(&self, id: TableId, path: &str, bytes: &[u8]) {
+        let weight = bytes.len() + ENTRY_BYTES;
+        if weight > BYTES_MAX {
+            return;
+        }
         // The buffer of a response can be much larger.
         let bytes = Bytes::copy_from_slice(bytes);
-        self.recent().insert(table_folder(id) + path, bytes);
+        self.recent().insert(table_folder(id) + path, bytes, weight);
     }
 
     async fn get_all_cached(&self, id: TableId, paths: Vec<String>) -> Result<Vec<Bytes>, Problem> {
@@ -107,39 +103,11 @@ impl TableFiles {
 
     /// A damaged file may be restored.
     fn forget(&self, id: TableId, path: &str, error: &carnax_table::Error) -> Problem {
-        *self.recent() = Recent::default();
+        self.recent().clear();
         damaged(&(table_folder(id) + path), error)
     }
 
-    fn recent(&self) -> MutexGuard<'_, Recent> {
+    fn recent(&self) -> MutexGuard<'_, Cache<String, Bytes>> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Recent {
-    fn get(&mut self, key: &str) -> Option<Bytes> {
-        let bytes = self.entries.get(key)?.1.clone();
-        self.insert(key.to_owned(), bytes.clone());
-        Some(bytes)
-    }
-
-    fn insert(&mut self, key: String, bytes: Bytes) {
-        self.remove(&key);
-        let used = self.by_use.last_key_value().map_or(0, |(last, _)| last + 1);
-        self.bytes += bytes.len() + ENTRY_BYTES;
-        self.by_use.insert(used, key.clone());
-        self.entries.insert(key, (used, bytes));
-        while self.bytes > BYTES_MAX
-            && let Some((_, oldest)) = self.by_use.pop_first()
-        {
-            self.remove(&oldest);
-        }
-    }
-
-    fn remove(&mut self, key: &str) {
-        if let Some((used, bytes)) = self.entries.remove(key) {
-            self.by_use.remove(&used);
-            self.bytes -= bytes.len() + ENTRY_BYTES;
-        }
     }
 }
