@@ -1,9 +1,10 @@
-//! The HTTP client for cloud services.
+//! The HTTP client for cloud services, identity providers and schema registries.
 //!
 //! It uses only HTTP/1.1, so a request that times out closes its connection. With HTTP/2, all requests and their retries would share one
 //! connection, also after it has gone silent.
 
 mod connect;
+mod simple;
 #[cfg(test)]
 mod tests;
 
@@ -22,10 +23,11 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::capture_connection;
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use rustls::RootCertStore;
+use rustls::{ClientConfig, RootCertStore};
 
 pub use connect::CONNECT_TIME_MAX;
 use connect::Connector;
+pub use simple::{RequestError, SimpleClient};
 
 const AGENT: &str = concat!("carnax/", env!("CARGO_PKG_VERSION"));
 
@@ -41,7 +43,7 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
 
 /// A client for the AWS SDKs, which keeps up to `idle_max` idle connections per host.
 pub fn client(idle_max: usize) -> SharedHttpClient {
-    let sender = Sender::new(idle_max, Arc::clone(&SYSTEM_ROOTS), Matcher::from_env());
+    let sender = Sender::new(idle_max, trusting(Arc::clone(&SYSTEM_ROOTS)), Matcher::from_env());
     http_client_fn(move |settings, _| {
         SharedHttpConnector::new(Sender { timeout: settings.read_timeout(), ..sender.clone() })
     })
@@ -49,31 +51,7 @@ pub fn client(idle_max: usize) -> SharedHttpClient {
 
 /// The same for other libraries.
 pub fn connector(idle_max: usize) -> SharedHttpConnector {
-    SharedHttpConnector::new(Sender::new(idle_max, Arc::clone(&SYSTEM_ROOTS), Matcher::from_env()))
-}
-
-/// A client for occasional requests, which keeps no connections and follows no redirects.
-#[derive(Debug, Clone)]
-pub struct SimpleClient(Sender);
-
-impl SimpleClient {
-    /// Without `roots`, it trusts the authorities of the operating system.
-    pub fn new(roots: Option<RootCertStore>) -> Self {
-        let roots = roots.map_or_else(|| Arc::clone(&SYSTEM_ROOTS), Arc::new);
-        Self(Sender::new(0, roots, Matcher::from_env()))
-    }
-
-    /// Sends a request. The caller limits the time, and the size of the response.
-    ///
-    /// # Errors
-    /// No response has arrived.
-    pub async fn send(
-        &self,
-        request: http::Request<String>,
-    ) -> Result<http::Response<SdkBody>, tower::BoxError> {
-        let request = HttpRequest::try_from(request.map(SdkBody::from))?;
-        Ok(self.0.call(request).await?.try_into_http1x()?)
-    }
+    SharedHttpConnector::new(Sender::new(idle_max, trusting(Arc::clone(&SYSTEM_ROOTS)), Matcher::from_env()))
 }
 
 #[derive(Debug, Clone)]
@@ -85,8 +63,8 @@ struct Sender {
 }
 
 impl Sender {
-    fn new(idle_max: usize, roots: Arc<RootCertStore>, proxies: Matcher) -> Self {
-        let connector = Connector::new(roots, proxies);
+    fn new(idle_max: usize, tls: ClientConfig, proxies: Matcher) -> Self {
+        let connector = Connector::new(tls, proxies);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_max_idle_per_host(idle_max)
@@ -122,4 +100,12 @@ impl HttpConnector for Sender {
                 .map_err(|error| ConnectorError::other(error.into(), None))
         })
     }
+}
+
+fn trusting(roots: Arc<RootCertStore>) -> ClientConfig {
+    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth()
 }

@@ -19,7 +19,7 @@ use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use tower::{BoxError, Service, ServiceExt};
 
 /// The timeout for connecting.
@@ -35,12 +35,7 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    pub(super) fn new(roots: Arc<RootCertStore>, proxies: Matcher) -> Self {
-        let mut tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+    pub(super) fn new(mut tls: ClientConfig, proxies: Matcher) -> Self {
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         let tls = Arc::new(tls);
         let mut tcp = HttpConnector::new_with_resolver(Resolver::default());
@@ -55,7 +50,7 @@ impl Connector {
         self.proxy(uri).filter(|_| uri.scheme_str() == Some("http"))?.basic_auth().cloned()
     }
 
-    fn proxy(&self, uri: &Uri) -> Option<Intercept> {
+    pub(super) fn proxy(&self, uri: &Uri) -> Option<Intercept> {
         self.proxies.intercept(uri).filter(|_| !is_local(uri))
     }
 

@@ -95,12 +95,11 @@ impl Source {
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
     ) -> Result<Self, String> {
-        let http = |endpoint| HttpClient::new(Arc::clone(&network), endpoint);
         Ok(Self {
             name: name.to_owned(),
-            registry: settings.registry.as_ref().map(http).transpose()?,
+            registry: settings.registry.as_ref().map(HttpClient::new).transpose()?,
             provider: match &settings.sasl {
-                Some(Sasl::Bearer { provider, .. }) => Some(http(provider)?),
+                Some(Sasl::Bearer { provider, .. }) => Some(HttpClient::new(provider)?),
                 _ => None,
             },
             transport: Transport::new(network, settings.tls.as_ref())?,

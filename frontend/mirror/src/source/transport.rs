@@ -1,4 +1,4 @@
-//! Opens streams to the servers of a source, with TLS if configured.
+//! Opens streams to the brokers of a source, with TLS if configured.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -24,7 +24,8 @@ pub(super) struct Transport {
 
 impl Transport {
     pub(super) fn new(network: Arc<dyn Network>, tls: Option<&Tls>) -> Result<Self, String> {
-        Ok(Self { network, tls: tls.map(connector).transpose()? })
+        let config = tls.map(client_config).transpose()?;
+        Ok(Self { network, tls: config.map(|config| Arc::new(config).into()) })
     }
 
     pub(super) async fn connect(&self, address: &str) -> Result<Connection, Cause> {
@@ -43,7 +44,7 @@ impl Transport {
     }
 }
 
-fn connector(tls: &Tls) -> Result<TlsConnector, String> {
+pub(super) fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(match &tls.authorities {
         Some(pem) => certificates(pem, "ca.location")?,
@@ -63,7 +64,7 @@ fn connector(tls: &Tls) -> Result<TlsConnector, String> {
                 .map_err(|error| format!("the client certificate cannot be used with its key: {error}"))?
         }
     };
-    Ok(Arc::new(config).into())
+    Ok(config)
 }
 
 fn certificates(pem: &[u8], entry: &str) -> Result<Vec<CertificateDer<'static>>, String> {

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use carnax_platform::network::is_loopback;
 use carnax_platform::outbound::SimpleClient;
 use http::header::AUTHORIZATION;
 use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt, Limited};
 use serde::de::DeserializeOwned;
 
 const PROVIDER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,14 +41,6 @@ pub(super) async fn get<T: DeserializeOwned>(
 pub(super) async fn send(client: &SimpleClient, request: Request<String>) -> Result<(StatusCode, Bytes)> {
     let url = request.uri().to_string();
     check_url(&url)?;
-    let exchange = async {
-        let (head, body) = client.send(request).await.map_err(Error::from_boxed)?.into_parts();
-        let body = Limited::new(axum::body::Body::new(body), PROVIDER_RESPONSE_BYTES_MAX)
-            .collect()
-            .await
-            .map_err(Error::from_boxed)?;
-        anyhow::Ok((head.status, body.to_bytes()))
-    };
-    let response = tokio::time::timeout(PROVIDER_TIMEOUT, exchange).await;
-    response.map_err(Error::from).flatten().with_context(|| format!("request to {url} failed"))
+    let response = client.send(request, PROVIDER_TIMEOUT, PROVIDER_RESPONSE_BYTES_MAX).await;
+    response.with_context(|| format!("request to {url} failed"))
 }
