@@ -1,4 +1,7 @@
 //! Writes the subject of a certificate as Java does (RFC 2253), so that the ACLs of a Kafka cluster still match.
+//!
+//! The parser of `x509-cert` would rename or refuse some users: it sorts the attributes of a set, and supports neither
+//! UniversalString nor identifiers with numbers above 32 bits.
 
 use carnax_platform::tls::der_element;
 
@@ -70,4 +73,19 @@ fn escaped(text: &str) -> String {
         escaped.push(character);
     }
     escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unusual_subjects_keep_their_names() {
+        let unsorted = b"\x31\x14\x30\x08\x06\x03\x55\x04\x0a\x0c\x01b\x30\x08\x06\x03\x55\x04\x03\x0c\x01a";
+        assert_eq!(rfc_2253(unsorted).unwrap(), "O=b+CN=a");
+        let universal_string = b"\x31\x0d\x30\x0b\x06\x03\x55\x04\x03\x1c\x04\x00\x00\x00a";
+        assert_eq!(rfc_2253(universal_string).unwrap(), "CN=#1c0400000061");
+        let large_number = b"\x31\x0d\x30\x0b\x06\x06\x69\x90\x80\x80\x80\x00\x0c\x01a";
+        assert_eq!(rfc_2253(large_number).unwrap(), "2.25.4294967296=#0c0161");
+    }
 }
