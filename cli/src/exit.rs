@@ -1,10 +1,11 @@
 //! The end of the process: the exit code and the error message.
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::{error, io};
 
-use carnax::{ConsumeError, ProduceError, RequestError};
-use carnax_core::problem::Problem;
+use carnax::{ConsumeError, ProblemDocument, ProduceError, RequestError};
+use carnax_core::problem::{Problem, Reason};
 use carnax_object_store::ObjectStoreError;
 
 use crate::interrupt::Interrupted;
@@ -27,8 +28,13 @@ pub(crate) fn code(result: &anyhow::Result<()>) -> ExitCode {
     }
     let text =
         format!("{error:#}").replace(SEND_TOKEN, "set CARNAX_TOKEN or --token-file, or run `carnax login`");
-    message(&format!("error: {text}"));
-    if let Some(hint) = hint(&text) {
+    let problem = error.chain().find_map(request_error).and_then(RequestError::problem);
+    let reason = problem.and_then(ProblemDocument::reason);
+    match reason.map(Reason::as_str).or_else(|| problem?.reason_name()) {
+        Some(name) => message(&format!("error: {text} (reason: {name})")),
+        None => message(&format!("error: {text}")),
+    }
+    if let Some(hint) = hint(reason, &text) {
         message(hint);
     }
     let code = if error.chain().any(|cause| cause.is::<UsageError>()) {
@@ -51,8 +57,7 @@ fn is_closed_output(error: &anyhow::Error) -> bool {
 }
 
 /// Advice for errors of the TLS library and of the SDK, which do not know the options of this program.
-const HINTS: [(&str, &str); 4] = [
-    ("login of User:", "get a new token, or run `carnax login` again"),
+const HINTS: [(&str, &str); 3] = [
     ("UnknownIssuer", SET_CA),
     ("the operating system has no usable certificates", SET_CA),
     (
@@ -65,7 +70,17 @@ const SET_CA: &str = "set --ca-file or CARNAX_CA_FILE to the CA certificate of t
 /// The advice of the servers, which is meant for HTTP clients.
 const SEND_TOKEN: &str = "send `Authorization: Bearer carnax_<id>_<secret>`";
 
-fn hint(error: &str) -> Option<&'static str> {
+/// The errors of producers, consumers and groups share their cause through an `Arc`.
+fn request_error<'a>(cause: &'a (dyn error::Error + 'static)) -> Option<&'a RequestError> {
+    cause
+        .downcast_ref::<RequestError>()
+        .or_else(|| cause.downcast_ref::<Arc<RequestError>>().map(Arc::as_ref))
+}
+
+fn hint(reason: Option<Reason>, error: &str) -> Option<&'static str> {
+    if reason == Some(Reason::LoginExpired) {
+        return Some("get a new token, or run `carnax login` again");
+    }
     HINTS.iter().find(|(cause, _)| error.contains(cause)).map(|(_, hint)| *hint)
 }
 
@@ -80,4 +95,20 @@ fn is_retryable(cause: &(dyn error::Error + 'static)) -> bool {
         || cause.downcast_ref::<ConsumeError>().is_some_and(ConsumeError::retryable)
         || cause.downcast_ref::<Problem>().is_some_and(|problem| problem.code.retryable())
         || cause.downcast_ref::<ObjectStoreError>().is_some_and(ObjectStoreError::is_transient)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_of_a_failed_delivery_selects_the_hint() {
+        for (reason, has_hint) in [(Reason::LoginExpired, true), (Reason::TopicReadOnly, false)] {
+            let document = Box::new(ProblemDocument::from_problem(&Problem::because(reason), None));
+            let refused = RequestError::Refused { document, retry_after: None, endpoint: String::new() };
+            let error = anyhow::Error::from(ProduceError::Request(Arc::new(refused))).context("line 1");
+            let found = error.chain().find_map(request_error).and_then(RequestError::reason);
+            assert_eq!((found, hint(found, "").is_some()), (Some(reason), has_hint));
+        }
+    }
 }

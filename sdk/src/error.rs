@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use carnax_core::access::InvalidToken;
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::problem::ProblemDocument;
+use carnax_core::problem::{ProblemDocument, Reason};
 
 /// The cause of an error, shared by all calls that fail because of it.
 pub type SharedError = Arc<dyn Error + Send + Sync>;
@@ -131,6 +131,12 @@ impl RequestError {
     /// after version 0.3 have no [`ErrorCode`].
     pub fn code(&self) -> Option<&str> {
         self.problem().map(|document| document.code.as_str())
+    }
+
+    /// Returns the cause of an error whose code has several. It is `None` for a reason that is newer than this SDK, which
+    /// [`ProblemDocument::reason_name`] returns as text.
+    pub fn reason(&self) -> Option<Reason> {
+        self.problem()?.reason()
     }
 
     /// Returns whether the frontend reported this error code.

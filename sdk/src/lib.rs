@@ -75,7 +75,7 @@ pub use carnax_core::metadata::{
 };
 pub use carnax_core::name::{FencingToken, GroupName, MemberId, ProducerId, TopicPattern, TransactionalId};
 pub use carnax_core::offset::Offset;
-pub use carnax_core::problem::ProblemDocument;
+pub use carnax_core::problem::{ProblemDocument, Reason};
 pub use carnax_core::quota::Quotas;
 pub use carnax_core::record::{Compression, Header, NewRecord, RecordRefused};
 pub use carnax_core::time::Timestamp;

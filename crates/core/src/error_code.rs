@@ -59,7 +59,7 @@ error_codes! {
     CorruptBatch = "corrupt_batch", 400, false, None;
     /// The token is missing, unknown, expired or revoked.
     Unauthenticated = "unauthenticated", 401, false, None;
-    /// The token does not grant this operation.
+    /// The caller lacks a permission, or the resource allows this operation to no caller.
     Forbidden = "forbidden", 403, false, None;
     /// A newer epoch of the producer or member exists.
     Fenced = "fenced", 403, false, None;

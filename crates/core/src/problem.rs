@@ -1,9 +1,15 @@
 //! Errors as transferred between metadata node and frontend, and (as RFC 9457 `application/problem+json`) to clients.
 
+mod reason;
+mod released;
+mod wire;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::reason::Reason;
+use self::wire::{EncodedDocument, EncodedProblem};
 use crate::error_code::ErrorCode;
 use crate::id::{NodeId, PartitionIndex, TopicId};
 use crate::offset::Offset;
@@ -13,13 +19,13 @@ use crate::offset::Offset;
 /// `Display` is `code: detail`, for logs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{code}: {detail}")]
+#[serde(from = "EncodedProblem", into = "EncodedProblem")]
 pub struct Problem {
     /// The stable code of the error.
     pub code: ErrorCode,
     /// A human-readable description of this occurrence.
     pub detail: String,
     /// Structured details.
-    #[serde(default, skip_serializing_if = "Facts::is_empty")]
     pub facts: Box<Facts>,
 }
 
@@ -87,11 +93,59 @@ impl Problem {
         Self::new(code, "")
     }
 
-    /// The same problem, with a description of its code and facts if it has none.
+    /// A problem with a reason and its code. Like one from [`of`](Self::of), it has no description.
+    pub fn because(reason: Reason) -> Self {
+        Self::of(reason.code()).with_reason(reason)
+    }
+
+    /// Returns the reason, if the problem has one that this version knows.
+    pub fn reason(&self) -> Option<Reason> {
+        Reason::from_name(self.reason_name()?)
+    }
+
+    /// Returns whether the problem has a reason, which may be newer than this version.
+    pub fn has_reason(&self) -> bool {
+        self.reason_name().is_some()
+    }
+
+    /// The same problem with this reason, if the reason belongs to its code. Otherwise the problem is unchanged.
+    #[must_use]
+    pub fn with_reason(mut self, reason: Reason) -> Self {
+        if reason.code() == self.code {
+            self.set_reason_name(Some(reason.as_str()));
+        }
+        self
+    }
+
+    /// The same problem as version 0.4 would send or store it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_reason(mut self) -> Self {
+        self.set_reason_name(None);
+        self
+    }
+
+    /// Adds the missing reason to a problem in the form of version 0.4 or earlier.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_released_reason(self) -> Self {
+        if self.has_reason() {
+            return self;
+        }
+        match released::infer_reason(self.code, &self.detail, &self.facts) {
+            Some(reason) => self.with_reason(reason),
+            None => self,
+        }
+    }
+
+    /// The same problem, with a description if it has none: the sentence of its reason, or else its code and facts.
     #[must_use]
     pub fn described(mut self) -> Self {
         if !self.detail.is_empty() {
             return self;
+        }
+        if let Some(detail) = self.reason().and_then(|reason| reason.sentence(&self.facts)) {
+            return Self { detail, ..self };
         }
         let Facts { topic, topic_id, partition, expected, actual, limit, .. } = &*self.facts;
         let facts = [
@@ -120,16 +174,13 @@ impl Problem {
 
 /// The body of an `application/problem+json` response (RFC 9457).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(from = "EncodedDocument", into = "EncodedDocument")]
 pub struct ProblemDocument {
-    /// Always `about:blank`.
-    #[serde(rename = "type", default)]
+    /// `about:blank`, or a URN for the [reason](Self::reason) that the server has sent.
     pub problem_type: String,
     /// The code as words.
-    #[serde(default)]
     pub title: String,
     /// The HTTP status.
-    #[serde(default)]
     pub status: u16,
     /// The stable error code.
     pub code: String,
@@ -138,49 +189,41 @@ pub struct ProblemDocument {
     /// Whether the failed request may have had an effect.
     pub side_effects: crate::error_code::SideEffects,
     /// A human-readable description of this occurrence.
-    #[serde(default)]
     pub detail: String,
     /// Identifies the request in the server logs.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request_id: Option<String>,
     /// Structured details.
-    #[serde(flatten)]
     pub facts: Facts,
 }
 
 impl ProblemDocument {
     /// Creates the document of a problem.
     pub fn from_problem(problem: &Problem, request_id: Option<String>) -> Self {
-        Self {
-            problem_type: "about:blank".to_owned(),
+        let Problem { detail, facts, .. } = problem.clone().without_reason();
+        let document = Self {
+            problem_type: wire::NO_TYPE.to_owned(),
             title: problem.code.as_str().replace('_', " "),
             status: problem.code.status(),
             code: problem.code.as_str().to_owned(),
             retryable: problem.code.retryable(),
             side_effects: problem.code.side_effects(),
-            detail: problem.detail.clone(),
+            detail,
             request_id,
-            facts: (*problem.facts).clone(),
+            facts: *facts,
+        };
+        document.with_reason_name(problem.reason_name())
+    }
+
+    /// Returns the reason, if the problem has one that this version knows. Servers up to version 0.4 send none, so theirs
+    /// is derived from the other fields.
+    pub fn reason(&self) -> Option<Reason> {
+        if let Some(name) = self.reason_name() {
+            return Reason::from_name(name);
         }
+        let code = ErrorCode::ALL.iter().find(|code| code.as_str() == self.code)?;
+        released::infer_reason(*code, &self.detail, &self.facts)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_missing_description_is_written_from_the_facts() {
-        let set = |facts: &mut Facts| {
-            facts.partition = Some(PartitionIndex(3));
-            facts.limit = Some(7);
-        };
-        let described = Problem::of(ErrorCode::InvalidValue).with(set).described();
-        assert_eq!(
-            described,
-            Problem::new(ErrorCode::InvalidValue, "invalid value: partition 3, limit 7").with(set)
-        );
-        assert_eq!(Problem::of(ErrorCode::Conflict).described().detail, "conflict");
-        assert_eq!(Problem::new(ErrorCode::Conflict, "taken").with(set).described().detail, "taken");
-    }
-}
+mod tests;

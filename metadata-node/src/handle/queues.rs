@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_rpc::{
@@ -141,10 +141,12 @@ impl Handle {
         let detail = format!(
             "too many commands of queues: limit {limit} per second (queue.commands.per.second), of which this queue has had its share"
         );
-        let refusal = Problem::new(ErrorCode::TooManyRequests, detail).with(|facts| {
-            facts.limit = Some(limit);
-            facts.retry_after_seconds = Some(1);
-        });
+        let refusal = Problem::new(ErrorCode::TooManyRequests, detail)
+            .with_reason(Reason::LimitReached)
+            .with(|facts| {
+                facts.limit = Some(limit);
+                facts.retry_after_seconds = Some(1);
+            });
         Ok(MessagesReceived {
             settled,
             leased: Vec::new(),

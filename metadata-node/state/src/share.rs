@@ -6,10 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, TopicId};
 use carnax_core::name::{GroupName, ProducerId, SubjectName, TokenId, TransactionalId};
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
@@ -27,12 +26,12 @@ pub(crate) fn room(own: u64, free: u64) -> u64 {
 }
 
 /// The refusal of a holder that has used up its share of the limit with this name.
-pub(crate) fn refusal(code: ErrorCode, name: &str, max: u64) -> Problem {
-    Problem::of(code).with(|facts| {
+pub(crate) fn refusal(reason: Reason, name: &str, max: u64) -> Problem {
+    Problem::because(reason).with(|facts| {
         facts.expected = Some(carnax_rpc::SHARE.to_owned());
         facts.actual = Some(name.to_owned());
         facts.limit = Some(max);
-        facts.retry_after_seconds = (code == ErrorCode::TooManyRequests).then_some(RETRY_AFTER_SECONDS);
+        facts.retry_after_seconds = reason.retryable().then_some(RETRY_AFTER_SECONDS);
     })
 }
 

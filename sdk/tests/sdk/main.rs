@@ -16,6 +16,7 @@ mod processing;
 mod producers;
 mod producing;
 mod queues;
+mod reasons;
 mod server;
 mod stopping;
 mod tls;

@@ -1,3 +1,5 @@
+import type { Reason } from './reason.js';
+
 /** A request that failed, or a stream that ended without its last chunk. */
 export class CarnaxError extends Error {
   override readonly name = 'CarnaxError';
@@ -6,6 +8,8 @@ export class CarnaxError extends Error {
    * `invalid_response`, `stream_failed`, `stream_idle`.
    */
   readonly code: string;
+  /** The cause, if the code has several, such as `topic_read_only`. Servers before version 0.5 send none. */
+  readonly reason?: Reason | undefined;
   /** The HTTP status; undefined without a response. */
   readonly status: number | undefined;
   /** Whether the same call can succeed later. */
@@ -23,6 +27,8 @@ export class CarnaxError extends Error {
     this.retryable = properties.retryable ?? false;
     this.sideEffects = properties.sideEffects ?? 'none';
     this.facts = properties.facts ?? {};
+    const { reason } = this.facts;
+    this.reason = typeof reason === 'string' ? reason : undefined;
   }
 }
 

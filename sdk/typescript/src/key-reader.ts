@@ -79,6 +79,7 @@ async function fetchKey(
   return { records: response.records, nextOffset: response.next_offset };
 }
 
+/** Whether the server is of a release that cannot select a key. Those send no reason, so the text decides. */
 function isUnknownParameter(error: unknown): boolean {
   return error instanceof CarnaxError && error.code === 'invalid_value' && error.message.includes('unknown field');
 }

@@ -2,24 +2,25 @@
 //! accepted before its configuration changed.
 
 use carnax_core::limits;
+use carnax_core::problem::Reason;
 use carnax_core::topic::ConfigEntries;
 
 pub(super) const MESSAGE_BYTES_MAX: &str = "max.message.bytes";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
-/// The entries with which the destination accepts what it has refused with the message `refusal`. Empty if there are none,
+/// The entries with which the destination accepts what it has refused for the reason `refusal`. Empty if there are none,
 /// or if the source does not have the same restriction: then it is intended.
-pub(super) fn lifted(refusal: &str, source: &ConfigEntries, destination: &ConfigEntries) -> ConfigEntries {
+pub(super) fn lifted(refusal: Reason, source: &ConfigEntries, destination: &ConfigEntries) -> ConfigEntries {
     let restrictions = [
-        ("record without a key", CLEANUP_POLICY, "delete".to_owned()),
-        (MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX, limits::BATCH_BYTES_MAX.to_string()),
-        ("message.timestamp.after.max.ms", "message.timestamp.after.max.ms", i64::MAX.to_string()),
-        ("message.timestamp.before.max.ms", "message.timestamp.before.max.ms", i64::MAX.to_string()),
+        (Reason::KeyRequired, CLEANUP_POLICY, "delete".to_owned()),
+        (Reason::BatchTooLarge, MESSAGE_BYTES_MAX, limits::BATCH_BYTES_MAX.to_string()),
+        (Reason::TimestampTooNew, "message.timestamp.after.max.ms", i64::MAX.to_string()),
+        (Reason::TimestampTooOld, "message.timestamp.before.max.ms", i64::MAX.to_string()),
     ];
     let mut entries = ConfigEntries::new();
-    for (words, name, value) in restrictions {
+    for (reason, name, value) in restrictions {
         let Some(current) = destination.get(name) else { continue };
-        if !refusal.contains(words) || source.get(name) != Some(current) || *current == value {
+        if refusal != reason || source.get(name) != Some(current) || *current == value {
             continue;
         }
         // The new policy must not start to delete records.
@@ -41,7 +42,7 @@ mod tests {
         let config = |entries: &[(&str, &str)]| -> ConfigEntries {
             entries.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
         };
-        let no_key = "record without a key: required because topic t is compacted";
+        let no_key = Reason::KeyRequired;
         let compact = config(&[(CLEANUP_POLICY, "compact"), (MESSAGE_BYTES_MAX, "1024")]);
         let both = config(&[(CLEANUP_POLICY, "compact,delete")]);
         let delete = config(&[(CLEANUP_POLICY, "delete")]);
@@ -51,6 +52,6 @@ mod tests {
         assert_eq!(lifted(no_key, &both, &both), delete);
         assert!(lifted(no_key, &delete, &compact).is_empty());
         assert!(lifted(no_key, &delete, &delete).is_empty());
-        assert!(lifted("invalid batch", &compact, &compact).is_empty());
+        assert!(lifted(Reason::TopicReadOnly, &compact, &compact).is_empty());
     }
 }

@@ -107,9 +107,9 @@ impl MirroredTopic {
         failures: Failures,
     ) -> anyhow::Result<Self> {
         ensure!(!failures.values().any(|error| error.is::<TakenOver>()), TakenOver(self.pair.name));
-        let refusals = failures.values().filter_map(|error| error.downcast_ref::<RequestError>()?.problem());
+        let refusals = failures.values().filter_map(|error| error.downcast_ref::<RequestError>()?.reason());
         let lifted: ConfigEntries = refusals
-            .flat_map(|refusal| restrictions::lifted(&refusal.detail, &self.source.config, &self.pair.config))
+            .flat_map(|refusal| restrictions::lifted(refusal, &self.source.config, &self.pair.config))
             .collect();
         if !lifted.is_empty() {
             self.lift(destination, meter, &lifted).await?;

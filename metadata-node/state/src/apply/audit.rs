@@ -1,7 +1,6 @@
 //! Protects the topic of the audit log from every caller, including frontends that do not know of it.
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{AUDIT_TOPIC, AlterTopic, TopicRef, UnitCommit, audit_topic_id};
 
 use crate::command::Command;
@@ -68,5 +67,5 @@ pub(super) fn check_writer(unit: &UnitCommit) -> Result<(), Problem> {
 }
 
 fn refusal() -> Problem {
-    Problem::of(ErrorCode::Forbidden).with(|facts| facts.topic = Some(AUDIT_TOPIC.to_owned()))
+    Problem::because(Reason::AuditLogProtected).with(|facts| facts.topic = Some(AUDIT_TOPIC.to_owned()))
 }

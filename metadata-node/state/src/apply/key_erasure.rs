@@ -5,7 +5,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{
     ERASURE_DIGESTS_MAX, ERASURE_SEARCHES_MAX, ERASURE_TEXT_BYTES_MAX, ERASURES_MAX, EraseKeys,
     ErasureCounts, ErasureId, ErasureProgress, ErasureReported, ErasureStage, ReportErasure,
@@ -167,7 +167,7 @@ fn make_room<'a>(
     all_max: usize,
 ) -> Result<Option<ErasureId>, Problem> {
     let refusal = |what: &str, limit: usize| {
-        Problem::of(ErrorCode::TooManyRequests).with(|facts| {
+        Problem::because(Reason::LimitReached).with(|facts| {
             facts.expected = Some(format!("fewer {what} erasures"));
             facts.limit = Some(limit as u64);
             facts.retry_after_seconds = Some(10);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
 use carnax_core::limits;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::topic::TopicName;
 use carnax_rpc::AlterTopic;
 use carnax_rpc::mirror::{
@@ -64,7 +64,7 @@ impl State {
             .is_some_and(|kind| kind != "CreateTime");
         let grows = request.partitions.is_some_and(|count| count > topic.partition_count());
         if (stamps || grows) && self.mirrors.following(id).is_some() {
-            return Err(refusal(ErrorCode::Conflict, &topic.name, mirror::FOLLOWING));
+            return Err(refusal(Reason::ConfigFollowsMirror, &topic.name, mirror::FOLLOWING));
         }
         Ok(())
     }
@@ -205,7 +205,8 @@ fn at_most(count: usize, max: usize) -> Result<(), Problem> {
     Err(Problem::of(ErrorCode::TooLarge).with(|facts| facts.limit = Some(max as u64)))
 }
 
-fn refusal(code: ErrorCode, topic: &TopicName, reason: &str) -> Problem {
-    Problem::of(code)
-        .with(|facts| (facts.topic, facts.actual) = (Some(topic.to_string()), Some(reason.to_owned())))
+/// Frontends of version 0.4 recognize the refusal by `actual`.
+fn refusal(reason: Reason, topic: &TopicName, actual: &str) -> Problem {
+    Problem::because(reason)
+        .with(|facts| (facts.topic, facts.actual) = (Some(topic.to_string()), Some(actual.to_owned())))
 }

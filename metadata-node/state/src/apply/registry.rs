@@ -6,7 +6,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, SchemaId};
 use carnax_core::limits;
 use carnax_core::name::SubjectName;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{
     ConfigureSubject, DeleteSchemas, RegisterSchema, SchemaVersion, SubjectChanged, SubjectConfig,
     SubjectVersion,
@@ -110,7 +110,7 @@ fn check_version(registry: &Registry, request: &RegisterSchema, added: SchemaVer
     for reference in &known.unwrap_or(schema).references {
         let target = registry.versions().get(&reference.to);
         if target.is_none_or(|target| target.deleted || target.id != reference.id) {
-            return Err(Problem::of(ErrorCode::InvalidValue)
+            return Err(Problem::because(Reason::ReferenceDeleted)
                 .with(|facts| facts.actual = Some(reference.name.clone())));
         }
     }
@@ -138,7 +138,7 @@ fn check_limit(name: &str, actual: usize, limit: usize) -> Result<(), Problem> {
     if actual <= limit {
         return Ok(());
     }
-    Err(Problem::of(ErrorCode::TooLarge).with(|facts| {
+    Err(Problem::because(Reason::RegistryFull).with(|facts| {
         facts.expected = Some(name.to_owned());
         facts.limit = Some(limit as u64);
     }))

@@ -5,10 +5,9 @@
 
 use std::mem::take;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::TokenId;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::UnitCommit;
 
 use crate::command::{Command, Outcome};
@@ -114,13 +113,13 @@ impl State {
         if share::fits(own + added, used + added, max) {
             return Ok(());
         }
-        let code = match limit {
-            Limit::Topics | Limit::Partitions => ErrorCode::InvalidValue,
+        let reason = match limit {
+            Limit::Topics | Limit::Partitions => Reason::TopicShareUsedUp,
             // Only the end of a transaction frees its ranges, so it must not wait for them.
-            Limit::OpenRanges => ErrorCode::TransactionTooLarge,
-            _ => ErrorCode::TooManyRequests,
+            Limit::OpenRanges => Reason::TransactionShareUsedUp,
+            _ => Reason::ShareUsedUp,
         };
-        Err(share::refusal(code, name, max))
+        Err(share::refusal(reason, name, max))
     }
 
     /// Counts the holdings that have changed, and returns their owners. The caller gets those without one.

@@ -4,8 +4,7 @@
 //! A cluster that exceeds the limit when it is enabled or lowered keeps accepting appends: its ceiling is set to a
 //! quarter above the current number of slices and follows that number down until the limit applies.
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::UnitCommit;
 
 use super::State;
@@ -54,7 +53,7 @@ impl State {
             let own = topic.partition(slice.partition)?.slices.summary().slices;
             fits &= has_room(own.saturating_mul(topic.partition_count().into()));
         }
-        if fits { Ok(()) } else { Err(share::refusal(ErrorCode::TooManyRequests, "slices.max", allowed)) }
+        if fits { Ok(()) } else { Err(share::refusal(Reason::ShareUsedUp, "slices.max", allowed)) }
     }
 
     /// Sets the ceiling when the limit is enabled or changed.

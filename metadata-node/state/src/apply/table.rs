@@ -7,7 +7,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{Incarnation, TopicId};
 use carnax_core::limits;
 use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::{Backoff, Timestamp};
 use carnax_core::topic::{TABLE_MODE, TableMode};
 use carnax_rpc::{
@@ -178,7 +178,7 @@ impl State {
         if before <= exported {
             return Ok(());
         }
-        Err(Problem::of(ErrorCode::TooManyRequests).with(|facts| {
+        Err(Problem::because(Reason::ExportPending).with(|facts| {
             facts.topic = Some(partition.topic.name.to_string());
             facts.partition = Some(partition.on.partition);
             facts.expected = Some(format!("an offset up to {exported} until the next export to the table"));

@@ -14,7 +14,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::KafkaProducerId;
 use carnax_core::limits;
 use carnax_core::name::TransactionalId;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{
     AddToTransaction, OpenTransactionalProducer, PartitionNotice, ProducerPair, StageOffsets,
     TransactionNumber, TransactionState, TransactionStatus, TransactionalProducerOpened,
@@ -196,7 +196,7 @@ fn check_timeout(millis: u64, max: Duration) -> Result<(), Problem> {
 }
 
 fn beyond(code: ErrorCode, limit: u64) -> Problem {
-    Problem::of(code).with(|facts| facts.limit = Some(limit))
+    Problem::of(code).with_reason(Reason::LimitReached).with(|facts| facts.limit = Some(limit))
 }
 
 fn invalid_state() -> Problem {

@@ -15,7 +15,8 @@
 //! Nothing changes before all checks have passed; only accepted units are recorded.
 //!
 //! The session stores the outcomes of units, including the text of each refusal, and snapshots contain them. Nodes of
-//! different versions must produce the same bytes, so **these texts must not change**.
+//! different versions must produce the same bytes, so **these texts must not change**. A new reason for a unit or
+//! segment needs a new feature level.
 
 use std::collections::BTreeMap;
 
@@ -71,6 +72,8 @@ impl State {
                 self.accept_unit(at, pending, unit, batch.as_ref())
             }
             Ok(Decision::Duplicate(outcome)) => outcome,
+            // Nodes of version 0.4 store the same reply, and know no reasons.
+            Err(problem) if at.level <= FeatureLevel::V0_4 => UnitOutcome::Refused(problem.without_reason()),
             Err(problem) => UnitOutcome::Refused(problem),
         }
     }

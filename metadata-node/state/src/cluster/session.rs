@@ -6,7 +6,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{CommitNumber, SessionId};
 use carnax_core::limits;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_rpc::SegmentsCommitted;
 use imbl::{OrdMap, OrdSet};
@@ -80,7 +80,7 @@ impl Sessions {
         self.expire(at);
         if self.by_id.len() >= limits::SESSIONS_MAX {
             let detail = format_args!("too many open sessions: limit {}", limits::SESSIONS_MAX);
-            let problem = Problem::new(ErrorCode::TooManyRequests, detail);
+            let problem = Problem::new(ErrorCode::TooManyRequests, detail).with_reason(Reason::LimitReached);
             return Err(problem.with(|facts| facts.limit = Some(limits::SESSIONS_MAX as u64)));
         }
         let id = SessionId(self.last_id.0.saturating_add(1).max(at.index.0));

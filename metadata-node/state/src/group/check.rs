@@ -3,7 +3,7 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::MemberId;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 
 /// Retry interval after a limit was reached.
 const RETRY_AFTER_SECONDS: u64 = 10;
@@ -14,7 +14,7 @@ pub(super) fn at_most(what: &str, wanted: u64, max: u64) -> Result<(), Problem> 
         return Ok(());
     }
     let detail = format_args!("that would be {wanted} {what}, at most {max} are allowed");
-    Err(Problem::new(ErrorCode::TooManyRequests, detail).with(|facts| {
+    Err(Problem::new(ErrorCode::TooManyRequests, detail).with_reason(Reason::LimitReached).with(|facts| {
         facts.limit = Some(max);
         facts.retry_after_seconds = Some(RETRY_AFTER_SECONDS);
     }))

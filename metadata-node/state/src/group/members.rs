@@ -6,7 +6,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::{GroupName, MemberId};
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{Assignor, Heartbeat, JoinGroup, LeaveGroup, LeftGroup, MemberAssignment};
 
 use super::check::{at_most, check_client, check_session_timeout, unknown_member};
@@ -120,7 +120,8 @@ impl Groups {
 
     fn check_room_for_member(&self, group: &Group) -> Result<(), Problem> {
         let wanted = (group.members.len() as u64).saturating_add(1);
-        at_most("members in the group", wanted, limits::GROUP_MEMBERS_MAX as u64)?;
+        at_most("members in the group", wanted, limits::GROUP_MEMBERS_MAX as u64)
+            .map_err(|problem| problem.with_reason(Reason::GroupFull))?;
         at_most("members", self.member_count.saturating_add(1), limits::MEMBERS_MAX as u64)
     }
 

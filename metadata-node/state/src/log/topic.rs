@@ -7,7 +7,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{
     APPEND_DURABILITY, AppendDurability, ConfigEntries, KafkaValue, TIMESTAMP_AFTER_MAX, TimestampType,
@@ -352,10 +352,12 @@ impl Topic {
             self.name,
             limits::TIMESTAMP_TYPES_MAX
         );
-        Err(Problem::new(ErrorCode::TooManyRequests, detail).with(|facts| {
-            facts.limit = Some(limits::TIMESTAMP_TYPES_MAX as u64);
-            facts.retry_after_seconds = Some(60);
-        }))
+        Err(Problem::new(ErrorCode::TooManyRequests, detail).with_reason(Reason::LimitReached).with(
+            |facts| {
+                facts.limit = Some(limits::TIMESTAMP_TYPES_MAX as u64);
+                facts.retry_after_seconds = Some(60);
+            },
+        ))
     }
 
     /// All partitions, in order; `id` is the id of this topic.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_rpc::{AppendedSlice, UnitOutcome};
 
@@ -52,7 +52,7 @@ pub(crate) fn check_room(kept: u64, freed: u64, new: u64) -> Result<(), Problem>
 /// operator can raise the limit.
 pub(crate) fn full(detail: &str, limit: u64, wait: Option<Duration>) -> Problem {
     let seconds = wait.map_or(60, |wait| wait.as_millis().div_ceil(1_000).clamp(1, 60));
-    Problem::new(ErrorCode::TooManyRequests, detail).with(|facts| {
+    Problem::new(ErrorCode::TooManyRequests, detail).with_reason(Reason::LimitReached).with(|facts| {
         facts.limit = Some(limit);
         facts.retry_after_seconds = u64::try_from(seconds).ok();
     })

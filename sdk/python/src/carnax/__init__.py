@@ -6,6 +6,7 @@ from carnax._client import AsyncCarnax
 from carnax._error import CarnaxError
 from carnax._leases import Message, Postpone, Reject
 from carnax._queue import AsyncQueue, ListedMessage, QueueDescription, Redriven
+from carnax._reason import Reason
 from carnax._record import Record, StoredRecord
 from carnax._topic import AsyncTopic
 
@@ -23,6 +24,7 @@ __all__ = [
     "Postpone",
     "Queue",
     "QueueDescription",
+    "Reason",
     "Record",
     "Redriven",
     "Reject",

@@ -3,12 +3,16 @@
 from collections.abc import Mapping
 from typing import Any
 
+from carnax._reason import Reason, parse_reason
+
 
 class CarnaxError(Exception):
     """A request that has failed, after all retries that could help."""
 
     code: str
     """The error code of the server, such as `topic_not_found`, or `connection_failed`, `timeout` or `invalid_response`."""
+    reason: Reason | str | None
+    """The cause, if the code has several. It is plain text if it is newer than this client. Servers before 0.5 send none."""
     status: int | None
     """The HTTP status, if there was a response."""
     retryable: bool
@@ -21,6 +25,7 @@ class CarnaxError(Exception):
     def __init__(self, problem: Mapping[str, Any]) -> None:
         super().__init__(problem)
         self.code = problem["code"]
+        self.reason = parse_reason(problem.get("reason"))
         self.status = problem.get("status")
         self.retryable = problem.get("retryable", False)
         self.side_effects = problem.get("side_effects") != "none"

@@ -7,7 +7,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_rpc::{
     DeadLetters, DeadRange, DeadReason, FetchFrom, LeaseId, LeasedRange, MessageRange, MessagesReceived,
@@ -207,7 +207,7 @@ fn too_many_unfinished(state: &State, queue: &Queue) -> Problem {
     };
     let detail =
         format_args!("too many unfinished messages in {scope}: limit {limit}{setting}; settle some first");
-    Problem::new(ErrorCode::TooManyRequests, detail).with(|facts| {
+    Problem::new(ErrorCode::TooManyRequests, detail).with_reason(Reason::QueueFull).with(|facts| {
         facts.limit = Some(limit);
         facts.retry_after_seconds = Some(1);
     })

@@ -6,7 +6,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::acl::{ACLS_MAX, ChangeAcls};
 use carnax_rpc::mirror::{AT_SOURCE, FOLLOWING, GroupChange, MirrorId, MirroredGroup, Place, Position};
 use carnax_rpc::{
@@ -170,7 +170,7 @@ impl State {
     fn check_own_schema_ids(&self) -> Result<(), Problem> {
         let mut mirrors = self.mirrors.by_id.values();
         match mirrors.find(|mirror| mirror.options.schemas && self.mirrors.is_following(mirror.id)) {
-            Some(mirror) => Err(self.refusal_by(mirror.id, ErrorCode::Forbidden, FOLLOWING)),
+            Some(mirror) => Err(self.refusal_by(mirror.id, Reason::RegistryFollowsMirror, FOLLOWING)),
             None => Ok(()),
         }
     }
@@ -196,11 +196,12 @@ impl State {
     }
 
     fn held_by(&self, id: MirrorId) -> Problem {
-        self.refusal_by(id, ErrorCode::Unavailable, AT_SOURCE)
+        self.refusal_by(id, Reason::GroupAtSource, AT_SOURCE)
     }
 
-    fn refusal_by(&self, id: MirrorId, code: ErrorCode, reason: &str) -> Problem {
+    fn refusal_by(&self, id: MirrorId, reason: Reason, actual: &str) -> Problem {
         let name = self.mirrors.by_id[&id].name.clone();
-        Problem::of(code).with(|facts| (facts.expected, facts.actual) = (Some(name), Some(reason.to_owned())))
+        Problem::because(reason)
+            .with(|facts| (facts.expected, facts.actual) = (Some(name), Some(actual.to_owned())))
     }
 }

@@ -2,7 +2,7 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::mirror::{self, CopiedBatch, UnitCopy};
 use carnax_rpc::{BatchStamp, Condition, ConditionKind, UnitCommit, UnitSlice};
 
@@ -18,10 +18,10 @@ impl State {
         for slice in &unit.slices {
             let topic = self.topics.of_unit(slice.topic)?;
             if self.mirrors.following(slice.topic).is_some() {
-                return Err(refusal(ErrorCode::Unavailable, &topic.name, mirror::FOLLOWING));
+                return Err(refusal(Reason::TopicFollowsMirror, &topic.name, mirror::FOLLOWING));
             }
             if topic.typed.is_read_only {
-                return Err(refusal(ErrorCode::Forbidden, &topic.name, mirror::READ_ONLY));
+                return Err(refusal(Reason::TopicReadOnly, &topic.name, mirror::READ_ONLY));
             }
         }
         Ok(())

@@ -5,7 +5,7 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{
     DELETION_PROTECTION, DeleteTopic, DeletedTopic, PurgeTopic, TopicDescription, UndeleteTopic,
 };
@@ -25,7 +25,7 @@ impl Apply for DeleteTopic {
         let (topic_id, topic) = state.topics.resolve(&self.topic)?;
         let name = &self.topic.name;
         if topic.typed.deletion_protection {
-            return Err(Problem::of(ErrorCode::Conflict).with(|facts| {
+            return Err(Problem::because(Reason::DeletionProtected).with(|facts| {
                 facts.topic = Some(name.to_string());
                 facts.actual = Some(DELETION_PROTECTION.to_owned());
             }));

@@ -4,7 +4,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
 use carnax_core::name::TokenId;
 use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{ProducerPair, UnitCommit, UnitTransaction};
 
 use super::invalid_state;
@@ -60,7 +60,7 @@ impl State {
         }
         let (own, max) = (parts.ranges_of(producer) as u64, self.settings.typed.transaction_ranges_max);
         if own >= max {
-            return Err(share::refusal(ErrorCode::TransactionTooLarge, "kafka.transaction.ranges.max", max));
+            return Err(share::refusal(Reason::TransactionShareUsedUp, "kafka.transaction.ranges.max", max));
         }
         self.check_growth(Limit::OpenRanges, own, 1)?;
         let holding = Holding::Transaction(batch.transaction.id.clone());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::{GroupName, MemberId};
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{
     ClassicJoin, ClassicPhase, ClassicSync, JoinClassicGroup, LeaveGroup, LeftGroup, SyncClassicGroup,
 };
@@ -142,7 +142,8 @@ impl Groups {
         let wanted = after.members.len() as u64;
         let had = before.map_or(0, |before| before.members.len() as u64);
         if wanted > had {
-            at_most("members in the group", wanted, limits::GROUP_MEMBERS_MAX as u64)?;
+            at_most("members in the group", wanted, limits::GROUP_MEMBERS_MAX as u64)
+                .map_err(|problem| problem.with_reason(Reason::GroupFull))?;
             let all = self.member_count.saturating_sub(had).saturating_add(wanted);
             at_most("members", all, limits::MEMBERS_MAX as u64)?;
         }

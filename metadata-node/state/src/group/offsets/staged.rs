@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::KafkaProducerId;
 use carnax_core::limits;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{CommittedNow, OffsetCommit, StageOffsets, StagedOffset};
 
 use super::{check_owner, check_plain_offset};
@@ -103,5 +103,9 @@ fn check_member(
 }
 
 fn at_most(code: ErrorCode, count: usize, max: usize) -> Result<(), Problem> {
-    if count <= max { Ok(()) } else { Err(Problem::of(code).with(|facts| facts.limit = Some(max as u64))) }
+    if count <= max {
+        Ok(())
+    } else {
+        Err(Problem::of(code).with_reason(Reason::LimitReached).with(|facts| facts.limit = Some(max as u64)))
+    }
 }

@@ -1,9 +1,8 @@
 //! Who may connect a topic to a dead-letter topic. Frontends check the topics that a request names, but several callers
 //! can change one queue, so only the state machine sees the result.
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::name::TokenId;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::topic::TopicName;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{PutQueue, QueueConfig};
@@ -76,7 +75,7 @@ impl Edit<'_> {
 }
 
 fn forbidden(topic: &TopicName, expected: &str) -> Problem {
-    Problem::of(ErrorCode::Forbidden).with(|facts| {
+    Problem::because(Reason::DeadLetterPermission).with(|facts| {
         facts.topic = Some(topic.to_string());
         facts.expected = Some(expected.to_owned());
     })

@@ -3,7 +3,7 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::{GroupName, TokenId};
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::topic::TopicName;
 use carnax_rpc::{ALL_ERRORS_BYTES_MAX, ALL_KEPT_MAX, QUEUE_ERRORS_BYTES_MAX, QUEUE_KEPT_MAX};
 use imbl::OrdMap;
@@ -113,7 +113,8 @@ impl Queues {
 
     pub(super) fn check_new_member(&self, queue: &Queue, level: FeatureLevel) -> Result<(), Problem> {
         let (members, max) = (queue.members.len() as u64 + 1, limits::GROUP_MEMBERS_MAX as u64);
-        at_most(ErrorCode::TooManyRequests, "members in the queue", members, max)?;
+        at_most(ErrorCode::TooManyRequests, "members in the queue", members, max)
+            .map_err(|problem| problem.with_reason(Reason::GroupFull))?;
         let (used, max) = (self.usage.all.members, limits::MEMBERS_MAX as u64);
         let room = self.usage.queue_room(queue, |sizes| sizes.members, max, level);
         at_most(ErrorCode::TooManyRequests, "members in all queues", used + 1, used + room)

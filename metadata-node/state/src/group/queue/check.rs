@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{
     KeyHashes, MessageRange, QUEUE_ERROR_BYTES_MAX, ReceiveMessages, ReceiveScope, SettleAction,
     SettleMessages, Settlement,
@@ -89,7 +89,7 @@ pub(super) fn at_most(code: ErrorCode, what: &str, wanted: u64, max: u64) -> Res
     if wanted <= max {
         return Ok(());
     }
-    Err(Problem::of(code).with(|facts| {
+    Err(Problem::of(code).with_reason(Reason::LimitReached).with(|facts| {
         facts.expected = Some(format!("fewer {what}"));
         facts.actual = Some(wanted.to_string());
         facts.limit = Some(max);

@@ -10,7 +10,7 @@ use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_rpc::{ChangedMessages, ClaimMessages, MessageRange, QueueOrder, REDRIVE_SUFFIX, RedriveMessages};
 
@@ -105,7 +105,8 @@ impl Queues {
                     "unfinished ranges in an ordered partition",
                     runs,
                     ORDERED_RUNS_MAX,
-                )?;
+                )
+                .map_err(|problem| problem.with_reason(Reason::QueueFull))?;
             }
             queue.refresh(topics, now, partition);
         }
@@ -195,4 +196,5 @@ fn partitions(ranges: &[MessageRange]) -> BTreeSet<TopicPartition> {
 
 fn check_room(messages: u64, max: u64) -> Result<(), Problem> {
     at_most(ErrorCode::TooManyRequests, "unfinished messages (queue.unfinished.max)", messages, max)
+        .map_err(|problem| problem.with_reason(Reason::QueueFull))
 }

@@ -1,0 +1,143 @@
+//! The table of reasons, which tell errors with the same code apart.
+//!
+//! A row is `Name = "word", Code, "sentence";`. The code decides the HTTP status and whether a retry can succeed. The
+//! sentence describes a problem that has no detail of its own, with facts in place of the names in braces. A row has no
+//! sentence if its problems are described where they occur, or by a list of their facts.
+
+use std::fmt;
+
+use super::Facts;
+use crate::error_code::ErrorCode;
+
+macro_rules! reasons {
+    (@sentence) => { None };
+    (@sentence $sentence:literal) => { Some($sentence) };
+    ($(#[doc = $meaning:literal] $name:ident = $word:literal, $code:ident $(, $sentence:literal)?;)*) => {
+        /// The cause of an error whose [`ErrorCode`] has several. Later versions add reasons.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+        #[non_exhaustive]
+        pub enum Reason {
+            $(#[doc = $meaning] $name,)*
+        }
+
+        impl Reason {
+            /// All reasons of this version.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// The value of `reason` in problem documents.
+            pub const fn as_str(self) -> &'static str {
+                match self { $(Self::$name => $word,)* }
+            }
+
+            /// The code of all errors with this reason.
+            pub const fn code(self) -> ErrorCode {
+                match self { $(Self::$name => ErrorCode::$code,)* }
+            }
+
+            /// A sentence that explains the reason. Its wording may change.
+            pub fn meaning(self) -> &'static str {
+                match self { $(Self::$name => $meaning.trim(),)* }
+            }
+
+            const fn template(self) -> Option<&'static str> {
+                match self { $(Self::$name => reasons!(@sentence $($sentence)?),)* }
+            }
+        }
+    };
+}
+
+reasons! {
+    /// The login of the user has expired.
+    LoginExpired = "login_expired", Unauthenticated;
+    /// The grants or ACLs of the caller do not allow the operation.
+    MissingPermission = "missing_permission", Forbidden;
+    /// A token lacks a permission to connect a topic to the dead-letter topic of its queue.
+    DeadLetterPermission = "dead_letter_permission", Forbidden,
+        "forbidden: topic {topic}, expected {expected}; name the topic in `carnax queue alter`, with a token that may \
+         read it and write the dead-letter topic";
+    /// The topic is read-only for all callers.
+    TopicReadOnly = "topic_read_only", Forbidden,
+        "topic {topic} is read-only (read.only): it may have moved to another cluster";
+    /// The topic is the audit log, which only frontends write.
+    AuditLogProtected = "audit_log_protected", Forbidden,
+        "topic __audit is the audit log: only frontends write it, and only its table can be changed";
+    /// The schema registry is a copy of the registry at the source of a mirror.
+    RegistryFollowsMirror = "registry_follows_mirror", Forbidden,
+        "the registry follows mirror {expected}: register schemas at its source until the promotion";
+    /// The topic is protected from deletion.
+    DeletionProtected = "deletion_protected", Conflict,
+        "topic {topic} is protected from deletion: set deletion.protection=false first";
+    /// The change would make a mirrored topic differ from its source.
+    ConfigFollowsMirror = "config_follows_mirror", Conflict,
+        "topic {topic} follows a mirror: change its partitions and timestamp type at the source";
+    /// A record or batch exceeds `max.message.bytes` of the topic.
+    BatchTooLarge = "batch_too_large", TooLarge;
+    /// The schema registry has reached one of its limits.
+    RegistryFull = "registry_full", TooLarge, "schema registry full: limit {limit} {expected words}";
+    /// The transaction has used up its share of a limit of the cluster.
+    TransactionShareUsedUp = "transaction_share_used_up", TransactionTooLarge,
+        "transaction too large: its share of {actual words} is used up, limit {limit}; abort it, and commit more often";
+    /// A record for a compacted topic has no key.
+    KeyRequired = "key_required", InvalidValue;
+    /// A timestamp is further in the future than `message.timestamp.after.max.ms` allows.
+    TimestampTooNew = "timestamp_too_new", InvalidValue;
+    /// A timestamp is further in the past than `message.timestamp.before.max.ms` allows.
+    TimestampTooOld = "timestamp_too_old", InvalidValue;
+    /// A schema refers to a deleted version.
+    ReferenceDeleted = "reference_deleted", InvalidValue, "reference {actual} names a deleted version";
+    /// The caller has used up its share of the topics or partitions of the cluster.
+    TopicShareUsedUp = "topic_share_used_up", InvalidValue,
+        "share of {actual words} used up: limit {limit} in the cluster, part of which is kept for other clients; \
+         deleted topics count until they are purged";
+    /// The caller or topic has used up its share of a limit of the cluster.
+    ShareUsedUp = "share_used_up", TooManyRequests,
+        "share of {actual words} used up: limit {limit} in the cluster, part of which is kept for other clients";
+    /// A limit of the cluster is reached.
+    LimitReached = "limit_reached", TooManyRequests;
+    /// The group or queue has the maximum number of members.
+    GroupFull = "group_full", TooManyRequests;
+    /// The queue has too many unfinished messages.
+    QueueFull = "queue_full", TooManyRequests;
+    /// A quota of the caller or topic is exceeded.
+    QuotaExceeded = "quota_exceeded", TooManyRequests;
+    /// The records to delete are not exported to the table of the topic yet.
+    ExportPending = "export_pending", TooManyRequests;
+    /// The topic accepts only the records of its mirror until it is promoted.
+    TopicFollowsMirror = "topic_follows_mirror", Unavailable,
+        "topic {topic} follows a mirror: append at its source, or run `carnax mirror promote`";
+    /// The group or queue is active at the source of a mirror.
+    GroupAtSource = "group_at_source", Unavailable,
+        "the group is active at the source of a mirror: see `carnax mirror status {expected}`";
+}
+
+impl Reason {
+    /// Returns the reason with this name, or `None` if this version does not know it.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|reason| reason.as_str() == name)
+    }
+
+    /// Whether the same request can succeed later.
+    pub const fn retryable(self) -> bool {
+        self.code().retryable()
+    }
+
+    pub(super) fn sentence(self, facts: &Facts) -> Option<String> {
+        let expected = facts.expected.as_deref().unwrap_or_default();
+        let actual = facts.actual.as_deref().unwrap_or_default();
+        let sentence = self
+            .template()?
+            .replace("{topic}", facts.topic.as_deref().unwrap_or_default())
+            .replace("{limit}", &facts.limit.unwrap_or_default().to_string())
+            .replace("{expected words}", &expected.replace('_', " "))
+            .replace("{actual words}", &actual.replace('_', " "))
+            .replace("{expected}", expected)
+            .replace("{actual}", actual);
+        Some(sentence)
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
