@@ -24,6 +24,7 @@ mod frontend {
     mod limits;
     mod queues;
     mod quotas;
+    mod reasons;
     mod registry;
     mod stalled;
     mod usage;

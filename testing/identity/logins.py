@@ -159,7 +159,8 @@ class Logins:
             assert log_in(renewed, self.issuer.token("a"), "a=a")["session_lifetime_ms"] > 8_000
             status, body = bearer(short).http(self.frontend, "GET", f"{records}&wait_ms=9000")
             assert status == 503 and json.loads(body)["retryable"], body
-            assert b"has expired" in stream.read()
+            events = stream.read()
+            assert b"has expired" in events and b'"reason":"login_expired"' in events, events
             assert is_served(renewed) and not is_served(stale)
             assert "authorization id" in log_in(renewed, self.issuer.token("a"), "a=b")["error_message"]
             assert "another principal" in log_in(renewed, self.issuer.token("b"))["error_message"]

@@ -24,10 +24,6 @@ use self::buffer::{Added, Buffer};
 pub use self::record::{Change, Origin, Outcome, Record, cut};
 use crate::metrics::Metrics;
 
-/// The detail of a refused change of the topic.
-pub(crate) const PROTECTED: &str =
-    "topic __audit is the audit log: only frontends write it, and only its table can be changed";
-
 #[derive(Debug)]
 pub struct AuditLog {
     frontend: String,

@@ -9,7 +9,7 @@
 mod acls;
 pub mod feed;
 mod level;
-mod limit;
+mod refusal;
 mod released;
 pub mod schemas;
 pub mod topics;
@@ -29,7 +29,7 @@ use futures::stream::{FuturesUnordered, Stream};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub use self::limit::{described, is_at_limit, is_at_source};
+pub use self::refusal::{described, is_at_limit};
 use crate::config::CallSettings;
 use crate::health::{Health, Status};
 
@@ -112,7 +112,8 @@ impl MetadataClient {
                 return Err(problem);
             }
             let (index, node) = self.current();
-            let error = match node.call(query.clone(), self.try_timeout(end)).await {
+            let error = match node.call(query.clone(), self.try_timeout(end)).await.map_err(describe_refusal)
+            {
                 Ok(answer) => return Ok(answer),
                 Err(CallError::Refused(problem)) if is_final(&problem) => return Err(problem),
                 Err(error) => error,
@@ -239,6 +240,7 @@ impl MetadataClient {
 
     /// Learns from the result of a call at the [`command_node`](Self::command_node) where to send the next one.
     fn learn<T>(&self, index: usize, node: &Channel, result: Result<T, CallError>) -> Result<T, CallError> {
+        let result = result.map_err(describe_refusal);
         self.nodes().responsive = matches!(result, Ok(_) | Err(CallError::Refused(_))).then(|| node.clone());
         match &result {
             Err(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {
@@ -248,10 +250,7 @@ impl MetadataClient {
             Err(_) => self.update_leader(None, node.address(), index),
             Ok(_) => {}
         }
-        match result {
-            Err(CallError::Refused(problem)) => Err(CallError::Refused(described(problem))),
-            result => result,
-        }
+        result
     }
 
     /// Sends a query to one node, without retries.
@@ -406,14 +405,17 @@ impl Retries {
     }
 }
 
-/// Whether every node would refuse the call.
+/// Whether every node would refuse the call. Only the state gives reasons: an overloaded node uses the same codes without
+/// one.
 fn is_final(problem: &Problem) -> bool {
-    !is_node_error(problem.code) || waits_for_table(problem) || is_at_limit(problem) || is_at_source(problem)
+    !is_node_error(problem.code) || problem.has_reason()
 }
 
-/// Whether a trim was refused because its records are not exported yet. An overloaded node uses the same code.
-pub fn waits_for_table(problem: &Problem) -> bool {
-    problem.code == ErrorCode::TooManyRequests && problem.facts.next_offset.is_some()
+fn describe_refusal(error: CallError) -> CallError {
+    match error {
+        CallError::Refused(problem) => CallError::Refused(described(problem)),
+        error => error,
+    }
 }
 
 /// Whether an error is caused by the state of the node, so that another node may succeed.

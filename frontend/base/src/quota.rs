@@ -13,7 +13,7 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
 use carnax_core::name::TokenId;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::quota::{Direction, Measure, Quotas};
 use carnax_platform::clock::Clock;
 
@@ -258,7 +258,7 @@ fn quota_exceeded(charge: &Charge, wait: Duration) -> Problem {
         direction.as_str(),
         measure.as_str(),
     );
-    Problem::new(ErrorCode::TooManyRequests, detail).with(|facts| {
+    Problem::new(ErrorCode::TooManyRequests, detail).with_reason(Reason::QuotaExceeded).with(|facts| {
         facts.retry_after_seconds = Some(seconds);
         facts.limit = Some(*per_second);
     })

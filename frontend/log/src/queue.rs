@@ -158,11 +158,3 @@ pub fn named(queue: &GroupName, problem: Problem) -> Problem {
         _ => problem.described(),
     }
 }
-
-/// Adds the remedy if the metadata cluster refuses to connect a topic to a dead-letter topic.
-pub fn with_remedy(mut problem: Problem) -> Problem {
-    if problem.code == ErrorCode::Forbidden && problem.facts.topic.is_some() {
-        problem.detail += "; name the topic in `carnax queue alter`, with a token that may read it and write the dead-letter topic";
-    }
-    problem
-}

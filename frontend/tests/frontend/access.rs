@@ -167,7 +167,8 @@ async fn a_caller_sees_only_the_topics_and_groups_of_its_token() {
     assert!(groups.json()["groups"][0].get("lag").is_none(), "it would count records of hidden topics");
     let of_topic = tokens.call("GET", "/v1/groups?topic=flights-1", &reader, "").await;
     assert_eq!(of_topic.json()["groups"][0]["lag"], 0, "{of_topic:?}");
-    tokens.call("GET", "/v1/groups?topic=a", &reader, "").await.problem("forbidden");
+    let refused = tokens.call("GET", "/v1/groups?topic=a", &reader, "").await.problem("forbidden");
+    assert_eq!(refused["reason"], "missing_permission");
     let offsets = tokens.call("GET", "/v1/groups/flights-x/offsets", &reader, "").await;
     assert_eq!(names(&offsets, "offsets", "topic"), ["flights-1"]);
     // The response does not reveal whether the topic exists.

@@ -19,6 +19,7 @@ const SECOND: Duration = Duration::from_secs(1);
 fn retry_after(response: &Response) -> u64 {
     assert_eq!(response.status, StatusCode::TOO_MANY_REQUESTS, "{response:?}");
     let problem = response.problem("too_many_requests");
+    assert_eq!(problem["reason"], "quota_exceeded");
     assert_eq!((&problem["side_effects"], &problem["retryable"]), (&json!("none"), &json!(true)));
     let seconds = response.header("retry-after").parse().unwrap();
     assert_eq!(problem["retry_after_seconds"], seconds);

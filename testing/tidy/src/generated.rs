@@ -6,6 +6,7 @@
 //! The tests fail if a page is not current. `just fix` updates the pages.
 
 use carnax_core::limits;
+use carnax_core::problem::Reason;
 use carnax_core::topic::{InvalidConfig, TIMESTAMP_AFTER_MAX};
 use carnax_rpc::{ClusterSettings, InvalidSetting, TopicConfig};
 
@@ -164,6 +165,32 @@ fn error_codes_are_current() {
     assert!(rows.len() > 30, "only {} error codes were recognized", rows.len());
     let header = ["code", "status", "retryable", "side effects", "meaning"];
     page::check("docs/reference/errors.md", |page| update(page, &header, &rows));
+}
+
+#[test]
+fn reasons_are_current() {
+    let row = |reason: &Reason| {
+        let retryable = if reason.retryable() { "yes" } else { "no" };
+        let meaning = reason.meaning().trim_end_matches('.');
+        GeneratedRow::new(
+            reason.as_str(),
+            vec![format!("`{}`", reason.code()), retryable.to_owned(), meaning.to_owned()],
+        )
+    };
+    let rows: Vec<_> = Reason::ALL.iter().map(row).collect();
+    page::check("docs/reference/errors.md", |page| {
+        update(page, &["reason", "code", "retryable", "meaning"], &rows)
+    });
+}
+
+#[test]
+fn the_clients_list_all_reasons() {
+    let python = file("sdk/python/src/carnax/_reason.py");
+    let typescript = file("sdk/typescript/src/reason.ts");
+    for reason in Reason::ALL {
+        assert!(python.text.contains(&format!("= \"{reason}\"")), "{} lacks {reason}", python.path);
+        assert!(typescript.text.contains(&format!("'{reason}',")), "{} lacks {reason}", typescript.path);
+    }
 }
 
 #[test]

@@ -40,12 +40,7 @@ pub(super) fn infer_reason(code: ErrorCode, detail: &str, facts: &Facts) -> Opti
         ErrorCode::InvalidValue if says("record without a key") => Reason::KeyRequired,
         ErrorCode::InvalidValue if says("(message.timestamp.after.max.ms of") => Reason::TimestampTooNew,
         ErrorCode::InvalidValue if says("(message.timestamp.before.max.ms of") => Reason::TimestampTooOld,
-        ErrorCode::InvalidValue
-            if detail.is_empty()
-                && expected.is_empty()
-                && facts.actual.is_some()
-                && facts.topic_id.is_none() =>
-        {
+        ErrorCode::InvalidValue if detail.is_empty() && expected.is_empty() && facts.actual.is_some() => {
             Reason::ReferenceDeleted
         }
 

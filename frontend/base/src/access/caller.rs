@@ -7,7 +7,7 @@ use carnax_core::access::{Grant, TokenId};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits::PRINCIPAL_BYTES_MAX;
 use carnax_core::name::TopicPattern;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_rpc::AUDIT_TOPIC;
 use carnax_rpc::acl::{
@@ -225,13 +225,17 @@ impl Caller {
             }
             return Ok(());
         };
+        if operation == Operation::Write && self.is_audit_log(resource) {
+            let problem = Problem::because(Reason::AuditLogProtected).described();
+            self.note(operation.as_str(), resource, Some(&problem.detail));
+            return Err(problem);
+        }
         let name = &principal.name;
         let detail = match (
             permissions.decide(operation, resource),
             proof,
             acl::granted_by(operation, resource.resource_type()),
         ) {
-            _ if operation == Operation::Write && self.is_audit_log(resource) => audit::PROTECTED.to_owned(),
             (Decision::Denied(acl), ..) => format!("{name} may not {operation} {shown}: ACL `{acl}`"),
             (Decision::NoMatch, Proof::Token(_), Some(grant)) => {
                 format!("access token {} does not allow {grant} on {shown}", principal.account)
@@ -239,7 +243,7 @@ impl Caller {
             _ => format!("the ACLs of {name} do not allow {operation} on {shown}"),
         };
         self.note(operation.as_str(), resource, Some(&detail));
-        Err(Problem::new(ErrorCode::Forbidden, detail))
+        Err(Problem::new(ErrorCode::Forbidden, detail).with_reason(Reason::MissingPermission))
     }
 
     fn is_audit_log(&self, resource: Resource<'_>) -> bool {

@@ -5,7 +5,7 @@ mod admin;
 use std::sync::{Arc, PoisonError};
 
 use carnax_core::limits::TOKEN_USE_GRAIN;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_rpc::acl::Permissions;
 use carnax_rpc::user::{Login, RecordLogin};
@@ -26,7 +26,8 @@ impl Access {
         Box::pin(async move {
             let name = &principal.name;
             if principal.expires.is_some_and(|expires| expires <= self.clock.wall()) {
-                return Err(unauthenticated(&format!("login of {name} has expired")));
+                return Err(unauthenticated(&format!("login of {name} has expired"))
+                    .with_reason(Reason::LoginExpired));
             }
             let cluster = self.tokens.get(None).await?;
             let own = self.rights.get(name, cluster.revision).await?;

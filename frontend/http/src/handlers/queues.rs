@@ -18,7 +18,7 @@ use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_core::topic::ConfigEntries;
 use carnax_frontend_base::access::Caller;
-use carnax_frontend_log::queue::{named, with_remedy};
+use carnax_frontend_log::queue::named;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
@@ -105,7 +105,7 @@ pub(crate) async fn put(
             );
             Problem { detail, ..problem }
         }
-        problem => with_remedy(problem),
+        problem => problem,
     })?;
     let status = if description.newly_created { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, Json(response(description, &caller)?)))

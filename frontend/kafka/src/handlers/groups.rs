@@ -15,11 +15,9 @@ pub(crate) mod share;
 pub(super) mod topic_regex;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::limits;
 use carnax_core::name::GroupName;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_frontend_base::access::Caller;
-use carnax_frontend_base::metadata_client::is_at_source;
 use carnax_kafka::KafkaError;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{DescribeGroup, GroupDescription, GroupSummary, ListGroups};
@@ -80,10 +78,9 @@ async fn summary(server: &KafkaServer, group: &GroupName) -> Result<Option<Group
 /// Reports a problem and returns its error.
 fn failure(server: &KafkaServer, api: &str, problem: &Problem) -> KafkaError {
     report(server, api, problem);
-    if is_at_source(problem) {
-        return KafkaError::CoordinatorLoadInProgress;
+    match problem.reason() {
+        Some(Reason::GroupAtSource) => KafkaError::CoordinatorLoadInProgress,
+        Some(Reason::GroupFull) => KafkaError::GroupMaxSizeReached,
+        _ => error::group(problem.code),
     }
-    let is_full = problem.code == ErrorCode::TooManyRequests
-        && problem.facts.limit == Some(limits::GROUP_MEMBERS_MAX as u64);
-    if is_full { KafkaError::GroupMaxSizeReached } else { error::group(problem.code) }
 }

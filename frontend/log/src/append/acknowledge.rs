@@ -68,13 +68,7 @@ impl UnitAck {
         match outcome {
             UnitOutcome::Accepted { slices, append_time } => self.accepted(slices, append_time, false),
             UnitOutcome::Duplicate { slices, append_time } => self.accepted(slices, append_time, true),
-            UnitOutcome::Refused(problem)
-                if problem.facts.limit.is_some()
-                    || matches!(problem.code, ErrorCode::Forbidden | ErrorCode::Unavailable) =>
-            {
-                self.failed(&described(problem))
-            }
-            UnitOutcome::Refused(problem) => self.failed(&problem),
+            UnitOutcome::Refused(problem) => self.failed(&described(problem)),
         }
     }
 

@@ -43,7 +43,7 @@ impl Next {
         match &reply.refusal {
             _ if has_work && may_retry => Self::Retry,
             _ if has_work => Self::Respond,
-            Some(refusal) => Self::Refuse(refusal.clone()),
+            Some(refusal) => Self::Refuse(refusal.clone().with_released_reason()),
             None => Self::Wait(reply.due_in_ms.map(Duration::from_millis)),
         }
     }

@@ -7,10 +7,9 @@ mod letters;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::acl::{Operation, Resource};
@@ -65,11 +64,7 @@ impl Redrive<'_> {
             loop {
                 match Box::pin(self.send_back(selection.clone(), max)).await {
                     // The queue may never have room for that many.
-                    Err(Problem { code: ErrorCode::TooManyRequests, facts, .. })
-                        if max > 1 && facts.actual.is_some() =>
-                    {
-                        max /= 10
-                    }
+                    Err(problem) if max > 1 && problem.reason() == Some(Reason::QueueFull) => max /= 10,
                     result => return result.map_err(|problem| named(self.queue, problem)),
                 }
             }

@@ -16,6 +16,7 @@ export class Problem extends Error {
     this.name = "Problem";
     this.status = status;
     this.code = document.code ?? document.error_code;
+    this.reason = document.reason;
     this.detail = this.message;
     this.retryable = document.retryable ?? status >= 500;
     this.sideEffects = document.side_effects;

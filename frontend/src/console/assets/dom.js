@@ -141,8 +141,8 @@ export function definitions(pairs) {
 
 /** Shows an error with its code and request id, which identify it in the server's logs. */
 export function failure(error) {
-  const { detail, code, status, requestId } = error;
-  const trace = [code ? `code ${code}` : null, status ? `status ${status}` : null, requestId ? `request ${requestId}` : null];
+  const { detail, code, reason, status, requestId } = error;
+  const trace = [code ? `code ${code}` : null, reason ? `reason ${reason}` : null, status ? `status ${status}` : null, requestId ? `request ${requestId}` : null];
   const shown = trace.filter(Boolean).join(" · ");
   return h(
     "div",

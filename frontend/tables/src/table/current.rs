@@ -7,10 +7,10 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::topic::TableReads;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
-use carnax_frontend_base::metadata_client::{CommandError, waits_for_table};
+use carnax_frontend_base::metadata_client::CommandError;
 use carnax_rpc::{TableVersion, TopicRef, TrimPartition, TrimmedPartition};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -124,14 +124,14 @@ impl Tables {
             let client = &self.client;
             let mut refusal = match client.command(command.clone()).await.map_err(CommandError::into_problem)
             {
-                Err(problem) if waits_for_table(&problem) => problem,
+                Err(problem) if problem.reason() == Some(Reason::ExportPending) => problem,
                 result => return result,
             };
             let plan = self.plan(&command.topic).await?;
             let exported = self.catch_up_past_damage(&plan, Some(&command), None).await;
             // An export that has not caught up may still have passed these records.
             match client.command(command).await.map_err(CommandError::into_problem) {
-                Err(problem) if waits_for_table(&problem) => {}
+                Err(problem) if problem.reason() == Some(Reason::ExportPending) => {}
                 result => return result,
             }
             let cause =

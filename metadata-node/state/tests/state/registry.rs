@@ -7,7 +7,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation, SchemaId};
 use carnax_core::limits;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::restore::{self, NewCluster};
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
@@ -17,7 +17,7 @@ use carnax_rpc::{
     SubjectConfig, SubjectDescription, SubjectMode, SubjectVersion, VersionFilter,
 };
 
-use crate::support::{Cluster, START, code};
+use crate::support::{Cluster, START, code, reason};
 
 pub(crate) fn schema(number: u128) -> StoredSchema {
     let text = format!("schema {number}");
@@ -158,7 +158,7 @@ fn a_full_registry_accepts_known_schemas_and_a_permanent_deletion_makes_room() {
     for number in 1..8 {
         register(&mut cluster, "a", large(number)).unwrap();
     }
-    assert_eq!(code(register(&mut cluster, "a", large(8))), ErrorCode::TooLarge);
+    assert_eq!(reason(register(&mut cluster, "a", large(8)).unwrap_err()), Reason::RegistryFull);
     register(&mut cluster, "b", large(2)).unwrap();
     cluster.apply(deletion(&cluster, "a", &[1], true)).unwrap();
     register(&mut cluster, "a", large(8)).unwrap();
@@ -188,4 +188,14 @@ fn a_long_list_continues_after_its_last_version() {
         assert!(first.more && !second.more);
         assert_eq!(second.versions.iter().map(|(subject, _)| subject.as_str()).collect::<Vec<_>>(), rest);
     }
+}
+
+#[test]
+fn a_reference_to_a_deleted_version_has_its_own_reason() {
+    let mut cluster = Cluster::new();
+    let id = register(&mut cluster, "a", schema(1)).unwrap().id;
+    cluster.apply(deletion(&cluster, "a", &[1], false)).unwrap();
+    let references = vec![SchemaReference { name: "item".to_owned(), to: key("a", 1), id }];
+    let refused = register(&mut cluster, "b", StoredSchema { references, ..schema(2) });
+    assert_eq!(reason(refused.unwrap_err()), Reason::ReferenceDeleted);
 }

@@ -7,7 +7,7 @@ use carnax_core::id::{
     ClusterId, CommitNumber, Incarnation, LogIndex, NodeId, PartitionIndex, SegmentId, SessionId, TopicId,
 };
 use carnax_core::offset::{ByteRange, Offset};
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{
     Command, Entry, FeatureLevel, Outcome, Reply, State, answer, invariant, snapshot,
@@ -270,6 +270,14 @@ pub(crate) fn refusal(outcome: &UnitOutcome) -> ErrorCode {
         UnitOutcome::Refused(problem) => problem.code,
         other => panic!("not refused: {other:?}"),
     }
+}
+
+/// The reason of a refusal, whose facts must mean the same to a frontend of version 0.4.
+#[track_caller]
+pub(crate) fn reason(problem: Problem) -> Reason {
+    let reason = problem.reason().expect("the refusal has a reason");
+    assert_eq!(problem.without_reason().with_released_reason().reason(), Some(reason));
+    reason
 }
 
 pub(crate) fn code<T: std::fmt::Debug>(result: Result<T, Problem>) -> ErrorCode {

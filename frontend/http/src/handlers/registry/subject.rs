@@ -3,7 +3,7 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::SubjectName;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_rpc::{CompatibilityLevel, SchemaVersion, SubjectDescription, SubjectMode};
 
@@ -106,17 +106,11 @@ pub(super) fn applied<T>(
         Ok(reply) => return Ok(Some(reply)),
         Err(error) => error.into_problem(),
     };
-    let facts = &problem.facts;
-    Err(match (problem.code, &facts.expected, facts.limit, &facts.actual) {
-        (ErrorCode::ConditionFailed, ..) => return Ok(None),
-        (ErrorCode::Conflict, ..) => conflict(problem),
-        (ErrorCode::TooLarge, Some(unit), Some(limit), _) => {
-            let unit = unit.replace('_', " ");
-            refused(Code::NotPermitted, format!("schema registry full: limit {limit} {unit}"))
-        }
-        (ErrorCode::InvalidValue, _, _, Some(name)) => {
-            refused(Code::InvalidSchema, format!("reference {} names a deleted version", quoted(name)))
-        }
+    Err(match (problem.code, problem.reason()) {
+        (ErrorCode::ConditionFailed, _) => return Ok(None),
+        (ErrorCode::Conflict, _) => conflict(problem),
+        (_, Some(Reason::RegistryFull)) => refused(Code::NotPermitted, problem.detail),
+        (_, Some(Reason::ReferenceDeleted)) => refused(Code::InvalidSchema, problem.detail),
         _ => problem.into(),
     })
 }

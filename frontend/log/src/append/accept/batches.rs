@@ -4,7 +4,7 @@ use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::limits;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::record::{Batch, BatchError, BatchHeader, Compression};
 use carnax_core::segment::CHUNK_BYTES_MIN;
 use carnax_core::time::Timestamp;
@@ -253,7 +253,7 @@ pub(super) fn too_long(topic: &Topic, subject: &str) -> Problem {
         "{subject}: limit {} bytes per batch (max.message.bytes of topic {})",
         topic.message_bytes_max, topic.name
     );
-    Problem::new(ErrorCode::TooLarge, detail).with(|facts| {
+    Problem::new(ErrorCode::TooLarge, detail).with_reason(Reason::BatchTooLarge).with(|facts| {
         facts.topic = Some(topic.name.to_string());
         facts.limit = Some(topic.message_bytes_max as u64);
     })
@@ -261,5 +261,7 @@ pub(super) fn too_long(topic: &Topic, subject: &str) -> Problem {
 
 pub(super) fn no_key(topic: &Topic) -> Problem {
     let detail = format!("record without a key: required because topic {} is compacted", topic.name);
-    Problem::new(ErrorCode::InvalidValue, detail).with(|facts| facts.topic = Some(topic.name.to_string()))
+    Problem::new(ErrorCode::InvalidValue, detail)
+        .with_reason(Reason::KeyRequired)
+        .with(|facts| facts.topic = Some(topic.name.to_string()))
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::{Timestamp, Utc};
 use carnax_core::topic::{TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX};
 use carnax_frontend_base::metadata_client::topics::Topic;
@@ -56,14 +56,16 @@ pub(super) fn check_range(
     let ahead = largest.since(log_time);
     if let Some(max) = topic.timestamp_after_max.filter(|max| ahead > *max) {
         let what = format!("{subject} too far in the future: {}, {} ahead", Utc(largest), Distance(ahead));
-        return Err(out_of_range(topic, &what, TIMESTAMP_AFTER_MAX, max));
+        return Err(out_of_range(topic, &what, TIMESTAMP_AFTER_MAX, max).with_reason(Reason::TimestampTooNew));
     }
     // As in Kafka, a record without a timestamp passes.
     let Some(smallest) = smallest.filter(|smallest| *smallest != NO_TIMESTAMP) else { return Ok(()) };
     let behind = log_time.since(smallest);
     if let Some(max) = topic.timestamp_before_max.filter(|max| behind > *max) {
         let what = format!("{subject} too far in the past: {}, {} ago", Utc(smallest), Distance(behind));
-        return Err(out_of_range(topic, &what, TIMESTAMP_BEFORE_MAX, max));
+        return Err(
+            out_of_range(topic, &what, TIMESTAMP_BEFORE_MAX, max).with_reason(Reason::TimestampTooOld)
+        );
     }
     Ok(())
 }

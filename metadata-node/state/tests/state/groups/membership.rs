@@ -1,6 +1,9 @@
 //! Membership and the assignment of partitions.
 
+use carnax_core::problem::Reason;
+
 use super::*;
+use crate::support::reason;
 
 #[test]
 fn a_partition_moves_only_after_its_owner_has_released_it() {
@@ -235,4 +238,12 @@ fn the_partitions_and_patterns_of_a_group_are_limited() {
     // A new topic is not refused because of a group. Its partitions above the limit are not assigned.
     cluster.create("large-11", 11, 1);
     assert_eq!(cluster.describe_group().members[0].assigned.len(), 10);
+}
+
+#[test]
+fn a_full_group_has_its_own_reason() {
+    let mut cluster = Cluster::new();
+    let mut joins = (0..=1_000).map(|number| Command::JoinGroup(join(&format!("m{number}"), &["t"], &[])));
+    let refused = joins.find_map(|command| cluster.apply_unchecked(command).err());
+    assert_eq!(refused.map(reason), Some(Reason::GroupFull));
 }

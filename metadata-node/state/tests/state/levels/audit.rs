@@ -2,13 +2,14 @@
 //! Method: commands and queries on new and upgraded clusters.
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Reason;
 use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::{
     AUDIT_TOPIC, AlterTopic, AuditState, DescribeTopic, ListTopics, UnitCommit, UnitOutcome, audit_topic_id,
 };
 
 use crate::support::{
-    Cluster, code, create, delete, read_snapshot, snapshot_bytes, topic_id, topic_ref, trim,
+    Cluster, code, create, delete, read_snapshot, reason, snapshot_bytes, topic_id, topic_ref, trim,
 };
 use crate::writer::{Writer, alter_settings, records};
 
@@ -54,7 +55,7 @@ fn only_audit_records_its_table_and_the_setting_change_the_topic() {
         alter(None, "retention.ms", "1"),
         alter(Some(2), "table.mode", "raw"),
     ] {
-        assert_eq!(code(cluster.apply(command)), ErrorCode::Forbidden);
+        assert_eq!(reason(cluster.apply(command).unwrap_err()), Reason::AuditLogProtected);
     }
     cluster.apply(alter(None, "table.mode", "raw")).unwrap();
     assert_eq!(

@@ -3,7 +3,7 @@
 use carnax_core::access::Grant;
 use carnax_core::id::KafkaProducerId;
 use carnax_core::name::TokenId;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_metadata_state::{Command, Entry, FeatureLevel, answer, invariant};
 use carnax_rpc::{
     CommitOffsets, CreateTopic, JoinGroup, OffsetCommit, OpenTransactionalProducer, RaiseProducerEpoch,
@@ -13,7 +13,7 @@ use carnax_rpc::{
 use crate::groups::{commit_request, join, offset_commit, on};
 use crate::kafka_producers::batch;
 use crate::registry::{registration, schema};
-use crate::support::{Cluster, START, delete, purge, read_snapshot, snapshot_bytes, topic_id};
+use crate::support::{Cluster, START, delete, purge, read_snapshot, reason, snapshot_bytes, topic_id};
 use crate::tokens;
 use crate::writer::{Writer, at, keyed, records, stamped};
 
@@ -140,6 +140,8 @@ fn fixed_limits_are_shared_as_well() {
         let mut writer = Writer::new();
         writer.cluster.create("t", 1, 1_000);
         assert_eq!(fill(&mut writer, "greedy", 100, add), (count, limit.to_owned()));
+        let expected = if limit == "partitions" { Reason::TopicShareUsedUp } else { Reason::ShareUsedUp };
+        assert_eq!(add(&mut writer, "greedy", 100 + count).map_err(reason), Err(expected));
         assert_eq!(add(&mut writer, "modest", 2), Ok(()), "{limit}");
     }
 }

@@ -2,6 +2,7 @@
 //! Method: scenarios, and random commands against a model of one partition.
 
 mod groups;
+mod reasons;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicId};

@@ -10,7 +10,7 @@ use carnax_core::id::{
 };
 use carnax_core::limits;
 use carnax_core::offset::Offset;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer::{self, DueTables};
 use carnax_metadata_state::restore::{self, NewCluster};
@@ -20,7 +20,7 @@ use carnax_rpc::{
     PlanCompaction, PlanTable, SegmentCommit, TableJob, TablePage, TablePlan, TableSchedule, TableVersion,
 };
 
-use crate::support::{Cluster, code, create, delete, segment, slice, topic_id, topic_ref, trim};
+use crate::support::{Cluster, code, create, delete, reason, segment, slice, topic_id, topic_ref, trim};
 use crate::writer::at;
 
 const ON: (&str, &str) = ("table.mode", "columns");
@@ -308,7 +308,7 @@ fn readers_keep_their_version_until_a_rebuild_has_caught_up() {
     fixture.cluster.apply(trim("t", 0, 3)).unwrap();
     assert_eq!(code(fixture.rebuild(&[2, 0])), ErrorCode::Conflict);
     fixture.rebuild(&[3, 0]).unwrap();
-    assert_eq!(code(fixture.cluster.apply(trim("t", 0, 4))), ErrorCode::TooManyRequests);
+    assert_eq!(reason(fixture.cluster.apply(trim("t", 0, 4)).unwrap_err()), Reason::ExportPending);
 
     fixture.rebuild(&[5, 0]).unwrap();
     fixture.restore();

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use carnax_core::access::{Grant, Names, Operation};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
+use carnax_core::problem::Reason;
 use carnax_metadata_state::{Command, FeatureLevel, Outcome, answer};
 use carnax_rpc::{
     AlterTopic, JoinQueue, LeaseId, LeaveQueue, PutQueue, QueueReset, ReceiveMessages, ReceiveScope,
@@ -13,7 +14,7 @@ use carnax_rpc::{
 
 use super::administration::{join, named, reset};
 use super::{WITH_DEAD_LETTERS, Workers, leased, name, on, put, range, settlement};
-use crate::support::{code, topic_ref};
+use crate::support::{reason, topic_ref};
 use crate::tokens::{request, token};
 
 pub(super) const ADMIN: u128 = 1;
@@ -94,7 +95,11 @@ fn dead_letters_go_only_where_a_reader_of_their_topic_sends_them() {
     let mut workers = with_tokens(FeatureLevel::V0_4);
     workers.apply_as(ADMIN, redirect.1).unwrap();
     workers.reload();
-    assert_eq!(code(workers.apply_as(READER, join("b", &["t"]))), ErrorCode::Forbidden, "it may not write");
+    assert_eq!(
+        reason(workers.apply_as(READER, join("b", &["t"])).unwrap_err()),
+        Reason::DeadLetterPermission,
+        "it may not write"
+    );
     workers.apply_as(ADMIN, subscribe.1).unwrap();
     workers.apply_as(READER, join("b", &["t"])).unwrap();
 }

@@ -2,11 +2,12 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{KafkaProducerId, TopicId};
+use carnax_core::problem::Reason;
 use carnax_metadata_state::{Command, FeatureLevel, answer, due};
 use carnax_rpc::{AUDIT_TOPIC, DELETION_PROTECTION, FetchFrom, ListDeletedTopics, ListTopics};
 
 use crate::kafka_producers::batch;
-use crate::support::{Cluster, code, create, delete, purge, topic_id, undelete};
+use crate::support::{Cluster, code, create, delete, purge, reason, topic_id, undelete};
 use crate::writer::{Writer, at, records, stamped};
 
 const DAY: i64 = 86_400_000;
@@ -103,7 +104,7 @@ fn an_upgraded_cluster_purges_at_once_and_can_protect_topics() {
     cluster.delete("t").unwrap();
     assert_eq!(listed(&cluster), []);
     cluster.apply(protected).unwrap();
-    assert_eq!(code(cluster.apply(delete("t"))), ErrorCode::Conflict);
+    assert_eq!(reason(cluster.apply(delete("t")).unwrap_err()), Reason::DeletionProtected);
 }
 
 #[test]

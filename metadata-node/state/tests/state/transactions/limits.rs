@@ -3,11 +3,12 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, TopicPartition};
 use carnax_core::limits;
+use carnax_core::problem::Reason;
 use carnax_metadata_state::{Command, Entry, Reply, answer, due};
 use carnax_rpc::{ForgetDead, ListDead, OpenTransactionalProducer};
 
 use super::{Fixture, GROUP, Producer, on, records};
-use crate::support::{code, create, snapshot_bytes, topic_id, trim};
+use crate::support::{code, create, reason, snapshot_bytes, topic_id, trim};
 use crate::writer::alter_settings;
 
 const HOUR: i64 = 60 * 60 * 1_000;
@@ -36,7 +37,7 @@ fn settings_limit_timeouts_and_ids() {
 
     let mut busy = fixture.start("b");
     fixture.produce(&mut busy, 0, 1);
-    assert_eq!(code(fixture.open("c", None)), ErrorCode::TooManyRequests);
+    assert_eq!(reason(fixture.open("c", None).unwrap_err()), Reason::LimitReached);
     fixture.cluster.now += 1_000;
     fixture.start("c");
     assert_eq!(code(fixture.describe("a")), ErrorCode::TransactionNotFound);

@@ -1,11 +1,12 @@
 //! Feature level 13: transactions cannot use up the slices, and their end takes bounded work.
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Reason;
 use carnax_metadata_state::{Command, FeatureLevel, answer, due};
 use carnax_rpc::UnitOutcome;
 
 use super::{Fixture, TIMEOUT, on, plain, records};
-use crate::support::{code, delete, refusal};
+use crate::support::{code, delete, reason, refusal};
 use crate::writer::alter_settings;
 
 fn fixture(level: FeatureLevel) -> Fixture {
@@ -108,4 +109,17 @@ fn a_producer_continues_after_the_upgrade_and_is_fenced_by_a_restore() {
     for producer in [old, new] {
         assert_eq!(code(fixture.open(producer.id.as_str(), Some(producer.pair))), ErrorCode::Fenced);
     }
+}
+
+#[test]
+fn a_transaction_beyond_its_share_has_its_own_reason() {
+    let mut fixture = fixture(FeatureLevel::V0_5);
+    let mut greedy = [fixture.start("a"), fixture.start("b")];
+    let batches: Vec<_> =
+        (0..1_100).map(|number| greedy[number % 2].batch(records(on(0), 1, 5), true)).collect();
+    let refused = fixture.commit(&batches).into_iter().find_map(|outcome| match outcome {
+        UnitOutcome::Refused(problem) => Some(reason(problem)),
+        _ => None,
+    });
+    assert_eq!(refused, Some(Reason::TransactionShareUsedUp));
 }

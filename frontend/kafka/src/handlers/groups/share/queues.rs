@@ -4,7 +4,6 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::CommandError;
-use carnax_frontend_log::queue::with_remedy;
 use carnax_kafka::KafkaError;
 use carnax_rpc::{DeleteQueue, DescribeQueue, ListQueues, QueueDescription};
 
@@ -76,5 +75,5 @@ pub(super) fn refusal(server: &KafkaServer, problem: &Problem) -> Refusal {
         ErrorCode::Forbidden => KafkaError::TopicAuthorizationFailed,
         _ => usual,
     };
-    Refusal::new(error, &with_remedy(problem.clone()).detail)
+    Refusal::new(error, &problem.detail)
 }
