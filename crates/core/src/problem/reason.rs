@@ -84,7 +84,7 @@ reasons! {
     /// A timestamp is further in the past than `message.timestamp.before.max.ms` allows.
     TimestampTooOld = "timestamp_too_old", InvalidValue;
     /// A schema refers to a deleted version.
-    ReferenceDeleted = "reference_deleted", InvalidValue, "reference {actual} names a deleted version";
+    ReferenceDeleted = "reference_deleted", InvalidValue, "reference \"{actual}\" names a deleted version";
     /// The caller has used up its share of the topics or partitions of the cluster.
     TopicShareUsedUp = "topic_share_used_up", InvalidValue,
         "share of {actual words} used up: limit {limit} in the cluster, part of which is kept for other clients; \

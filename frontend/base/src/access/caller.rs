@@ -18,7 +18,7 @@ use carnax_rpc::user::{self, LOGIN_GROUPS_MAX, Mechanism};
 use super::credentials::Credentials;
 use super::evidence::Evidence;
 use super::unauthenticated;
-use crate::audit::{self, Event, Witness};
+use crate::audit::{Event, Witness};
 
 /// The result of a login.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{PartitionIndex, TopicId};
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::topics::Topic;
@@ -52,7 +52,9 @@ impl<'a> TopicKey<'a> {
                 if caller.check(operation, Resource::Topic(topic.name.as_str())).is_err() {
                     // The usual message would reveal the name.
                     let detail = format!("no permission on the topic with id {id}");
-                    return Err(Problem::new(ErrorCode::Forbidden, detail));
+                    return Err(
+                        Problem::new(ErrorCode::Forbidden, detail).with_reason(Reason::MissingPermission)
+                    );
                 }
                 if has_all(&topic) { Ok(topic) } else { topics.refresh_by_id(id).await }
             }

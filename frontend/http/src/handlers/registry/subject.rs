@@ -9,7 +9,6 @@ use carnax_rpc::{CompatibilityLevel, SchemaVersion, SubjectDescription, SubjectM
 
 use super::reply::{Error, refused};
 use crate::confluent::Code;
-use crate::parameters::quoted;
 
 /// How often a change is checked. Each further attempt follows a successful change by another request.
 pub(super) const ATTEMPTS_MAX: usize = 64;

@@ -114,6 +114,7 @@ fn a_producer_continues_after_the_upgrade_and_is_fenced_by_a_restore() {
 #[test]
 fn a_transaction_beyond_its_share_has_its_own_reason() {
     let mut fixture = fixture(FeatureLevel::V0_5);
+    fixture.cluster.apply(alter_settings(&[("slices.max", Some("1000"))])).unwrap();
     let mut greedy = [fixture.start("a"), fixture.start("b")];
     let batches: Vec<_> =
         (0..1_100).map(|number| greedy[number % 2].batch(records(on(0), 1, 5), true)).collect();
