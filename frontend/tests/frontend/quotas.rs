@@ -17,9 +17,13 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Checks that the request exceeded a quota and returns the waiting time in seconds.
 fn retry_after(response: &Response) -> u64 {
+    retry_after_for("quota_exceeded", response)
+}
+
+fn retry_after_for(reason: &str, response: &Response) -> u64 {
     assert_eq!(response.status, StatusCode::TOO_MANY_REQUESTS, "{response:?}");
     let problem = response.problem("too_many_requests");
-    assert_eq!(problem["reason"], "quota_exceeded");
+    assert_eq!(problem["reason"], reason);
     assert_eq!((&problem["side_effects"], &problem["retryable"]), (&json!("none"), &json!(true)));
     let seconds = response.header("retry-after").parse().unwrap();
     assert_eq!(problem["retry_after_seconds"], seconds);
@@ -141,7 +145,7 @@ async fn appends_are_rejected_while_the_cluster_has_too_many_slices() {
     };
     append(0..1_000).await.ok();
     let response = append(1_000..1_001).await;
-    assert_eq!(retry_after(&response), 10);
+    assert_eq!(retry_after_for("limit_reached", &response), 10);
     let problem = response.json();
     assert_eq!(problem["limit"], 1_000);
     assert!(problem["detail"].as_str().unwrap().contains("slices.max"), "{problem}");
@@ -173,7 +177,7 @@ async fn a_token_that_has_used_up_its_share_does_not_stop_another_one() {
         append(&greedy, key).await.ok();
     }
     let response = append(&greedy, 8).await;
-    assert_eq!(retry_after(&response), 10);
+    assert_eq!(retry_after_for("share_used_up", &response), 10);
     assert!(
         response.json()["detail"].as_str().unwrap().starts_with("share of idempotency.max used up"),
         "{response:?}"
