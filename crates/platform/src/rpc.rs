@@ -16,6 +16,7 @@
 mod client;
 mod codec;
 mod connections;
+mod encoded;
 mod server;
 mod status;
 #[cfg(test)]
@@ -24,6 +25,7 @@ mod tests;
 pub use carnax_core::metadata::BidirectionalCall;
 pub use client::{CallError, Channel, ChannelSettings, ReplyStream};
 pub use connections::{CONNECTIONS_MAX, Connections};
+pub use encoded::{AnyReply, EncodedCall};
 pub use server::{RequestStream, Router, serve, serve_within};
 
 /// The gRPC service name, the first part of all paths.

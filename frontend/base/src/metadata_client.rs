@@ -23,8 +23,9 @@ use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::problem::Problem;
 use carnax_core::time::Backoff;
 use carnax_platform::network::Network;
-use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use carnax_platform::rpc::{AnyReply, CallError, Channel, ChannelSettings, EncodedCall};
 use carnax_rpc::{Call, DescribeCluster};
+use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, Stream};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -104,26 +105,32 @@ impl MetadataClient {
     ///
     /// # Errors
     /// The error of the query itself, or `no_quorum` if no node answered in time.
-    pub async fn query<C: Call + Clone>(&self, query: C) -> Result<C::Reply, Problem> {
-        let end = Instant::now() + self.settings.deadline;
-        let mut retries = Retries::new(self.nodes().configured.len());
-        loop {
-            if let Some(problem) = self.health.get(Status::cut_off_from_nodes) {
-                return Err(problem);
+    pub async fn query<C: Call>(&self, query: C) -> Result<C::Reply, Problem> {
+        Ok(self.query_encoded(&EncodedCall::new(query)).await?.into_reply_of::<C>())
+    }
+
+    fn query_encoded<'a>(&'a self, query: &'a EncodedCall) -> BoxFuture<'a, Result<AnyReply, Problem>> {
+        Box::pin(async move {
+            let end = Instant::now() + self.settings.deadline;
+            let mut retries = Retries::new(self.nodes().configured.len());
+            loop {
+                if let Some(problem) = self.health.get(Status::cut_off_from_nodes) {
+                    return Err(problem);
+                }
+                let (index, node) = self.current();
+                let result = node.call_encoded(query, self.try_timeout(end)).await;
+                let error = match result.map_err(describe_refusal) {
+                    Ok(answer) => return Ok(answer),
+                    Err(CallError::Refused(problem)) if is_final(&problem) => return Err(problem),
+                    Err(error) => error,
+                };
+                tracing::debug!(%error, call = query.name(), "metadata query failed, retrying");
+                self.switch_from(index);
+                if !retries.wait_until(end).await {
+                    return Err(no_quorum(query.name(), &error));
+                }
             }
-            let (index, node) = self.current();
-            let error = match node.call(query.clone(), self.try_timeout(end)).await.map_err(describe_refusal)
-            {
-                Ok(answer) => return Ok(answer),
-                Err(CallError::Refused(problem)) if is_final(&problem) => return Err(problem),
-                Err(error) => error,
-            };
-            tracing::debug!(%error, call = C::NAME, "metadata query failed, retrying");
-            self.switch_from(index);
-            if !retries.wait_until(end).await {
-                return Err(no_quorum(C::NAME, &error));
-            }
-        }
+        })
     }
 
     /// Sends a command, with retries until the deadline. After an attempt without a response, it is not retried,
@@ -133,32 +140,47 @@ impl MetadataClient {
     ///
     /// # Errors
     /// See [`CommandError`].
-    pub async fn command<C: Call + Clone>(&self, command: C) -> Result<C::Reply, CommandError> {
-        let end = Instant::now() + self.settings.deadline;
-        let mut retries = Retries::new(self.nodes().configured.len());
-        loop {
-            let error = match Box::pin(self.try_at_responsive_node(command.clone(), end)).await {
-                Ok(reply) => return Ok(reply),
-                Err(CallError::Refused(problem)) if problem.code.side_effects() == SideEffects::Possible => {
-                    return Err(CommandError::Unknown(problem));
+    pub async fn command<C: Call>(&self, command: C) -> Result<C::Reply, CommandError> {
+        Ok(self.command_encoded(&EncodedCall::new(command)).await?.into_reply_of::<C>())
+    }
+
+    fn command_encoded<'a>(
+        &'a self,
+        command: &'a EncodedCall,
+    ) -> BoxFuture<'a, Result<AnyReply, CommandError>> {
+        Box::pin(async move {
+            let end = Instant::now() + self.settings.deadline;
+            let mut retries = Retries::new(self.nodes().configured.len());
+            loop {
+                let error = match self.try_at_responsive_node(command, end).await {
+                    Ok(reply) => return Ok(reply),
+                    Err(CallError::Refused(problem))
+                        if problem.code.side_effects() == SideEffects::Possible =>
+                    {
+                        return Err(CommandError::Unknown(problem));
+                    }
+                    Err(CallError::Refused(problem)) if is_final(&problem) => {
+                        return Err(CommandError::NotDone(problem));
+                    }
+                    Err(error @ CallError::NoAnswer { .. }) => {
+                        return Err(CommandError::Unknown(Problem::new(ErrorCode::OutcomeUnknown, &error)));
+                    }
+                    Err(error) => error,
+                };
+                if !retries.wait_until(end).await {
+                    return Err(CommandError::NotDone(no_quorum(command.name(), &error)));
                 }
-                Err(CallError::Refused(problem)) if is_final(&problem) => {
-                    return Err(CommandError::NotDone(problem));
-                }
-                Err(error @ CallError::NoAnswer { .. }) => {
-                    return Err(CommandError::Unknown(Problem::new(ErrorCode::OutcomeUnknown, &error)));
-                }
-                Err(error) => error,
-            };
-            if !retries.wait_until(end).await {
-                return Err(CommandError::NotDone(no_quorum(C::NAME, &error)));
             }
-        }
+        })
     }
 
     /// Sends a command once, to a node that has answered before. A node that is starting or paused accepts connections
     /// but does not answer, which would leave the outcome unknown.
-    async fn try_at_responsive_node<C: Call>(&self, command: C, end: Instant) -> Result<C::Reply, CallError> {
+    async fn try_at_responsive_node(
+        &self,
+        command: &EncodedCall,
+        end: Instant,
+    ) -> Result<AnyReply, CallError> {
         let (index, node) = self.command_node();
         let is_responsive = self.nodes().responsive.as_ref().map(Channel::address) == Some(node.address());
         if !is_responsive
@@ -167,7 +189,7 @@ impl MetadataClient {
         {
             return Err(CallError::NotSent { address, reason });
         }
-        self.learn(index, &node, node.call(command, end.duration_since(Instant::now())).await)
+        self.learn(index, &node, node.call_encoded(command, end.duration_since(Instant::now())).await)
     }
 
     /// Sends an idempotent command, with retries until the deadline. It is also retried after an attempt without a
@@ -177,8 +199,15 @@ impl MetadataClient {
     ///
     /// # Errors
     /// See [`CommandError`].
-    pub async fn idempotent_command<C: Call + Clone>(&self, command: C) -> Result<C::Reply, CommandError> {
-        self.repeat(C::NAME, move |timeout| self.try_command(command.clone(), timeout)).await
+    pub async fn idempotent_command<C: Call>(&self, command: C) -> Result<C::Reply, CommandError> {
+        Ok(self.repeat_encoded(&EncodedCall::new(command)).await?.into_reply_of::<C>())
+    }
+
+    fn repeat_encoded<'a>(
+        &'a self,
+        command: &'a EncodedCall,
+    ) -> BoxFuture<'a, Result<AnyReply, CommandError>> {
+        Box::pin(self.repeat(command.name(), move |timeout| self.try_encoded(command, timeout)))
     }
 
     /// Repeats the attempts of an [idempotent command](Self::idempotent_command). Each one gets its timeout.
@@ -226,7 +255,11 @@ impl MetadataClient {
     /// # Errors
     /// See [`CallError`].
     pub async fn try_command<C: Call>(&self, command: C, timeout: Duration) -> Result<C::Reply, CallError> {
-        self.try_at_leader(move |node| async move { node.call(command, timeout).await }).await
+        Ok(self.try_encoded(&EncodedCall::new(command), timeout).await?.into_reply_of::<C>())
+    }
+
+    async fn try_encoded(&self, command: &EncodedCall, timeout: Duration) -> Result<AnyReply, CallError> {
+        self.try_at_leader(move |node| async move { node.call_encoded(command, timeout).await }).await
     }
 
     /// As [`try_command`](Self::try_command), for any exchange with the node.

@@ -66,11 +66,11 @@ pub enum EntryError {
     },
     /// The checksum is correct but the content cannot be decoded, for example because of an unknown command.
     #[error("log entry cannot be decoded")]
-    Content(#[source] rmp_serde::decode::Error),
+    Content(#[source] carnax_msgpack::Error),
     /// Written by a newer build. Without the field, the state would differ from that of other nodes.
     #[error("unknown field {path} in log entry: written by a newer version")]
     UnknownField {
-        /// Path of the field in the entry.
+        /// The name of the field.
         path: String,
     },
     /// More bytes than the content.
@@ -116,7 +116,7 @@ impl Entry {
             return Err(EntryError::Checksum);
         }
         // The level is checked first: an entry of a higher level may contain unknown commands.
-        let LevelOnly { level } = rmp_serde::from_slice(content).map_err(EntryError::Content)?;
+        let LevelOnly { level } = carnax_msgpack::decode(content).map_err(EntryError::Content)?;
         if level > max {
             return Err(EntryError::UnknownLevel { level, max });
         }
@@ -135,17 +135,12 @@ impl Entry {
 
 /// Decodes an entry and refuses unknown fields.
 fn decode_known(content: &[u8]) -> Result<Entry, EntryError> {
-    let mut rest = content;
-    let mut unknown = None;
-    let mut decoder = rmp_serde::Deserializer::new(&mut rest);
-    let entry = serde_ignored::deserialize(&mut decoder, |path| {
-        unknown.get_or_insert_with(|| path.to_string());
-    });
-    let entry: Entry = entry.map_err(EntryError::Content)?;
-    if let Some(path) = unknown {
-        return Err(EntryError::UnknownField { path });
+    let mut decoder = carnax_msgpack::Decoder::new(content);
+    let entry = Entry::deserialize(&mut decoder).map_err(EntryError::Content)?;
+    if let Some(name) = decoder.unknown_field() {
+        return Err(EntryError::UnknownField { path: name.to_owned() });
     }
-    if rest.is_empty() { Ok(entry) } else { Err(EntryError::TrailingBytes) }
+    if decoder.rest().is_empty() { Ok(entry) } else { Err(EntryError::TrailingBytes) }
 }
 
 /// The part of an entry that tells whether the rest can be decoded.

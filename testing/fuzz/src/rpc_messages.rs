@@ -50,8 +50,8 @@ messages! {
 }
 
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(data: &[u8]) {
-    if let Ok(message) = rmp_serde::from_slice::<T>(data) {
+    if let Ok(message) = carnax_msgpack::decode::<T>(data) {
         let bytes = rmp_serde::to_vec_named(&message).expect("a decoded message can be encoded");
-        assert_eq!(rmp_serde::from_slice::<T>(&bytes).expect("an encoded message can be decoded"), message);
+        assert_eq!(carnax_msgpack::decode::<T>(&bytes).expect("an encoded message can be decoded"), message);
     }
 }

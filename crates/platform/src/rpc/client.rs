@@ -18,7 +18,8 @@ use serde::de::DeserializeOwned;
 use tonic::Status;
 use tonic::transport::Endpoint;
 
-use super::codec::{Encoded, Frames, decode, decode_all, encode};
+use super::codec::{Frames, decode_all, encode};
+use super::encoded::{AnyReply, EncodedCall};
 use super::{BidirectionalCall, path, status};
 use crate::network::Network;
 use crate::requests::RequestIds;
@@ -137,26 +138,24 @@ impl Channel {
     /// # Errors
     /// See [`CallError`].
     pub async fn call<C: Call>(&self, request: C, deadline: Duration) -> Result<C::Reply, CallError> {
-        let reply = self.call_encoded(C::NAME, encode(&request), deadline);
-        drop(request);
-        decode(&reply.await?).map_err(|status| self.error(C::NAME, &status))
+        Ok(self.call_encoded(&EncodedCall::new(request), deadline).await?.into_reply_of::<C>())
     }
 
-    /// Returns a boxed future, so that it is compiled once, in this crate.
-    fn call_encoded(
-        &self,
-        call: &'static str,
-        request: Encoded,
+    /// Same as [`call`](Self::call), for a request that is already encoded.
+    pub fn call_encoded<'a>(
+        &'a self,
+        call: &'a EncodedCall,
         deadline: Duration,
-    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+    ) -> BoxFuture<'a, Result<AnyReply, CallError>> {
         let mut client = self.client();
         let reply = async move {
             client.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            let mut request = with_context(request);
+            let mut request = with_context(call.request.clone());
             request.set_timeout(deadline);
-            client.unary(request, uri(call), Frames).await
+            let frame = client.unary(request, uri(call.name()), Frames).await?.into_inner();
+            (call.decode_reply)(&frame).map(tonic::Response::new)
         };
-        Box::pin(self.within(deadline, call, reply))
+        Box::pin(self.within(deadline, call.name(), reply))
     }
 
     /// Makes a call and waits for the start of the reply stream, at most for `deadline`.

@@ -10,15 +10,22 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Status, Streaming};
 
 /// A message to send.
-pub(super) type Encoded = Result<Vec<u8>, rmp_serde::encode::Error>;
+pub(super) type Encoded = Result<Bytes, Status>;
 
 pub(super) fn encode(message: &impl Serialize) -> Encoded {
-    rmp_serde::to_vec_named(message)
+    to_frame(rmp_serde::to_vec_named(message))
+}
+
+fn to_frame(encoded: Result<Vec<u8>, rmp_serde::encode::Error>) -> Encoded {
+    encoded.map(Bytes::from).map_err(|error| Status::internal(format!("failed to encode message: {error}")))
 }
 
 pub(super) fn decode<T: DeserializeOwned>(frame: &[u8]) -> Result<T, Status> {
-    rmp_serde::from_slice(frame)
-        .map_err(|error| Status::invalid_argument(format!("failed to decode message: {error}")))
+    carnax_msgpack::decode(frame).map_err(|error| undecodable(&error))
+}
+
+fn undecodable(error: &carnax_msgpack::Error) -> Status {
+    Status::invalid_argument(format!("failed to decode message: {error}"))
 }
 
 /// The messages of a stream, up to the first error.
@@ -54,8 +61,7 @@ impl Encoder for Frames {
     type Error = Status;
 
     fn encode(&mut self, item: Encoded, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        let message = item.map_err(|error| Status::internal(format!("failed to encode message: {error}")))?;
-        buffer.put_slice(&message);
+        buffer.put_slice(&item?);
         Ok(())
     }
 }

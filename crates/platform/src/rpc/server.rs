@@ -13,9 +13,9 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::metadata::{Call, Callers, StreamCall};
 use carnax_core::problem::Problem;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
-use futures::{FutureExt, TryFutureExt};
 use serde::Serialize;
 use tonic::body::Body;
 use tonic::{Code, Request, Response, Status};
@@ -72,8 +72,10 @@ impl Router {
         H: Fn(C) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Result<C::Reply, Problem>> + Send + 'static,
     {
-        let handler: UnaryHandler =
-            Arc::new(move |frame| Ok(handler(decode(frame)?).map_ok(|reply| encode(&reply)).boxed()));
+        let handler: UnaryHandler = Arc::new(move |frame| {
+            let (handler, request) = (handler.clone(), decode(frame)?);
+            Ok(Box::pin(async move { Ok(encode(&handler(request).await?)) }))
+        });
         self.add_unary(C::NAME, C::CALLERS, handler)
     }
 

@@ -28,5 +28,5 @@ pub(super) fn to_problem(status: &Status) -> Option<Problem> {
     if status.details().is_empty() {
         return None;
     }
-    rmp_serde::from_slice(status.details()).ok()
+    carnax_msgpack::decode(status.details()).ok()
 }

@@ -176,7 +176,7 @@ impl Decode for WalPayload {
             BLANK => Ok(Self(EntryPayload::Blank)),
             ENTRY => Ok(Self(EntryPayload::Normal(EncodedEntry(Bytes::from(body))))),
             MEMBERSHIP => {
-                let Membership(members) = rmp_serde::from_slice(&body).map_err(invalid_data)?;
+                let Membership(members) = carnax_msgpack::decode(&body).map_err(invalid_data)?;
                 Ok(Self(EntryPayload::Membership(members)))
             }
             other => Err(invalid_data(format!("unknown kind of log record: {other}"))),

@@ -40,7 +40,7 @@ pub(super) fn read(mut from: impl Read) -> io::Result<(SnapshotMeta, State)> {
     if checksum::crc32c(&meta) != crc {
         return Err(invalid_data("damaged snapshot: checksum mismatch in its metadata"));
     }
-    let meta: format::SnapshotMeta = rmp_serde::from_slice(&meta).map_err(invalid_data)?;
+    let meta: format::SnapshotMeta = carnax_msgpack::decode(&meta).map_err(invalid_data)?;
     let state = snapshot::read(&mut from, Limits { bytes_max: STATE_BYTES_MAX }).map_err(invalid_data)?;
     Ok((meta.into(), state))
 }

@@ -72,7 +72,7 @@ pub enum ReadError {
         frame: u64,
         /// The error of the decoder.
         #[source]
-        source: rmp_serde::decode::Error,
+        source: carnax_msgpack::Error,
     },
     /// The frames are inconsistent.
     #[error("inconsistent snapshot in frame {frame}: {what}")]
@@ -175,7 +175,7 @@ impl Frames<'_> {
         }
         self.checksum = checksum::append_crc32c(self.checksum, &self.content);
         self.number += 1;
-        rmp_serde::from_slice(&self.content).map_err(|source| ReadError::Content { frame, source })
+        carnax_msgpack::decode(&self.content).map_err(|source| ReadError::Content { frame, source })
     }
 
     fn contradiction(&self, what: &'static str) -> ReadError {

@@ -21,7 +21,7 @@ where
     assert_eq!(rmp_serde::to_vec_named(&value).unwrap(), golden, "{name}, as released");
     let encode = |value: Theirs| rmp_serde::to_vec_named(&Ours::from(value)).unwrap();
     assert_eq!(encode(value), golden, "{name}, written");
-    let decoded: Ours = rmp_serde::from_slice(&golden).unwrap();
+    let decoded: Ours = carnax_msgpack::decode(&golden).unwrap();
     assert_eq!(encode(decoded.into()), golden, "{name}, read");
 }
 
@@ -103,7 +103,7 @@ fn snapshots_match_their_golden_files() {
 #[test]
 fn a_membership_with_a_voter_without_address_is_refused() {
     let encoded = b"\x82\xa7configs\x91\x91\x01\xa5nodes\x80";
-    let error = rmp_serde::from_slice::<Membership>(encoded).unwrap_err().to_string();
+    let error = carnax_msgpack::decode::<Membership>(encoded).unwrap_err().to_string();
     assert!(error.contains("invalid membership"), "{error}");
 }
 
