@@ -4,7 +4,7 @@
 //! each other during an upgrade.
 //!
 //! Releases up to 0.3 exported their messages from `carnax-core`, where they cannot change. A message is re-exported
-//! from there until it needs a change; a definition in this crate then replaces it under the same name.
+//! from there until it needs a change; a definition in this crate then takes its name, and it leaves the list below.
 
 /// Implements [`Call`] for requests. The name of a request is its name on the wire.
 #[macro_export]
@@ -42,7 +42,49 @@ mod topic_config;
 pub mod user;
 mod wakeup;
 
-pub use carnax_core::metadata::*;
+pub use carnax_core::metadata::{
+    AbortTransaction, AddNode, AddToTransaction, AfterReport, AlterSettings, AlterToken, AnnounceFrontend,
+    AppendedSlice, AssignedTopic, Assignor, BatchStamp, BidirectionalCall, Call, Callers, CheckpointState,
+    ClassicAssignment, ClassicDescription, ClassicGeneration, ClassicHeartbeat, ClassicJoin,
+    ClassicMemberDescription, ClassicMetadata, ClassicPhase, ClassicProtocol, ClassicSync, ClusterStatus,
+    ClusterUpgraded, CommitEvent, CommitNotice, CommitTable, CommittedNow, CommittedOffset, CommittedRange,
+    CompactionFinished, CompactionPlan, CompactionRound, CompatibilityLevel, Condition, ConditionKind,
+    CoveringPage, DeadForgotten, DeadList, DeadObject, DeadObjects, DeadPage, DeadRange, DeadReason,
+    DeleteGroup, DeleteQueue, DeleteSchemas, DeleteTopic, DeleteWakeup, DeletedGroup, DeletedQueue,
+    DeletedTopic, DeletedWakeup, DescribeCluster, DescribeFencingToken, DescribeGroup, DescribeMaintenance,
+    DescribeProducer, DescribeSettings, DescribeSubject, DescribeTopicEnds, DescribeTransaction,
+    DescribeUsage, DiskUsage, DropTable, EndTransaction, ExchangeNotices, ExtendedSettings, FencedEpoch,
+    FetchFrom, FetchPlan, FetchStableOffsets, FindDead, FindOrphans, FindSchemas, FindScramKeys,
+    FinishCompaction, ForgetDead, FrontendList, FrontendNotices, GroupDescription, GroupOffset, GroupOffsets,
+    GroupPage, GroupPhase, GroupSummary, HealthReported, Heartbeat, HeartbeatClassicGroup, HeartbeatQueue,
+    HeldLeases, IdempotencyStamp, InlineSlice, InvalidSetting, IsolatedPlan, IsolatedPlans, JobAnnouncement,
+    JobDescription, JobKind, JobLease, JobReported, JobTaken, JobTask, KafkaHeartbeat, KafkaJoin,
+    KafkaMemberDescription, KafkaProducerOpened, KafkaProducerPage, KafkaProducerPartition, KeptReply,
+    KeyHashes, KnownToken, LeaseId, LeaseRef, LeasedRange, LeaveGroup, LeaveQueue, LeftGroup, ListDead,
+    ListFrontends, ListGroups, ListKafkaProducers, ListManifests, ListPages, ListQueueWakeups,
+    ListSchemaVersions, ListTokens, ListTransactions, ListedFrontend, ListedPage, LiveFrontend,
+    LiveFrontends, MaintenanceDescription, Manifest, ManifestList, ManifestSlice, MarkTable,
+    MemberAssignment, MemberDescription, MembershipChanged, MergePart, MessageRange, MessagesSettled,
+    NodeChecksum, NodeRole, NodeStatus, OffsetCommit, OffsetsCommitted, OpenKafkaProducer, OpenSession,
+    Orphans, PageList, PagePart, PagePlan, PageReplaced, PartitionFence, PartitionNotice, PartitionOffsets,
+    PlanCompaction, PlanFetch, PlanIsolatedFetches, PlanPage, PlannedPage, PlannedSlice, ProducerDescription,
+    ProducerPair, ProducerStamp, QueueCounts, QueueMemberDescription, QueueOrder, QueuePartition, QueueReset,
+    QueueStart, QueueTotals, QueueWakeupList, RankedFrontends, ReadableRange, ReceiveScope, RemoveNode,
+    ReplaceByPage, ReplaceSlices, ReplacedPart, ReportHealth, ReportJob, ReportLoad, ReportTable,
+    ReportUsage, RevokeToken, RevokedToken, Routing, SchemaFormat, SchemaGuid, SchemaKey, SchemaReference,
+    SchemaVersion, SchemaVersionPage, SchemasFound, ScramKeysFound, SegmentOutcome, SegmentsCommitted,
+    SequenceMode, SessionOpened, SetFencingToken, SettingsDescription, SlicesReplaced, SourceSlice,
+    StableOffsetPage, StageOffsets, StagedOffset, StateCheckpoint, StateChecksum, StateComparison,
+    StoredSchema, StreamCall, SubjectChanged, SubjectConfig, SubjectDescription, SubjectMode, SubjectVersion,
+    SyncClassicGroup, TableChanged, TableJob, TablePartition, TableProgress, TableSchedule, TableSweep,
+    TableTaken, TableVersion, TakeJob, TakeTable, TokenDescription, TokenNow, TokenPage, TokenTouched,
+    TokenUsage, TopicEnds, TopicRef, TopicUsage, TouchToken, TransactionAborted, TransactionDescription,
+    TransactionEnded, TransactionNumber, TransactionPage, TransactionPartition, TransactionState,
+    TransactionStatus, TransactionSummary, TransactionalProducerOpened, TransferLeadership, TrimPartition,
+    TrimmedPartition, UnitOutcome, UnitSettlement, UnitSlice, UnitTransaction, Unsettled, UnsettledReason,
+    UpgradeCluster, UsageDescription, UsageMonth, UsageReported, Validity, VersionFilter, WakeupDescription,
+    WatchCommits, WatchPartitions, WatchedSubject, WatchedSubjects,
+};
 
 pub use self::acl::ChangeAcls;
 pub use self::audit::{AUDIT_TOPIC, AuditState, DescribeAudit, OpenAudit, audit_topic_id};
