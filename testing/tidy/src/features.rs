@@ -53,7 +53,8 @@ fn selection(text: &str) -> Option<Vec<String>> {
     (packages.is_empty() || packages.iter().any(|package| PRODUCT.contains(package))).then_some(arguments)
 }
 
-fn test_features(selection: &[String]) -> Vec<&'static str> {
+/// The packages that these arguments of `cargo tree` select, each on a line with its features.
+pub(crate) fn packages(selection: &[String]) -> String {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--locked", "--prefix=none", "--format={p} {f}"])
         .args(selection)
@@ -61,7 +62,11 @@ fn test_features(selection: &[String]) -> Vec<&'static str> {
         .output()
         .expect("cargo runs this test");
     assert!(output.status.success(), "cargo tree {selection:?}: {}", String::from_utf8_lossy(&output.stderr));
-    let tree = String::from_utf8_lossy(&output.stdout);
+    String::from_utf8_lossy(&output.stdout).replace(" (*)", "")
+}
+
+fn test_features(selection: &[String]) -> Vec<&'static str> {
+    let tree = packages(selection);
     let is_enabled = |(name, feature): &(&str, &str)| {
         tree.lines().any(|line| line.starts_with(name) && line.split([',', ' ']).any(|word| word == *feature))
     };

@@ -27,6 +27,8 @@ mod programs;
 mod purity;
 mod quantity;
 #[cfg(test)]
+mod shared_build;
+#[cfg(test)]
 mod sizes;
 #[cfg(test)]
 mod source;
