@@ -35,11 +35,10 @@ use carnax_rpc::{Assignor, ClassicPhase, DeletedGroup, GroupPhase};
 use imbl::{OrdMap, OrdSet};
 
 use crate::budget::Budget;
-use check::at_most;
-use queue::{Queues, name_in_use};
+use crate::group_limits::at_most;
+use crate::queue::{Queues, name_in_use};
 
 mod assign;
-mod check;
 mod classic;
 mod interest;
 mod kafka_member;
@@ -47,12 +46,10 @@ mod member;
 mod members;
 mod offsets;
 mod pending;
-pub(crate) mod queue;
 mod rebalance;
 mod topic_change;
 mod unread;
 
-pub(crate) use check::unknown_member;
 pub use classic::MEMBER_EPOCH;
 pub(crate) use classic::{ClassicGroup, ClassicMember, JoinProgress};
 pub(crate) use interest::Interest;

@@ -1,7 +1,6 @@
 //! The log: topics, their partitions, and the objects that contain their records.
 
 pub(crate) mod inline;
-pub(crate) mod mirror;
 pub(crate) mod page;
 pub(crate) mod partition;
 pub(crate) mod segment;

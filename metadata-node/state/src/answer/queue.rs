@@ -25,9 +25,9 @@ pub use self::messages::list_messages;
 use super::page_limit;
 use super::wakeup::Announcement;
 use crate::State;
-use crate::group::queue::{Extent, Position, Queue, partition_of};
 use crate::log::partition::Partition;
 use crate::log::topic::Topic;
+use crate::queue::{Extent, Position, Queue, partition_of};
 use crate::wakeup::Wakeup;
 
 /// Maximum number of queues on one page of [`list_queues`].

@@ -9,9 +9,9 @@ use carnax_core::topic::TopicName;
 
 use crate::budget::Budget;
 use crate::group::TopicChange;
+use crate::limit_share::Holding;
 use crate::log::partition::Slices;
 use crate::log::segment::Moment;
-use crate::share::Holding;
 use crate::state::State;
 
 impl State {

@@ -4,8 +4,8 @@ use carnax_rpc::{KafkaProducerOpened, OpenKafkaProducer, OpenSession, RaiseProdu
 
 use crate::budget::Budget;
 use crate::command::{self, Apply, Outcome, Reply};
+use crate::limit_share::Holding;
 use crate::log::segment::Moment;
-use crate::share::Holding;
 use crate::state::State;
 
 impl Apply for OpenSession {

@@ -10,10 +10,10 @@ use carnax_rpc::{
 };
 
 use crate::command::{self, Apply, Outcome, Reply};
-use crate::group::queue::{
+use crate::log::segment::Moment;
+use crate::queue::{
     Budget, Edit, QueueChange, check_budget, check_receive, check_settle, name_in_use, notice,
 };
-use crate::log::segment::Moment;
 use crate::state::State;
 
 impl Apply for PutQueue {

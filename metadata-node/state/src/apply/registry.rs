@@ -13,9 +13,9 @@ use carnax_rpc::{
 };
 
 use crate::command::{Apply, Outcome, Reply};
+use crate::limit_share::Holding;
 use crate::log::segment::Moment;
 use crate::registry::{Registry, Subject};
-use crate::share::Holding;
 use crate::state::State;
 
 impl Apply for RegisterSchema {

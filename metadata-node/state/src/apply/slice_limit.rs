@@ -9,9 +9,9 @@ use carnax_rpc::UnitCommit;
 
 use super::State;
 use crate::feature_level::FeatureLevel;
+use crate::limit_share;
 use crate::log::segment::Moment;
 use crate::producer::remembered::full;
-use crate::share;
 
 impl State {
     /// The number of slices above which appends are refused.
@@ -43,7 +43,7 @@ impl State {
     /// Transactions leave the last 5% to other appends, because their slices may not be mergeable until they end.
     fn check_slice_share(&self, unit: &UnitCommit, used: u64, allowed: u64) -> Result<(), Problem> {
         // One topic gets 94% instead of 80%, at which operators are warned.
-        let has_room = |own: u64| share::fits(own.min(used) / 4, used, allowed);
+        let has_room = |own: u64| limit_share::fits(own.min(used) / 4, used, allowed);
         if has_room(used) {
             return Ok(());
         }
@@ -53,7 +53,7 @@ impl State {
             let own = topic.partition(slice.partition)?.slices.summary().slices;
             fits &= has_room(own.saturating_mul(topic.partition_count().into()));
         }
-        if fits { Ok(()) } else { Err(share::refusal(Reason::ShareUsedUp, "slices.max", allowed)) }
+        if fits { Ok(()) } else { Err(limit_share::refusal(Reason::ShareUsedUp, "slices.max", allowed)) }
     }
 
     /// Sets the ceiling when the limit is enabled or changed.

@@ -33,10 +33,10 @@ use super::topic::{as_text, condition_failed};
 use super::transaction::TransactionalBatch;
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
+use crate::limit_share::Holding;
 use crate::log::partition::NewSlice;
 use crate::log::segment::{Moment, SegmentNumber};
 use crate::producer::remembered::{self, Remembered};
-use crate::share::Holding;
 
 /// A segment whose units are being decided.
 pub(super) struct PendingSegment {

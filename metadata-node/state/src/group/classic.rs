@@ -26,8 +26,8 @@ use carnax_rpc::{
 };
 use imbl::OrdMap;
 
-use super::check::unknown_member;
 use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::group_limits::unknown_member;
 
 /// The epoch of classic members in the table of sessions. Their ids are never used twice.
 pub const MEMBER_EPOCH: u32 = 0;

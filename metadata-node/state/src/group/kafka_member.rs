@@ -16,10 +16,10 @@ use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::Problem;
 use carnax_rpc::{Heartbeat, JoinGroup, KafkaJoin};
 
-use super::check::unknown_member;
 use super::member::{KafkaMember, Member};
 use super::{Group, Groups, Owner};
 use crate::feature_level::FeatureLevel;
+use crate::group_limits::unknown_member;
 
 /// Whether a heartbeat shows that a member has released its partitions.
 pub(super) fn is_released(member: &Member, heartbeat: &Heartbeat) -> bool {

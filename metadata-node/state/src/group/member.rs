@@ -11,8 +11,8 @@ use carnax_core::problem::Problem;
 use carnax_core::topic::TopicName;
 use carnax_rpc::{AssignedTopic, JoinGroup, KafkaJoin, KafkaMemberDescription, MemberAssignment};
 
-use super::check::invalid;
 use crate::feature_level::FeatureLevel;
+use crate::group_limits::invalid;
 use crate::log::topic::Topics;
 
 /// The heartbeat interval of a Kafka member that waits for partitions. librdkafka does not wait longer for the response.

@@ -9,11 +9,11 @@ use carnax_core::name::{GroupName, MemberId};
 use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{Assignor, Heartbeat, JoinGroup, LeaveGroup, LeftGroup, MemberAssignment};
 
-use super::check::{at_most, check_client, check_session_timeout, unknown_member};
 use super::kafka_member::is_released;
 use super::member::{KafkaMember, Member, Subscription};
 use super::{Group, Groups, classic};
 use crate::feature_level::FeatureLevel;
+use crate::group_limits::{at_most, check_client, check_session_timeout, unknown_member};
 use crate::log::segment::Moment;
 use crate::log::topic::Topics;
 

@@ -18,10 +18,10 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::{CommitOffsets, CommittedNow, GroupOffsets, OffsetCommit, OffsetsCommitted};
 use imbl::OrdMap;
 
-use super::check::{at_most, unknown_member};
 use super::{Group, Groups, not_empty};
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
+use crate::group_limits::{at_most, unknown_member};
 use crate::log::partition::Partition;
 use crate::log::segment::Moment;
 use crate::log::topic::{Topic, Topics};

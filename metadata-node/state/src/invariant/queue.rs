@@ -8,8 +8,8 @@ use carnax_rpc::{MessageRange, QUEUE_ERRORS_BYTES_MAX, QUEUE_KEPT_MAX, QueueOrde
 use super::violated;
 use crate::State;
 use crate::feature_level::FeatureLevel;
-use crate::group::queue::{DEATHS_MAX, HoleSpan, Queue, Timetable, partition_of};
 use crate::log::segment::Moment;
+use crate::queue::{DEATHS_MAX, HoleSpan, Queue, Timetable, partition_of};
 
 pub(super) fn check(state: &State) -> Vec<String> {
     let mut swept = state.clone();

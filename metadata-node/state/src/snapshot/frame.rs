@@ -33,10 +33,10 @@ use super::wakeup::WakeupRow;
 use crate::cluster::node::Node;
 use crate::feature_level::FeatureLevel;
 use crate::group::TopicChange;
-use crate::group::queue::Bookmark;
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
 use crate::log::topic::Deletion;
+use crate::queue::Bookmark;
 use crate::registry::RegistryHead;
 
 pub(super) const MAGIC: [u8; 8] = *b"CARNAXST";

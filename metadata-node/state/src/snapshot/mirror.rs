@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::{Checked, require};
 use crate::State;
-use crate::log::mirror::Row;
+use crate::mirror::Row;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::check::{Checked, require};
 use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};
-use crate::group::queue::{
+use crate::queue::{
     Bookmark, DEATHS_MAX, HoleSpan, Lease, PAST_RANGES_MAX, PastRange, Position, QUEUE_MEMBER_EPOCH, Queue,
     Run, Runs, Timetable, partition_of,
 };

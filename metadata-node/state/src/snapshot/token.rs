@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::{Checked, require};
 use crate::State;
-use crate::share::Holding;
+use crate::limit_share::Holding;
 use crate::token::principals::User;
 use crate::token::{Token, Tokens};
 

@@ -19,10 +19,10 @@ use super::{
 use crate::State;
 use crate::feature_level::FeatureLevel;
 use crate::group::Groups;
-use crate::group::queue::Queues;
 use crate::log::partition::Partition;
 use crate::log::topic::Topic;
 use crate::producer::kafka::KafkaProducers;
+use crate::queue::Queues;
 use crate::usage::Usage;
 
 /// A frame is full when its rows have this weight; the last row may exceed the limit.

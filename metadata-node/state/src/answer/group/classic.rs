@@ -9,7 +9,8 @@ use carnax_rpc::{
 };
 
 use crate::State;
-use crate::group::{ClassicGroup, JoinProgress, unknown_member};
+use crate::group::{ClassicGroup, JoinProgress};
+use crate::group_limits::unknown_member;
 
 /// The progress of a request to join a classic group.
 #[derive(Debug, Clone, PartialEq, Eq)]

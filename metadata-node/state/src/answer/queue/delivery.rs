@@ -18,7 +18,7 @@ use super::schedule;
 use crate::State;
 use crate::answer::plan_fetch;
 use crate::feature_level::FeatureLevel;
-use crate::group::queue::{Extent, Queue, Scope, check_receive, partition_of};
+use crate::queue::{Extent, Queue, Scope, check_receive, partition_of};
 
 /// A reply gets no further plans when they have this many inline bytes.
 const INLINE_BYTES_MAX: usize = 4 * limits::PLAN_INLINE_BYTES_MAX;

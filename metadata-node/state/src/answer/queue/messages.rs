@@ -15,7 +15,7 @@ use super::delivery::Planner;
 use super::schedule;
 use crate::State;
 use crate::answer::page_limit;
-use crate::group::queue::{Extent, Queue, Run, partition_of};
+use crate::queue::{Extent, Queue, Run, partition_of};
 
 /// Finds the messages in a range. Each function returns its first parts in order: more than a page, or all.
 struct Search<'a> {

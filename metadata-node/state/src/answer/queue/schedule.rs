@@ -11,7 +11,7 @@ use carnax_rpc::schedule::{ScheduleBlock, UnreadBlock};
 
 use crate::State;
 use crate::feature_level::FeatureLevel;
-use crate::group::queue::{Queue, Scope};
+use crate::queue::{Queue, Scope};
 
 /// Blocks that a frontend reads at a time.
 const UNREAD_MAX: usize = 8;

@@ -14,9 +14,9 @@ use carnax_rpc::{AlterTopic, CreateTopic, TopicRef};
 
 use super::{TIMESTAMP_TYPE, at_most, conflict, require};
 use crate::command::{self, Apply};
-use crate::log::mirror::Row;
 use crate::log::segment::Moment;
 use crate::log::topic::{Config, PartitionRef};
+use crate::mirror::Row;
 use crate::state::State;
 
 impl State {

@@ -7,8 +7,8 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::mirror::{self, Fence, Phase};
 
 use super::{TIMESTAMP_TYPE, at_most, require};
-use crate::log::mirror::Row;
 use crate::log::segment::Moment;
+use crate::mirror::Row;
 use crate::state::State;
 
 impl State {

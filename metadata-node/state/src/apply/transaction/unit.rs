@@ -9,10 +9,10 @@ use carnax_rpc::{ProducerPair, UnitCommit, UnitTransaction};
 
 use super::invalid_state;
 use crate::feature_level::FeatureLevel;
+use crate::limit_share::{self, Holding, Limit};
 use crate::log::partition::Partition;
 use crate::log::segment::Moment;
 use crate::producer::transaction::{Part, Registration};
-use crate::share::{self, Holding, Limit};
 use crate::state::State;
 
 /// The batch of a transactional producer with its current pair.
@@ -60,7 +60,11 @@ impl State {
         }
         let (own, max) = (parts.ranges_of(producer) as u64, self.settings.typed.transaction_ranges_max);
         if own >= max {
-            return Err(share::refusal(Reason::TransactionShareUsedUp, "kafka.transaction.ranges.max", max));
+            return Err(limit_share::refusal(
+                Reason::TransactionShareUsedUp,
+                "kafka.transaction.ranges.max",
+                max,
+            ));
         }
         self.check_growth(Limit::OpenRanges, own, 1)?;
         let holding = Holding::Transaction(batch.transaction.id.clone());

@@ -10,11 +10,11 @@ use carnax_rpc::{
     ClassicJoin, ClassicPhase, ClassicSync, JoinClassicGroup, LeaveGroup, LeftGroup, SyncClassicGroup,
 };
 
-use super::super::check::{at_most, check_client, check_session_timeout, unknown_member};
 use super::super::{Group, Groups};
 use super::protocol::{at_most_bytes, check_shape};
 use super::{ClassicGroup, JoinProgress};
 use crate::feature_level::FeatureLevel;
+use crate::group_limits::{at_most, check_client, check_session_timeout, unknown_member};
 use crate::log::segment::Moment;
 
 /// Kafka's clients send the timeout as a signed number.

@@ -9,8 +9,8 @@ use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{CommittedNow, OffsetCommit, StageOffsets, StagedOffset};
 
 use super::{check_owner, check_plain_offset};
-use crate::group::check::unknown_member;
 use crate::group::{Group, Groups, PendingOffset};
+use crate::group_limits::unknown_member;
 use crate::log::segment::Moment;
 use crate::log::topic::Topics;
 

@@ -13,7 +13,7 @@ use carnax_rpc::{AssignedTopic, JoinQueue, MemberAssignment, QueueMemberDescript
 use super::access::Edit;
 use super::admin::check_topic_count;
 use super::{Queue, Queues};
-use crate::group::check::{check_client, check_session_timeout, unknown_member};
+use crate::group_limits::{check_client, check_session_timeout, unknown_member};
 use crate::log::topic::Topics;
 
 /// The epoch of all members: there is nothing to fence.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::at_most;
 use super::timetable::{Timetable, partitions_of};
-use crate::share;
+use crate::limit_share;
 
 /// Beyond this number of past ranges in a partition, two neighbors are joined.
 pub(crate) const PAST_RANGES_MAX: usize = 32;
@@ -42,7 +42,7 @@ impl Marks {
             (self.blocks.partition_len(on) + added, PARTITION_BLOCKS_MAX / queues.max(1) as u64);
         at_most(ErrorCode::InvalidValue, "blocks of scheduled records in the partition", wanted, max)?;
         let own = self.blocks.topic_len(on.topic);
-        let room = share::room(own, BLOCKS_MAX.saturating_sub(self.blocks.len()));
+        let room = limit_share::room(own, BLOCKS_MAX.saturating_sub(self.blocks.len()));
         at_most(ErrorCode::InvalidValue, "blocks of scheduled records in the topic", own + added, own + room)
     }
 

@@ -12,8 +12,8 @@ use super::check::at_most;
 use super::{Queue, Queues};
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
+use crate::limit_share;
 use crate::log::topic::Topics;
-use crate::share;
 
 /// What the limits of the cluster count.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl Usage {
     /// By how much the queues of a token may grow: up to four fifths of what the others leave.
     fn owner_room(&self, owner: Option<&TokenId>, size: fn(&Sizes) -> u64, max: u64) -> u64 {
         let free = max.saturating_sub(size(&self.all));
-        owner.map_or(free, |owner| share::room(self.by_owner.get(owner).map_or(0, size), free))
+        owner.map_or(free, |owner| limit_share::room(self.by_owner.get(owner).map_or(0, size), free))
     }
 
     /// By how much a queue may grow: up to half of what the others leave, and always up to an equal part of the limit. So

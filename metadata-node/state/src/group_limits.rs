@@ -1,4 +1,4 @@
-//! Limits of groups and their members, and the errors beyond them.
+//! Limits of groups and of the members of groups and queues, and the errors beyond them.
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
@@ -9,7 +9,7 @@ use carnax_core::problem::{Problem, Reason};
 const RETRY_AFTER_SECONDS: u64 = 10;
 
 /// Part of stored replies: see `apply/unit.rs`.
-pub(super) fn at_most(what: &str, wanted: u64, max: u64) -> Result<(), Problem> {
+pub(crate) fn at_most(what: &str, wanted: u64, max: u64) -> Result<(), Problem> {
     if wanted <= max {
         return Ok(());
     }
@@ -20,7 +20,7 @@ pub(super) fn at_most(what: &str, wanted: u64, max: u64) -> Result<(), Problem> 
     }))
 }
 
-pub(super) fn check_session_timeout(timeout: u64) -> Result<(), Problem> {
+pub(crate) fn check_session_timeout(timeout: u64) -> Result<(), Problem> {
     let millis = |duration: std::time::Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let min = millis(limits::MEMBER_SESSION_MIN);
     let max = millis(limits::MEMBER_SESSION_MAX);
@@ -31,7 +31,7 @@ pub(super) fn check_session_timeout(timeout: u64) -> Result<(), Problem> {
     Ok(())
 }
 
-pub(super) fn check_client(client: &str) -> Result<(), Problem> {
+pub(crate) fn check_client(client: &str) -> Result<(), Problem> {
     let max = limits::ADDRESS_BYTES_MAX;
     if client.len() > max {
         let detail = format_args!("client description too long: {} bytes, limit {max}", client.len());
@@ -46,6 +46,6 @@ pub(crate) fn unknown_member(member: &MemberId) -> Problem {
     Problem::new(ErrorCode::UnknownMember, detail)
 }
 
-pub(super) fn invalid(detail: impl std::fmt::Display, limit: u64) -> Problem {
+pub(crate) fn invalid(detail: impl std::fmt::Display, limit: u64) -> Problem {
     Problem::new(ErrorCode::InvalidValue, detail).with(|facts| facts.limit = Some(limit))
 }

@@ -1,4 +1,4 @@
-//! Counts and checks the [shares](crate::share) of tokens.
+//! Counts and checks the [shares](crate::limit_share) of tokens.
 //!
 //! A command is checked on its result, and undone if it exceeds a share. Append units are too frequent for that, and are
 //! checked beforehand.
@@ -12,8 +12,8 @@ use carnax_rpc::UnitCommit;
 
 use crate::command::{Command, Outcome};
 use crate::feature_level::FeatureLevel;
+use crate::limit_share::{self, Amounts, Holding, Limit, Shares};
 use crate::log::segment::Moment;
-use crate::share::{self, Amounts, Holding, Limit, Shares};
 use crate::state::State;
 
 const OF_TOPICS: &[Limit] = &[Limit::Topics, Limit::Partitions];
@@ -100,7 +100,7 @@ impl State {
         added: u64,
     ) -> Result<(), Problem> {
         let Fill { used, max, .. } = self.fill(limit);
-        if added == 0 || share::fits(used + added, used + added, max) {
+        if added == 0 || limit_share::fits(used + added, used + added, max) {
             return Ok(());
         }
         let Some(owner) = self.shares.owner(holding).or(caller) else { return Ok(()) };
@@ -110,7 +110,7 @@ impl State {
     /// Checks that a holder with `own` may take more of a limit.
     pub(super) fn check_growth(&self, limit: Limit, own: u64, added: u64) -> Result<(), Problem> {
         let Fill { name, used, max } = self.fill(limit);
-        if share::fits(own + added, used + added, max) {
+        if limit_share::fits(own + added, used + added, max) {
             return Ok(());
         }
         let reason = match limit {
@@ -119,7 +119,7 @@ impl State {
             Limit::OpenRanges => Reason::TransactionShareUsedUp,
             _ => Reason::ShareUsedUp,
         };
-        Err(share::refusal(reason, name, max))
+        Err(limit_share::refusal(reason, name, max))
     }
 
     /// Counts the holdings that have changed, and returns their owners. The caller gets those without one.
