@@ -173,10 +173,12 @@ step_seeds() {
 
 # Runs `cargo test`; with --long, also the slow tests and more random cases.
 step_tests() {
+  local result=0
   if is_long; then
+    PROPTEST_CASES=256 cargo_test --package carnax-metadata-state --test state || result=$?
     export CDC_SEEDS=30 COLUMN_SEEDS=30 DISK_SEEDS=0..20 QUEUE_SEEDS=300 TABLE_SEEDS=200 TRANSACTION_SEEDS=0..500
   fi
-  run_tier
+  run_tier && return "$result"
 }
 
 members() {

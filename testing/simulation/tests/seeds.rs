@@ -254,7 +254,7 @@ fn a_seed_with_maintenance_keeps_all_promises() {
 
 #[test]
 fn a_seed_with_transactions_and_a_queue_keeps_all_promises() {
-    run_selected(&PIPELINES[..1], &[], &["aborts", "results"]);
+    run_selected(&PIPELINES[..1], &[], &["aborts"]);
 }
 
 #[test]

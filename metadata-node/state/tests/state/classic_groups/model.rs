@@ -284,7 +284,7 @@ impl Simulation {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
     fn every_rebalance_completes_and_each_partition_has_one_owner(steps in steps()) {

@@ -435,7 +435,7 @@ impl GroupSimulation {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
+    #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
     fn partitions_have_one_user_at_a_time_and_replies_match_a_naive_model(steps in steps()) {

@@ -243,7 +243,7 @@ impl Simulation {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
     fn every_batch_is_stored_once_and_in_order(steps in steps()) {

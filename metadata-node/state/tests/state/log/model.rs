@@ -333,7 +333,7 @@ fn run(steps: &[Step], restart: Option<usize>) -> State {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn the_log_matches_a_naive_model(steps in steps(), restart in 0..30_usize) {

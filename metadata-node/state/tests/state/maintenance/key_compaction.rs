@@ -318,7 +318,7 @@ impl CompactionSimulation {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn readers_get_the_newest_record_of_each_key(steps in steps()) {

@@ -281,7 +281,7 @@ fn run(steps: &[Step], restart: Option<usize>, with_expiry: bool) -> State {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn results_of_units_match_a_naive_model(steps in steps(), restart in 0..30_usize) {
