@@ -15,7 +15,6 @@ use carnax_core::problem::Problem;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_rpc::{CommitOffsets, CommittedNow, FetchOffsets, OffsetCommit, OffsetsCommitted};
-use futures::future::BoxFuture;
 
 use crate::Services;
 

@@ -31,7 +31,7 @@ pub struct Submission {
 }
 
 /// Submissions in order, which share a segment if they fit into one.
-pub type SubmissionGroup = Vec<Submission>;
+pub(super) type SubmissionGroup = Vec<Submission>;
 
 /// The content of a submission.
 #[derive(Debug)]

@@ -7,10 +7,15 @@ use futures::future::join_all;
 use http::StatusCode;
 use serde_json::json;
 
-use super::{counts, receipts, receive, send, settle, start_with_queue};
-use crate::frontend::support::{Frontend, wait_until};
+use super::{counts, receipts, receive, send, settle, with_queue};
+use crate::frontend::support::{DEADLINE, Frontend, start_with, wait_until};
 
 const WORKERS: usize = 20;
+
+/// Starts a frontend whose calls wait for a reply that is held back.
+async fn start() -> Frontend {
+    with_queue(start_with(|settings| settings.calls.try_timeout = DEADLINE).await, json!({})).await
+}
 
 /// Twenty workers receive a message each, while another one settles in a queue that does not exist.
 async fn work_together(frontend: &Frontend) {
@@ -42,7 +47,7 @@ async fn work_together(frontend: &Frontend) {
 
 #[tokio::test]
 async fn waiting_workers_share_a_call_and_fail_alone() {
-    let frontend = start_with_queue(json!({})).await;
+    let frontend = start().await;
     work_together(&frontend).await;
     // The last requests may still have been on their way to the queue of calls.
     let combined = frontend.metadata.combined_calls();
@@ -51,7 +56,7 @@ async fn waiting_workers_share_a_call_and_fail_alone() {
 
 #[tokio::test]
 async fn a_node_of_version_0_3_gets_each_call_alone() {
-    let frontend = start_with_queue(json!({})).await;
+    let frontend = start().await;
     frontend.metadata.disable_combined_calls();
     work_together(&frontend).await;
     assert_eq!(frontend.metadata.combined_calls(), 0);
