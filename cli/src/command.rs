@@ -28,6 +28,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use futures::future::OptionFuture;
 
 use crate::exit;
+use crate::help;
 use crate::options::GlobalOptions;
 use crate::output::{Format, Output};
 
@@ -37,6 +38,7 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(8);
 /// Carnax: a distributed commit log in object storage
 #[derive(Debug, Parser)]
 #[command(name = "carnax", version, after_help = exit::HELP)]
+#[command(help_template = help::template(&Command::augment_subcommands(clap::Command::new("carnax"))))]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -208,6 +210,23 @@ mod tests {
     fn every_command_has_an_example_that_parses() {
         Arguments::command().debug_assert();
         check_help(&Arguments::command());
+    }
+
+    #[test]
+    fn every_command_is_in_exactly_one_group_of_the_help() {
+        let mut program = Arguments::command();
+        // This also adds the command `help`.
+        let text = program.render_help().to_string();
+        let mut grouped = help::grouped_names();
+        let mut names: Vec<&str> = program.get_subcommands().map(clap::Command::get_name).collect();
+        grouped.sort_unstable();
+        names.sort_unstable();
+        assert_eq!(grouped, names);
+        for name in names {
+            assert_eq!(text.matches(&format!("\n  {name}  ")).count(), 1, "{name}: {text}");
+        }
+        assert!(text.contains("\n\nSecurity:\n  login  "), "{text}");
+        assert!(text.contains("--endpoint"), "{text}");
     }
 
     #[test]

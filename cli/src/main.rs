@@ -6,6 +6,7 @@ mod command;
 mod confirm;
 mod embedded;
 mod exit;
+mod help;
 mod interrupt;
 mod object_store;
 mod options;
