@@ -74,7 +74,7 @@ pub(crate) async fn serve(mut listener: Box<dyn Listener>, joined: Joined, shutd
     connections.wait().await;
 }
 
-/// Serves one connection. Only HTTP/1, where every wait for data from the client has a time limit.
+/// Serves one connection. It supports only HTTP/1, where every wait for data from the client has a time limit.
 async fn serve_connection(
     connection: Connection,
     service: TowerToHyperService<Router>,

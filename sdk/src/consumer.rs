@@ -108,7 +108,7 @@ impl Consumer {
         self.reader.high_watermark(self.id(partition))
     }
 
-    /// Continues at another position and discards prefetched records. Also resumes a failed partition.
+    /// Continues at another position and discards prefetched records. This also resumes a failed partition.
     ///
     /// # Errors
     /// `partition_not_found`; any other [`RequestError`]. The position is unchanged then.

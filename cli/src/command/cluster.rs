@@ -25,7 +25,7 @@ pub(crate) enum Cluster {
     /// Show the health, the nodes and the leader
     #[command(after_help = "Example: carnax cluster status --checksums")]
     Status {
-        /// Also compare the states of the metadata nodes; exit code 1 if they differ
+        /// Compare the states of the metadata nodes; exit code 1 if they differ
         #[arg(long)]
         checksums: bool,
     },
@@ -57,7 +57,7 @@ pub(crate) enum Cluster {
         /// Raise to this level [default: the highest level that the leader supports]
         #[arg(long, value_name = "LEVEL")]
         to: Option<u32>,
-        /// Only show the result; exit code 1 if the level cannot be raised
+        /// Show the result without raising the level; exit code 1 if the level cannot be raised
         #[arg(long)]
         dry_run: bool,
     },

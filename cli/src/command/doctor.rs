@@ -46,7 +46,7 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Args)]
 #[command(after_help = "Example: carnax doctor --object-store s3://bucket/prefix --read-only")]
 pub(crate) struct Doctor {
-    /// Also check this object store from this machine, s3://bucket/prefix, gs://…, az://… or file:///dir; writes and deletes 17 objects
+    /// Include a check of this object store from this machine: s3://bucket/prefix, gs://…, az://… or file:///dir; writes and deletes 17 objects
     #[arg(long, env = "CARNAX_OBJECT_STORE", value_name = "URL")]
     object_store: Option<ObjectStoreUrl>,
     #[command(flatten)]
@@ -54,7 +54,7 @@ pub(crate) struct Doctor {
     /// Skip all writes: the append to a temporary topic and the writes to the object store
     #[arg(long)]
     read_only: bool,
-    /// Also check the production checklist, with an administrator's token
+    /// Include the production checklist, which needs an administrator's token
     #[arg(long)]
     production: bool,
 }
@@ -195,7 +195,7 @@ async fn read_probe(store: &dyn ObjectStore, url: &ObjectStoreUrl) -> anyhow::Re
 async fn write_probe(store: &dyn ObjectStore, url: &ObjectStoreUrl) -> anyhow::Result<String> {
     let key = format!("doctor/{}-{}", now().millis(), std::process::id());
     let result = put_and_get(store, &key).await;
-    // Also after a failure, because a failed put may have stored the object.
+    // The object is deleted even after a failure, because a failed put may have stored the object.
     let deleted = store.delete_many(&[key]).await.into_iter().collect::<Result<Vec<_>, _>>();
     result?;
     deleted.context("cannot delete")?;

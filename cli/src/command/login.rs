@@ -28,7 +28,7 @@ pub(crate) struct Login {
     #[arg(long, default_value = "8250")]
     port: u16,
 
-    /// Only print the address of the provider's page
+    /// Print the address of the provider's page instead of opening a browser
     #[arg(long)]
     no_browser: bool,
 }

@@ -95,7 +95,7 @@ pub(crate) struct Mirror {
     /// Wait for new records, partitions and topics instead of stopping at the current end
     #[arg(long)]
     follow: bool,
-    /// Also copy to topics of the destination that have records of another origin
+    /// Allow copying to destination topics that already have records of another origin
     #[arg(long)]
     into_existing: bool,
     /// Continue with a warning if records were deleted in the source before they were copied

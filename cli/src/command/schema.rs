@@ -68,7 +68,7 @@ pub(crate) struct Delete {
     /// Delete only this version
     #[arg(long)]
     version: Option<u32>,
-    /// Also remove the schemas: their records can no longer be decoded
+    /// Remove the schemas permanently: their records can no longer be decoded
     #[arg(long)]
     permanent: bool,
     #[command(flatten)]

@@ -32,7 +32,7 @@ pub(crate) enum Table {
     Rewrite {
         /// Name of the topic
         topic: String,
-        /// Only show the progress of a rewrite
+        /// Show the progress of a rewrite without starting one
         #[arg(long)]
         status: bool,
     },
@@ -42,7 +42,7 @@ pub(crate) enum Table {
     Rebuild {
         /// Name of the topic
         topic: String,
-        /// Only show how many rows would be lost
+        /// Show how many rows would be lost, without rebuilding the table
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]

@@ -22,7 +22,7 @@ pub(crate) enum Transaction {
         /// List only transactions that write to this topic
         #[arg(long)]
         topic: Option<String>,
-        /// Also list the transactional ids without an open transaction
+        /// Include the transactional ids without an open transaction
         #[arg(long, conflicts_with = "topic")]
         all: bool,
     },

@@ -26,7 +26,7 @@ pub(crate) enum Wakeup {
         /// Combine the commits of this many milliseconds into one event [default: 100]
         #[arg(long, value_name = "MS", value_parser = carnax_platform::quantity::whole_millis::<u32>)]
         window_ms: Option<u32>,
-        /// Also send events for messages that are due again in this Carnax queue
+        /// Send additional events when messages of this Carnax queue become due again
         #[arg(long, value_name = "QUEUE")]
         for_queue: Option<String>,
     },

@@ -10,7 +10,7 @@ use crate::output::message;
 /// Fields in which APIs return their records.
 const RECORD_FIELDS: [&str; 4] = ["data", "records", "results", "rows"];
 
-/// Also reads several arrays, and documents that follow each other outside of an array.
+/// Splits a JSON array into its elements. The input may have several arrays, and documents outside of an array.
 #[derive(Debug, Default)]
 pub(super) struct ArrayReader {
     /// The fields that lead to the array in each document.

@@ -15,7 +15,7 @@ use super::follower::{DEADLINE, Follower};
 use super::records::Server;
 use super::text;
 
-/// Forwards connections to a server. Of every third append, the response is lost.
+/// Forwards connections to a server. It drops the response to every third append.
 struct LossyProxy {
     endpoint: String,
     lost: Arc<AtomicU64>,

@@ -376,7 +376,7 @@ pub struct UpgradeClusterRequest {
     /// The new level; absent: the highest level that the leader supports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<u32>,
-    /// Only report the result, without changing the level.
+    /// Whether to report the result without changing the level.
     pub dry_run: bool,
 }
 

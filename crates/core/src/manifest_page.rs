@@ -41,7 +41,8 @@ use crate::time::Timestamp;
 
 const MAGIC: [u8; 8] = *b"CARNAXMP";
 const VERSION: u32 = 1;
-/// Only aborted transactions leave holes, so other clusters write no pages that earlier versions cannot read.
+/// The version of pages with holes. Only aborted transactions leave holes, so the pages of other clusters stay readable
+/// for earlier versions.
 const VERSION_WITH_HOLES: u32 = 2;
 const HEADER_BYTES: usize = 36;
 const SLICE_BYTES: usize = 64;

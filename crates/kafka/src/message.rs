@@ -40,10 +40,10 @@ const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 /// Whether a reader gets the records of open transactions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
-    /// Also the level of versions that name none.
+    /// Level 0, which is also the default in versions without this field.
     #[default]
     ReadUncommitted,
-    /// Also stands for levels that do not exist.
+    /// Level 1. Unknown levels are read as this one.
     ReadCommitted,
 }
 

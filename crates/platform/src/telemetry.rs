@@ -120,7 +120,7 @@ impl LogSettings {
 
 fn filter(value: Option<String>, default: &str) -> Result<EnvFilter, TelemetryError> {
     let value = value.filter(|value| !value.is_empty()).unwrap_or_else(|| default.to_owned());
-    // Of two directives for the same target, the later one counts.
+    // If two directives have the same target, the later one applies.
     let mut directives: Vec<&str> =
         default.split(',').filter(|directive| directive.ends_with("=off")).collect();
     directives.push(&value);

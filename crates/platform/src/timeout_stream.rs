@@ -80,7 +80,7 @@ impl<C: AsyncRead + Unpin> AsyncRead for TimeoutStream<C> {
             this.opening = None;
             return read;
         }
-        // Also checked after received bytes. Otherwise, a peer could extend the phase by sending single bytes.
+        // The deadline is checked even if bytes arrive. Otherwise, a peer could extend the phase by sending single bytes.
         if opening.deadline.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "timeout before first request")));
         }

@@ -85,7 +85,7 @@ pub struct UnitCommit {
 /// Returns the stored response of a unit, if it is a retry (linearizable read). Nodes of version 0.3 lack this call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindAppend {
-    /// Only its stamps and its transaction are read, and the partition and record count of a Kafka batch.
+    /// The unit to look for. Only its stamps and its transaction are read, and the partition and record count of a Kafka batch.
     pub unit: UnitCommit,
 }
 

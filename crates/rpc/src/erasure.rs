@@ -56,7 +56,7 @@ pub enum ErasureStage {
     Uploads,
     /// Objects with live slices, and the Raft log, may have copies.
     Rewrites,
-    /// Only unused objects may have copies.
+    /// The remaining copies are in unused objects, which wait for deletion.
     Deletions,
     Done,
 }

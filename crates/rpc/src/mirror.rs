@@ -26,17 +26,17 @@ pub use self::status::{
 
 pub const MIRRORS_MAX: usize = 16;
 pub const NAME_BYTES_MAX: usize = 64;
-/// Of each kind, in one mirror.
+/// Maximum number of patterns in each list of a mirror.
 pub const PATTERNS_MAX: usize = 100;
-/// Of one mirror.
+/// Maximum number of topics of a mirror.
 pub const TOPICS_MAX: usize = 10_000;
-/// Of one mirror.
+/// Maximum number of workers of a mirror.
 pub const WORKERS_MAX: u8 = 16;
-/// Of one command.
+/// Maximum number of topic changes in one command.
 pub const CHANGES_MAX: usize = 100;
 /// The batches of idempotent producers that a unit may list.
 pub const UNIT_BATCHES_MAX: usize = 1_000;
-/// Of a problem that a worker reports.
+/// Maximum length of a problem that a worker reports.
 pub const TEXT_BYTES_MAX: usize = 1_024;
 /// A part is given to another worker after this time without a report.
 pub const LEASE: Duration = Duration::from_secs(6);
@@ -57,7 +57,7 @@ pub struct MirrorId(pub u64);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mirror {
     pub id: MirrorId,
-    /// Also the name of the file with the address of the source.
+    /// The name of the mirror, and of the file with the address of its source.
     pub name: String,
     pub options: MirrorOptions,
     pub is_paused: bool,
@@ -88,7 +88,7 @@ pub struct MirroredTopic {
     pub name: TopicName,
     /// Zeros before Kafka 2.8.
     pub source_id: TopicId,
-    /// As last seen. Only its changes are applied, so local changes of other entries stay.
+    /// The last seen configuration of the source. Only its changes are applied, so local changes of other entries stay.
     pub source_config: ConfigEntries,
     pub phase: Phase,
     /// The start of the phase.

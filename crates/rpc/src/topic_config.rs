@@ -104,7 +104,7 @@ pub const TABLE_MODE_CDC: &str = "cdc";
 /// The default of [`TopicConfig::table_purge_delay`] for change data capture, where each update deletes a row.
 const CDC_PURGE_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// While it is true, the topic cannot be deleted. Also the fact `actual` of that refusal.
+/// While it is true, the topic cannot be deleted. The refusal has this name in the fact `actual`.
 pub const DELETION_PROTECTION: &str = "deletion.protection";
 
 /// The number of replicas that Kafka clients see.

@@ -129,7 +129,7 @@ pub(crate) fn depth(text: &str) -> usize {
     deepest
 }
 
-/// Of entries with the same key, keeps the last.
+/// Keeps the last entry for each key.
 pub(crate) fn remove_duplicates<T>(entries: &mut Vec<(String, T)>) {
     let mut seen = BTreeSet::new();
     let mut keep: Vec<bool> = entries.iter().rev().map(|(key, _)| seen.insert(key.as_str())).collect();

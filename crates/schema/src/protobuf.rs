@@ -40,7 +40,7 @@ struct Root {
 }
 
 impl Protobuf {
-    /// Also returns the source text.
+    /// Parses a schema, and returns it with its source text.
     pub(crate) fn parse(text: &str, references: &[Reference<'_>]) -> Result<(Self, String), SchemaError> {
         let (mut file, mut source) = (parse::compile(text, references)?, text.to_owned());
         if parse::descriptor_bytes(text).is_some() {

@@ -63,7 +63,7 @@ impl MemoryQueue {
     /// Adds a dead-letter queue for messages that were delivered `receives_max` times.
     ///
     /// # Errors
-    /// Only one of the queues is a FIFO queue, or `receives_max` is 0.
+    /// One queue is a FIFO queue and the other is not, or `receives_max` is 0.
     pub fn with_dead_letters(
         mut self,
         dead_letters: Arc<Self>,

@@ -65,7 +65,7 @@ pub enum Change {
         /// The new files.
         runs: Vec<Run>,
     },
-    /// Only stores the start or the end of a rewrite, without a snapshot.
+    /// Stores the start or the end of a rewrite, without a snapshot.
     Progress,
 }
 

@@ -16,7 +16,7 @@ pub struct Run {
     pub(crate) sequence: i64,
     /// The ids of the primitive columns that have a value; only known for a new file.
     pub(crate) filled: Vec<i32>,
-    /// Only for a new file with a key index.
+    /// The copied rows; empty unless this is a new file with a key index.
     pub(crate) copied: Vec<Copied>,
 }
 
@@ -143,7 +143,7 @@ pub(crate) struct Contents {
     /// The first byte of the key index. For several files, it only shows whether all have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_index: Option<u64>,
-    /// Only delete files have it: the earliest time from which the deadline of a purge counts.
+    /// The earliest time from which the deadline of a purge counts; set only for delete files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_ms: Option<i64>,
 }

@@ -14,7 +14,7 @@ const NANOS_PER_MICRO: i128 = 1_000;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Scalar<'a> {
-    /// Also a boolean, a date or a time.
+    /// An integer, a boolean, a date or a time.
     Integer(i64),
     Real(f64),
     Decimal(i128),
@@ -45,7 +45,7 @@ impl From<Primitive> for Target {
 }
 
 impl Column {
-    /// Only meaningful for a primitive column.
+    /// The type to which values are converted. It is meaningful only for a primitive column.
     pub(crate) fn target(&self) -> Target {
         let kind = if let Kind::Primitive(kind) = self.kind { kind } else { Primitive::String };
         Target { kind, numbers: self.notes.numbers.map(Meaning::from) }

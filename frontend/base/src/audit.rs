@@ -144,7 +144,7 @@ impl Attempt {
         Self(Some((log, Box::new(Record { outcome: Outcome::Unknown, ..attempt }))))
     }
 
-    /// Only the code of a problem is recorded, because its detail may quote the request.
+    /// Records the outcome. A problem is recorded only by its code, because its detail may quote the request.
     pub fn finish(self, problem: Option<&Problem>) {
         let code = problem.map(|problem| problem.code);
         let outcome = match code {

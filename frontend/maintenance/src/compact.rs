@@ -164,7 +164,7 @@ impl Compaction<'_> {
     }
 
     /// Whether the round ends before the new records, because these have another timestamp type than the old slices.
-    /// Only slices of one type are rewritten together, but a slice that was rewritten before matches any type.
+    /// Slices that are rewritten together have the same type, but a slice that was rewritten before matches any type.
     fn is_stuck(&self) -> bool {
         let CompactionRound { clean_until, until, tombstones_until, .. } = self.round;
         until <= clean_until && tombstones_until == Offset::ZERO

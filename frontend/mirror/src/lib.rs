@@ -44,7 +44,7 @@ use carnax_frontend_log::append::Accept;
 use self::copy::Memory;
 use self::source::Sources;
 
-/// Of one report. Further ranges count as direct writes.
+/// Maximum number of forwarded ranges in one report. Further ranges count as direct writes.
 const FORWARDED_RANGES_MAX: usize = 100_000;
 
 #[derive(Debug)]
@@ -60,7 +60,7 @@ pub struct Mirrors {
 #[derive(Debug, Default)]
 pub struct Changes {
     commands: Vec<Vec<(TopicId, TopicChange)>>,
-    /// Of the last command.
+    /// The number of partitions in the last command.
     partitions: usize,
 }
 

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::source::Source;
 use super::{Mirrors, lock};
 
-/// Of one subject.
+/// Maximum number of problems that are listed for one subject.
 const PROBLEMS_MAX: usize = 10;
 
 #[derive(Debug)]

@@ -65,7 +65,7 @@ impl LogLimit {
     }
 }
 
-/// The last index of the oldest parts that must be removed to reduce a log to `bytes_kept`. Only includes parts that
+/// The last index of the oldest parts that must be removed to reduce a log to `bytes_kept`. It includes only parts that
 /// are in the snapshot.
 fn excess_end(parts: &[LogPart], snapshot: u64, bytes_kept: u64) -> u64 {
     let mut bytes: u64 = parts.iter().map(|part| part.bytes).sum();

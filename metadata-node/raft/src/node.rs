@@ -225,7 +225,7 @@ impl RaftNode {
     /// slightly later.
     pub async fn state_with(&self, entry: LogIndex) -> Arc<StateView> {
         let mut view = self.0.watches.view.clone();
-        // Only fails after a shutdown, when no more entries are applied.
+        // This fails only after a shutdown, when no more entries are applied.
         let _ = view.wait_for(|view| view.applied >= entry).await;
         self.state()
     }

@@ -179,7 +179,7 @@ fn answer(callers: Vec<Caller>, result: Result<Written, Problem>) {
     match result {
         Ok(Written { index, log_time, outcomes }) => {
             assert_eq!(outcomes.len(), callers.len(), "each command has one outcome");
-            // Only shared while there are subscribers to applied entries.
+            // The outcomes are shared only while there are subscribers to applied entries.
             let outcomes = Arc::try_unwrap(outcomes).unwrap_or_else(|shared| (*shared).clone());
             for (caller, outcome) in callers.into_iter().zip(outcomes) {
                 caller.answer(Ok(Applied { index, log_time, outcome }));
@@ -203,7 +203,7 @@ struct Written {
 async fn write(raft: &Raft, entry: EncodedEntry) -> Result<Written, Problem> {
     let leader = raft.as_leader().map_err(|forward| not_leader(&forward))?;
     let (responder, done) = ProgressResponder::<Types, ClientWriteResult<Types>>::complete_only();
-    // Only in this term: if this node lost and regained leadership, the stamp could be out of order.
+    // The write is restricted to this term: if this node lost and regained leadership, the stamp could be out of order.
     let write = raft.write(entry).with_leader(leader.to_committed_leader_id()).responder(responder);
     write.await.map_err(|_| stopped())?;
     match done.await {

@@ -39,9 +39,9 @@ pub struct Member {
     pub address: String,
     /// Whether it is a voter; during a change of the membership, both before and after the change.
     pub voter: bool,
-    /// The last entry that is known to be on its disk. Only set on the leader.
+    /// The last entry that is known to be on its disk. It is set only on the leader.
     pub matched: Option<LogIndex>,
-    /// The age of the last request that it has acknowledged in this term, if any. Only set on the leader, and zero for
+    /// The age of the last request that it has acknowledged in this term, if any. It is set only on the leader, and is zero for
     /// the leader itself.
     pub last_heard: Option<Duration>,
 }
@@ -98,7 +98,7 @@ pub struct RaftStatus {
     pub snapshot: Option<LogIndex>,
     /// The last purged entry. The log contains the entries between `purged` and `last_log`.
     pub purged: Option<LogIndex>,
-    /// The time since a quorum last confirmed this node. Only set on the leader.
+    /// The time since a quorum last confirmed this node. It is set only on the leader.
     pub last_quorum_ack: Option<Duration>,
     /// The age of the oldest pending fsync.
     pub oldest_fsync: Option<Duration>,
@@ -253,7 +253,7 @@ fn members(metrics: &RaftMetrics<Types>, heard: &BTreeMap<NodeId, Duration>) -> 
     metrics.membership_config.nodes().map(member).collect()
 }
 
-/// The last entry that is known to be on a node's disk. Only set on the leader.
+/// The last entry that is known to be on a node's disk. It is set only on the leader.
 pub(crate) fn matched(metrics: &RaftMetrics<Types>, node: u64) -> Option<u64> {
     let log_id = (*metrics.replication.as_ref()?.get(&node)?)?;
     Some(log_id.index)

@@ -72,7 +72,7 @@ impl Handle {
             .await
     }
 
-    /// Only the leader answers: the plan contains the log time of the new object, and a follower's log time does not
+    /// Plans a merge. Only the leader answers: the plan contains the log time of the new object, and a follower's log time does not
     /// advance without new entries.
     pub(crate) async fn plan_merge(&self, request: PlanMerge) -> Result<MergePlan, Problem> {
         self.linearizable_at_leader().await?;
@@ -105,7 +105,7 @@ impl Handle {
         self.counted(answer::plan_page(&view.state, &request, self.log_time()))
     }
 
-    /// Only the leader answers, because only it knows how far the log is archived.
+    /// Finds dead objects. Only the leader answers, because only it knows how far the log is archived.
     pub(crate) async fn find_dead(&self, request: FindDead) -> Result<DeadObjects, Problem> {
         let view = self.linearizable_at_leader().await?;
         self.counted(answer::find_dead(&view.state, &request, self.log_time(), self.archived()))

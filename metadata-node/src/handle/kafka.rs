@@ -32,7 +32,7 @@ impl Drop for BrokerStream {
 impl Handle {
     /// Records a frontend and describes the others. Only the leader knows them.
     ///
-    /// Only frontends before version 0.3 report no load. They would show Kafka clients offsets that transactions can still
+    /// Frontends without a load are older than version 0.3. They would show Kafka clients offsets that transactions can still
     /// change, so they are not listed in a cluster with transactions.
     pub(crate) async fn report_frontend(
         &self,

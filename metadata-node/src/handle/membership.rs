@@ -127,7 +127,7 @@ pub(crate) async fn record_voters(handle: &Handle) -> Result<(), Problem> {
 /// The next learner that becomes a voter without an operator, if any: while the cluster has fewer voters than the
 /// bootstrap list, or when a node has returned with another disk at the address of a voter.
 ///
-/// Only reachable learners are considered, because two voters cannot form a quorum if one of them is down. The learner
+/// Unreachable learners are ignored, because two voters cannot form a quorum if one of them is down. The learner
 /// with the longest log comes first, so that an unreachable one does not delay the others.
 pub(crate) fn next_voter(members: &[Member], voters_wanted: u32) -> Option<NodeId> {
     let voters = || members.iter().filter(|member| member.voter);

@@ -13,7 +13,7 @@ const POLL_MS: u64 = 1_000;
 const IDLE_POLL_MS: u64 = 10_000;
 
 impl Handle {
-    /// Only the leader answers, because a follower's log time does not advance without new entries.
+    /// Plans the work on a table. Only the leader answers, because a follower's log time does not advance without new entries.
     pub(crate) async fn plan_table(&self, request: PlanTable) -> Result<TablePlan, Problem> {
         self.counted(self.check_leadership())?;
         let now = self.log_time();

@@ -7,7 +7,7 @@ use carnax_rpc::{DescribeUsage, UsageDescription, UsageMonth};
 use super::Handle;
 
 impl Handle {
-    /// Only the leader answers. It adds its own requests that are not reported yet.
+    /// Describes the usage. Only the leader answers, and it adds its own requests that are not reported yet.
     pub(crate) async fn describe_usage(&self, request: DescribeUsage) -> Result<UsageDescription, Problem> {
         let view = self.linearizable_at_leader().await?;
         let usage = answer::describe_usage(&view.state, &request, self.wall_clock());

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct JobScan {
     found: Mutex<Option<(Instant, DueWork)>>,
-    /// Held during a scan, so that requests that need a result wait for it instead of scanning as well. Also held while a
+    /// Held during a scan, so that requests that need a result wait for it instead of scanning as well. It is also held while a
     /// merge is planned: the planner must not see an older state than at its last use.
     pub(crate) scanning: tokio::sync::Mutex<()>,
     /// Shared with the thread that searches a large state.

@@ -85,7 +85,7 @@ pub struct Restored {
     pub complete: bool,
     /// Whether nothing was changed.
     pub dry_run: bool,
-    /// Only with `--into` or `--until`.
+    /// The report of the copy; present only with `--into` or `--until`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copy: Option<Copied>,
 }

@@ -55,7 +55,7 @@ pub struct RestoreSettings {
 /// What a restore may change or give up.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct RestoreOptions {
-    /// Only read the bucket and print the report, also while the cluster runs; exit code 1 if the bucket is incomplete.
+    /// Print the report without changing anything, which is safe while the cluster runs; exit code 1 if the bucket is incomplete.
     #[arg(long)]
     pub dry_run: bool,
 

@@ -43,7 +43,7 @@ pub(crate) struct Identity {
     pub(crate) incarnation: Incarnation,
     /// The id that the cluster has assigned.
     pub(crate) node: NodeId,
-    /// Only on the node that created the cluster: the data for the bootstrap command.
+    /// The data for the bootstrap command; present only on the node that created the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bootstrap: Option<BootstrapDocument>,
 }

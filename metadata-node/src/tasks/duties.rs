@@ -38,7 +38,7 @@ pub(crate) struct Duties {
     pub(crate) handle: Handle,
     pub(crate) stamper: Stamper,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Only on the node that created the cluster.
+    /// The data for the bootstrap command; present only on the node that created the cluster.
     pub(crate) bootstrap: Option<BootstrapDocument>,
     pub(crate) disk: u128,
     /// The address at which other nodes reach this one.

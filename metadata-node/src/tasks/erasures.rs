@@ -1,4 +1,4 @@
-//! The leader ends the stages in which the erasures of keys wait. Only it knows what the backup contains.
+//! The leader ends the stages in which the erasures of keys wait. No other node knows what the backup contains.
 
 use std::time::Duration;
 

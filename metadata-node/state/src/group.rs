@@ -110,7 +110,7 @@ pub(crate) struct Groups {
     pub(crate) member_count: u64,
     /// Over all groups.
     pub(crate) offset_count: u64,
-    /// Of all committed offsets.
+    /// The size of the metadata of all committed offsets.
     pub(crate) metadata_bytes: u64,
     /// The offsets that open transactions will commit.
     pub(crate) pending: PendingOffsets,

@@ -134,7 +134,7 @@ fn slices_are_in_order(partition: &Partition) -> bool {
         && ranges.windows(2).all(|pair| pair[0].1 <= pair[1].0)
 }
 
-/// Only an abort removes slices above the log start, and only a mirror skips offsets. Both count them.
+/// All holes are counted: only an abort removes slices above the log start, and only a mirror skips offsets.
 fn holes_were_aborted(state: &State) -> bool {
     let holes = |(_, partition): (_, &Partition)| {
         let readable = |(base, end): (Offset, Offset)| end.since(base.max(partition.log_start));

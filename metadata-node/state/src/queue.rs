@@ -121,7 +121,7 @@ pub(crate) struct Queues {
     sweeping: OrdSet<(usize, GroupName)>,
     /// The runs of deleted queues, whose memory is freed in steps. They decide nothing, and are not in snapshots.
     deleted: Vector<Runs>,
-    /// Of all partitions, because a queue can be created later.
+    /// The holes of all partitions, because a queue can be created later.
     pub(crate) holes: Holes,
     pub(crate) marks: Marks,
 }

@@ -20,10 +20,10 @@ use crate::token::Tokens;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Period {
     pub(crate) requests: StoreRequests,
-    /// Of all topics, including deleted ones.
+    /// The traffic of all topics, including deleted ones.
     pub(crate) traffic: Traffic,
     pub(crate) topics: OrdMap<TopicId, Traffic>,
-    /// Also of the accounts of users.
+    /// The traffic of each token, and of the account of each user.
     pub(crate) tokens: OrdMap<TokenId, Traffic>,
 }
 

@@ -85,7 +85,7 @@ pub struct User {
     pub quotas: Quotas,
     /// With a precision of one hour.
     pub last_used: Option<Timestamp>,
-    /// Of the last login.
+    /// The user's groups at the last login.
     pub groups: Vec<String>,
     /// Its traffic in this month.
     pub this_month: Traffic,

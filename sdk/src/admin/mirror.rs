@@ -50,7 +50,7 @@ pub struct Promotion {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Mirror {
-    /// Also the name of its source in the frontends.
+    /// The name of the mirror, and of its source in the frontends.
     pub name: String,
     /// [`Promoted`](MirrorState::Promoted) once all topics are.
     pub state: MirrorState,
@@ -60,9 +60,9 @@ pub struct Mirror {
     pub workers: Vec<String>,
     /// What fails at the moment, for people. It is tried again.
     pub problems: Vec<String>,
-    /// Of the slowest topic.
+    /// The lag of the slowest topic.
     pub lag_seconds: u64,
-    /// Of all topics.
+    /// The total lag of all topics.
     pub lag_offsets: u64,
     /// The partitions that wait for an operator.
     pub stopped_partitions: u64,

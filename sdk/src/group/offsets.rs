@@ -73,7 +73,7 @@ impl GroupConsumer {
         Ok(committed)
     }
 
-    /// Continues at another position and discards prefetched records. Also resumes a partition that has failed or had
+    /// Continues at another position and discards prefetched records. This also resumes a partition that has failed or had
     /// no offset.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! Exactly-once processing: the outputs of a batch are stored by the same command that commits its offsets.
 //!
 //! Each offset commit has an expected and a new value, and is accepted only if the committed offset has the expected
-//! value. Of all attempts for a record, at most one can therefore succeed, however late it arrives. A batch with an
+//! value. At most one attempt for a record can therefore succeed, however late it arrives. A batch with an
 //! unknown outcome is sent again unchanged. If it is rejected, either an earlier attempt was accepted or another member
 //! has the partition. In both cases, the committed offsets show which records are processed, and reading continues
 //! there. The rejection itself shows nothing: a committed offset that equals the new value of this batch may come from

@@ -117,7 +117,7 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets an id that the producer keeps after a restart: up to 512 visible ASCII characters (default: random). Of
+    /// Sets an id that the producer keeps after a restart: up to 512 visible ASCII characters (default: random). Among
     /// several producers with the same id, only the one that was built last can store records.
     ///
     /// Use a different id for each topic, because the cluster treats all requests with the same id as one producer.

@@ -127,7 +127,7 @@ struct StickyPartition {
 pub(super) struct Queues {
     settings: Settings,
     route: Route,
-    /// Only partitions with queued records or requests in flight.
+    /// The partitions with queued records or requests in flight.
     queues: BTreeMap<PartitionIndex, Queue>,
     /// The oldest record of each request in flight, with the number of these requests.
     in_flight: BTreeMap<u64, usize>,

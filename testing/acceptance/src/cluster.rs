@@ -276,7 +276,7 @@ impl ProcessCluster {
     /// The environment variables of every server.
     pub fn environment(&self) -> Vec<(String, String)> {
         let mut environment = vec![
-            // Also the endpoint of SQS, unless it has its own.
+            // SQS uses this endpoint too, unless it has its own.
             ("AWS_ENDPOINT_URL", self.bucket.endpoint.as_str()),
             ("AWS_REGION", "us-east-1"),
             ("AWS_ACCESS_KEY_ID", &self.bucket.access_key),

@@ -53,7 +53,7 @@ struct Stored {
     /// The event that stored the object.
     event: u64,
     bytes: Bytes,
-    /// Only if the client has sent it.
+    /// The checksum, if the client has sent one.
     checksum: Option<String>,
     metadata: Option<Metadata>,
     tag: String,

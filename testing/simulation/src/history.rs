@@ -135,7 +135,7 @@ pub(crate) struct CleanupAppend {
     pub(crate) base_offset: Option<u64>,
     /// Rejected with `side_effects: none`.
     pub(crate) rejected: bool,
-    /// Also the timestamp of the records.
+    /// The start of the append, which is also the timestamp of its records.
     pub(crate) started: Duration,
     pub(crate) ended: Duration,
 }

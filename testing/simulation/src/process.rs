@@ -27,7 +27,7 @@ use self::kernel::SystemCalls;
 use crate::random::SplitMix;
 
 thread_local! {
-    /// Of the process whose tasks are running.
+    /// The environment of the process whose tasks are running.
     static CURRENT: RefCell<Option<Environment>> = const { RefCell::new(None) };
 }
 

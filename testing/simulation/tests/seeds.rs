@@ -135,7 +135,7 @@ struct Bug {
     /// The first of up to 40 seeds. It should find the bug at once, and be fast: see `tick` and `faults_end` in its
     /// output.
     first_seed: u64,
-    /// Only seeds with this feature are run.
+    /// The feature that a seed must have to be run.
     feature: Option<&'static str>,
 }
 

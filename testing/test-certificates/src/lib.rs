@@ -4,7 +4,7 @@
 //!  Authority ──issue(names)──▶ Issued { certificate, key }   both PEM, as in the files of a server
 //! ```
 //!
-//! Only tests depend on this crate.
+//! This crate is used only by tests.
 
 use std::fs;
 use std::io;

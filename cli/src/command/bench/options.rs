@@ -24,7 +24,7 @@ pub(super) enum Part {
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct BenchOptions {
-    /// Also measure this object store with the same sizes and concurrency: s3://bucket/prefix, gs://…, az://… or file:///dir
+    /// Measure this object store for comparison, with the same sizes and concurrency: s3://bucket/prefix, gs://…, az://… or file:///dir
     ///
     /// Fetches are compared with reads of the same bytes if this is the object store of the cluster.
     #[arg(long, env = "CARNAX_OBJECT_STORE", value_name = "URL")]
@@ -64,7 +64,7 @@ pub(super) struct BenchOptions {
     /// Read through these frontends, which have no new records in their caches [default: those of --endpoint]
     #[arg(long, value_name = "URL[,URL…]", value_delimiter = ',')]
     pub(super) fetch_endpoint: Vec<String>,
-    /// Also measure the CPU time of this local process during uploads and reads, such as a proxy of the object store
+    /// Report the CPU time of this local process during uploads and reads, such as a proxy of the object store
     #[arg(long, value_name = "PID")]
     pub(super) reference_pid: Option<u32>,
 }

@@ -43,7 +43,7 @@ impl GroupReader<'_> {
         let builder = builder.offset_reset(OffsetReset::Earliest).initial_offset(initial);
         let mut consumer = builder.client_name("carnax consume").build().await?;
         let result = self.read(&mut consumer, &mut limits, writer, &mut interrupts).await;
-        // Also after an error, so that other members get the partitions at once.
+        // The consumer is closed even after an error, so that other members get the partitions at once.
         let closed = consumer.close().await;
         result?;
         Ok(closed?)
@@ -79,7 +79,7 @@ impl GroupReader<'_> {
                 message("waiting for partitions: other members of the group have all of them");
             }
         }
-        // Also without records: otherwise, the next command with --from latest would skip those that arrive until then.
+        // Commit even without records. Otherwise, the next command with --from latest would skip those that arrive until then.
         if !consumer.assignment().is_empty() {
             consumer.commit().await?;
         }

@@ -25,7 +25,7 @@ pub(super) struct TopicPair {
     pub(super) source_id: TopicId,
     pub(super) destination_id: TopicId,
     pub(super) progress_topic: TopicId,
-    /// Only appends with this token are accepted, so that earlier mirrors of the topic cannot continue.
+    /// The token that appends must carry, so that earlier mirrors of the topic cannot continue.
     pub(super) fencing_token: FencingToken,
     /// The configuration in the destination.
     pub(super) config: ConfigEntries,

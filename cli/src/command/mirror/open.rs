@@ -1,7 +1,7 @@
 //! Takes topics over from earlier mirrors.
 //!
 //! The order of the steps makes every attempt exact, whatever became of the last appends of an earlier one: first, a new
-//! fencing token excludes all appends that may still be on their way. Only then, the positions are read. A topic that is
+//! fencing token excludes all appends that may still be on their way. The positions are read after that. A topic that is
 //! refused keeps its token, so the progress is also read before.
 
 use anyhow::{Context, bail, ensure};

@@ -85,7 +85,7 @@ impl User {
     }
 }
 
-/// Also accepts the principal.
+/// Parses a user name, with or without the prefix `User:`.
 fn name(text: &str) -> anyhow::Result<String> {
     let name = text.strip_prefix(USER_PREFIX).unwrap_or(text);
     ensure!(!name.is_empty(), "expected a name");

@@ -19,7 +19,7 @@ const REPLACED_MAX: usize = 8;
 pub(crate) struct Delete {
     /// Name of the topic
     topic: String,
-    /// Also purge it, so that it cannot be undeleted
+    /// Purge the topic as well, so that it cannot be undeleted
     #[arg(long)]
     purge: bool,
     #[command(flatten)]

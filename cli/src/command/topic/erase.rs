@@ -28,7 +28,7 @@ pub(crate) struct Erase {
     /// Erase the key with exactly these bytes; repeatable
     #[arg(long, value_name = "BASE64")]
     key_base64: Vec<String>,
-    /// Only count the records and rows
+    /// Count the records and rows without erasing them
     #[arg(long)]
     dry_run: bool,
     /// Wait until the erasure has reached this point; it continues without this command

@@ -260,7 +260,7 @@ pub struct ResetOffsetsRequest {
     pub partitions: Option<Vec<PartitionIndex>>,
     /// The new position.
     pub to: ResetTo,
-    /// Only report the result, without changing offsets.
+    /// Whether to report the result without changing offsets.
     #[serde(default)]
     pub dry_run: bool,
 }

@@ -9,7 +9,7 @@
 //!     └────────── a member joins, changes, leaves or expires; the leader of the group joins again ────────────┘
 //! ```
 //!
-//! Only the metadata leader serves these calls, and it waits at most [`CLASSIC_WAIT_MAX`] for the other members. A
+//! The metadata leader serves all these calls, and waits at most [`CLASSIC_WAIT_MAX`] for the other members. A
 //! caller repeats the same call until the reply has a result. Each call extends the session of the member.
 //!
 //! Classic groups share names and committed offsets with the other consumer groups. A group has members of one kind at

@@ -168,7 +168,7 @@ pub struct DiskUsage {
 pub enum NodeRole {
     /// Votes and counts towards the quorum.
     Voter,
-    /// Only receives the log.
+    /// A node that receives the log, but does not vote.
     Learner,
 }
 
@@ -198,7 +198,7 @@ pub struct UpgradeCluster {
     /// The new level; `None`: the highest level that the leader supports.
     #[serde(default)]
     pub to: Option<u32>,
-    /// Only report the result, without changing the level.
+    /// Whether to report the result without changing the level.
     #[serde(default)]
     pub dry_run: bool,
 }

@@ -102,7 +102,7 @@ pub struct ReportHealth {
     pub process: u64,
     /// Whether the frontend can take over the clients of another one.
     pub works: bool,
-    /// Whether it serves Kafka clients. Only a frontend that also does can replace it.
+    /// Whether it serves Kafka clients. If so, its replacement must serve them too.
     pub serves_kafka: bool,
 }
 

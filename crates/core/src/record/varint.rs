@@ -1,5 +1,5 @@
 //! The variable-length integers of Kafka, Avro and Protobuf: seven bits per byte, lowest first. Signed numbers use the
-//! zigzag encoding. Only for the crates of Carnax.
+//! zigzag encoding. This module is internal to Carnax.
 
 /// Maximum length of a 64-bit number.
 pub(super) const BYTES_MAX: usize = 10;

@@ -11,7 +11,7 @@ pub fn iso_8601(text: &str) -> Option<Timestamp> {
     Syntax::Typed.timestamp(text)?.div_euclid(MILLI_NANOS).try_into().ok().map(Timestamp::from_millis)
 }
 
-/// The forms that are accepted. Only for the crates of Carnax.
+/// The forms that are accepted. This type is internal to Carnax.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Syntax {
     /// As people type times: the time of day, its seconds and the minutes of an offset are optional.

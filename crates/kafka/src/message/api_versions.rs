@@ -28,7 +28,7 @@ pub struct ApiVersionsResponse {
     pub api_keys: Vec<ApiVersion>,
     /// The finalized features, since version 4.
     pub features: Vec<Feature>,
-    /// Of several lists of features, clients use the one with the highest epoch.
+    /// The epoch of the features. Clients use the list of features with the highest epoch.
     pub features_epoch: i64,
 }
 

@@ -53,7 +53,7 @@ requests! {
     pub struct ListTransactionsRequest {
         pub state_filters: Vec<String>,
         pub producer_id_filters: Vec<i64>,
-        /// Only transactions that began more than this many milliseconds ago; negative for all.
+        /// The age in milliseconds that listed transactions must exceed; negative for all.
         pub duration_filter: i64 [1..] = -1,
         /// A regular expression for the whole id.
         pub transactional_id_pattern: Option<String> [2..],

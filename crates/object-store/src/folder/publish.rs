@@ -175,7 +175,7 @@ impl Publisher {
 
     /// Creates the parent folders of an object and syncs each of them.
     ///
-    /// Also syncs existing folders on first use, because another process may have created them without a completed
+    /// Existing folders are synced on first use too, because another process may have created them without a completed
     /// sync.
     fn prepare_folder(&self, target: &Path) -> io::Result<()> {
         let Some(folder) = target.parent() else { return Ok(()) };

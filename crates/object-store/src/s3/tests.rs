@@ -76,7 +76,7 @@ async fn a_refused_checksum_is_sent_only_once() {
     assert_eq!(server.requests(Operation::Put), 4);
 }
 
-/// Also tests the server: each put has its own delay, and the loser gets 409 or 412, as Amazon S3 documents.
+/// This tests the server as well: each put has its own delay, and the loser gets 409 or 412, as Amazon S3 documents.
 #[tokio::test]
 async fn one_of_two_simultaneous_puts_wins() {
     const RACES: u64 = 20;

@@ -17,7 +17,7 @@ use super::TelemetryError;
 
 /// Spans are exported if any of these variables is set.
 const ENDPOINT_VARIABLES: [&str; 2] = ["OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"];
-/// Only spans of Carnax are exported. Exporting the spans of the exporter itself would cause an endless loop.
+/// The targets whose spans are exported. Exporting the spans of the exporter itself would cause an endless loop.
 const TARGETS: &str = "carnax";
 
 /// Exports the remaining spans on drop.

@@ -40,7 +40,7 @@ pub struct TlsStatus {
 /// The TLS configurations derived from the files.
 pub(super) struct Configs {
     pub(super) server: Arc<ServerConfig>,
-    /// Only for members of a cluster.
+    /// The client configuration; `None` unless the process is a member of a cluster.
     pub(super) client: Option<Arc<ClientConfig>>,
 }
 
@@ -54,7 +54,7 @@ pub(super) struct TlsSource {
 /// The HTTP versions that a server offers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HttpVersions {
-    /// Only HTTP/1.1.
+    /// HTTP/1.1 without HTTP/2.
     Http1,
     /// HTTP/2 and HTTP/1.1.
     Http1And2,

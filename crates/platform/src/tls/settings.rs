@@ -88,7 +88,7 @@ impl ClusterTlsSettings {
     /// Returns certificate, CA bundle and cluster name; `None` if none of them is set.
     ///
     /// # Errors
-    /// Only some of them are set.
+    /// Some of the settings are set, but not all.
     pub(super) fn complete(&self) -> Result<Option<(TlsFiles, PathBuf, TlsClusterName)>, IncompleteTls> {
         let Self { tls_cert, tls_key, tls_ca, tls_cluster, .. } = self;
         if let (Some(cert), Some(key), Some(ca), Some(cluster)) = (tls_cert, tls_key, tls_ca, tls_cluster) {

@@ -13,9 +13,9 @@ use crate::audit::AUDIT_TOPIC;
 /// Everything that applies to a caller.
 #[derive(Debug, Clone, Default)]
 pub struct Permissions {
-    /// Of its access token.
+    /// The grants of the caller's access token.
     pub grants: Vec<Grant>,
-    /// Of its user, its groups and `User:*`.
+    /// The ACLs of the caller's user, its groups and `User:*`.
     pub rules: Vec<Arc<Rules>>,
 }
 

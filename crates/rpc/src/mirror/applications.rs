@@ -48,7 +48,7 @@ pub struct Position {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupChange {
-    /// Only for a group at the source, in following topics, and up to their ends.
+    /// Copies positions. The group must be at the source, and the positions within the ends of following topics.
     Copy { is_queue: bool, positions: Vec<Position> },
     /// A group with members can only be here.
     Move(Place),

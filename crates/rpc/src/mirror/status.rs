@@ -61,7 +61,7 @@ pub struct MirrorList {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorStatus {
     pub mirror: Mirror,
-    /// Of the leased parts.
+    /// The workers that hold a lease on a part of the mirror.
     pub workers: Vec<String>,
     pub problems: Vec<String>,
 }

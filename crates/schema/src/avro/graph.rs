@@ -54,7 +54,7 @@ pub(super) enum Shape {
 pub(super) struct RecordField {
     pub(super) name: Arc<str>,
     pub(super) aliases: Arc<[String]>,
-    /// Of its values, or of their items.
+    /// The meaning of the field's values, or of their items.
     pub(super) meaning: Option<Meaning>,
     pub(super) node: usize,
     pub(super) default: Option<Box<RawValue>>,

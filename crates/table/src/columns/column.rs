@@ -12,7 +12,7 @@ use super::primitive::Primitive;
 pub(crate) struct Column {
     pub id: i32,
     pub name: String,
-    /// Only the key of a map is required.
+    /// Whether nulls are forbidden, which is true only for the key of a map.
     pub required: bool,
     #[serde(rename = "type")]
     pub kind: Kind,

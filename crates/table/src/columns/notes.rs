@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct Notes {
-    /// Only if the column was made for JSON without a schema.
+    /// The evidence for the type; `None` unless the column was made for JSON without a schema.
     #[serde(skip_serializing_if = "is_default")]
     pub inferred_from: Option<Evidence>,
     /// `None` until a schema declares its field.
@@ -35,7 +35,7 @@ pub(crate) struct Notes {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Evidence {
-    /// Only texts such as `N/A`, which say nothing about the type.
+    /// All values were texts such as `N/A`, which say nothing about the type.
     Placeholders,
     Values,
 }

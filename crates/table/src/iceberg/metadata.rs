@@ -72,7 +72,7 @@ impl Metadata {
         if current.fields.values == columns.values {
             current.fields = columns;
         } else {
-            // Only that of the current schema is stored.
+            // The history is stored only for the current schema.
             current.fields.history = History::default();
             let schema_id = current.schema_id.saturating_add(1);
             self.schemas.push(Schema { schema_id, fields: columns });

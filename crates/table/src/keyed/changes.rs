@@ -19,7 +19,7 @@ pub enum Donor {
 /// The sum of some events.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// Only for change data capture.
+    /// The source of the events; `None` without change data capture.
     pub source: Option<CdcSource>,
     /// Whether all earlier rows are removed.
     pub is_truncated: bool,

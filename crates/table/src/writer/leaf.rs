@@ -27,7 +27,7 @@ pub(super) struct Leaf {
     real_bounds: Option<[f64; 2]>,
 }
 
-/// Only the vectors for the type of the column are used.
+/// The buffered values of a column. Only the vectors for its type are used.
 #[derive(Debug, Default)]
 struct Buffer {
     rows: u32,

@@ -33,7 +33,7 @@ pub struct PartitionedWriter {
     files: BTreeMap<Option<Periods>, Writer>,
     periods_max: usize,
     keys: Option<KeyKind>,
-    /// Of all files.
+    /// The totals of all files.
     totals: Totals,
     buffered_bytes: usize,
 }

@@ -72,7 +72,7 @@ impl Access {
         })
     }
 
-    /// Authenticates a client by its proof. Also returns the signature with which the client verifies the server.
+    /// Authenticates a client by its proof. Returns the caller and the signature with which the client verifies the server.
     ///
     /// # Errors
     /// As [`authenticate`](Self::authenticate), and if the token has no keys for SCRAM.

@@ -19,7 +19,7 @@ const KAFKA_REQUEST_BYTES: u64 = 64 * MIB;
 const LARGE_REQUEST_BYTES: u64 = 256 * MIB;
 /// With the default of `merge.bytes`.
 const MERGE_BYTES: u64 = 300 * MIB;
-/// Of a large table with keys.
+/// Memory for the export of a large table with keys.
 const EXPORT_BYTES: u64 = 528 * MIB;
 /// Concurrent exports for requests, and as many in the background.
 pub const EXPORTS_MAX: u64 = 4;

@@ -204,7 +204,7 @@ impl CommitFeed {
 
     /// Opens a feed of the subscribed partitions, or of all commits if the node has an earlier version.
     async fn open(&self, node: &Channel, timeout: Duration) -> Result<Feed, CallError> {
-        // Only one change is in flight at a time, so the channel is never full.
+        // At most one change is in flight, so the channel is never full.
         let (changes, requests) = mpsc::channel(1);
         let _ = changes.try_send(self.waiters().resubscribe());
         let requests = futures::stream::unfold(requests, |mut requests| async move {

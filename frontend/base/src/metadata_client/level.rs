@@ -81,7 +81,7 @@ impl MetadataClient {
         Ok(level >= needed)
     }
 
-    /// Only this step is boxed, so that a known level needs no allocation.
+    /// Queries the status of the cluster. This step is boxed separately, so that a known level needs no allocation.
     fn describe_cluster(&self) -> BoxFuture<'_, Result<ClusterStatus, Problem>> {
         Box::pin(self.query(DescribeCluster {}))
     }

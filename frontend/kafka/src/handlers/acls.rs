@@ -27,7 +27,7 @@ use crate::server::KafkaServer;
 /// An error with its message.
 type Refusal = (KafkaError, String);
 
-/// Only administrators may list tokens, so only they get [their grants](of_tokens).
+/// Lists ACLs. Administrators also get [the grants of tokens](of_tokens), because only they may list tokens.
 pub(crate) async fn describe(
     server: &KafkaServer,
     caller: &Caller,

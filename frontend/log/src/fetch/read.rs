@@ -102,7 +102,7 @@ impl Fetch {
     /// continued another one.
     ///
     /// # Errors
-    /// Only if no batch before the error could be read.
+    /// An error is returned only if no batch before it could be read.
     async fn read(
         &self,
         plan: &FetchPlan,

@@ -30,7 +30,7 @@ pub struct Written {
     pub body: Bytes,
     /// The start of the next fetch.
     pub next_offset: Offset,
-    /// Whether the requested key has ended. Only in event streams.
+    /// Whether the requested key has ended. It is set only in event streams.
     pub(crate) is_end: bool,
 }
 

@@ -247,7 +247,7 @@ impl Check<'_> {
     }
 }
 
-/// Also if the source does not tell.
+/// Whether the source allows the operation. An unknown permission counts as allowed.
 fn allows(operations: i32, operation: Operation) -> bool {
     operations < 0 || (operations >> operation as i8) & 1 == 1
 }

@@ -76,7 +76,7 @@ struct Page {
     bytes: usize,
     next: Offset,
     to: Offset,
-    /// Of the partition.
+    /// The start offset of the partition.
     start: Offset,
     end: Offset,
 }

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-/// Also for certificates. A bundle of all public authorities has about 220 KiB.
+/// Maximum size of a properties or certificate file. A bundle of all public authorities has about 220 KiB.
 const FILE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Other names of entries in librdkafka and Confluent's clients.

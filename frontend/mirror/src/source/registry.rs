@@ -24,7 +24,7 @@ pub(crate) struct RegisteredVersion {
     pub(crate) subject: String,
     pub(crate) version: u32,
     pub(crate) id: u32,
-    /// Only in registries since Confluent's version 8.
+    /// The GUID, which Confluent's registry has since version 8.
     pub(crate) guid: Option<String>,
     pub(crate) schema: String,
     pub(crate) schema_type: Option<String>,

@@ -50,7 +50,7 @@ pub struct Endpoint {
 }
 
 impl Settings {
-    /// Also reads the named certificates, relative to `folder`.
+    /// Parses a properties file, and reads the certificates that it names, relative to `folder`.
     pub(super) fn parse(bytes: &[u8], folder: &Path) -> Result<Self, String> {
         let mut file = Properties::parse(bytes)?;
         let protocol =

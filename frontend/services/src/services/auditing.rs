@@ -32,7 +32,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a repair, a shutdown or the end of a Lambda invocation waits for the log.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 const STATE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Events wait this long for others to share their append. Also the pause after a failure.
+/// Events wait this long for others to share their append. The pause after a failure is equally long.
 const LINGER: Duration = Duration::from_secs(1);
 const PERIOD: Duration = Duration::from_secs(60 * 60);
 /// For the appends in progress, apart from those of clients, whose overload must not prevent a change.
@@ -182,7 +182,7 @@ impl Services {
         }
     }
 
-    /// Also writes the counts of the current period.
+    /// Writes the buffered audit events and the counts of the current period.
     pub async fn close_audit(&self) {
         self.audit.log.end_period();
         self.flush_audit().await;

@@ -43,7 +43,7 @@ pub(super) struct Converter<'a> {
 /// The records that become rows, unless they have expired.
 pub(super) enum Selection {
     All,
-    /// Also the expired ones, which still replace rows.
+    /// All records, including expired ones, which still replace rows.
     Events,
     /// Sorted.
     Records(Vec<RecordId>),

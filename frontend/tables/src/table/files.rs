@@ -135,7 +135,7 @@ impl TableFiles {
     }
 }
 
-/// Also for a write with an unknown outcome: no version refers to its file.
+/// Converts an error of the object store. A write with an unknown outcome has no effect: no version refers to its file.
 fn unavailable(error: &ObjectStoreError) -> Problem {
     Problem::new(ErrorCode::ObjectStoreUnavailable, error)
 }

@@ -29,7 +29,7 @@ pub struct Plan {
     pub compacted: bool,
     /// Whether records are change events, also during a pause.
     pub is_cdc: bool,
-    /// Of new files. A key can move between periods, so a compacted table has none.
+    /// The partitioning of new files. A key can move between periods, so a compacted table has none.
     pub(super) partitioning: Partitioning,
     pins: Vec<Pin>,
     /// `max.compaction.lag.ms`.

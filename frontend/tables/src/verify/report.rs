@@ -21,9 +21,9 @@ const KEYS_MAX: usize = 1_000;
 pub enum Depth {
     /// Check that the objects exist and have the right size.
     Listing,
-    /// Also compare their footers with the manifests.
+    /// List the objects, and compare their footers with the manifests.
     Footers,
-    /// Also read all objects, verify all checksums and decode all records.
+    /// In addition to the footers, read all objects, verify all checksums and decode all records.
     Records,
 }
 

@@ -14,7 +14,7 @@ use crate::table::files::{TableFiles, metadata_key};
 use crate::table::list_tables;
 
 impl Verification<'_> {
-    /// Also notes the ids of all tables, including dropped ones.
+    /// Checks the tables, and notes the ids of all of them, including dropped ones.
     pub(super) async fn check_tables(&mut self) -> Result<(), VerifyError> {
         let files = TableFiles::new(Arc::clone(&self.object_store));
         let mut query = ListTables { prefix: String::new(), after: None, limit: TABLES_PAGE_MAX };

@@ -30,7 +30,7 @@ impl FakeMetadata {
         self.inner.frontends.is_enabled.store(true, Ordering::SeqCst);
     }
 
-    /// Also accepts reports of the load, and answers them with a number of ranks.
+    /// Lists frontends, accepts reports of the load, and answers them with a number of ranks.
     pub fn rank_frontends(&self, ranks: u32) {
         self.list_frontends();
         *self.inner.frontends.ranks.lock().unwrap() = Some(ranks);

@@ -101,7 +101,7 @@ async fn job_status(frontend: &Frontend, job: &str) -> serde_json::Value {
     jobs.iter().find(|description| description["job"] == job).unwrap().clone()
 }
 
-/// Starts a frontend with three segments that are seven hours old, of which the first was trimmed and deleted. Also
+/// Starts a frontend with three segments that are seven hours old, of which the first was trimmed and deleted. It also
 /// returns the keys of the other two.
 async fn start_with_records() -> (Frontend, BTreeSet<String>) {
     let frontend = start().await;

@@ -4,7 +4,7 @@
 //! next process reads these pages, and its own fsync succeeds without writing them. Therefore the contents are written
 //! to a new file, whose fsync only succeeds if the new pages reach the disk. The old file stays unchanged until then.
 //!
-//! Only the newest file can contain such pages, because `raft-log` begins a new file only after a successful fsync of
+//! Such pages can be only in the newest file, because `raft-log` begins a new file only after a successful fsync of
 //! the previous one.
 
 use std::fs::{self, File};

@@ -81,7 +81,7 @@ fn range_to_compact(
 ) -> Option<(Timestamp, Offset)> {
     let config = &topic.typed;
     let slices = &partition.slices;
-    // Also if everything below the mark was trimmed: the round sets the next mark.
+    // This applies even if everything below the mark was trimmed: the round sets the next mark.
     let removable = known
         .removable_tombstones(partition, config.delete_retention, now)
         .filter(|_| has_clean_slices(partition, known));

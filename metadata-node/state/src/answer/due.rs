@@ -28,7 +28,7 @@ use crate::log::partition::Slice;
 pub struct DueWork {
     /// Log time of the scan.
     scanned: Timestamp,
-    /// Only kinds that are due.
+    /// The work of each kind that is due.
     found: BTreeMap<JobKind, Found>,
     /// Number of objects that the running and the due merges write: at most this many workers can merge in parallel.
     merged_objects: u64,

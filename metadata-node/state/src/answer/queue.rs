@@ -250,7 +250,7 @@ fn describe_partition(
     }
 }
 
-/// Also returns the number of messages whose delivery time has not come.
+/// Returns the counts of a queue, and the number of messages whose delivery time has not come.
 fn counts(state: &State, queue: &Queue, now: Timestamp) -> (QueueCounts, u64) {
     let mut counts = QueueCounts { totals: queue.totals, ..QueueCounts::default() };
     for (_, from, run) in queue.runs.iter().filter(|(on, from, _)| !queue.sweep.is_stale(*on, *from)) {

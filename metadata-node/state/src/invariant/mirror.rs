@@ -32,7 +32,7 @@ fn following_topics_only_have_copies(state: &State) -> bool {
     })
 }
 
-/// Only a promotion stores ends, and ends never decrease.
+/// A partition has reached its promoted end, because only a promotion stores ends, and ends never decrease.
 fn promoted_ends_were_reached(state: &State) -> bool {
     state.mirrors.rows().iter().all(|(id, row)| {
         let mut ends = row.partitions.iter().filter_map(|(index, known)| Some((*index, known.promoted?)));

@@ -127,7 +127,7 @@ fn one_lease_has_an_ordered_partition((_, queue): (&State, &Queue)) -> bool {
         || leases.windows(2).all(|pair| pair[0].0 != pair[1].0 || pair[0].1 == pair[1].1)
 }
 
-/// Only a reset and the removal of a topic move `next` back, and both forget the deaths.
+/// Dead messages were delivered: only a reset and the removal of a topic move `next` back, and both forget the deaths.
 fn deaths_were_delivered((_, queue): (&State, &Queue)) -> bool {
     queue.deaths.len() <= DEATHS_MAX
         && queue

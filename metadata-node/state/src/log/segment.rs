@@ -261,7 +261,7 @@ impl Segments {
         let Some(segment) = chunk.segments.get_mut(index) else { return };
         segment.live = segment.live.saturating_sub(1);
         if segment.live > 0 {
-            // Also after a merge: the copy that it leaves behind would outlast a later deletion of the records.
+            // This applies to merges too: the copy that it leaves behind would outlast a later deletion of the records.
             if at.level >= FeatureLevel::V0_4 {
                 chunk.mark_partly_dead(number, at.time);
             }

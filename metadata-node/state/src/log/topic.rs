@@ -53,7 +53,7 @@ pub(crate) struct PartitionRef<'a> {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Topics {
-    /// Also deleted topics, until they are purged. So do the counters.
+    /// All topics. Deleted ones stay here and in the counters until they are purged.
     pub(crate) by_id: OrdMap<TopicId, Arc<Topic>>,
     pub(crate) by_name: OrdMap<TopicName, TopicId>,
     /// The topics that have a [`Deletion`], by its time.
@@ -77,7 +77,7 @@ pub(crate) struct Topics {
 }
 
 impl Topics {
-    /// Also finds deleted topics, whose records are still maintained. Clients see only [`live`](Self::live) ones.
+    /// Finds a topic, including deleted ones, whose records are still maintained. Clients see only [`live`](Self::live) ones.
     pub(crate) fn get(&self, id: TopicId) -> Option<&Topic> {
         self.by_id.get(&id).map(|topic| &**topic)
     }

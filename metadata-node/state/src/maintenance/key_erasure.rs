@@ -25,7 +25,7 @@ pub(crate) struct KeyErasure {
     pub(crate) counts: ErasureCounts,
     /// Why the last slice was skipped.
     pub(crate) damage: Option<String>,
-    /// Only up to the stage `Table`.
+    /// The state of the search; present up to the stage `Table`.
     pub(crate) search: Option<Search>,
     /// From the stage `Rewrites` on: no copy was written after this time.
     pub(crate) copied_until: Timestamp,

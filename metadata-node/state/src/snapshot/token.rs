@@ -38,7 +38,7 @@ pub(super) type ConfiguredRow = (TokenId, TokenHash);
 #[serde(rename_all = "snake_case")]
 pub(super) enum PrincipalRow {
     Revision(u64),
-    /// Of one principal, which may have several rows.
+    /// ACLs of one principal, which may have several rows.
     Acls(Vec<Acl>),
     User(String, User),
     Login(String, Login),

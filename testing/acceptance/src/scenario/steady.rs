@@ -61,7 +61,7 @@ struct Sample {
 struct FetchTimes {
     earliest: f64,
     latest: f64,
-    /// Of a fetch that returns no records.
+    /// The duration of a fetch that returns no records.
     empty: f64,
 }
 

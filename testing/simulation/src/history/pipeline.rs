@@ -115,7 +115,7 @@ pub(crate) struct Read {
     pub(crate) started: Duration,
     pub(crate) ended: Duration,
     pub(crate) stable_offset: u64,
-    /// Only Kafka clients receive it.
+    /// The end offset, which only Kafka clients receive.
     pub(crate) end_offset: Option<u64>,
     /// Where the client continues.
     pub(crate) next_offset: u64,

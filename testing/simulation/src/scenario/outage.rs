@@ -13,7 +13,7 @@ use crate::world::SplitMix;
 
 /// `request.timeout.ms` of Kafka's clients.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Only its own timeout makes a client leave a paused frontend.
+/// The timeout of clients, which is the only thing that makes them leave a paused frontend.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy)]

@@ -93,9 +93,9 @@ pub struct JobLease {
 pub enum JobTask {
     /// Scans the segments of frontends, folder by folder, and deletes orphans.
     CollectOrphans {
-        /// Only objects whose ids have this or a later time.
+        /// The earliest time in the ids of the objects to check, inclusive.
         from: Timestamp,
-        /// Only objects whose ids have an earlier time.
+        /// The end of that time range, exclusive.
         until: Timestamp,
         /// Number of scanned [`SEGMENT_FOLDERS`](crate::object_key::SEGMENT_FOLDERS); merged objects are scanned with
         /// the last one.

@@ -45,7 +45,7 @@ pub struct SettleMessages {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldLeases {
     pub holder: MemberId,
-    /// Only in these partitions; `None`: in all.
+    /// The partitions to which the leases are restricted; `None` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<Vec<TopicPartition>>,
 }

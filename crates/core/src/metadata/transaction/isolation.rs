@@ -70,7 +70,7 @@ pub struct FetchStableOffsets {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[deprecated(note = "a message between servers of version 0.3")]
 pub struct StableOffsetPage {
-    /// Also has a row for each partition with a pending offset but no committed one.
+    /// The offsets, including a row for each partition with a pending offset but no committed one.
     pub page: OffsetPage,
     /// The partitions of this page with a pending offset, in order.
     pub pending: Vec<TopicPartition>,

@@ -36,7 +36,7 @@ pub(super) struct IdentityFile {
     pub(super) issuers: Vec<Arc<Issuer>>,
     pub(super) authorities: Vec<Authority>,
     pub(super) sign_in: Option<Arc<SignIn>>,
-    /// Of all files that were read.
+    /// The hash of all files that were read.
     pub(super) hash: [u8; 32],
 }
 

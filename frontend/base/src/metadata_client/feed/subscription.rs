@@ -1,6 +1,6 @@
 //! Tracks which subjects a node reports and computes the changes to send. Pure: does no I/O.
 //!
-//! Only one change is in flight at a time; subjects added until its confirmation are sent together in the next one. A
+//! At most one change is in flight; subjects added until its confirmation are sent together in the next one. A
 //! subject stays subscribed for some time after the last request, because most readers return at once.
 
 use std::collections::{BTreeMap, BTreeSet};

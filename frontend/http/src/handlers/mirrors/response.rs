@@ -29,7 +29,7 @@ pub(crate) struct MirrorResponse {
     workers: Vec<String>,
     /// What fails at the moment, for people. It is tried again.
     problems: Vec<String>,
-    /// Of the slowest topic.
+    /// The lag of the slowest topic.
     lag_seconds: u64,
     lag_offsets: u64,
     stopped_partitions: usize,

@@ -43,7 +43,7 @@ pub(crate) struct UserResponse {
     /// With a precision of one hour.
     #[serde(skip_serializing_if = "Option::is_none")]
     last_used: Option<Timestamp>,
-    /// Of the last login.
+    /// The user's groups at the last login.
     groups: Vec<String>,
     /// Its traffic in this month.
     this_month: Traffic,

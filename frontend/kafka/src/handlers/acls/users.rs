@@ -43,7 +43,7 @@ pub(crate) async fn describe(
     DescribeUsersResponse { error: KafkaError::None, error_message: None, results: results.collect() }
 }
 
-/// Only administrators may set passwords, because a password gives the permissions of its user.
+/// Changes passwords. This needs an administrator, because a password gives the permissions of its user.
 pub(crate) async fn alter(
     server: &KafkaServer,
     caller: &Caller,

@@ -47,7 +47,7 @@ pub(super) fn operations(caller: &Caller, group_id: &str) -> i32 {
     authorized::operations(caller, Resource::Group(group_id))
 }
 
-/// The address of a member in the notation of Java, in which tools expect it. Only that of Kafka clients is known.
+/// The address of a member in the notation of Java, in which tools expect it. It is known only for Kafka clients.
 pub(super) fn host(address: &str) -> String {
     format!("/{address}")
 }

@@ -45,7 +45,7 @@ type TopicResults = (OffsetTopic, Vec<(i32, KafkaError)>);
 #[derive(Debug, Default)]
 pub(crate) struct Checked {
     pub(crate) topics: Vec<TopicResults>,
-    /// The valid offsets. Of several for a partition, the last one counts.
+    /// The valid offsets. If a partition has several, the last one applies.
     pub(crate) offsets: BTreeMap<TopicPartition, OffsetCommit>,
     /// Their positions in `topics`.
     positions: BTreeMap<TopicPartition, Vec<(usize, usize)>>,

@@ -293,7 +293,7 @@ impl Parser<'_> {
         if max.is_some_and(|max| max < min) { Err(RegexError::Invalid) } else { Ok((min, max)) }
     }
 
-    /// Only single characters can be repeated without limit.
+    /// Translates `+`. Only single characters can be repeated without limit.
     fn one_or_more(&self, item: &[String]) -> Result<String, RegexError> {
         match item {
             [text] if self.has_classes && text.len() == 1 && text != "*" => Ok(format!("[{text}]+")),

@@ -71,7 +71,7 @@ impl AppendPipeline {
             let acks = std::mem::replace(&mut self.small, next).close().acks;
             self.fail_units(acks, problem);
         }
-        // Only the groups that are queued now: later ones may have been sent after these results.
+        // This takes only the groups that are queued now: later ones may have been sent after these results.
         for _ in 0..self.submissions.len() {
             let Ok(group) = self.submissions.try_recv() else { return };
             let has_quorum = group.iter().all(|submission| submission.content.has_quorum());

@@ -19,7 +19,7 @@ use crate::table::plan::Plan;
 use crate::table::read::{Damage, LogReader};
 use crate::table::{IsLate, Tables};
 
-/// Of the events that are read at once. An export takes at most about twice as many.
+/// Maximum weight of the events that are read at once. An export takes at most about twice as many.
 const WEIGHT_MAX: usize = 32 * 1024 * 1024;
 /// The exported offsets of a partition in which an event that has overtaken another one is found.
 const OVERTAKING_OFFSETS_MAX: u64 = 10_000;
@@ -29,7 +29,7 @@ pub(super) struct Events<'a, 'b> {
     plan: &'a Plan,
     converter: &'a mut Converter<'b>,
     queues: BTreeMap<u32, Queue>,
-    /// Of all events that were read.
+    /// The weight of all events that were read.
     weight: usize,
 }
 

@@ -25,7 +25,7 @@ impl State {
         require(own.eq(ends), "the ends of the source")
     }
 
-    /// Only a forced promotion has a margin.
+    /// Promotes a topic. Only a forced promotion has a margin.
     pub(super) fn promote_topic(
         &mut self,
         at: Moment,

@@ -20,7 +20,7 @@ use crate::tokens::{request, token};
 pub(super) const ADMIN: u128 = 1;
 /// Reads and writes only `dead`.
 const STRANGER: u128 = 2;
-/// Only reads `t`.
+/// A token that may only read `t`.
 const READER: u128 = 3;
 
 /// The queue has no topics.

@@ -39,7 +39,7 @@ pub(in crate::kafka) struct Joined {
     /// None if the caller has to join again with its new id.
     pub(in crate::kafka) generation: Option<i32>,
     pub(in crate::kafka) member: String,
-    /// Only the leader receives them.
+    /// The members of the group, which only its leader receives.
     pub(in crate::kafka) members: Vec<String>,
 }
 
