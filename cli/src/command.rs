@@ -82,7 +82,7 @@ enum Command {
     Produce(produce::Produce),
     /// Print records
     Consume(consume::Consume),
-    /// Mirror Kafka or Carnax with the same offsets; without a command, copy topics to another cluster
+    /// Mirror Kafka or Carnax at the same offsets; without a subcommand, copy topics to another cluster
     Mirror(mirror::Mirror),
     /// Sign in with a browser at the identity provider of the cluster
     Login(login::Login),
@@ -109,10 +109,10 @@ enum Command {
     /// Inspect and abort transactions of Kafka producers
     #[command(subcommand, after_help = "Example: carnax transaction list")]
     Transaction(transaction::Transaction),
-    /// Manage queues, try their messages by hand, and send dead letters back
+    /// Manage queues, receive and settle messages, and redrive dead ones
     #[command(subcommand, after_help = "Example: carnax queue create work --topic jobs")]
     Queue(queue::Queue),
-    /// Inspect, rebuild and drop the Iceberg tables of topics with table.mode=columns, raw or cdc
+    /// Inspect, rewrite, rebuild and drop the Iceberg tables of topics
     #[command(subcommand, after_help = "Example: carnax table describe flights")]
     Table(table::Table),
     /// Manage Avro, Protobuf and JSON schemas

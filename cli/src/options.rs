@@ -33,7 +33,7 @@ pub(crate) struct GlobalOptions {
     )]
     pub(crate) endpoint: Vec<String>,
 
-    /// Read the access token or JWT from a file, again when it changes [default: CARNAX_TOKEN, or that of `carnax login`]
+    /// Read the access token or JWT from a file, which is reloaded when it changes [default: CARNAX_TOKEN, or the token of `carnax login`]
     #[arg(long, global = true, env = "CARNAX_TOKEN_FILE", value_name = "FILE", value_parser = parse::path())]
     pub(crate) token_file: Option<PathBuf>,
 

@@ -57,7 +57,7 @@ pub struct Settings {
     pub disk_free_min: Option<u64>,
 
     /// File with the token of the first administrator, in the form `carnax_<id>_<secret>`. A new secret replaces the
-    /// previous one when this node leads. Alternatively, set CARNAX_ADMIN_TOKEN to the token itself.
+    /// previous one when this node is the leader. Alternatively, set CARNAX_ADMIN_TOKEN to the token itself.
     #[arg(long, env = "CARNAX_ADMIN_TOKEN_FILE", value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
 
@@ -65,8 +65,8 @@ pub struct Settings {
     #[arg(skip)]
     pub admin_token: Option<Token>,
 
-    /// Value for the cluster setting topic.default.append.durability, which new topics get. It is stored while that
-    /// setting is not set.
+    /// Value for the cluster setting topic.default.append.durability, which new topics get. It applies only if that
+    /// setting is not set yet.
     #[arg(long, env = "CARNAX_TOPIC_DEFAULT_DURABILITY", value_name = "bucket|quorum")]
     #[arg(value_parser = ["bucket", "quorum"], hide_possible_values = true)]
     pub topic_default_durability: Option<String>,

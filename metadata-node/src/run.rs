@@ -285,7 +285,7 @@ async fn check_incarnation(components: &Components, identity: &Identity) -> Resu
     let store = &*components.object_store;
     match bootstrap::check_incarnation(store, identity.cluster, identity.incarnation).await {
         Err(BootstrapError::ObjectStore(error)) => {
-            tracing::warn!(%error, "failed to check incarnation, starting all the same");
+            tracing::warn!(%error, "failed to check incarnation, starting anyway");
             Ok(())
         }
         checked => Ok(checked?),

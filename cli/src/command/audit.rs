@@ -30,13 +30,13 @@ pub(crate) struct Audit {
     /// End before this time, or this long ago
     #[arg(long, value_name = "TIME", value_parser = parse::time)]
     until: Option<Timestamp>,
-    /// Show only this resource, such as topic/orders; a final * matches any rest
+    /// Show only this resource, such as topic/orders; a final * matches any suffix
     #[arg(long)]
     resource: Option<String>,
-    /// Show only this principal, such as User:ann; a final * matches any rest
+    /// Show only this principal, such as User:ann; a final * matches any suffix
     #[arg(long)]
     principal: Option<String>,
-    /// Show only this action, such as topic.delete; a final * matches any rest
+    /// Show only this action, such as topic.delete; a final * matches any suffix
     #[arg(long)]
     action: Option<String>,
     /// Show only this outcome

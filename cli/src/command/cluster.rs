@@ -44,7 +44,7 @@ pub(crate) enum Cluster {
         /// Id of the node
         node: u64,
     },
-    /// Transfer the leadership to another voter
+    /// Transfer leadership to another voter
     #[command(after_help = "Example: carnax cluster transfer-leader --to 3")]
     TransferLeader {
         /// Transfer to the node with this id [default: any voter that is up to date]

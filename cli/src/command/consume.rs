@@ -65,7 +65,7 @@ pub(crate) struct Consume {
     /// Print the key and this separator before each value (text output)
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<String>,
-    /// Set the encoding of keys and values (JSON output; schema also applies to the others) [default: text; schema for
+    /// Set the encoding of keys and values (JSON output; `schema` applies to all output formats) [default: text; schema for
     /// text output to a terminal]
     #[arg(long, value_enum)]
     encoding: Option<Encoding>,
@@ -82,7 +82,7 @@ enum Encoding {
     Base64,
     /// Values as JSON, keys as UTF-8 strings
     Json,
-    /// As json, and values with a registered schema are decoded
+    /// Like `json`, but values with a registered schema are decoded
     Schema,
 }
 

@@ -150,7 +150,7 @@ impl Doctor {
             }
             Ok(Ok(NoncurrentVersions::KeptForever)) => findings.warn(
                 CHECK,
-                "stay readable and are billed for ever: the bucket has versioning, but noncurrent versions do not expire",
+                "stay readable and are billed indefinitely: the bucket has versioning, but noncurrent versions do not expire",
                 "add a lifecycle rule that expires all noncurrent versions (docs/operate/deployment.md, \"Object store\")",
             ),
             Ok(Err(_)) | Err(_) => {

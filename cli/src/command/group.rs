@@ -34,7 +34,7 @@ pub(crate) enum Group {
     Offsets {
         /// Name of the group
         group: String,
-        /// Show all partitions of this topic only; repeatable
+        /// Show only this topic, with all its partitions; repeatable
         #[arg(long)]
         topic: Vec<String>,
     },
@@ -47,7 +47,7 @@ pub(crate) enum Group {
         #[arg(required = true, value_name = "TOPIC/PARTITION=OFFSET", value_parser = offset_entry)]
         offsets: Vec<OffsetEntry>,
     },
-    /// Reset the offsets of a group without members; a dry run without --execute
+    /// Reset the offsets of a group without members; nothing changes unless --execute is given
     #[command(after_help = "Example: carnax group reset billing --to earliest")]
     Reset(reset::Reset),
     /// Remove a dead member, which frees its partitions at once

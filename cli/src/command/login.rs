@@ -44,7 +44,7 @@ impl Login {
             sign_in.context("no single sign-on: the frontends have no --identity file with `sign_in`")?;
         ensure!(
             matches!(sign_in.url.split_once("://"), Some(("https" | "http", _))),
-            "address of the provider is no web page"
+            "address of the provider is not an HTTP or HTTPS URL"
         );
         message(&format!("Sign in at {}", printable(&sign_in.url)));
         if !self.no_browser {

@@ -151,7 +151,7 @@ impl Mirror {
         summary.bytes = meter.bytes();
         summary.seconds = started.elapsed().as_secs_f64();
         if let (Err(_), copied @ 1..) = (&result, summary.records) {
-            let context = format!("stopped after {copied} records, the same command continues there");
+            let context = format!("stopped after {copied} records; run the same command again to continue");
             return result.context(context);
         }
         result?;

@@ -51,7 +51,7 @@ pub(crate) struct Produce {
     /// Set the format of the input
     #[arg(long, value_enum, default_value = "lines")]
     input: InputFormat,
-    /// Read the array in this field of each document, such as data or hits.hits; with . an object is one record (JSON array input)
+    /// Read the array in this field of each document, such as data or hits.hits; use `.` to store each object as one record (JSON array input)
     #[arg(long, value_name = "FIELD")]
     array_field: Option<String>,
     /// Read lines as JSON objects and use this field as the key, such as id or user.id (numbers as written, other values as compact JSON)

@@ -65,7 +65,7 @@ pub(crate) enum Queue {
     /// Acknowledge, release, postpone, renew or reject leased messages; fails if a lease is lost
     #[command(after_help = "Example: carnax queue settle work --ack RECEIPT --release OTHER --delay 5s")]
     Settle(messages::Settle),
-    /// Send the dead messages of a queue back, each exactly once; continues an interrupted run
+    /// Send the dead messages of a queue back for delivery, without duplicates; continues an interrupted run
     #[command(after_help = "Example: carnax queue redrive work")]
     Redrive(redrive::Redrive),
 }

@@ -27,7 +27,7 @@ pub(crate) enum Table {
         /// Name of the topic
         topic: String,
     },
-    /// Copy all rows into new files, with table.types and table.partition, and without empty inferred columns
+    /// Copy all rows into new files; this applies table.types and table.partition, and drops empty inferred columns
     #[command(after_help = "Example: carnax table rewrite flights")]
     Rewrite {
         /// Name of the topic
@@ -48,7 +48,7 @@ pub(crate) enum Table {
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Continue an export that has stopped at damaged batches, without rows for their records; asks for confirmation on a
+    /// Skip the damaged batches that have stopped an export; their records get no rows; asks for confirmation on a
     /// terminal
     #[command(after_help = "Example: carnax table skip-damaged flights")]
     SkipDamaged {

@@ -40,13 +40,13 @@ pub(crate) enum Topic {
     /// Delete a topic with all its records; asks for confirmation on a terminal
     #[command(after_help = "Example: carnax topic delete flights")]
     Delete(delete::Delete),
-    /// Bring a deleted topic back, with its offsets, configuration and table
+    /// Recover a deleted topic, with its offsets, configuration and table
     #[command(after_help = "Example: carnax topic undelete flights --as flights-recovered")]
     Undelete(delete::Undelete),
     /// Remove a deleted topic permanently; asks for confirmation on a terminal
     #[command(after_help = "Example: carnax topic purge flights")]
     Purge(delete::Purge),
-    /// Erase all records of keys from a topic and its table; asks for confirmation on a terminal
+    /// Erase all records with the given keys from a topic and its table; asks for confirmation on a terminal
     #[command(after_help = "Example: carnax topic erase orders --key customer-17 --dry-run")]
     Erase(erase::Erase),
     /// List the erasures of a topic, or show the progress of one

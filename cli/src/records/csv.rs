@@ -104,7 +104,7 @@ impl CsvReader {
         if self.options.quotes.is_some() || !row.may_be_several() {
             return Ok(());
         }
-        let doubt = "a quoted cell spans lines that look like rows: use --quotes none if they are, otherwise --quotes doubled";
+        let doubt = "a quoted cell spans lines that look like rows: use --quotes none if they are rows, otherwise --quotes doubled";
         // Commas and semicolons are common in text.
         if !b",;".contains(&separator) {
             return Err(doubt.to_owned());

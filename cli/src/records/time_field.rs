@@ -23,7 +23,7 @@ pub(crate) struct TimeOptions {
     /// Use this field or CSV column as the timestamp: a date with an optional time, or a number since 1970 [default: now]
     #[arg(long, value_name = "FIELD", conflicts_with = "key_separator")]
     pub(crate) timestamp_field: Option<String>,
-    /// Set the unit of numbers, or the order in dates such as 01/02/2026 [default: refuse what is ambiguous]
+    /// Set the unit of numbers, or the order in dates such as 01/02/2026 [default: refuse ambiguous values]
     #[arg(long, value_enum, value_name = "FORMAT", requires = "timestamp_field")]
     timestamp_format: Option<TimeFormat>,
     /// Read times without a zone at this offset from UTC, such as +01:00 [default: UTC, with a note]

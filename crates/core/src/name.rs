@@ -27,8 +27,8 @@ pub struct InvalidName {
 macro_rules! name {
     ($(#[$meta:meta])* $name:ident, $kind:literal, $bytes_max:expr, $characters:literal, $allowed:expr) => {
         $(#[$meta])*
-        ///
-        /// Cloning shares the text.
+        // Omitted from the OpenAPI document.
+        #[cfg_attr(doc, doc = "\nCloning shares the text.")]
         #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
         #[serde(try_from = "String", into = "String")]

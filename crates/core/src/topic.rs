@@ -23,8 +23,8 @@ use crate::limits;
 use crate::quota::Quotas;
 
 /// The name of a topic: 1 to 249 of `A–Z a–z 0–9 . _ -`, and neither `.` nor `..` (Kafka's rule).
-///
-/// Cloning shares the text.
+// Omitted from the OpenAPI document.
+#[cfg_attr(doc, doc = "\nCloning shares the text.")]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(try_from = "String", into = "String")]

@@ -154,7 +154,7 @@ pub struct DelegatedRead {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HedgeCounts {
     pub sent: StoreRequests,
-    /// Those that were faster than the first copy.
+    /// The repeated requests that were faster than the first copy.
     pub won: StoreRequests,
 }
 

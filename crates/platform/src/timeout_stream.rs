@@ -55,7 +55,7 @@ impl<C> TimeoutStream<C> {
         ready!(deadline.as_mut().poll(cx));
         Poll::Ready(Err(io::Error::new(
             io::ErrorKind::TimedOut,
-            "timeout while sending: peer does not receive",
+            "timeout while sending: the peer is not reading",
         )))
     }
 }

@@ -135,7 +135,7 @@ pub struct ListErasures {
 pub struct ErasureList {
     /// Oldest first.
     pub erasures: Vec<ErasureDescription>,
-    /// Those of the queues that now read the topic.
+    /// The dead-letter topics of the queues that now read the topic.
     pub dead_letter_topics: Vec<TopicName>,
 }
 

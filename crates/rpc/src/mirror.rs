@@ -98,7 +98,7 @@ pub struct MirroredTopic {
     pub complete_at: Option<Timestamp>,
     /// When the source was last seen to get records that were not forwarded.
     pub direct_write_at: Option<Timestamp>,
-    /// Why the last promotion was given up.
+    /// Why the last promotion was abandoned.
     pub failure: Option<String>,
 }
 

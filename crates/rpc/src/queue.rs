@@ -111,13 +111,13 @@ pub struct QueueDescription {
     /// Dead messages without a dead letter that can be sent back.
     #[serde(default)]
     pub kept: u64,
-    /// Kept messages that a limit, retention or a trim has removed, since the creation of the queue.
+    /// Dead messages that were removed from `kept` by a limit, retention or a trim, since the creation of the queue.
     #[serde(default)]
     pub forgotten: u64,
     /// Messages whose delivery time has not come. They are not in `counts`.
     #[serde(default)]
     pub scheduled: u64,
-    /// By how much scheduled messages have kept records of their partitions beyond `retention.ms`.
+    /// How long records have been kept beyond `retention.ms` because their partitions have scheduled messages.
     #[serde(default)]
     pub retention_overdue_ms: u64,
     /// Number of Kafka clients that are members.

@@ -43,7 +43,7 @@ pub struct RefillSchedule {
     pub on: TopicPartition,
     /// The records that were looked for.
     pub read: ScheduleBlock,
-    /// Those that still exist.
+    /// The records that still exist.
     pub found: ScheduleBlock,
 }
 

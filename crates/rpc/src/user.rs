@@ -44,7 +44,7 @@ pub enum UserChange {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsersAltered {
-    /// That of the ACLs, which users share.
+    /// The revision of the ACLs, which also covers users.
     pub revision: u64,
     /// For each change.
     pub refusals: Vec<Option<UserRefusal>>,

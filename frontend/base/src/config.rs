@@ -106,13 +106,13 @@ pub struct Settings {
     /// URL of the SQS queue for maintenance jobs. Without it, the frontend polls the metadata nodes.
     #[arg(long, env = "CARNAX_MAINTENANCE_QUEUE", value_name = "URL")]
     pub maintenance_queue: Option<String>,
-    /// Merges that run at the same time, 1 to 64; each needs 300 MiB [default: two per three cores, if the memory allows]
+    /// Number of concurrent merges, 1 to 64; each needs 300 MiB [default: two per three cores, if the memory allows]
     #[arg(long, env = "CARNAX_MERGE_WORKERS", value_name = "N", value_parser = clap::value_parser!(u64).range(1..=limits::MERGE_WORKERS_MAX as u64))]
     pub merge_workers: Option<u64>,
     /// Which requests require an access token [default: all; on a loopback address, all once the cluster has a token]
     #[arg(long, env = "CARNAX_ACCESS", value_name = "RULE")]
     pub access: Option<AccessRule>,
-    /// JSON file of identity providers (OpenID Connect, Kubernetes, client certificates); with it, access is never open.
+    /// JSON file of identity providers (OpenID Connect, Kubernetes, client certificates); if it is set, all requests need authentication.
     #[arg(long, env = "CARNAX_IDENTITY", value_name = "FILE")]
     pub identity: Option<PathBuf>,
     /// Settings of the append path.
@@ -170,7 +170,7 @@ pub struct AppendSettings {
     /// Size at which a segment is closed.
     #[arg(long, env = "CARNAX_SEGMENT_BYTES", value_name = "BYTES", default_value = "8MiB", value_parser = parse_segment_bytes)]
     pub segment_bytes: u64,
-    /// Average number of PUT requests per second for segments below 1 MiB; unused requests are saved for a minute
+    /// Average number of PUT requests per second for segments below 1 MiB; unused budget accumulates for up to a minute
     /// [default: 4; no limit with a local folder or --linger-ms]
     #[arg(long, env = "CARNAX_PUTS_PER_SECOND", value_name = "N", value_parser = parse_rate)]
     pub puts_per_second: Option<f64>,
@@ -178,8 +178,8 @@ pub struct AppendSettings {
     /// [default: as short as --puts-per-second allows]
     #[arg(long = "linger-ms", env = "CARNAX_LINGER_MS", value_name = "MS", value_parser = quantity::millis)]
     pub linger: Option<Duration>,
-    /// Average size of the records that are sent to the metadata nodes each second instead of the object store, for topics
-    /// with append.durability=quorum; beyond it, they are uploaded. It also pays for uploads above 128 KiB that would wait
+    /// Average bytes per second that may be sent to the metadata nodes instead of the object store, for topics
+    /// with append.durability=quorum; further records are uploaded. This budget also covers uploads above 128 KiB that would wait
     /// for --puts-per-second. Each MB/s that is used costs about 140 dollars per month in traffic between zones on AWS.
     #[arg(long, env = "CARNAX_INLINE_BYTES_PER_SECOND", value_name = "BYTES", default_value = "256KiB", value_parser = parse_bytes)]
     pub inline_bytes_per_second: u64,
@@ -296,7 +296,7 @@ pub struct KafkaSettings {
     /// Zone of the frontend. Kafka clients that name their zone use the frontends in it.
     #[arg(long, env = "CARNAX_ZONE", value_name = "NAME")]
     pub zone: Option<String>,
-    /// Partitions of topics that Kafka clients create by using them; with 0, they cannot.
+    /// Number of partitions of topics that Kafka clients create automatically; 0 disables automatic creation.
     #[arg(
         long,
         env = "CARNAX_KAFKA_AUTO_CREATE_PARTITIONS",

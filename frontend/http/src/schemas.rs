@@ -41,11 +41,11 @@ pub(crate) struct NewRecord {
     timestamp: Option<i64>,
     /// No queue delivers the record before this time, up to 366 days ahead; in the forms of `timestamp`. Sets the header `carnax-deliver-at`.
     deliver_at: Option<i64>,
-    /// Takes precedence over the key.
+    /// The partition, which takes precedence over the key.
     partition: Option<u32>,
     /// Ignored, so that fetched records can be appended unchanged.
     offset: Option<Offset>,
-    /// Ignored, too: `encoding=schema` uses the latest schema.
+    /// Ignored: `encoding=schema` uses the latest schema.
     schema_id: Option<u32>,
 }
 
@@ -156,7 +156,7 @@ pub(crate) struct ReceiveResponse {
 /// A leased message.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Message {
-    /// Settles this delivery.
+    /// The receipt with which this delivery is settled.
     receipt: String,
     /// How often the message was delivered, including this time.
     deliveries: u32,

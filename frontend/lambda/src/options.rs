@@ -41,7 +41,7 @@ pub(crate) struct Options {
     #[arg(long = "responses", env = "CARNAX_LAMBDA_RESPONSES", value_enum, default_value = "buffered")]
     pub(crate) response_mode: ResponseMode,
     /// Time between the end of long polls and the end of the invocation, in milliseconds. Responses must be complete
-    /// when three quarters of it have passed.
+    /// when three quarters of this margin have passed.
     #[arg(long = "margin-ms", env = "CARNAX_LAMBDA_MARGIN_MS", value_name = "MS", default_value = "500", value_parser = quantity::millis)]
     pub(crate) margin: Duration,
     /// Maximum time between two events, in milliseconds; above it, the connections and caches are replaced.
@@ -50,7 +50,7 @@ pub(crate) struct Options {
     /// SQS queues and their topics: a JSON list of {"queue": ARN, "topic": name, "key": source, "dead_letters": URL}.
     #[arg(long, env = "CARNAX_INGEST", value_name = "JSON", required_if_eq("role", "sqs-ingest"))]
     pub(crate) ingest: Option<IngestRules>,
-    /// Dimension `Cluster` of the metrics of role monitor.
+    /// Value of the dimension `Cluster` in the metrics of the role `monitor`.
     #[arg(long, env = "CARNAX_LAMBDA_CLUSTER_NAME", value_name = "NAME", default_value = "carnax")]
     pub(crate) cluster_name: String,
     /// The settings for logs.

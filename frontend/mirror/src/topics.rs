@@ -343,9 +343,9 @@ pub(super) async fn describe(
 pub(super) fn check_adoption(own: &TopicDescription, config: &[ConfigEntry]) -> Result<(), Problem> {
     let refusal =
         if origin(config) != Some(carnax_rpc::mirror::origin(own.topic_id, own.ends.iter().copied())) {
-            "the name exists here with other records; delete or exclude that topic"
+            "a topic with this name exists here with other records; delete or exclude that topic"
         } else if !is_read_only(own) {
-            "it is not fenced here; set read.only=true to adopt it"
+            "the existing topic in this cluster is writable; set read.only=true to adopt it"
         } else {
             return Ok(());
         };

@@ -139,7 +139,7 @@ impl Handle {
                 .await?
         };
         let detail = format!(
-            "too many commands of queues: limit {limit} per second (queue.commands.per.second), of which this queue has had its share"
+            "too many commands of queues: limit {limit} per second (queue.commands.per.second), and this queue has used up its share"
         );
         let refusal = Problem::new(ErrorCode::TooManyRequests, detail)
             .with_reason(Reason::LimitReached)

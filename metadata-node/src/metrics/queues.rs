@@ -19,7 +19,7 @@ carnax_platform::metrics! {
         backlog: IntGaugeVec("carnax_metadata_queue_backlog_messages", ["queue"]);
         /// Messages whose delivery time has not come. Measured while leading.
         scheduled: IntGaugeVec("carnax_metadata_queue_scheduled_messages", ["queue"]);
-        /// By how much scheduled messages have kept records of their partitions beyond `retention.ms`. Measured while leading.
+        /// How long records have been kept beyond `retention.ms` because their partitions have scheduled messages. Measured while leading.
         overdue: IntGaugeVec("carnax_metadata_queue_retention_overdue_seconds", ["queue"]);
         /// Messages that workers have leased. Measured while leading.
         leased: IntGaugeVec("carnax_metadata_queue_leased_messages", ["queue"]);

@@ -42,7 +42,7 @@ pub struct RestoreSettings {
     pub offset_margin: u32,
 
     /// Time to wait after the former cluster is fenced off, in milliseconds. Use at least the --backup-interval-ms of the former
-    /// cluster, whose leader stops at its next write to the archive, or 0 if none of its nodes is running.
+    /// cluster, because its leader stops only at its next write to the archive. Use 0 if none of its nodes is running.
     #[arg(long, default_value_t = 15_000, value_name = "MS", value_parser = carnax_platform::quantity::whole_millis::<u64>)]
     pub settle_ms: u64,
 
@@ -59,7 +59,7 @@ pub struct RestoreOptions {
     #[arg(long)]
     pub dry_run: bool,
 
-    /// Restore although nodes of the former cluster seem to run. If they use this bucket, they stop permanently.
+    /// Restore even if nodes of the former cluster seem to be running. If they use this bucket, they stop permanently.
     #[arg(long)]
     pub force: bool,
 

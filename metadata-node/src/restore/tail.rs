@@ -31,7 +31,7 @@ pub(super) struct Tail {
     pub(super) objects: u64,
     /// Their size.
     pub(super) bytes: u64,
-    /// Those of them whose footers cannot be read.
+    /// The objects among them whose footers cannot be read.
     pub(super) unreadable: Vec<String>,
     /// All unknown objects, including older ones that were never committed.
     pub(super) keys: Vec<String>,

@@ -274,7 +274,7 @@ impl Backup {
         if mark.is_some()
             && let Err(problem) = self.handle.propose(Command::NoteArchived { inline: mark }).await
         {
-            log_repeated!(info, %problem, "failed to note the archive, small appends may be uploaded");
+            log_repeated!(info, %problem, "failed to record the progress of the archive, small appends may be uploaded");
         }
     }
 

@@ -59,7 +59,7 @@ impl Acl {
     }
 }
 
-/// Why an operation is allowed or refused. Without an ACL and a grant, nothing applies.
+/// Why an operation is allowed or refused. If `acl` and `grant` are both absent, no rule matches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AccessExplanation {
@@ -77,13 +77,13 @@ pub struct AccessExplanation {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct User {
-    /// Without `User:`.
+    /// The name, without the prefix `User:`.
     pub name: String,
     /// The SCRAM mechanisms for which it has a password.
     pub mechanisms: Vec<String>,
-    /// Per second and frontend.
+    /// The quotas, per second and frontend.
     pub quotas: Quotas,
-    /// With a precision of one hour.
+    /// The time of the last use, with a precision of one hour.
     pub last_used: Option<Timestamp>,
     /// The user's groups at the last login.
     pub groups: Vec<String>,
@@ -129,7 +129,7 @@ impl Admin {
             .map(drop)
     }
 
-    /// Names the ACL or the grant that decides about an operation. The arguments are those of an [`Acl`].
+    /// Returns the ACL or grant that allows or denies an operation. The arguments are those of an [`Acl`].
     ///
     /// # Errors
     /// `invalid_value`; any other [`RequestError`].

@@ -56,7 +56,7 @@ pub struct Erasure {
     pub rows: u64,
     /// Offsets that could not be searched or rewritten.
     pub skipped_offsets: u64,
-    /// What must happen next, for people.
+    /// A human-readable description of what the erasure waits for.
     pub waits_for: Option<String>,
     /// In the state [`Copies`](ErasureState::Copies): when the last copy is due for deletion at the latest.
     pub expected_by: Option<Timestamp>,
@@ -64,7 +64,7 @@ pub struct Erasure {
     pub finished: Option<Timestamp>,
     /// Why the last step failed, or else why offsets were skipped. A failed step is repeated.
     pub error: Option<String>,
-    /// The places in which copies are not erased, for people.
+    /// Human-readable descriptions of the places in which copies are not erased.
     pub not_reached: Vec<String>,
 }
 

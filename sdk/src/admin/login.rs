@@ -20,7 +20,7 @@ pub struct Identity {
     pub principal: Option<String>,
     /// Each `Group:NAME`.
     pub groups: Vec<String>,
-    /// What has verified the login: `token`, `password`, `certificate`, or the issuer of a JWT.
+    /// The source of the identity: `token`, `password`, `certificate`, or the issuer of a JWT.
     pub provider: Option<String>,
     /// The end of the login.
     pub expires: Option<Timestamp>,

@@ -36,7 +36,7 @@ pub struct MirrorOptions {
 #[derive(Debug, Clone, Default, Serialize)]
 #[non_exhaustive]
 pub struct Promotion {
-    /// Empty for the whole mirror, which then takes no further topics.
+    /// The topics to promote. If empty, all are promoted, and the mirror adds no new topics.
     pub topics: Vec<String>,
     /// Whether to promote at once, without the source. Uncopied records are lost.
     pub force: bool,
@@ -56,9 +56,9 @@ pub struct Mirror {
     pub state: MirrorState,
     /// What it copies.
     pub options: MirrorOptions,
-    /// The frontends that copy.
+    /// The frontends that run the mirror.
     pub workers: Vec<String>,
-    /// What fails at the moment, for people. It is tried again.
+    /// Human-readable descriptions of current failures. The failed steps are retried.
     pub problems: Vec<String>,
     /// The lag of the slowest topic.
     pub lag_seconds: u64,
@@ -110,9 +110,9 @@ pub struct MirroredTopic {
     pub surplus_offsets: u64,
     /// Every record that the source acknowledged before this time is copied; `None` during the first copy.
     pub complete_at: Option<Timestamp>,
-    /// Whether the source has recently got records that were not forwarded.
+    /// Whether the source has recently received records that were not forwarded.
     pub has_direct_writers: bool,
-    /// Why the last promotion was given up.
+    /// Why the last promotion was abandoned.
     pub failure: Option<String>,
     /// In order.
     pub partitions: Vec<MirroredPartition>,
@@ -167,7 +167,7 @@ impl Admin {
         self.send(&mirror_request(Method::GET, name, ""), true).await?.json()
     }
 
-    /// Stops the copy. The topics stay readable, and writes are still forwarded.
+    /// Pauses copying. The topics stay readable, and writes are still forwarded.
     ///
     /// # Errors
     /// Any [`RequestError`].

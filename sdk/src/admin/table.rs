@@ -23,7 +23,7 @@ pub struct RebuildPreview {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TableRewrite {
-    /// Whether a rewrite has started and not ended. It rests while the table is paused.
+    /// Whether a rewrite has started and not ended. It makes no progress while the table is paused.
     pub running: bool,
     /// The data files that it has copied; 0 if none is running.
     pub copied_files: u64,
@@ -64,7 +64,7 @@ impl Admin {
         self.send(&table_request(Method::GET, topic, "")?, true).await?.json()
     }
 
-    /// Rewrites a table from its own files, with `table.types` and `table.partition`, and without empty inferred columns.
+    /// Rewrites a table from its own files. This applies `table.types` and `table.partition`, and drops empty inferred columns.
     /// It keeps the rows of deleted records. Workers continue if it is still [running](TableRewrite::running).
     ///
     /// # Errors

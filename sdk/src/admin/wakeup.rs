@@ -45,7 +45,7 @@ impl Admin {
     /// `queue` also gets events for messages of the topic that are due again after a release or the end of a lease.
     ///
     /// # Errors
-    /// Those of [`put_wakeup`](Self::put_wakeup), `queue_not_found`, and `invalid_value` if `for_queue` does not have the topic.
+    /// Those of [`put_wakeup`](Self::put_wakeup); `queue_not_found`; `invalid_value` if `for_queue` does not have the topic.
     pub async fn put_queue_wakeup(
         &self,
         topic: &str,

@@ -54,7 +54,7 @@ impl FromStr for Endpoint {
             return Err(invalid("the host is missing"));
         }
         if uri.query().is_some() || base.contains('@') {
-            return Err(invalid("a query or a user name is not allowed"));
+            return Err(invalid("the URL must not have a query or a user name"));
         }
         Ok(Self { base: base.to_owned() })
     }

@@ -61,7 +61,7 @@ pub(super) struct BenchOptions {
     /// Set the number of records for end-to-end latency, and of atomic appends
     #[arg(long, value_name = "COUNT", default_value = "200")]
     pub(super) samples: usize,
-    /// Read through these frontends, which have no new records in their caches [default: those of --endpoint]
+    /// Read through other frontends, whose caches do not contain the new records [default: those of --endpoint]
     #[arg(long, value_name = "URL[,URL…]", value_delimiter = ',')]
     pub(super) fetch_endpoint: Vec<String>,
     /// Report the CPU time of this local process during uploads and reads, such as a proxy of the object store

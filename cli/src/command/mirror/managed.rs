@@ -14,7 +14,7 @@ use crate::output::Output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
-    /// Find what would not work if a mirror were created with these options
+    /// Check the source and these options for problems, without creating a mirror
     #[command(after_help = "Example: carnax mirror check old --topics 'orders*' --groups '*' --forward")]
     Check(Definition),
     /// Copy topics from Kafka or Carnax with their offsets, or replace the options of a mirror
@@ -41,7 +41,7 @@ pub(crate) enum Action {
         /// Name of the mirror
         name: String,
     },
-    /// Continue copying, also in stopped partitions
+    /// Continue copying, and retry stopped partitions
     #[command(after_help = "Example: carnax mirror resume old")]
     Resume {
         /// Name of the mirror
@@ -50,7 +50,7 @@ pub(crate) enum Action {
         #[arg(long)]
         skip_deleted: bool,
     },
-    /// Move a stopped group or queue here; those with members move by themselves
+    /// Move a stopped group or queue to this cluster; groups and queues with members move automatically
     #[command(after_help = "Example: carnax mirror take old billing")]
     Take(GroupMove),
     /// Move a stopped group back to the source, with its positions
@@ -58,7 +58,7 @@ pub(crate) enum Action {
     Return(GroupMove),
     /// Make mirrored topics writable, and stop the writers of the source
     Promote(promote::Promote),
-    /// Delete a mirror; its topics stay, read-only unless they are promoted
+    /// Delete a mirror and keep its topics; those that are not promoted become read-only
     #[command(after_help = "Example: carnax mirror delete old")]
     Delete {
         /// Name of the mirror
@@ -101,7 +101,7 @@ pub(crate) struct GroupMove {
     name: String,
     /// Name of the group or queue
     group: String,
-    /// Do not ask the source and transfer no positions, so work can be repeated
+    /// Move without contacting the source; no positions are transferred, so records may be processed again
     #[arg(long)]
     force: bool,
 }

@@ -11,7 +11,7 @@ use crate::records::{FieldTime, TimeOptions};
 
 pub(super) struct Times {
     options: TimeOptions,
-    /// That of the topic, until a record was older.
+    /// The retention of the topic; `None` once an older record has been reported.
     retention: Option<Duration>,
     has_noted_utc: bool,
 }

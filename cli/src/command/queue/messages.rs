@@ -35,16 +35,16 @@ pub(crate) struct Receive {
 pub(crate) struct Settle {
     /// Name of the queue
     queue: String,
-    /// Finish a message; repeatable
+    /// Acknowledge a message as finished; repeatable
     #[arg(long, value_name = "RECEIPT", group = "receipts", allow_hyphen_values = true)]
     ack: Vec<String>,
     /// Return a message for another delivery; repeatable
     #[arg(long, value_name = "RECEIPT", group = "receipts", allow_hyphen_values = true)]
     release: Vec<String>,
-    /// Start the lease of a message again; repeatable
+    /// Renew the lease of a message; repeatable
     #[arg(long, value_name = "RECEIPT", group = "receipts", allow_hyphen_values = true)]
     renew: Vec<String>,
-    /// Make a message a dead letter; repeatable
+    /// Reject a message, so that it becomes dead; repeatable
     #[arg(long, value_name = "RECEIPT", group = "receipts", allow_hyphen_values = true)]
     reject: Vec<String>,
     /// Return a message without counting its delivery; repeatable

@@ -141,7 +141,7 @@ impl Redrive {
             let letters = letters.into_iter().map(|letter| self.letter(letter, &queue.topics)).collect();
             let result = send_all(client, &progress, letters, counts).await;
             result.with_context(|| {
-                format!("stopped after {} dead letters, the same command continues", counts.sent)
+                format!("stopped after {} dead letters; run the same command again to continue", counts.sent)
             })?;
         }
         Ok(())

@@ -29,22 +29,22 @@ pub(crate) enum Acl {
     List {
         /// List only the ACLs that name this principal
         principal: Option<String>,
-        /// List only the ACLs that apply to this resource, also by a prefix
+        /// List only the ACLs that apply to this resource, including those that match by prefix
         #[arg(long, value_parser = single_resource)]
         resource: Option<Resources>,
     },
-    /// Remove the ACLs that `add` creates from the same arguments, or all of a principal
+    /// Remove the ACLs that `add` creates from the same arguments, or all ACLs of a principal
     #[command(after_help = "Example: carnax acl remove Group:payments 'write:topic/pay.*'")]
     Remove {
         #[command(flatten)]
         selection: Selection,
-        /// Remove all ACLs of the principal, also its denies
+        /// Remove all ACLs of the principal, including those that deny
         #[arg(long, group = "what", conflicts_with_all = ["grants", "operations", "deny"])]
         all: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Name the ACL or the grant that decides about an operation
+    /// Show the ACL or grant that allows or denies an operation
     #[command(after_help = "Example: carnax acl explain User:billing Read topic/orders")]
     Explain {
         /// User:NAME, with the groups of its last login, or Group:NAME
@@ -65,7 +65,7 @@ pub(crate) struct Selection {
     /// Grants as for tokens, such as read,write:topic/orders*, group:group/billing or admin; each may stand for several ACLs
     #[arg(group = "what")]
     grants: Vec<Grant>,
-    /// Name exactly these of Kafka's operations, such as AlterConfigs or All; repeatable
+    /// Specify a Kafka operation instead of grants, such as AlterConfigs or All; repeatable
     #[arg(
         long = "operation",
         value_name = "OPERATION",
@@ -77,7 +77,7 @@ pub(crate) struct Selection {
     /// Apply --operation to topic/NAME, group/NAME, transactional-id/NAME or cluster; NAME* is a prefix
     #[arg(long, value_parser = resources, requires = "operations")]
     resource: Option<Resources>,
-    /// Deny the operations; a deny wins over everything but admin
+    /// Deny the operations; a deny overrides every permission except admin
     #[arg(long)]
     deny: bool,
 }

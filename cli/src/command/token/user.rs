@@ -23,7 +23,7 @@ pub(crate) enum User {
     /// List the users that have a password or quotas or have logged in, with their traffic in this month
     #[command(after_help = "Example: carnax user list")]
     List,
-    /// Set the password or the quotas of a user; its permissions are ACLs
+    /// Set the password or the quotas of a user; use `carnax acl` for its permissions
     #[command(after_help = "Example: carnax user set billing --password-stdin")]
     Set {
         /// Name of the user

@@ -30,7 +30,7 @@ pub(crate) struct Delete {
 pub(crate) struct Undelete {
     #[command(flatten)]
     selection: Selection,
-    /// Give it this name instead of its former one
+    /// Recover the topic under this name instead of its former one
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
     /// Delete the topic that has the name now; it can be undeleted under another name

@@ -31,7 +31,7 @@ pub(crate) struct Erase {
     /// Count the records and rows without erasing them
     #[arg(long)]
     dry_run: bool,
-    /// Wait until the erasure has reached this point; it continues without this command
+    /// Wait until the erasure has reached this stage; it continues after the command ends
     #[arg(long, value_enum, default_value = "unreadable")]
     wait: Wait,
     #[command(flatten)]
@@ -44,7 +44,7 @@ pub(crate) struct Erasures {
     topic: String,
     /// Id of an erasure [default: list all]
     id: Option<u64>,
-    /// Wait until the erasure has reached this point
+    /// Wait until the erasure has reached this stage
     #[arg(long, value_enum, requires = "id")]
     wait: Option<Wait>,
 }

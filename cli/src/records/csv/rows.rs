@@ -9,12 +9,12 @@ pub(super) const QUOTES_ADVICE: &str =
 /// What quotes mean.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Quotes {
-    /// They enclose cells, and are doubled inside of them
+    /// Quotes enclose cells, and a quote inside a cell is doubled
     #[default]
     Doubled,
-    /// They enclose cells, and follow a backslash inside of them
+    /// Quotes enclose cells, and a quote inside a cell is escaped with a backslash
     Backslash,
-    /// They are text
+    /// Quotes are ordinary text
     None,
 }
 

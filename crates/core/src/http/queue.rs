@@ -70,7 +70,7 @@ pub struct QueueResponse {
     pub waiting: u64,
     /// Dead messages that are not in the dead-letter topic yet.
     pub dead: u64,
-    /// Milliseconds since about the append of the oldest unfinished message; absent if there is none.
+    /// Approximate age of the oldest unfinished message in milliseconds; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_age_ms: Option<u64>,
     /// What has happened to messages since the creation of the queue.
@@ -141,7 +141,7 @@ pub struct SettleRequest {
     /// Messages to deliver again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub release: Vec<ReleasedReceipt>,
-    /// Receipts of messages whose leases start again.
+    /// Receipts of messages whose leases are renewed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub renew: Vec<String>,
     /// Receipts of messages that are dead.

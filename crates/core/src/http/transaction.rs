@@ -42,7 +42,7 @@ pub struct TransactionResponse {
     /// When the open transaction began; absent if none is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started: Option<Timestamp>,
-    /// Milliseconds since then, by the clock of the cluster.
+    /// Milliseconds since `started`, by the clock of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_ms: Option<u64>,
 }
@@ -114,11 +114,11 @@ pub struct TopicDetailsResponse {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PartitionDetailsResponse {
-    /// What readers see.
+    /// The offsets and size that readers see.
     #[serde(flatten)]
     pub bounds: PartitionResponse,
-    /// The offset that the next record gets. It is above `high_watermark` while a transaction has records here. Absent in
-    /// responses of earlier versions.
+    /// The offset that the next record gets. It is above `high_watermark` while a transaction has records here. Absent if
+    /// the server does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end_offset: Option<Offset>,
 }

@@ -25,7 +25,7 @@ pub struct WakeupsResponse {
     pub wakeups: Vec<WakeupDescription>,
 }
 
-/// `PUT /v1/topics/{topic}/wakeups/{wakeup}`, with the field that [`PutWakeupRequest`] lacks.
+/// `PUT /v1/topics/{topic}/wakeups/{wakeup}`, including `for_queue`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -44,7 +44,7 @@ pub struct PutQueueWakeupRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueWakeupResponse {
-    /// The other fields.
+    /// The properties of the wake-up.
     #[serde(flatten)]
     pub wakeup: WakeupDescription,
     /// The Carnax queue whose due messages also cause events.
@@ -52,7 +52,7 @@ pub struct QueueWakeupResponse {
     pub for_queue: Option<GroupName>,
 }
 
-/// `GET /v1/topics/{topic}/wakeups`, with the field that [`WakeupsResponse`] lacks.
+/// `GET /v1/topics/{topic}/wakeups`, including `for_queue`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueWakeupsResponse {

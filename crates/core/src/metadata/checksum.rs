@@ -51,7 +51,7 @@ pub struct StateComparison {
 pub struct NodeChecksum {
     /// The node id.
     pub node: NodeId,
-    /// `None` if the node is not reachable, runs a version without checksums, or did not apply the entry in time.
+    /// Absent if the node is not reachable, does not support checksums, or did not apply the entry in time.
     pub state: Option<StateChecksum>,
 }
 

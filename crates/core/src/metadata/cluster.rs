@@ -46,17 +46,17 @@ pub struct ClusterStatus {
     /// Whether the disk of the node is nearly full, so that it proposes no commands.
     #[serde(default)]
     pub disk_full: bool,
-    /// The feature level of the cluster, supported by all nodes. Absent from versions without feature levels.
+    /// The feature level of the cluster, supported by all nodes. Absent if the node does not report it.
     #[serde(default)]
     pub feature_level: Option<u32>,
     /// The highest level that the node supports.
     #[serde(default)]
     pub feature_level_max: Option<u32>,
-    /// The latest checksums of the node's state, by log entry ([`CheckpointState`](super::CheckpointState)). `None`
-    /// from versions without checksums.
+    /// The latest checksums of the node's state, by log entry ([`CheckpointState`](super::CheckpointState)). Absent
+    /// if the node does not report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksums: Option<Vec<StateChecksum>>,
-    /// Maximum number of slices; beyond it, appends are rejected. `None` from versions without this limit.
+    /// Maximum number of slices; beyond it, appends are rejected. Absent if the node has no such limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slices_max: Option<u64>,
     /// How long log entries have waited for the backup, in seconds; only known to the leader.

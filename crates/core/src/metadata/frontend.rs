@@ -79,7 +79,7 @@ pub struct ListedFrontend {
     /// The address that Kafka clients connect to.
     pub address: String,
     pub zone: Option<String>,
-    /// 100 is the load at which its zone needs a further frontend. Unknown for versions before 0.3.
+    /// The load. At 100, the zone needs another frontend. Absent if the frontend does not report it.
     pub load_percent: Option<u64>,
 }
 

@@ -107,11 +107,11 @@ pub struct SchemaVersionPage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VersionFilter {
-    /// Those whose subject starts with this text.
+    /// The versions whose subject starts with this text.
     Prefix(String),
-    /// Those with this schema.
+    /// The versions with this schema.
     Schema(SchemaId),
-    /// Those whose schema refers to this version.
+    /// The versions whose schema refers to this version.
     ReferringTo(SubjectVersion),
 }
 

@@ -253,7 +253,10 @@ fn failed_write(verb: Verb, key: &str, error: io::Error) -> ObjectStoreError {
     match error.kind() {
         // A file exists where the key requires a folder, or vice versa.
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists | io::ErrorKind::IsADirectory => {
-            ObjectStoreError::invalid(key, "another key is a folder of this key, or vice versa")
+            ObjectStoreError::invalid(
+                key,
+                "key conflicts with another key: one is a parent folder of the other",
+            )
         }
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
             ObjectStoreError::denied(verb, key, Arc::new(error) as Arc<_>)

@@ -26,9 +26,9 @@ pub struct KeyHash([u32; 3]);
 /// Which records have the same key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyKind {
-    /// Those with the same bytes in one partition, as in key compaction.
+    /// Keys with the same bytes in one partition, as in key compaction.
     Bytes,
-    /// Those with the same [identity](crate::Record::identity) in any partition.
+    /// Keys with the same [identity](crate::Record::identity) in any partition.
     Decoded,
 }
 

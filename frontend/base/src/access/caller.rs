@@ -27,7 +27,7 @@ pub struct Principal {
     pub name: String,
     /// Each `Group:NAME`, sorted.
     pub groups: Vec<String>,
-    /// What has verified the login: `token`, `signed-url`, `password`, or a provider of the identity file.
+    /// The source of the identity: `token`, `signed-url`, `password`, or a provider of the identity file.
     pub provider: String,
     pub expires: Option<Timestamp>,
     account: TokenId,

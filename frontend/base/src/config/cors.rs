@@ -7,7 +7,7 @@ use clap::Args;
 #[command(next_help_heading = "HTTP")]
 pub struct CorsSettings {
     /// Origins of web pages that may use the API from a browser, comma-separated, or * for all.
-    /// On a machine where requests need no access token, with * every web page that its users open can read and change
+    /// If requests need no access token, * lets every web page that a user of the machine opens read and change
     /// all data.
     #[arg(long, env = "CARNAX_CORS_ORIGINS", value_name = "ORIGIN,…", value_delimiter = ',', value_parser = parse_origin)]
     pub cors_origins: Vec<String>,

@@ -9,7 +9,7 @@ use clap::Args;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Mirrors")]
 pub struct MirrorSettings {
-    /// Folder with a file NAME.properties for the source of each mirror; with it, the role maintain runs mirrors.
+    /// Folder that describes the source of each mirror in a file NAME.properties. If it is set, the role `maintain` runs mirrors.
     #[arg(long, env = "CARNAX_MIRROR_SOURCES", value_name = "FOLDER")]
     pub mirror_sources: Option<PathBuf>,
     /// The names with the text of such files, for simulations.

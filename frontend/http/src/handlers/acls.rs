@@ -53,10 +53,10 @@ pub(crate) struct AclsResponse {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ChangeAclsRequest {
-    /// Those that exist are ignored.
+    /// The ACLs to add. Existing ones are ignored.
     #[serde(default)]
     add: Vec<AclDocument>,
-    /// Removed first. Those that do not exist are ignored.
+    /// The ACLs to remove, before any are added. Missing ones are ignored.
     #[serde(default)]
     remove: Vec<AclDocument>,
 }
@@ -70,7 +70,7 @@ struct ExplainQuery {
     name: Option<String>,
 }
 
-/// Why an operation is allowed or refused. Without an ACL and a grant, nothing applies.
+/// Why an operation is allowed or refused. If `acl` and `grant` are both absent, no rule matches.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ExplanationResponse {
     /// The decision.
@@ -85,15 +85,15 @@ pub(crate) struct ExplanationResponse {
     groups: Vec<String>,
 }
 
-/// Lists the ACLs that have all given values.
+/// Lists the ACLs that match all given filters.
 #[utoipa::path(
     get, path = "/v1/acls", operation_id = "list_acls", tag = "access",
-    params(("principal" = Option<String>, Query, description = "Such as User:billing"),
-        ("resource_type" = Option<String>, Query, description = "Such as topic"),
+    params(("principal" = Option<String>, Query, description = "A principal, such as User:billing"),
+        ("resource_type" = Option<String>, Query, description = "A resource type, such as topic"),
         ("pattern" = Option<String>, Query, description = "literal or prefixed"),
         ("name" = Option<String>, Query, description = "The name or prefix in the ACL"),
-        ("applies_to" = Option<String>, Query, description = "The name of a resource, which prefixes match too"),
-        ("operation" = Option<String>, Query, description = "Such as read"),
+        ("applies_to" = Option<String>, Query, description = "The name of a resource; returns the ACLs that match it exactly or by prefix"),
+        ("operation" = Option<String>, Query, description = "An operation, such as read"),
         ("permission" = Option<String>, Query, description = "allow or deny")),
     responses((status = 200, description = "The ACLs", body = AclsResponse))
 )]
@@ -106,7 +106,7 @@ pub(crate) async fn list(
     Ok(Json(AclsResponse { acls: acls.into_iter().map(AclDocument::from).collect() }))
 }
 
-/// Removes and adds ACLs, all or none.
+/// Removes and adds ACLs atomically.
 ///
 /// All frontends apply the change within ten seconds. The request can be repeated.
 #[utoipa::path(
@@ -124,11 +124,11 @@ pub(crate) async fn change(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Names the ACL or the grant that decides about an operation.
+/// Returns the ACL or grant that allows or denies an operation.
 #[utoipa::path(
     get, path = "/v1/acls/explain", operation_id = "explain_access", tag = "access",
-    params(("principal" = String, Query, description = "Such as User:billing"),
-        ("operation" = String, Query, description = "Such as read"),
+    params(("principal" = String, Query, description = "A principal, such as User:billing"),
+        ("operation" = String, Query, description = "An operation, such as read"),
         ("resource_type" = String, Query, description = "topic, group, transactional_id or cluster"),
         ("name" = Option<String>, Query, description = "The name of the resource, except for the cluster")),
     responses((status = 200, description = "The decision", body = ExplanationResponse))

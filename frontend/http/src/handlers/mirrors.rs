@@ -57,7 +57,7 @@ pub(crate) struct PutMirrorRequest {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ResumeMirrorRequest {
-    /// Whether partitions continue behind the records that the source has deleted.
+    /// Whether to skip records that the source deleted before they were copied.
     #[serde(default)]
     skip_deleted: bool,
 }
@@ -65,7 +65,7 @@ pub(crate) struct ResumeMirrorRequest {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PromoteMirrorRequest {
-    /// Empty for the whole mirror, which then takes no further topics.
+    /// The topics to promote. If empty, all are promoted, and the mirror adds no new topics.
     #[serde(default)]
     topics: BTreeSet<TopicName>,
     /// Whether to promote at once, without the source. Uncopied records are lost.
@@ -156,7 +156,7 @@ pub(crate) async fn put(
     respond(&mirrors, &name).await
 }
 
-/// Stops the copy. The topics stay readable, and writes are still forwarded.
+/// Pauses copying. The topics stay readable, and writes are still forwarded.
 #[utoipa::path(
     post, path = "/v1/mirrors/{mirror}/pause", operation_id = "pause_mirror", tag = "mirrors", params(("mirror" = String, Path)),
     responses((status = 200, description = "The mirror", body = MirrorResponse))
@@ -191,9 +191,9 @@ pub(crate) async fn resume(
     respond(&mirrors, &name).await
 }
 
-/// Makes topics writable, and ends their copy.
+/// Makes topics writable, and stops copying them.
 ///
-/// Without `force`, they are `draining` in the response. Within 30 s, each is `promoted`, or `following` with a `failure`.
+/// Without `force`, the topics are `draining` in the response. Within 30 s, each is `promoted`, or `following` with a `failure`.
 #[utoipa::path(
     post, path = "/v1/mirrors/{mirror}/promote", operation_id = "promote_mirror", tag = "mirrors", params(("mirror" = String, Path)),
     request_body = PromoteMirrorRequest, responses((status = 200, description = "The mirror", body = MirrorResponse))

@@ -29,10 +29,10 @@ pub(crate) async fn health() -> Json<Health> {
 
 /// Reports whether the frontend can serve requests, or the reason why not.
 ///
-/// A frontend that cannot reach the object store is not ready, unless no other one can. Its status is then `degraded`.
+/// A frontend that cannot reach the object store is not ready. If no other one can either, it stays ready with the status `degraded`.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "readiness", tag = "operations",
-    responses((status = 200, description = "The frontend is ready", body = Health), (status = 503, description = "The reason why not", body = carnax_core::problem::ProblemDocument))
+    responses((status = 200, description = "The frontend is ready", body = Health), (status = 503, description = "The reason why the frontend is not ready", body = carnax_core::problem::ProblemDocument))
 )]
 pub(crate) async fn readiness(State(services): State<Arc<Services>>) -> Result<Json<Health>, Failure> {
     if services.draining.is_cancelled() {

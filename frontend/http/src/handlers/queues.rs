@@ -53,13 +53,13 @@ pub(crate) struct QueueDetails {
     queue: QueueResponse,
     /// Whether deliveries are stopped.
     paused: bool,
-    /// Dead messages without a dead letter that can be listed and sent back.
+    /// Dead messages that have no dead letter, but can be listed and redriven.
     kept: u64,
-    /// Kept messages that a limit, retention or a trim has removed, since the creation of the queue.
+    /// Dead messages that were removed from `kept` by a limit, retention or a trim, since the creation of the queue.
     forgotten: u64,
     /// Messages whose delivery time has not come.
     scheduled: u64,
-    /// By how much scheduled messages have kept records of their partitions beyond `retention.ms`.
+    /// How long records have been kept beyond `retention.ms` because their partitions have scheduled messages.
     retention_overdue_ms: u64,
 }
 

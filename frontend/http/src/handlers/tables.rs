@@ -98,7 +98,8 @@ pub(crate) async fn preview_rebuild(
 
 /// Exports a table again from the log, which deletes the rows of deleted and expired records for good.
 ///
-/// After 10 s, the response has a backlog, and workers continue. The old rows stay until the new ones have reached them.
+/// If this takes more than 10 s, the response reports a backlog, and workers continue. Readers get the old rows until the
+/// new export has caught up with them.
 #[utoipa::path(
     post, path = "/v1/tables/{topic}/rebuild", operation_id = "rebuild_table", tag = "tables",
     params(("topic" = String, Path)),
@@ -116,7 +117,7 @@ pub(crate) async fn rebuild(
 
 /// Continues an export that has stopped at damaged batches. Their offsets get no rows, and are counted in `gap`.
 ///
-/// After 10 s, the response has a backlog, and workers continue up to the next damaged batch.
+/// If this takes more than 10 s, the response reports a backlog, and workers continue up to the next damaged batch.
 #[utoipa::path(
     post, path = "/v1/tables/{topic}/skip-damaged", operation_id = "skip_damaged_table_records", tag = "tables",
     params(("topic" = String, Path)),

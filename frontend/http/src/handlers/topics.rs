@@ -58,7 +58,7 @@ struct TrimQuery {
 pub(crate) struct DescribedTopic {
     #[serde(flatten)]
     details: TopicDetailsResponse,
-    /// Whether queues observe the header `carnax-deliver-at`. Version 0.3 stores it without effect.
+    /// Whether queues observe the header `carnax-deliver-at`. If not, it is stored without effect.
     #[schema(required = false)]
     can_schedule: bool,
 }

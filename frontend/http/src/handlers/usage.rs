@@ -40,8 +40,8 @@ impl Default for UsageQuery {
 #[utoipa::path(
     get, path = "/v1/usage", operation_id = "describe_usage", tag = "cluster",
     params(("month" = Option<String>, Query, description = "this (default) or last"),
-        ("after_topic" = Option<String>, Query, description = "Only topics with ids after this one"),
-        ("after_token" = Option<String>, Query, description = "Only tokens with ids after this one"),
+        ("after_topic" = Option<String>, Query, description = "Return only topics with ids after this one"),
+        ("after_token" = Option<String>, Query, description = "Return only tokens with ids after this one"),
         ("limit" = Option<u32>, Query, description = "Maximum number of topics and of tokens, 1 to 1,000")),
     responses((status = 200, description = "Usage and cost", body = UsageResponse))
 )]

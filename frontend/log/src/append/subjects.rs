@@ -10,7 +10,7 @@ use super::submission::{Content, Submission};
 /// The partitions, producers and groups of some appends. Appends that share none can be committed in any order.
 #[derive(Debug, Default)]
 pub(crate) struct Subjects {
-    /// Those with records or conditions. `None` stands for any partition of the topic.
+    /// The partitions with records or conditions. `None` stands for any partition of the topic.
     partitions: BTreeSet<(TopicId, Option<PartitionIndex>)>,
     producers: BTreeSet<ProducerId>,
     kafka_producers: BTreeSet<KafkaProducerId>,

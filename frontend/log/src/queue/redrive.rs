@@ -1,6 +1,6 @@
 //! Redrives dead messages. A retry creates no duplicates.
 //!
-//! A kept message is delivered again from its offset. A dead letter is appended to the partition that it came from.
+//! A message without a dead letter is delivered again from its offset. A dead letter is appended to the partition that it came from.
 
 mod letters;
 

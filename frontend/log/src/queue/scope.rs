@@ -1,6 +1,6 @@
 //! The topics from which a receive may take messages.
 //!
-//! Those of a queue are cached with its version. The metadata cluster refuses a receive with an outdated one.
+//! The topics of a queue are cached with its version. The metadata cluster refuses a receive with an outdated one.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -76,7 +76,7 @@ pub(crate) fn translate(theirs: &kafka::Acl) -> Result<Acl, &'static str> {
     let acl = known().filter(|acl| acl.check().is_ok()).ok_or("it is not valid here")?;
     let allows = acl.permission == Permission::Allow;
     if fence::is_fence(theirs) {
-        Err("it equals the fence of a promotion")
+        Err("it is identical to the ACL that fences a promoted topic")
     } else if !matches!(acl.resource_type, ResourceType::Topic | ResourceType::Group) {
         Err("only topics and groups are mirrored")
     } else if allows && theirs.host != WILDCARD {

@@ -180,9 +180,9 @@ impl<'a> Groups<'a> {
         let mut group = self.group(&name).await?;
         match group.status.stored.place {
             Place::Source => self.store(&mut group, &self.positions(&name).await?).await,
-            Place::Here if self.source.has_members(name.as_str()).await? => {
-                Err(conflict("it is active here, and has members at the source; stop those".to_owned()))
-            }
+            Place::Here if self.source.has_members(name.as_str()).await? => Err(conflict(
+                "the group is active in this cluster, but has members at the source; stop those".to_owned(),
+            )),
             Place::Here => Ok(()),
             Place::Returning => Err(unfinished_return()),
         }
@@ -210,7 +210,7 @@ impl<'a> Groups<'a> {
         // The source does not know whether consumers without membership have stopped.
         let is_member = stored.member_waited.is_some_and(|at| now.since(at) < WAIT);
         if !is_member && !self.positions(name).await?.is_empty() {
-            return Err(conflict("it is no member; stop its peers, and run `carnax mirror take`".to_owned()));
+            return Err(conflict("the client is not a group member; stop the group's consumers at the source, and run `carnax mirror take`".to_owned()));
         }
         self.take(name).await
     }
@@ -297,5 +297,7 @@ impl<'a> Group<'a> {
 }
 
 fn unfinished_return() -> Problem {
-    conflict("its return is unfinished; run `carnax mirror return` or `take`".to_owned())
+    conflict(
+        "the group's move back to the source is incomplete; run `carnax mirror return` or `take`".to_owned(),
+    )
 }

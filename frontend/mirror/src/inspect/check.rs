@@ -50,7 +50,9 @@ pub fn check<'a>(
             Ok(Err(problem)) => findings.error("", problem.detail),
             Err(_) => findings.error(
                 "",
-                format!("check timed out after {TIME_MAX:?}: a server of the source is slow or silent"),
+                format!(
+                    "check timed out after {TIME_MAX:?}: a server of the source is slow or does not respond"
+                ),
             ),
         }
         findings.finish()

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 #[derive(Debug, Serialize, ToSchema)]
 pub struct MirrorFinding {
     severity: MirrorSeverity,
-    /// For people.
+    /// A human-readable description.
     text: String,
     /// The topics, groups or schemas to which it applies.
     subjects: Vec<String>,

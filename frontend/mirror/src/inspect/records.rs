@@ -38,9 +38,9 @@ pub struct MirrorRange {
     pub(super) topic: TopicName,
     pub(super) partition: PartitionIndex,
     pub(super) from: Offset,
-    /// Exclusive; by default, the end.
+    /// The end of the range, exclusive; by default, the end of the partition.
     pub(super) to: Option<Offset>,
-    /// Reads only this cluster, for its keys.
+    /// If set, only this cluster is read, to collect its keys.
     pub(super) side: Option<MirrorSide>,
 }
 
@@ -55,13 +55,13 @@ pub(super) enum MirrorSide {
 pub struct ComparedRecords {
     /// Where the next request starts.
     next_offset: Offset,
-    /// Whether the offsets before it were skipped, because one cluster has deleted them meanwhile.
+    /// Whether offsets before `next_offset` were skipped, because one cluster deleted them during the comparison.
     skipped: bool,
-    /// The lower end of the clusters that were read.
+    /// The lowest end offset among the clusters that were read.
     end_offset: Offset,
-    /// The records that both clusters have.
+    /// The number of records that both clusters have.
     records: usize,
-    /// The first difference, for people.
+    /// A human-readable description of the first difference.
     difference: Option<String>,
     /// In compacted topics: the hash of each key, with the offset of its last record, or null if that is a tombstone.
     #[schema(value_type = Object)]

@@ -127,7 +127,7 @@ impl Comparison<'_> {
             } else if end < own_end {
                 self.findings.error(&subject, "the source ends before the copy");
             } else if end > own_end && own.stored.promoted.is_some() {
-                self.findings.error(&subject, "the source continues after the offset of the promotion");
+                self.findings.error(&subject, "the source has records after the offset of the promotion");
             } else {
                 uncopied = uncopied.saturating_add(end.since(own_end.max(start)));
             }
@@ -239,7 +239,9 @@ impl Comparison<'_> {
             let problem = match own.get(key) {
                 None => "is missing here".to_owned(),
                 Some((own, _)) if own > offset => {
-                    return self.findings.note(name, "the group is ahead here, as after its move");
+                    return self
+                        .findings
+                        .note(name, "the group is ahead of the source, which is normal after its move");
                 }
                 Some((own, _)) if *own < copy.end.min(*offset) => format!("is behind the source, at {own}"),
                 Some((own, text)) if own == offset && text != metadata => {

@@ -106,7 +106,7 @@ async fn handshake(connection: &mut Connection, mechanism: &'static str) -> Resu
     let offered = connection.call(&SaslHandshake { mechanism }).await?;
     match offered.mechanisms.as_slice() {
         _ if offered.error.is_ok() => Ok(()),
-        [] => Err(failure("the port has no SASL, which security.protocol asks for")),
+        [] => Err(failure("the port does not support SASL, which security.protocol requires")),
         others => Err(failure(&format!("the port offers {}, not {mechanism}", others.join(" and ")))),
     }
 }

@@ -140,7 +140,7 @@ impl<'a> ValueSchemas<'a> {
         Ok(())
     }
 
-    /// Those of the key and of the value.
+    /// The frames of the key and of the value.
     fn frames<'r>(&self, record: &'r Record) -> [Option<Frame<'r>>; 2] {
         let has_header = record.headers.iter().any(|header| header.key == KEY_HEADER);
         let key = record.key.as_ref().filter(|_| self.has_key_prefixes || has_header);

@@ -21,7 +21,7 @@ const KEYS_MAX: usize = 1_000;
 pub enum Depth {
     /// Check that the objects exist and have the right size.
     Listing,
-    /// List the objects, and compare their footers with the manifests.
+    /// In addition to the listing, compare the footers with the manifests.
     Footers,
     /// In addition to the footers, read all objects, verify all checksums and decode all records.
     Records,

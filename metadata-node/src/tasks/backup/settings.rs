@@ -21,7 +21,7 @@ pub struct BackupSettings {
     #[arg(long, env = "CARNAX_BACKUP", default_value = "on", value_name = "on|off")]
     pub backup: BackupMode,
 
-    /// Interval between writes to the archive, in milliseconds. Appends of this time can be lost if all metadata disks
+    /// Interval between writes to the archive, in milliseconds. Appends of the last interval can be lost if all metadata disks
     /// are lost. An idle cluster writes nothing.
     #[arg(long, env = "CARNAX_BACKUP_INTERVAL_MS", default_value_t = 10_000, value_name = "MS", value_parser = carnax_platform::quantity::whole_millis::<u64>)]
     pub backup_interval_ms: u64,

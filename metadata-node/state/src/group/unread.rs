@@ -17,7 +17,7 @@ use crate::log::topic::Topics;
 const CHECK_PERIOD_MILLIS: i64 = 10 * 60 * 1_000;
 
 impl Group {
-    /// Those of `candidates` to which no member subscribes. None if the subscriptions of classic members are unknown.
+    /// The topics in `candidates` to which no member subscribes. None if the subscriptions of classic members are unknown.
     pub(super) fn unread_topics(
         &self,
         topics: &Topics,

@@ -24,7 +24,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(2);
 pub struct MirrorFinding {
     /// How much it matters.
     pub severity: MirrorSeverity,
-    /// For people.
+    /// A human-readable description.
     pub text: String,
     /// The topics, partitions, groups or schemas to which it applies; empty for the whole source.
     pub subjects: Vec<String>,
@@ -201,9 +201,10 @@ impl Admin {
             if range.to.is_some_and(|to| range.from >= to) {
                 return Ok(range.from);
             } else if stalls > REPEATS {
-                return Err(
-                    range.error(format!("offset {}: one cluster returns nothing from here on", range.from))
-                );
+                return Err(range.error(format!(
+                    "offset {}: one cluster returns no records from this offset on",
+                    range.from
+                )));
             } else if stalls > 0 {
                 tokio::time::sleep(REPEAT_AFTER).await;
             }

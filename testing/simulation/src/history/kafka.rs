@@ -18,7 +18,7 @@ pub(crate) struct KafkaHistory {
     pub(crate) commits: Vec<ClassicCommit>,
     /// The last generation and partitions of each member.
     pub(crate) settled: BTreeMap<&'static str, (i32, Vec<u32>)>,
-    /// Those of one client are in the order in which it sent them.
+    /// The offset commits of one client are in the order in which it sent them.
     pub(crate) offset_commits: Vec<OffsetCommit>,
     pub(crate) offset_reads: Vec<OffsetRead>,
 }

@@ -10,7 +10,7 @@ use super::Value;
 pub(crate) struct PipelineHistory {
     /// When the topics and the queue existed.
     pub(crate) set_up: Option<Duration>,
-    /// That of the topic `latest`.
+    /// The retention of the topic `latest`.
     pub(crate) retention: Option<Duration>,
     pub(crate) starts: Vec<ProducerStart>,
     pub(crate) transactions: Vec<Transaction>,

@@ -54,7 +54,7 @@ pub(crate) enum TableFile {
     Metadata {
         /// The manifest list, and the manifests without current rows.
         others: Vec<String>,
-        /// Those of delete files come first.
+        /// The manifests of delete files come first.
         manifests: Vec<String>,
     },
     Manifest(Vec<String>),

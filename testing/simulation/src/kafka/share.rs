@@ -80,7 +80,7 @@ struct Session<'a> {
     brokers: &'a mut Brokers,
     member: ShareMember,
     member_epoch: i32,
-    /// That of the next request.
+    /// The session epoch of the next request.
     epoch: i32,
     assigned: Vec<TopicIdPartitions>,
     next_heartbeat: Duration,

@@ -38,7 +38,7 @@ pub(super) const RESTORE_DURATION: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pipeline {
     pub(crate) transaction_timeout: Duration,
-    /// That of the producer without a group. It outlasts a restore.
+    /// The transaction timeout of the producer without a group. It outlasts a restore.
     pub(crate) sink_timeout: Duration,
     /// `merge.slices`
     pub(crate) merge_slices: u64,

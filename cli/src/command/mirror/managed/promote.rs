@@ -19,7 +19,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct Promote {
     /// Name of the mirror
     name: String,
-    /// Topics to promote [default: all, and the mirror takes no further topics]
+    /// Topics to promote [default: all; the mirror then adds no new topics]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
     /// Promote at once because the source is gone; uncopied records are lost

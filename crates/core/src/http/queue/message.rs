@@ -28,7 +28,7 @@ pub struct ReceiveResponse {
 /// A leased message.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ReceivedMessage {
-    /// Settles this delivery.
+    /// The receipt with which this delivery is settled.
     pub receipt: String,
     /// How often the message was delivered, including this time.
     pub deliveries: u32,

@@ -31,7 +31,7 @@ pub(crate) struct MoveGroupRequest {
 /// Copies the positions of a stopped group a last time, and makes it active in this cluster.
 #[utoipa::path(
     post, path = "/v1/mirrors/{mirror}/take", operation_id = "take_mirrored_group", tag = "mirrors", params(("mirror" = String, Path)),
-    request_body = MoveGroupRequest, responses((status = 204, description = "Taken"))
+    request_body = MoveGroupRequest, responses((status = 204, description = "The group is active in this cluster"))
 )]
 pub(crate) async fn take(
     State(services): State<Arc<Services>>,
@@ -46,7 +46,7 @@ pub(crate) async fn take(
 /// Writes the positions of a stopped group to the source, and makes it active there.
 #[utoipa::path(
     post, path = "/v1/mirrors/{mirror}/return", operation_id = "return_mirrored_group", tag = "mirrors", params(("mirror" = String, Path)),
-    request_body = MoveGroupRequest, responses((status = 204, description = "Returned"))
+    request_body = MoveGroupRequest, responses((status = 204, description = "The group is active at the source"))
 )]
 pub(crate) async fn give_back(
     State(services): State<Arc<Services>>,

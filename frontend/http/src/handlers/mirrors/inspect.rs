@@ -27,7 +27,7 @@ pub(crate) struct CheckMirrorResponse {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct VerifyMirrorRequest {
-    /// Empty for all.
+    /// The topics to compare; empty for all.
     #[serde(default)]
     topics: BTreeSet<TopicName>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct VerifyMirrorResponse {
     ranges: Vec<MirrorRange>,
 }
 
-/// Finds what would not work if a mirror were created with these options.
+/// Checks the source and these options for problems, without creating a mirror.
 #[utoipa::path(
     post, path = "/v1/mirrors/{mirror}/check", operation_id = "check_mirror", tag = "mirrors", params(("mirror" = String, Path)),
     request_body = PutMirrorRequest, responses((status = 200, description = "The findings", body = CheckMirrorResponse))

@@ -25,9 +25,9 @@ pub(crate) struct MirrorResponse {
     name: String,
     state: MirrorState,
     options: MirrorOptionsResponse,
-    /// The frontends that copy.
+    /// The frontends that run the mirror.
     workers: Vec<String>,
-    /// What fails at the moment, for people. It is tried again.
+    /// Human-readable descriptions of current failures. The failed steps are retried.
     problems: Vec<String>,
     /// The lag of the slowest topic.
     lag_seconds: u64,
@@ -63,7 +63,7 @@ struct MirrorOptionsResponse {
 #[derive(Debug, Serialize, ToSchema)]
 struct MirroredTopicResponse {
     name: TopicName,
-    /// Never `paused`.
+    /// The phase of the topic, which is never `paused`.
     phase: MirrorState,
     forced: bool,
     /// Whether the mirror has yet to fence the source after a forced promotion, or to lift its fence after a failed one.
@@ -75,9 +75,9 @@ struct MirroredTopicResponse {
     surplus_offsets: u64,
     /// Every record that the source acknowledged before this time is copied; null during the first copy.
     complete_at: Option<Timestamp>,
-    /// Whether the source has recently got records that were not forwarded.
+    /// Whether the source has recently received records that were not forwarded.
     has_direct_writers: bool,
-    /// Why the last promotion was given up.
+    /// Why the last promotion was abandoned.
     failure: Option<String>,
     partitions: Vec<MirroredPartitionResponse>,
 }
@@ -86,7 +86,7 @@ struct MirroredTopicResponse {
 struct MirroredPartitionResponse {
     partition: u32,
     end: Offset,
-    /// As last seen.
+    /// The next offset at the source, as last seen.
     source_end: Offset,
     /// Why the copy waits for an operator, with the next step.
     stopped: Option<String>,

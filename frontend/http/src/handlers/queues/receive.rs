@@ -53,7 +53,7 @@ struct Messages<'a> {
     error: Option<Problem>,
 }
 
-/// Leases messages, after it has acknowledged those in `ack`.
+/// Acknowledges the messages in `ack`, then leases new ones.
 ///
 /// The request waits until there is a message. No other worker gets a message until it is released or its lease ends.
 #[utoipa::path(

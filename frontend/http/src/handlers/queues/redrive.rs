@@ -24,13 +24,13 @@ use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;
 
-/// Has either `messages` or `all`.
+/// The dead messages to redrive. Set either `messages` or `all`.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct RedriveRequest {
     /// Up to 1,000 messages, as the list of dead messages names them.
     messages: Vec<NamedMessage>,
-    /// Sends the first dead messages, up to 1,000.
+    /// Whether to redrive all dead messages, up to 1,000 per request.
     all: bool,
     /// The `next_after` of the previous response.
     after: Option<String>,
@@ -63,13 +63,13 @@ struct SkippedMessage {
     reason: String,
 }
 
-/// Sends dead messages back, each once for each of its deaths.
+/// Redrives dead messages. A retry creates no duplicates.
 ///
-/// A kept message is delivered again from its offset. A dead letter is appended to the partition that it came from.
+/// A message without a dead letter is delivered again from its offset. A dead letter is appended to the partition that it came from.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/redrive", operation_id = "redrive_messages", tag = "queues", params(("queue" = String, Path)),
     request_body = RedriveRequest,
-    responses((status = 200, description = "What was sent back", body = RedriveResponse))
+    responses((status = 200, description = "The result of the redrive", body = RedriveResponse))
 )]
 pub(crate) async fn redrive(
     State(services): State<Arc<Services>>,

@@ -37,9 +37,9 @@ pub(crate) struct SettleRequest {
     ack: Vec<String>,
     /// Messages to deliver again.
     release: Vec<ReleasedReceipt>,
-    /// Receipts of messages whose leases start again.
+    /// Receipts of messages whose leases are renewed.
     renew: Vec<String>,
-    /// Messages that are dead.
+    /// Messages to reject, which become dead.
     reject: Vec<RejectedReceipt>,
     /// Messages to deliver again without counting this delivery. Their results come last.
     postpone: Vec<PostponedReceipt>,

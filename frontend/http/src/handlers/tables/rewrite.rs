@@ -15,7 +15,7 @@ use crate::problem::Failure;
 /// A table and the progress of its rewrite.
 #[derive(Debug, Serialize, utoipa::ToSchema)]
 pub(crate) struct TableRewrite {
-    /// Whether a rewrite has started and not ended. It rests while the table is paused.
+    /// Whether a rewrite has started and not ended. It makes no progress while the table is paused.
     running: bool,
     /// The data files that it has copied; 0 if none is running.
     copied_files: u64,
@@ -27,9 +27,9 @@ pub(crate) struct TableRewrite {
     errors: u64,
 }
 
-/// Rewrites a table from its own files, with `table.types` and `table.partition`, and without empty inferred columns.
+/// Rewrites a table from its own files. This applies `table.types` and `table.partition`, and drops empty inferred columns.
 ///
-/// No record is needed. After about 10 s, workers continue. Readers get the former files until the end.
+/// The topic's records are not needed. After about 10 s, workers take over. Readers get the old files until it is complete.
 #[utoipa::path(
     post, path = "/v1/tables/{topic}/rewrite", operation_id = "rewrite_table", tag = "tables",
     params(("topic" = String, Path)),
@@ -45,7 +45,7 @@ pub(crate) async fn start(
     Ok(Json(progress(&tables, &plan).await?))
 }
 
-/// Shows the progress of a rewrite, also of one that a new type has caused.
+/// Shows the progress of a rewrite, whether it was requested or caused by a new column type.
 #[utoipa::path(
     get, path = "/v1/tables/{topic}/rewrite", operation_id = "describe_table_rewrite", tag = "tables",
     params(("topic" = String, Path)),

@@ -40,7 +40,7 @@ pub(crate) struct WhoamiResponse {
     #[serde(skip_serializing_if = "Option::is_none")]
     principal: Option<String>,
     groups: Vec<String>,
-    /// What has verified the login: `token`, `password`, `certificate`, or the issuer of a JWT.
+    /// The source of the identity: `token`, `password`, `certificate`, or the issuer of a JWT.
     #[serde(skip_serializing_if = "Option::is_none")]
     provider: Option<String>,
     /// The end of the login, in milliseconds since 1970.
@@ -54,7 +54,7 @@ pub(crate) struct WhoamiResponse {
 /// Begins a sign-in at the identity provider.
 #[utoipa::path(
     get, path = "/v1/login", operation_id = "begin_login", tag = "access",
-    params(("redirect_uri" = String, Query, description = "Where the browser returns; registered with the provider")),
+    params(("redirect_uri" = String, Query, description = "The URL to which the browser returns; it must be registered with the provider")),
     responses((status = 200, description = "The page to open, and the values to keep", body = SignInResponse))
 )]
 pub(crate) async fn begin(State(services): State<Arc<Services>>, uri: Uri) -> Result<Response, Failure> {

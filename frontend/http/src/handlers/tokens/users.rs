@@ -33,14 +33,14 @@ pub(crate) struct UsersResponse {
 /// A user that has a password or quotas, or has logged in.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct UserResponse {
-    /// Without `User:`.
+    /// The name, without the prefix `User:`.
     name: String,
     /// The SCRAM mechanisms for which it has a password.
     #[schema(value_type = Vec<String>)]
     mechanisms: Vec<Mechanism>,
-    /// Per second and frontend.
+    /// The quotas, per second and frontend.
     quotas: Quotas,
-    /// With a precision of one hour.
+    /// The time of the last use, with a precision of one hour.
     #[serde(skip_serializing_if = "Option::is_none")]
     last_used: Option<Timestamp>,
     /// The user's groups at the last login.
@@ -55,7 +55,7 @@ pub(crate) struct UserResponse {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AlterUserRequest {
-    /// For both SCRAM mechanisms, PLAIN and Basic; 1 to 1,024 bytes.
+    /// The password for both SCRAM mechanisms, PLAIN and Basic; 1 to 1,024 bytes.
     password: Option<String>,
     /// Replaces all quotas.
     quotas: Option<Quotas>,

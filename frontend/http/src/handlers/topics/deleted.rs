@@ -92,7 +92,7 @@ pub(crate) async fn list(
     Ok(Json(DeletedTopicsResponse { topics, next_after }))
 }
 
-/// Brings a deleted topic back, with its id, records, configuration and table.
+/// Recovers a deleted topic, with its id, records, configuration and table.
 ///
 /// Returns 409 if another topic has the name. May be repeated.
 #[utoipa::path(

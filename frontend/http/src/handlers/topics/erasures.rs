@@ -31,7 +31,7 @@ use crate::problem::Failure;
 /// Copies that the cluster cannot know or change.
 const NEVER_REACHED: [&str; 5] = [
     "other topics, such as former dead-letter topics",
-    "error texts that workers have given to queues",
+    "error texts that workers have reported to queues",
     "mirrors, and what consumers have stored",
     "versions and replicas of the bucket",
     "disks of stopped or removed metadata nodes",
@@ -66,7 +66,7 @@ pub(crate) struct ErasureResponse {
     rows: u64,
     /// Offsets that could not be searched or rewritten; `error` has the last cause.
     skipped_offsets: u64,
-    /// What must happen next, for people.
+    /// A human-readable description of what the erasure waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     waits_for: Option<&'static str>,
     /// In the state `copies`: when the last copy is due for deletion at the latest.
@@ -77,7 +77,7 @@ pub(crate) struct ErasureResponse {
     /// Why the last step failed, or else why offsets were skipped. A failed step is repeated.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
-    /// The places in which copies are not erased, for people.
+    /// Human-readable descriptions of the places in which copies are not erased.
     not_reached: Vec<String>,
 }
 
@@ -88,11 +88,11 @@ pub(crate) struct ErasuresResponse {
     erasures: Vec<ErasureResponse>,
 }
 
-/// Starts to erase the records and rows that a topic now has with some keys. Later records stay.
+/// Starts to erase the existing records and table rows with the given keys. Later records are not affected.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/erasures", operation_id = "erase_keys", tag = "topics",
     params(("topic" = String, Path)), request_body = EraseRequest,
-    responses((status = 202, description = "The erasure, which workers continue", body = ErasureResponse))
+    responses((status = 202, description = "The erasure, which continues in the background", body = ErasureResponse))
 )]
 pub(crate) async fn start(
     State(services): State<Arc<Services>>,

@@ -33,7 +33,7 @@ const RANGE: &str = "range";
 /// The first version in which clients create their member ids.
 const CLIENT_IDS_VERSION: i16 = 1;
 pub(super) const INVALID_MEMBER_ID: &str =
-    "invalid member id: expected 1 to 128 bytes, of which special characters take 3";
+    "invalid member id: expected 1 to 128 bytes, counting 3 for each special character";
 
 pub(crate) async fn heartbeat(
     server: &KafkaServer,
@@ -195,7 +195,7 @@ async fn take_part(
         if summary(server, group).await?.is_none_or(has_others) {
             return Err(Refusal::new(
                 KafkaError::GroupIdNotFound,
-                "the members of the group are no consumers",
+                "the members of the group are not consumers",
             ));
         }
     }

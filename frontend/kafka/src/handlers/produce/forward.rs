@@ -45,7 +45,7 @@ pub(super) async fn divert(
                 failed.note(&append);
                 answers.insert(
                     at,
-                    Err(refused.err().unwrap_or_else(|| retry("partition twice in a forwarded request"))),
+                    Err(refused.err().unwrap_or_else(|| retry("duplicate partition in a forwarded request"))),
                 );
             }
         }

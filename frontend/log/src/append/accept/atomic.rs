@@ -259,7 +259,7 @@ impl AtomicAppend {
         Ok(unit)
     }
 
-    /// Those of dead letters have passed, and must not be refused.
+    /// The delivery times of dead letters have passed, and must not be refused.
     fn has_delivery_times(&self) -> bool {
         match &self.records {
             AtomicRecords::Records(records) => records.iter().any(|AtomicRecord { record, .. }| {

@@ -23,9 +23,9 @@ const LEAD: Duration = Duration::from_secs(10);
 /// The scheduled messages of a partition that have no run.
 #[derive(Debug, Default)]
 pub(super) struct Scheduled {
-    /// Those that are not due.
+    /// The scheduled messages that are not due.
     pub(super) future: u64,
-    /// Those below `next`, due or not.
+    /// The scheduled messages below `next`, due or not.
     pub(super) passed: u64,
     /// None is due earlier.
     pub(super) earliest: Option<Timestamp>,

@@ -25,7 +25,7 @@ pub(in crate::kafka) struct Pair {
 }
 
 impl Pair {
-    /// That of a new process.
+    /// The producer id and epoch of a new process.
     pub(in crate::kafka) const NONE: Self = Self { producer: -1, epoch: -1 };
 }
 

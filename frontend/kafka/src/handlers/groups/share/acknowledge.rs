@@ -218,7 +218,7 @@ fn action(acknowledge_type: u8, may_renew: bool) -> Result<SettleAction, Refusal
         AcknowledgementBatch::RELEASE => Ok(SettleAction::Retry { default_delay_ms: 0 }),
         AcknowledgementBatch::REJECT => Ok(SettleAction::Reject),
         AcknowledgementBatch::RENEW if may_renew => Ok(SettleAction::Renew { lease_ms: None }),
-        AcknowledgementBatch::RENEW => Err(invalid("a renewal needs version 2 and the flag of the request")),
+        AcknowledgementBatch::RENEW => Err(invalid("a renewal needs request version 2 with IsRenewAck set")),
         other => Err(invalid(&format!("unknown acknowledgement type {other}"))),
     }
 }
