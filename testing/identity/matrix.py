@@ -63,8 +63,16 @@ class Route:
         return status == 403 or (method == "GET" and template in LISTS and NAME not in text)
 
 
+def documented_routes() -> list[tuple[str, str, str]]:
+    """The method, path and permission of each route. A path comes after the longer paths that start with it and a slash."""
+    rows = re.findall(r"^\| ([^|]+) \| (`[A-Z]+ /.*) \|$", PERMISSIONS.read_text(), re.MULTILINE)
+    found = [(method, path, text) for text, names in rows for method, path in re.findall(r"`([A-Z]+) (\S+)`", names)]
+    assert found, f"{PERMISSIONS} lists no routes"
+    return sorted(found, key=lambda route: f"{route[1]}` | {route[2]} |")
+
+
 def routes() -> Iterator[Route]:
-    for method, path, text in re.findall(r"^\| `([A-Z]+) (\S+)` \| (.*) \|$", PERMISSIONS.read_text(), re.MULTILINE):
+    for method, path, text in documented_routes():
         api, needs = f"{method} {path}", ""
         if named := re.match(r"`(\w+)` on (?:the|any) (topic|group|transactional id|cluster)", text):
             needs = f"{snake_case(named[1])}:{named[2].replace(' ', '_')}"

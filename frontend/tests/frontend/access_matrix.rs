@@ -297,10 +297,15 @@ async fn the_openapi_description_lists_the_same_routes_as_the_route_table() {
 
 #[test]
 fn the_documentation_lists_the_permission_of_every_route() {
-    let mut rows: Vec<_> = routes()
-        .map(|route| format!("| `{} {}` | {} |", route.method.to_uppercase(), route.path, route.permission))
-        .collect();
-    rows.sort_by_key(|row| row.split('/').skip(1).collect::<Vec<_>>().join("/"));
+    let mut sorted: Vec<_> = routes().collect();
+    sorted.sort_by_key(|route| route.path);
+    let mut by_permission = std::collections::BTreeMap::<String, Vec<String>>::new();
+    for route in sorted {
+        let name = format!("`{} {}`", route.method.to_uppercase(), route.path);
+        by_permission.entry(route.permission.to_string()).or_default().push(name);
+    }
+    let rows: Vec<_> =
+        by_permission.iter().map(|(needs, names)| format!("| {needs} | {} |", names.join("<br> "))).collect();
     let table = rows.join("\n");
     let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/permissions.md");
     let page = std::fs::read_to_string(page).unwrap();

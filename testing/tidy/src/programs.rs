@@ -1,10 +1,21 @@
 //! Reference pages of the programs, generated from their `clap` commands.
 
+use std::collections::BTreeMap;
+
 use clap::builder::PossibleValue;
 use clap::{Arg, Command};
 
 use crate::page::{check, replace_section};
 use crate::quantity::in_larger_unit;
+
+/// The program in whose section the [`SHARED_SETTINGS`] are described.
+const FIRST_SERVER: &str = "carnax-metadata-node";
+/// Options that all servers take from `carnax-platform`.
+const SHARED_SETTINGS: [&str; 6] =
+    ["tls-cert", "tls-key", "tls-ca", "tls-cluster", "plaintext-between-machines", "log-json"];
+
+/// The first command whose table has each row.
+type FirstCommands = BTreeMap<[String; 4], String>;
 
 /// Checks that `docs/reference/settings.md` lists the options of a server, in the section with its name. With `UPDATE_DOCS=1`,
 /// updates the section.
@@ -31,7 +42,10 @@ pub fn check_commands(mut program: Command) {
 
 /// The options of a server, with a heading and a table for each group.
 fn settings(program: &Command) -> String {
-    let options = own_arguments(program);
+    let mut options = own_arguments(program);
+    if program.get_name() != FIRST_SERVER {
+        options.retain(|option| !option.get_long().is_some_and(|long| SHARED_SETTINGS.contains(&long)));
+    }
     let mut headings = vec![None];
     for heading in options.iter().map(|option| option.get_help_heading()) {
         if !headings.contains(&heading) {
@@ -60,31 +74,74 @@ fn commands(program: &mut Command) -> String {
     let notes = sentence(notes.join("\n").trim());
     let mut list = String::from("| command | purpose |\n|---|---|\n");
     let mut sections = String::new();
+    let mut first_commands = FirstCommands::new();
     for command in program.get_subcommands_mut().filter(|command| command.get_name() != "help") {
         let command_name = command.get_name();
         list.push_str(&format!("| [`{command_name}`](#{name}-{command_name}) | {} |\n", about(command)));
-        sections.push_str(&section(command, "##"));
+        sections.push_str(&section(command, "##", &mut first_commands));
     }
     format!("{list}\n{notes}\n\n## Global options\n\n{global_options}{sections}")
 }
 
-/// A command with its description, usage, options and example, then its subcommands.
-fn section(command: &mut Command, heading: &str) -> String {
+/// A command with its purpose and details, then its subcommands.
+fn section(command: &mut Command, heading: &str, first_commands: &mut FirstCommands) -> String {
     let name = command.get_bin_name().unwrap_or_default().to_owned();
-    let mut text = format!("{heading} `{name}`\n\n{}\n\n", sentence(&about(command)));
-    if command.has_subcommands() {
-        let subcommands = command.get_subcommands_mut().filter(|command| command.get_name() != "help");
-        subcommands.for_each(|subcommand| text.push_str(&section(subcommand, &format!("{heading}#"))));
-        return text;
+    let mut text = format!("{heading} `{name}`\n\n");
+    let is_group = command.has_subcommands() && own_arguments(command).is_empty();
+    // The list of commands already has the purpose of a top-level group.
+    if !is_group || heading != "##" {
+        text.push_str(&format!("{}\n\n", sentence(&about(command))));
     }
-    let usage = command.render_usage().to_string();
-    text.push_str(&format!("Usage: `{}`\n\n", usage.trim_start_matches("Usage: ")));
-    text.push_str(&table(&own_arguments(command)));
-    let example = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    if let Some(example) = example.strip_prefix("Example: ") {
-        text.push_str(&format!("Example:\n\n```sh\n{example}\n```\n\n"));
+    if !is_group {
+        text.push_str(&details(command, &name, first_commands));
+    }
+    for subcommand in command.get_subcommands_mut().filter(|command| command.get_name() != "help") {
+        text.push_str(&section(subcommand, &format!("{heading}#"), first_commands));
     }
     text
+}
+
+/// The usage, arguments and example of a command, except for those that only repeat its heading or usage. An option
+/// that an earlier command has too is a link to that command.
+fn details(command: &mut Command, name: &str, first_commands: &mut FirstCommands) -> String {
+    let mut text = String::new();
+    let usage = command.render_usage().to_string();
+    // A second line is the usage with a subcommand.
+    let usage = usage.lines().next().unwrap_or_default().trim_start_matches("Usage: ");
+    if usage.trim_end_matches(" [OPTIONS]") != name {
+        text.push_str(&format!("Usage: `{usage}`\n\n"));
+    }
+
+    let mut described: Vec<&Arg> = Vec::new();
+    let mut linked: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for argument in own_arguments(command).into_iter().filter(|argument| !is_plain_name(argument)) {
+        let first = first_commands.entry(row(argument)).or_insert_with(|| name.to_owned());
+        match argument.get_long() {
+            Some(long) if first.as_str() != name => {
+                linked.entry(first.clone()).or_default().push(format!("`--{long}`"));
+            }
+            _ => described.push(argument),
+        }
+    }
+    text.push_str(&table(&described));
+    for (first, options) in &linked {
+        let anchor = first.replace(' ', "-");
+        text.push_str(&format!("As in [`{first}`](#{anchor}): {}.\n\n", options.join(", ")));
+    }
+
+    let has_choices = !described.is_empty() || !linked.is_empty();
+    let example = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    if let Some(example) = example.strip_prefix("Example: ").filter(|_| has_choices) {
+        text.push_str(&format!("```sh\n{example}\n```\n\n"));
+    }
+    text
+}
+
+/// Whether the help only repeats the placeholder, as "Name of the topic" does for `<TOPIC>`.
+fn is_plain_name(argument: &Arg) -> bool {
+    let [placeholder, _, default, meaning] = row(argument);
+    let noun = placeholder.replace(['`', '<', '>'], "").to_lowercase();
+    default.is_empty() && meaning == format!("Name of the {noun}")
 }
 
 /// The visible arguments of a command, without the global ones.
@@ -243,11 +300,35 @@ mod tests {
         let expected = "\
             | command | purpose |\n|---|---|\n| [`topic`](#tool-topic) | Manage topics |\n\nExit codes: 0, 1.\n\n\
             ## Global options\n\n| option | meaning |\n|---|---|\n| `--url <url>` | Connect to this URL |\n\n\
-            ## `tool topic`\n\nManage topics.\n\n\
+            ## `tool topic`\n\n\
             ### `tool topic create`\n\nCreate a topic.\n\nUsage: `tool topic create [OPTIONS] <topic>`\n\n\
-            | argument | meaning |\n|---|---|\n| `<topic>` | Name of the topic |\n\
-            | `--kind <kind>` | Kind: `a`, `b` |\n\n\
-            Example:\n\n```sh\ntool topic create a\n```\n\n";
+            | option | meaning |\n|---|---|\n| `--kind <kind>` | Kind: `a`, `b` |\n\n\
+            ```sh\ntool topic create a\n```\n\n";
         assert_eq!(commands(&mut program), expected);
+    }
+
+    #[test]
+    fn a_command_with_subcommands_keeps_its_options_and_a_repeated_option_is_a_link() {
+        let yes = Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Do not ask");
+        let delete = Command::new("delete").about("Delete").arg(yes.clone());
+        let mirror = Command::new("mirror").about("Copy").arg(yes).subcommand(delete);
+        let mut program = Command::new("tool").subcommand(mirror);
+        program.build();
+        let page = commands(&mut program);
+        let expected = "\
+            | option | meaning |\n|---|---|\n| `--yes` | Do not ask |\n\n\
+            ### `tool mirror delete`\n\nDelete.\n\nAs in [`tool mirror`](#tool-mirror): `--yes`.\n\n";
+        assert!(page.ends_with(expected), "{page}");
+    }
+
+    #[test]
+    fn shared_settings_are_listed_only_for_the_first_server() {
+        let lists_it = |name: &'static str| {
+            let mut program = Command::new(name).arg(Arg::new("ca").long("tls-ca").help("CA"));
+            program.build();
+            settings(&program).contains("--tls-ca")
+        };
+        assert!(lists_it(FIRST_SERVER));
+        assert!(!lists_it("carnax-frontend"));
     }
 }
