@@ -19,9 +19,9 @@ fn names_in_source(source: &TextFile) -> Vec<(String, usize)> {
     names
 }
 
-/// Compares the table with the modules that define metrics. `folders` are the folders of the crates with such a module.
-fn check_metrics(sources: &[TextFile], folders: &BTreeSet<String>, document: &TextFile) -> Vec<Violation> {
-    let rows = rows_under(document, &["metric", "kind", "folder"]);
+/// Compares the table with the modules that define metrics.
+fn check_metrics(sources: &[TextFile], document: &TextFile) -> Vec<Violation> {
+    let rows = rows_under(document, &["metric", "kind"]);
     let documented: BTreeMap<&str, &Row> =
         rows.iter().map(|row| (row.cells[0].trim_matches('`'), row)).collect();
     let mut in_source = BTreeSet::new();
@@ -36,8 +36,7 @@ fn check_metrics(sources: &[TextFile], folders: &BTreeSet<String>, document: &Te
         }
     }
     for (name, row) in documented {
-        let has_metrics = folders.contains(row.cells[2].trim_matches('`'));
-        if has_metrics && name.starts_with("carnax_") && !in_source.contains(name) {
+        if name.starts_with("carnax_") && !in_source.contains(name) {
             let message = format!("metric `{name}` does not exist: remove the row");
             violations.push(Violation::new(&document.path, row.line, message));
         }
@@ -50,7 +49,7 @@ const HISTOGRAM_SERIES: [&str; 3] = ["_bucket", "_sum", "_count"];
 
 /// Finds names of metrics in queries that are not in the table, with the kind that it gives them.
 fn check_queries(queries: &TextFile, document: &TextFile) -> Vec<Violation> {
-    let rows = rows_under(document, &["metric", "kind", "folder"]);
+    let rows = rows_under(document, &["metric", "kind"]);
     let mut series = BTreeSet::new();
     for row in &rows {
         let name = row.cells[0].trim_matches('`');
@@ -78,8 +77,8 @@ fn check_queries(queries: &TextFile, document: &TextFile) -> Vec<Violation> {
 fn a_query_of_a_missing_series_is_found() {
     let document = TextFile::new(
         "a.md",
-        "| metric | kind | folder | meaning |\n|---|---|---|---|\n| `carnax_a_total` | counter, `by` | `a/` | x |\n\
-         | `carnax_b_seconds` | histogram | `a/` | x |\n",
+        "| metric | kind | meaning |\n|---|---|---|\n| `carnax_a_total` | counter, `by` | x |\n\
+         | `carnax_b_seconds` | histogram | x |\n",
     );
     let queries = "rate(carnax_a_total{by=\"x\"}[5m])\ncarnax_a + carnax_b_seconds_sum\ncarnax_b_seconds\n";
     let violations = check_queries(&TextFile::new("a.yaml", queries), &document);
@@ -100,10 +99,9 @@ fn the_dashboard_and_the_alerts_use_existing_metrics() {
 fn a_missing_metric_and_a_stale_row_are_found() {
     let sources =
         [TextFile::new("a/src/metrics.rs", "x(\"carnax_a_total\", \"help\");\ny(\"carnax_b_total\");\n")];
-    let document = "| metric | kind | folder | meaning |\n|---|---|---|---|\n| `carnax_a_total` | counter | `a/` | x |\n\
-                    | `carnax_c_total` | counter | `a/` | x |\n| `carnax_d_total` | counter | `later/` | x |\n";
-    let folders = BTreeSet::from(["a/".to_owned()]);
-    let violations = check_metrics(&sources, &folders, &TextFile::new("a.md", document));
+    let document = "| metric | kind | meaning |\n|---|---|---|\n| `carnax_a_total` | counter | x |\n\
+                    | `carnax_c_total` | counter | x |\n| `process_d_total` | counter | x |\n";
+    let violations = check_metrics(&sources, &TextFile::new("a.md", document));
     let places: Vec<(&str, usize)> = violations.iter().map(|v| (v.path.as_str(), v.line)).collect();
     assert_eq!(places, [("a/src/metrics.rs", 2), ("a.md", 4)]);
 }
@@ -116,14 +114,11 @@ fn all_metrics_are_documented() {
             .is_some_and(|rest| rest == "src/metrics.rs" || rest.starts_with("src/metrics/"))
     };
     let mut sources = Vec::new();
-    let mut folders = BTreeSet::new();
     for manifest in manifest::all() {
         let folder = manifest.folder();
         for path in paths.iter().filter(|path| path.ends_with(".rs") && defines_metrics(path, folder)) {
             sources.push(file(path));
-            // The table names the folder of a server, also for a metric in one of its layers.
-            folders.extend(folder.match_indices('/').map(|(slash, _)| folder[..=slash].to_owned()));
         }
     }
-    assert_none(&check_metrics(&sources, &folders, &file("docs/reference/metrics.md")));
+    assert_none(&check_metrics(&sources, &file("docs/reference/metrics.md")));
 }
