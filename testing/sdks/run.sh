@@ -9,10 +9,10 @@ source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
-# install_client NAME SOURCE: a Python environment outside the checkout, with only the client.
+# install_client NAME SOURCE...: a Python environment outside the checkout, with only these packages.
 install_client() {
   python3 -m venv --without-pip "$scratch/$1"
-  uv pip install --quiet --python "$scratch/$1/bin/python" "$2"
+  uv pip install --quiet --python "$scratch/$1/bin/python" "${@:2}"
 }
 
 # Follows the tutorial with each kind of installation. The git URL has the last commit.
@@ -22,6 +22,13 @@ check_package() {
   for name in wheel git; do
     PATH=$scratch/$name/bin:$PATH python3 testing/tutorials/main.py "$programs" docs/tutorials/job-queue.md
   done
+}
+
+# With an installed package, in which pytest must find the fixtures.
+check_python() {
+  CARNAX_BIN_DIR=$programs python3 -m unittest discover --start-directory sdk/python/tests
+  install_client pytest "$scratch"/*.whl pytest==9.2.0
+  PATH=$programs:$PATH "$scratch/pytest/bin/pytest" --quiet -p no:cacheprovider sdk/python/examples
 }
 
 scenarios() {
@@ -42,7 +49,7 @@ install_client wheel "$scratch"/*.whl
 for part; do
   case $part in
     package) check_package ;;
-    python) CARNAX_BIN_DIR=$programs python3 -m unittest discover --start-directory sdk/python/tests ;;
+    python) check_python ;;
     released) on_release released 2b60981 ;;
     previous) on_release short "${RELEASES[-1]}" ;;
     *) scenarios "$part" "$programs" ;;

@@ -1,10 +1,10 @@
 """Atomic appends."""
 
 import dataclasses
-import uuid
 from collections.abc import Iterable
 
-from carnax._leases import Message
+from carnax._deduplication import DEDUPLICATION, with_random_key
+from carnax._leases import TEST_RECEIPT, Message, settling
 from carnax._record import Record, encode
 from carnax._transport import Request, Transport, present, quoted
 
@@ -48,14 +48,19 @@ async def append(
     idempotency_key: str | None,
 ) -> AppendResult:
     """The cluster has one set of keys for each access token. With the scope, an event can be stored in several topics."""
+    encoded, receipts = [encode(topic, record) for topic, record in records], [message.receipt for message in ack]
     body = present(
-        records=[encode(topic, record) for topic, record in records],
+        records=encoded,
         conditions=[encode_condition(condition) for condition in conditions],
-        ack=[message.receipt for message in ack] or None,
+        ack=[receipt for receipt in receipts if receipt != TEST_RECEIPT] or None,
     )
-    # With a key, a retry gets the first response, instead of failing at a condition that its own records have changed.
-    key = str(uuid.uuid4()) if idempotency_key is None else f"{quoted(scope)}/{quoted(idempotency_key)}"
-    response = await transport.send(Request("POST", "/append", body, {"idempotency-key": key}))
+    request = Request("POST", "/append", body)
+    # With an identity, a retry gets the first response, instead of failing at a condition that its own records have changed.
+    with settling(receipts):
+        if idempotency_key is not None:
+            response = await transport.send(dataclasses.replace(request, headers={"idempotency-key": f"{quoted(scope)}/{quoted(idempotency_key)}"}))
+        else:
+            response = await (DEDUPLICATION.send(transport, request) if encoded else transport.send(with_random_key(request)))
     # A repeated response lacks the name of a topic that was deleted.
     results = [AppendedPartition(part.get("topic", ""), part["partition"], part["base_offset"], part["count"]) for part in response["results"]]
     return AppendResult(results, duplicate=idempotency_key is not None and response["duplicate"])

@@ -48,6 +48,7 @@ class Topic:
     def __init__(self, inner: AsyncTopic) -> None:
         self._inner = inner
 
+    declare = forward(AsyncTopic.declare, complete)
     create = forward(AsyncTopic.create, complete)
     append = forward(AsyncTopic.append, complete)
     set_fencing_token = forward(AsyncTopic.set_fencing_token, complete)
@@ -61,6 +62,7 @@ class Queue:
     def __init__(self, inner: AsyncQueue) -> None:
         self._inner = inner
 
+    declare = forward(AsyncQueue.declare, complete)
     create = forward(AsyncQueue.create, complete)
     describe = forward(AsyncQueue.describe, complete)
     pause = forward(AsyncQueue.pause, complete)

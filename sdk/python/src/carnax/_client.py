@@ -13,7 +13,7 @@ from carnax._transport import AsyncTransport, Settings, Token, Transport
 
 
 class AsyncCarnax:
-    """A client of a Carnax cluster for one asyncio event loop. It opens no connection before the first request."""
+    """A client of a Carnax cluster for asyncio, which event loops can share. It opens no connection before the first request."""
 
     _transport_type: ClassVar[type[Transport]] = AsyncTransport
 
@@ -47,5 +47,5 @@ class AsyncCarnax:
         return await append(self._transport, "", records, conditions, ack, idempotency_key)
 
     async def close(self) -> None:
-        """Closes the connections."""
+        """Closes the connections, with asyncio those of the running event loop. A later request opens new ones."""
         await self._transport.close()

@@ -21,28 +21,56 @@ class HandlerRunner:
         self._handler, self._time_limit = handler, time_limit
         self._calls: queue.SimpleQueue[tuple[Message, concurrent.futures.Future[object]] | None] = queue.SimpleQueue()
         self._idle_threads = threading.Semaphore(0)
+        # By receipt: the calls that `run` waits for, and those of them that are in a coroutine of the handler.
+        self._current: dict[str, asyncio.Task[BaseException | None]] = {}
+        self._awaiting: set[str] = set()
+        # Also those that have exceeded the time limit, until they end.
+        self.tasks: set[asyncio.Task[BaseException | None]] = set()
 
     async def run(self, message: Message) -> BaseException | None:
         """Returns what the handler has raised."""
-        task = asyncio.create_task(self._call(message))
+        task = self._current[message.receipt] = asyncio.create_task(self._call(message))
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
         try:
             await asyncio.wait([task], timeout=self._time_limit)
             return task.result() if task.done() else TimeoutError(f"handler exceeded its time limit of {self._time_limit:g} s")
         finally:
-            if task.cancel():
+            del self._current[message.receipt]
+            if not task.done():
                 message.cancelled.set()
+                # A second cancellation would interrupt the handler's cleanup.
+                if not task.cancelling():
+                    task.cancel()
+
+    def cancel(self, message: Message) -> None:
+        """Asks the handler to end, unless it has. `run` still waits for it."""
+        task = self._current.get(message.receipt)
+        if task and task.done():
+            return
+        message.cancelled.set()
+        if task and message.receipt in self._awaiting and not task.cancelling():
+            task.cancel()
 
     def close(self) -> None:
         self._calls.put(None)
 
     async def _call(self, message: Message) -> BaseException | None:
+        # A cancellation of this wait does not end the thread, so it is not a result of the handler.
+        result = None if inspect.iscoroutinefunction(self._handler) else await self._in_thread(message)
         try:
-            result = self._handler(message) if inspect.iscoroutinefunction(self._handler) else await self._in_thread(message)
+            if inspect.iscoroutinefunction(self._handler):
+                result = self._handler(message)
             # A lambda can return a coroutine, too.
             if inspect.isawaitable(result):
+                self._awaiting.add(message.receipt)
+                if message.cancelled.is_set():
+                    asyncio.get_running_loop().call_soon(self.cancel, message)
                 result = await result
-        except (Exception, SystemExit, asyncio.CancelledError) as error:
+        except (Exception, SystemExit, asyncio.CancelledError, BaseExceptionGroup) as error:
             return error
+        finally:
+            self._awaiting.discard(message.receipt)
         return result if isinstance(result, BaseException) else None
 
     def _in_thread(self, message: Message) -> asyncio.Future[object]:

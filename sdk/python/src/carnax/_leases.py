@@ -1,19 +1,22 @@
 """The two requests of a worker: receive and settle."""
 
+import contextlib
 import dataclasses
 import logging
 import random
 import threading
-import traceback
+import time
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from carnax._error import CarnaxError
+from carnax._failure import failure_text
 from carnax._record import StoredRecord, decode
 from carnax._transport import ATTEMPT_SECONDS, Request, Transport, present
 
 LOG = logging.getLogger("carnax")
 DELAY_SECONDS_MAX = 12 * 3_600
-ERROR_BYTES_MAX = 1_024
+TEST_RECEIPT = "test-message"
 # The first four add up to ten minutes, and the last one repeats.
 DEFAULT_DELAYS_MS = [15_000, 45_000, 135_000, 405_000, 600_000]
 
@@ -26,7 +29,7 @@ class Message(StoredRecord):
     """1 for the first delivery."""
     receipt: str = dataclasses.field(repr=False)
     cancelled: threading.Event = dataclasses.field(default_factory=threading.Event, repr=False, compare=False)
-    """Set at the time limit of the handler. A thread cannot be interrupted, and should look at this."""
+    """Set at the time limit, when the lease is lost, and when the worker is cancelled. A thread cannot be interrupted, and should look at this."""
 
 
 class Reject(Exception):
@@ -43,6 +46,46 @@ class Postpone(Exception):
         self.seconds = seconds
 
 
+@dataclasses.dataclass
+class Lease:
+    """What a worker knows about a message whose handler runs."""
+
+    message: Message
+    renewed: float = dataclasses.field(default_factory=time.monotonic)
+    is_lost: bool = False
+    own_settlements: list[object] = dataclasses.field(default_factory=list)
+    """The calls of the handler that may have settled the message. After one, a failed renewal is no loss."""
+
+
+# By receipt. A handler can settle its message through any client.
+HELD: dict[str, Lease] = {}
+
+
+@contextlib.contextmanager
+def settling(receipts: Iterable[str]) -> Iterator[None]:
+    """Tells the workers of this process about a request that ends these leases."""
+    leases, call = [lease for receipt in receipts if (lease := HELD.get(receipt))], object()
+    for lease in leases:
+        lease.own_settlements.append(call)
+    try:
+        yield
+    except CarnaxError as error:
+        if not error.side_effects:
+            for lease in leases:
+                lease.own_settlements.remove(call)
+        raise
+
+
+def verdict(error: BaseException | None) -> BaseException | None:
+    """A TaskGroup wraps what its tasks raise. If that is only `Reject` and `Postpone`, one of them applies, and `Reject` first."""
+    if not isinstance(error, BaseExceptionGroup):
+        return error
+    members = [verdict(member) for member in error.exceptions]
+    if not all(isinstance(member, Reject | Postpone) for member in members):
+        return error
+    return next((member for member in members if isinstance(member, Reject)), members[0])
+
+
 class Settlement:
     def __init__(self) -> None:
         self.ack: list[str] = []
@@ -56,16 +99,23 @@ class Settlement:
 
     def add(self, message: Message, error: BaseException | None) -> None:
         receipt = message.receipt
+        error = verdict(error)
         match error:
             case None:
                 self.ack.append(receipt)
             case Postpone():
                 self.postpone.append({"receipt": receipt, "delay_ms": millis(error.seconds)})
             case Reject():
-                self.reject.append({"receipt": receipt, "error": bounded(str(error))})
+                self.reject.append({"receipt": receipt, "error": failure_text(error, reason=str(error))})
             case _:
-                text = bounded("".join(traceback.format_exception_only(error)).strip())
+                text = failure_text(error)
                 self.release.append({"receipt": receipt, "default_delay_ms": default_delay_ms(message.deliveries), "error": text})
+
+    def add_outcomes_of(self, other: "Settlement") -> None:
+        self.ack += other.ack
+        self.release += other.release
+        self.reject += other.reject
+        self.postpone += other.postpone
 
     def body(self) -> dict[str, Any]:
         return {name: entries for name, entries in vars(self).items() if entries}
@@ -115,10 +165,6 @@ def warn_of_repeats(lost_acks: set[str]) -> None:
 def default_delay_ms(deliveries: int) -> int:
     """Up to a quarter more at random, so that messages that failed together do not return together."""
     return round(DEFAULT_DELAYS_MS[min(deliveries, len(DEFAULT_DELAYS_MS)) - 1] * random.uniform(1, 1.25))
-
-
-def bounded(text: str) -> str:
-    return text.encode(errors="replace")[:ERROR_BYTES_MAX].decode(errors="ignore")
 
 
 def millis(seconds: float | None) -> int | None:

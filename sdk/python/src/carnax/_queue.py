@@ -5,8 +5,9 @@ import dataclasses
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Any, Literal
 
+from carnax._declare import declare_queue
 from carnax._handler import Handler, HandlerRunner
-from carnax._leases import Leases, Message, Settlement
+from carnax._leases import Leases, Message, Settlement, settling
 from carnax._record import StoredRecord, decode
 from carnax._sigterm import SIGTERM
 from carnax._transport import AsyncTransport, Request, Transport, quoted
@@ -60,6 +61,15 @@ class AsyncQueue:
     def __init__(self, transport: Transport, name: str) -> None:
         self._transport, self._path = transport, f"/queues/{quoted(name)}"
         self._leases = Leases(transport, self._path)
+
+    async def declare(
+        self, topics: Sequence[str], config: Mapping[str, str | int] | None = None, *, start: Literal["earliest", "latest"] = "earliest"
+    ) -> None:
+        """Creates the queue, or adds the topics that it lacks. A program can call this at every start.
+
+        It removes no topic, and `config` applies only to a new queue. `start` applies to topics that are new to it.
+        """
+        await declare_queue(self._transport, self._path, topics, config or {}, start)
 
     async def create(
         self, topics: Sequence[str], config: Mapping[str, str | int] | None = None, *, start: Literal["earliest", "latest"] = "earliest"
@@ -115,7 +125,8 @@ class AsyncQueue:
         after a growing delay; see also `Reject` and `Postpone`.
 
         When the event `stop` is set, or without one at SIGTERM, the worker finishes its messages and returns. It outlasts outages,
-        and raises errors that a retry cannot solve. If it is cancelled, its messages are delivered again when their leases end.
+        and raises errors that a retry cannot solve. If it is cancelled, it cancels its handlers and gives their messages back.
+        A handler is also cancelled when its lease is lost.
         """
         if not 1 <= concurrency <= CONCURRENCY_MAX:
             raise ValueError(f"invalid concurrency: {concurrency}, expected 1 to {CONCURRENCY_MAX}")
@@ -143,5 +154,6 @@ class AsyncQueue:
         for message, error in outcomes:
             settlement.add(message, error)
             messages.append(message)
-        lost = await self._leases.settle(settlement, None) if messages else set()
+        with settling(message.receipt for message in messages):
+            lost = await self._leases.settle(settlement, None) if messages else set()
         return [message for message in messages if message.receipt in lost]

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from carnax._append import AppendResult, Condition, append
+from carnax._error import CarnaxError
 from carnax._leases import Message
 from carnax._reader import Reader, Start
 from carnax._record import Record, StoredRecord
@@ -19,8 +20,16 @@ class AsyncTopic:
     def __init__(self, transport: Transport, name: str) -> None:
         self._transport, self._name, self._path = transport, name, f"/topics/{quoted(name)}"
 
+    async def declare(self, partitions: int = 1, config: Mapping[str, str | int] | None = None) -> None:
+        """Creates the topic if it is missing, and never changes an existing one. A program can call this at every start."""
+        try:
+            await self.create(partitions, config)
+        except CarnaxError as error:
+            if error.code != "topic_exists":
+                raise
+
     async def create(self, partitions: int = 1, config: Mapping[str, str | int] | None = None) -> None:
-        """Creates the topic. Does nothing if it exists with these partitions and this configuration."""
+        """Creates the topic. Does nothing if it exists with these partitions and this configuration; with others, the error is `topic_exists`."""
         await self._transport.send(Request("PUT", self._path, {"partitions": partitions, "config": dict(config or {})}))
 
     async def append(

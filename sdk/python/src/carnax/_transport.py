@@ -12,8 +12,8 @@ import re
 import ssl
 import time
 import urllib.parse
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from typing import Any, ClassVar
 
 import httpx
 
@@ -44,11 +44,15 @@ class TokenFile:
 
 
 class Settings:
+    test_endpoint: ClassVar[str | None] = None
+    """The server of a running test. It replaces the default, which a client of a module has read before the test."""
+
     def __init__(self, endpoint: str | Sequence[str] | None, token: Token | None, timeout: float, tls: ssl.SSLContext | None) -> None:
+        self._is_default = endpoint is None
         if endpoint is None:
             endpoint = os.environ.get("CARNAX_ENDPOINT") or "http://127.0.0.1:8080"
-        self.endpoints = [url.strip().rstrip("/") for url in (endpoint.split(",") if isinstance(endpoint, str) else endpoint)]
-        if not self.endpoints or not all(re.fullmatch(r"https?://[^\s@?#]+", url) for url in self.endpoints):
+        self._endpoints = [url.strip().rstrip("/") for url in (endpoint.split(",") if isinstance(endpoint, str) else endpoint)]
+        if not self._endpoints or not all(re.fullmatch(r"https?://[^\s@?#]+", url) for url in self._endpoints):
             raise ValueError("invalid endpoint, expected http://HOST:PORT or https://HOST:PORT")
         if not timeout > 0:
             raise ValueError(f"invalid timeout: {timeout}")
@@ -59,11 +63,15 @@ class Settings:
         self._token = token
         self.timeout = timeout
         # Loading the authorities is slow.
-        has_https = any(url.startswith("https:") for url in self.endpoints)
+        has_https = any(url.startswith("https:") for url in self._endpoints)
         self.tls = tls or (ssl.create_default_context() if has_https else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
 
+    @property
+    def endpoints(self) -> list[str]:
+        return [self.test_endpoint] if self._is_default and self.test_endpoint else self._endpoints
+
     def token(self) -> str | None:
-        if self._token is None:
+        if self._token is None or (self._is_default and self.test_endpoint):
             return None
         token = (self._token if isinstance(self._token, str) else self._token()).strip()
         # The error of httpx would contain the token.
@@ -85,6 +93,8 @@ class Request:
     attempt_seconds: float = ATTEMPT_SECONDS
     check: Callable[[Any], None] | None = None
     """Raises an error that the body of a successful response contains."""
+    is_final: Callable[[CarnaxError], bool] | None = None
+    """Sees each failure, with the side effects of all attempts, and says whether to raise it although it is retryable."""
 
 
 class Transport(abc.ABC):
@@ -94,7 +104,8 @@ class Transport(abc.ABC):
 
     @property
     def endpoint(self) -> str:
-        return self.settings.endpoints[self._current]
+        endpoints = self.settings.endpoints
+        return endpoints[self._current % len(endpoints)]
 
     async def send(self, request: Request) -> Any:
         """Returns the JSON body of the response. A request that is cancelled may still take effect."""
@@ -103,7 +114,7 @@ class Transport(abc.ABC):
         backoff, attempt_seconds = BACKOFF_SECONDS_MIN, request.attempt_seconds
         side_effects = False
         while True:
-            current = self._current
+            current = self._current % len(endpoints)
             seconds = min(attempt_seconds + request.wait, max(deadline - time.monotonic(), ATTEMPT_SECONDS_MIN))
             try:
                 return await self._attempt(endpoints[current], request, seconds)
@@ -114,7 +125,8 @@ class Transport(abc.ABC):
                     self._current = (current + 1) % len(endpoints)
                 if error.code == "timeout":
                     attempt_seconds *= 2
-                if not error.retryable or time.monotonic() + delay + ATTEMPT_SECONDS_MIN > deadline:
+                is_final = request.is_final is not None and request.is_final(error)
+                if is_final or not error.retryable or time.monotonic() + delay + ATTEMPT_SECONDS_MIN > deadline:
                     raise
             await self.sleep(delay)
             backoff = min(2 * backoff, BACKOFF_SECONDS_MAX)
@@ -146,18 +158,36 @@ class Transport(abc.ABC):
 
 
 class AsyncTransport(Transport):
+    """Connections belong to the event loop that has opened them, so each loop has its own."""
+
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
-        self._http = httpx.AsyncClient(verify=settings.tls)
+        self._pools: dict[tuple[int, asyncio.AbstractEventLoop], tuple[httpx.AsyncClient, AsyncGenerator[httpx.AsyncClient, None]]] = {}
 
     async def exchange(self, request: httpx.Request) -> httpx.Response:
-        return await self._http.send(request)
+        owner = (os.getpid(), asyncio.get_running_loop())
+        if owner not in self._pools or self._pools[owner][0].is_closed:
+            for ended in [other for other in self._pools.copy() if other[1].is_closed()]:
+                self._pools.pop(ended, None)
+            lifetime = open_pool(self.settings.tls)
+            self._pools[owner] = (await anext(lifetime), lifetime)
+        return await self._pools[owner][0].send(request)
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
     async def close(self) -> None:
-        await self._http.aclose()
+        if pool := self._pools.pop((os.getpid(), asyncio.get_running_loop()), None):
+            await pool[1].aclose()
+
+
+async def open_pool(tls: ssl.SSLContext) -> AsyncGenerator[httpx.AsyncClient, None]:
+    """A generator, because `asyncio.run` closes those before it closes its loop."""
+    http = httpx.AsyncClient(verify=tls)
+    try:
+        yield http
+    finally:
+        await http.aclose()
 
 
 class BlockingTransport(Transport):
@@ -169,7 +199,7 @@ class BlockingTransport(Transport):
 
     async def exchange(self, request: httpx.Request) -> httpx.Response:
         # After a fork, two processes would read each other's responses from the same connection.
-        if self._process != os.getpid():
+        if self._process != os.getpid() or self._http.is_closed:
             self._http, self._process = httpx.Client(verify=self.settings.tls), os.getpid()
         return self._http.send(request)
 

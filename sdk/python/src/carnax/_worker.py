@@ -7,20 +7,24 @@ starts anyway, so a worker with a backlog needs one request for each job.
 
 import asyncio
 import time
+from collections.abc import Collection
 from typing import Any, Protocol
 
 from carnax._error import CarnaxError
 from carnax._handler import HandlerRunner
-from carnax._leases import LOG, Leases, Message, Postpone, Settlement, warn_of_repeats
+from carnax._leases import HELD, LOG, Lease, Leases, Message, Postpone, Settlement, verdict, warn_of_repeats
 
 # Short, because a worker that stops completes its last receive: a cancelled one could lease messages for no handler.
 RECEIVE_WAIT_SECONDS = 2.0
 # How long a worker that stops waits for its last receive, which is repeated while no frontend responds.
 LAST_RECEIVE_SECONDS = 5.0
+# How long a worker waits for handlers that it has cancelled, and a cancelled worker for its last settlement.
+CLEANUP_SECONDS = 5.0
 # How often the worker looks at its event and at the clock.
 TICK_SECONDS = 0.1
 # One renewal can fail without an effect.
 RENEWALS_PER_LEASE = 3
+LEASE_ADVICE = "if a handler blocks the event loop, move that work to a thread or raise lease.ms"
 
 
 class Event(Protocol):
@@ -31,7 +35,7 @@ class Worker:
     def __init__(self, leases: Leases, handler: HandlerRunner, *, concurrency: int, receive_max: int, lease: float) -> None:
         self._leases, self._handler = leases, handler
         self._concurrency, self._receive_max, self._lease = concurrency, receive_max, lease
-        self._running: dict[asyncio.Task[BaseException | None], Message] = {}
+        self._running: dict[asyncio.Task[BaseException | None], Lease] = {}
         self._unsent = Settlement()
         # Whether it has the acknowledgements of a receive that has failed.
         self._must_settle = False
@@ -61,20 +65,53 @@ class Worker:
                 if not self._tasks():
                     break
                 await asyncio.wait(self._tasks(), timeout=TICK_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+            await wait_for_cleanup(self._handler.tasks)
+        except asyncio.CancelledError:
+            await self._give_back()
+            raise
         finally:
             for task in self._tasks():
                 task.cancel()
+            for lease in self._running.values():
+                HELD.pop(lease.message.receipt, None)
         if self._error:
             raise self._error
+
+    async def _give_back(self) -> None:
+        """Ends a cancelled worker. The messages of handlers that do not end in time stay leased."""
+        self._stop()
+        for task in filter(None, [self._receiving, self._settling]):
+            task.cancel()
+        self._collect_outcomes()
+        for lease in self._running.values():
+            self._handler.cancel(lease.message)
+        await wait_for_cleanup([*self._tasks(), *self._handler.tasks])
+        self._collect_outcomes(is_cancelled=True)
+        if self._unsent:
+            try:
+                async with asyncio.timeout(CLEANUP_SECONDS):
+                    await self._leases.settle(self._unsent, self._lease)
+            except (CarnaxError, TimeoutError) as error:
+                LOG.warning("last settlement of a cancelled worker failed, messages may be repeated: %r", error)
 
     def _tasks(self) -> list[asyncio.Task[Any]]:
         return [*self._running, *filter(None, [self._receiving, self._settling])]
 
-    def _collect_outcomes(self) -> None:
+    def _collect_outcomes(self, is_cancelled: bool = False) -> None:
         for task in [task for task in self._running if task.done()]:
-            message, error = self._running.pop(task), task.result()
+            lease = self._running.pop(task)
+            HELD.pop(lease.message.receipt, None)
+            # At its end, an event loop cancels all tasks. The result of this handler is then unknown.
+            if lease.is_lost or task.cancelled():
+                continue
+            message, error = lease.message, verdict(task.result())
+            # A handler that was told to end may return early, so that is no success.
+            if is_cancelled and message.cancelled.is_set():
+                error = Postpone(0)
             if error is not None and not isinstance(error, Postpone):
-                LOG.warning("delivery %d of %s/%d/%d failed", message.deliveries, message.topic, message.partition, message.offset, exc_info=error)
+                LOG.warning("%s failed", delivery(message), exc_info=error)
+            if (seconds := time.monotonic() - lease.renewed) > self._lease and not lease.own_settlements:
+                LOG.warning("%s may be repeated: lease of %g s not renewed for %.1f s; %s", delivery(message), self._lease, seconds, LEASE_ADVICE)
             self._unsent.add(message, error)
 
     def _next_receive_with_acks(self) -> asyncio.Task[None] | None:
@@ -93,10 +130,13 @@ class Worker:
             # The next requests report an error that lasts.
             self._unsent.ack += receipts
             self._must_settle = True
+        except asyncio.CancelledError:
+            self._unsent.ack += receipts
+            raise
 
     def _start(self, messages: list[Message]) -> None:
         for message in messages:
-            self._running[asyncio.create_task(self._handler.run(message))] = message
+            self._running[asyncio.create_task(self._handler.run(message))] = HELD[message.receipt] = Lease(message)
 
     def _next_receive(self) -> asyncio.Task[None] | None:
         free = min(self._concurrency - len(self._running) - len(self._unsent), self._receive_max)
@@ -113,17 +153,27 @@ class Worker:
     def _next_settlement(self) -> asyncio.Task[None] | None:
         settlement, self._unsent, self._must_settle = self._unsent, Settlement(), False
         if time.monotonic() - self._renewed >= self._lease / RENEWALS_PER_LEASE:
-            settlement.renew = [message.receipt for message in self._running.values()]
+            settlement.renew = [lease.message.receipt for lease in self._running.values() if not lease.is_lost]
             self._renewed = time.monotonic()
         return asyncio.create_task(self._settle(settlement)) if settlement else None
 
     async def _settle(self, settlement: Settlement) -> None:
         try:
             lost = await self._leases.settle(settlement, self._lease, attempt_seconds=self._attempt_seconds)
-            # A renewal also fails if the handler has acknowledged its message in an append.
-            warn_of_repeats(lost.intersection(settlement.ack))
         except Exception as error:
             self._fail(error)
+        except asyncio.CancelledError:
+            self._unsent.add_outcomes_of(settlement)
+            raise
+        else:
+            warn_of_repeats(lost.intersection(settlement.ack))
+            for lease in filter(None, map(HELD.get, settlement.renew)):
+                if lease.message.receipt not in lost:
+                    lease.renewed = time.monotonic()
+                elif not lease.own_settlements:
+                    LOG.warning("%s has lost its lease, cancelling its handler; %s", delivery(lease.message), LEASE_ADVICE)
+                    lease.is_lost = True
+                    self._handler.cancel(lease.message)
 
     def _fail(self, error: Exception) -> None:
         """Stops the worker unless the failure is temporary. Messages that were not settled are delivered again."""
@@ -135,3 +185,12 @@ class Worker:
 
     def _stop(self) -> None:
         self._stopped = self._stopped or time.monotonic()
+
+
+async def wait_for_cleanup(tasks: Collection[asyncio.Task[Any]]) -> None:
+    if tasks:
+        await asyncio.wait(tasks, timeout=CLEANUP_SECONDS)
+
+
+def delivery(message: Message) -> str:
+    return f"delivery {message.deliveries} of {message.topic}/{message.partition}/{message.offset}"

@@ -1,0 +1,61 @@
+"""Declarations, as the instances of a rolling deployment make them."""
+
+import unittest.mock
+from typing import Any
+
+from carnax import CarnaxError, Record
+from carnax._transport import Request, Transport
+
+from dev_case import DevCase
+
+
+class DeclareTest(DevCase):
+    def test_a_topic_keeps_the_changes_of_an_operator(self) -> None:
+        topic = self.carnax.topic("declared")
+        topic.declare(2, {"retention.ms": "1d"})
+        changed = self.call("PATCH", "/topics/declared", {"partitions": 3, "config": {"retention.ms": "2d"}})
+        topic.declare(2, {"retention.ms": "1d"})
+        described = self.call("GET", "/topics/declared")
+        self.assertEqual((described["partitions"], described["config"]), (3, changed["config"]))
+        self.assertRaisesRegex(CarnaxError, "topic_exists", topic.create, 2, {"retention.ms": "1d"})
+        self.assertRaisesRegex(CarnaxError, "invalid_value", topic.declare, 2, {"retention": "1d"})
+
+    def test_a_queue_keeps_its_topics_progress_and_settings(self) -> None:
+        queue = self.carnax.queue("declared")
+        for name in ["a", "b", "dead"]:
+            self.carnax.topic(name).declare()
+        queue.declare(["a"], {"deliveries.max": 2})
+        self.assertEqual(queue.describe().config["deliveries.max"], "2")
+        queue.create(["a"], {"order": "key", "deliveries.max": 9, "dead.letter.topic": "dead", "priorities": "a"})
+        queue.pause()
+        settings = queue.describe().config
+        queue.declare(["b"], {"deliveries.max": 2}, start="latest")
+        self.assertTrue(queue.describe().paused)
+        queue.resume()
+
+        self.carnax.topic("b").append(Record(number) for number in range(20))
+        queue.settle((message, None) for message in queue.receive(20))
+        self.carnax.topic("b").append(Record("unfinished"))
+        for topics in [["a", "b"], ["a"], ["a", "b"]]:
+            queue.declare(topics, {"deliveries.max": 2}, start="latest")
+        described = queue.describe()
+        self.assertEqual((described.topics, described.config, described.backlog), (["a", "b"], settings, 1))
+        self.assertRaisesRegex(CarnaxError, "topic_not_found", queue.declare, ["missing"])
+        self.assertRaises(ValueError, queue.declare, "ab")
+        queue.create(["a"])
+        self.assertEqual((queue.describe().topics, queue.describe().config["order"]), (["a"], "none"))
+
+    def test_a_topic_is_added_again_after_a_concurrent_write(self) -> None:
+        send, others = Transport.send, [[self.name, "theirs"]]
+
+        async def overwrite(transport: Transport, request: Request) -> Any:
+            response = await send(transport, request)
+            if request.method == "PUT" and others:
+                self.queue.create(others.pop())
+            return response
+
+        for name in ["ours", "theirs"]:
+            self.carnax.topic(name).declare()
+        with unittest.mock.patch.object(Transport, "send", overwrite):
+            self.queue.declare(["ours"])
+        self.assertEqual(self.queue.describe().topics, ["ours", self.name, "theirs"])
