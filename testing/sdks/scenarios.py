@@ -49,7 +49,7 @@ def dead_jobs_have_their_errors_and_are_sent_back(sdk: Sdk) -> None:
     sdk.wait_for(kept=4)
     slow, failed, rejected, postponed = [error for _, _, error in sorted(sdk.run("list", "dead"))]
     assert "time limit" in slow and rejected == "no such user" and "limit 12 hours" in postponed, (slow, rejected, postponed)
-    assert ERROR[:300] in failed and failed.endswith("€") and len(failed.encode()) <= 1_024, failed
+    assert ERROR[:300] in failed and failed.split("\n  at ")[0].endswith("€") and len(failed.encode()) <= 1_024, failed
 
     sdk.obstacle.unlink()
     assert sdk.run("redrive", "others") == [3, 0]

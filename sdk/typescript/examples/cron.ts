@@ -2,7 +2,7 @@
 import { Carnax } from 'carnax';
 
 const carnax = new Carnax();
-await carnax.topic('orders').create({ partitions: 2 });
+await carnax.topic('orders').declare({ partitions: 2 });
 
 const count = await carnax.group('billing').drain<{ item: string }>('orders', async records => {
   for (const { partition, offset, value } of records) {

@@ -15,7 +15,7 @@ export async function handler(event: { id: string; order: Order }): Promise<{ du
   return { duplicate };
 }
 
-await orders.create({ partitions: 2 });
+await orders.declare({ partitions: 2 });
 const event = { id: 'event-1', order: { id: '1041', item: 'hat' } };
 console.log(await handler(event), await handler(event));
 

@@ -1,5 +1,8 @@
+import { sendOnce, withRandomKey } from './deduplication.js';
+import { settling, TEST_RECEIPT } from './held.js';
+import { checkAppendNames } from './options.js';
 import { encodeRecord, type NewRecord } from './record.js';
-import type { Transport } from './transport.js';
+import type { ApiRequest, Transport } from './transport.js';
 
 /** What must hold for a partition, also for one that gets no record. Otherwise, the error is `condition_failed`. */
 export interface Condition {
@@ -13,21 +16,20 @@ export interface Condition {
 export interface AppendOptions<C = Condition> {
   /**
    * Calls with the same key store their records once, within an hour: use the id of the event that causes them. The
-   * same key with other records is an error (`body_mismatch`). Default: a random key, which covers the retries of this
-   * call.
+   * same key with other records is an error (`body_mismatch`). Without a key, only the retries of this call are
+   * recognized.
    */
   idempotencyKey?: string | undefined;
   conditions?: readonly C[] | undefined;
-  signal?: AbortSignal | undefined;
-}
-
-export interface AtomicOptions extends AppendOptions<InTopic<Condition>> {
   /**
    * Receipts of one queue. Their messages are acknowledged together with the records, so that results are stored exactly
    * once. If a lease is lost, nothing is stored, and the error is `lease_lost`.
    */
   ack?: readonly string[] | undefined;
+  signal?: AbortSignal | undefined;
 }
+
+export type AtomicOptions = AppendOptions<InTopic<Condition>>;
 
 /** The records that a partition got. */
 export interface AppendedPartition {
@@ -56,19 +58,21 @@ export async function appendToTopic(
   transport: Transport,
   topic: string,
   records: readonly string[],
-  { conditions = [], ...options }: AppendOptions,
+  options: AppendOptions,
 ): Promise<AppendResult> {
+  const { conditions, ack } = checked(options);
   const [path, body] =
-    conditions.length === 0
+    conditions.length + ack.length === 0
       ? [`/topics/${encodeURIComponent(topic)}/records`, `{"records":[${records.join(',')}]}`]
       : [
           '/append',
           atomicBody(
             records.map(record => withTopic(topic, record)),
             conditions.map(condition => ({ ...condition, topic })),
+            ack,
           ),
         ];
-  const { duplicate, results } = await send(transport, path, body, topic, options);
+  const { duplicate, results } = await send(transport, { path, body, scope: topic, count: records.length }, options);
   return { duplicate, results: results.map(appendedPartition) };
 }
 
@@ -76,10 +80,12 @@ export async function appendToTopic(
 export async function appendAtomically(
   transport: Transport,
   records: readonly InTopic<NewRecord<unknown>>[],
-  { conditions = [], ack = [], ...options }: AtomicOptions,
+  options: AtomicOptions,
 ): Promise<AppendResult<InTopic<AppendedPartition>>> {
+  const { conditions, ack } = checked(options);
   const encoded = records.map(record => withTopic(record.topic, encodeRecord(record, 'json')));
-  const { duplicate, results } = await send(transport, '/append', atomicBody(encoded, conditions, ack), '', options);
+  const append = { path: '/append', body: atomicBody(encoded, conditions, ack), scope: '', count: records.length };
+  const { duplicate, results } = await send(transport, append, options);
   return { duplicate, results: results.map(result => ({ topic: result.topic ?? '', ...appendedPartition(result) })) };
 }
 
@@ -92,25 +98,41 @@ interface ApiAppended {
   append_time: number;
 }
 
-/** @param scope The cluster has one set of keys for each access token, but an event may be stored in several topics. */
-async function send(
+function checked<C>(options: AppendOptions<C>): { conditions: readonly C[]; ack: string[] } {
+  checkAppendNames('the options of append', options, ['idempotencyKey', 'conditions', 'ack', 'signal']);
+  const { conditions = [], ack = [] } = options;
+  for (const [name, list] of Object.entries({ conditions, ack })) {
+    if (!Array.isArray(list)) throw new TypeError(`invalid ${name}: expected an array`);
+  }
+  return { conditions, ack: ack.filter(receipt => receipt !== TEST_RECEIPT) };
+}
+
+interface EncodedAppend {
+  path: string;
+  body: string;
+  /** The cluster has one set of keys for each access token, but an event may be stored in several topics. */
+  scope: string;
+  /** The number of records. */
+  count: number;
+}
+
+/** With an identity, a retry gets the first response instead of failing at a condition that its own records have changed. */
+function send(
   transport: Transport,
-  path: string,
-  body: string,
-  scope: string,
-  { idempotencyKey, signal }: Omit<AppendOptions, 'conditions'>,
+  { path, body, scope, count }: EncodedAppend,
+  { idempotencyKey, ack = [], signal }: Omit<AppendOptions, 'conditions'>,
 ): Promise<AppendResult<ApiAppended>> {
-  // With the key, a retry gets the first response instead of failing at a condition that its own records have changed.
-  const key = idempotencyKey === undefined ? crypto.randomUUID() : `${scope}/${encodeURIComponent(idempotencyKey)}`;
-  const { duplicate, results } = await transport.send<AppendResult<ApiAppended>>({
-    method: 'POST',
-    path: `${path}?encoding=json`,
-    body,
-    headers: { 'idempotency-key': key },
-    signal,
+  type Response = AppendResult<ApiAppended>;
+  const request: ApiRequest = { method: 'POST', path: `${path}?encoding=json`, body, signal };
+  return settling(ack, async () => {
+    if (idempotencyKey !== undefined) {
+      const headers = { 'idempotency-key': `${scope}/${encodeURIComponent(idempotencyKey)}` };
+      return transport.send<Response>({ ...request, headers });
+    }
+    const sent = count > 0 ? sendOnce<Response>(transport, request) : transport.send<Response>(withRandomKey(request));
+    // The identity belongs to this call alone, so a duplicate is its own retry.
+    return { duplicate: false, results: (await sent).results };
   });
-  // A random key belongs to this call alone, so a duplicate is its own retry.
-  return { duplicate: idempotencyKey !== undefined && duplicate, results };
 }
 
 function withTopic(topic: string, record: string): string {
@@ -120,9 +142,11 @@ function withTopic(topic: string, record: string): string {
 function atomicBody(
   records: readonly string[],
   conditions: readonly InTopic<Condition>[],
-  ack: readonly string[] = [],
+  ack: readonly string[],
 ): string {
-  const encoded = conditions.map(({ topic, partition, nextOffset, fencingToken }) => {
+  const encoded = conditions.map(condition => {
+    checkAppendNames('a condition', condition, ['topic', 'partition', 'nextOffset', 'fencingToken']);
+    const { topic, partition, nextOffset, fencingToken } = condition;
     // JSON would turn NaN into null, which the server takes for no condition.
     if (nextOffset !== undefined && !Number.isSafeInteger(nextOffset)) throw new TypeError('invalid nextOffset');
     return { topic, partition, expected_next_offset: nextOffset, fencing_token: fencingToken };

@@ -6,6 +6,7 @@ import {
   type InTopic,
 } from './append.js';
 import { Group } from './group.js';
+import { checkNames } from './options.js';
 import { Queue } from './queue.js';
 import type { NewRecord, ValueFormat } from './record.js';
 import { Stream } from './stream.js';
@@ -35,6 +36,7 @@ export class Carnax {
   readonly #transport: Transport;
 
   constructor(options: CarnaxOptions = {}) {
+    checkNames('the options of Carnax', options, ['endpoint', 'token', 'timeoutMs', 'fetch']);
     const { timeoutMs = 30_000 } = options;
     if (!(timeoutMs > 0 && timeoutMs < 2 ** 31)) throw new RangeError(`invalid timeoutMs: ${timeoutMs}`);
     const endpoint = options.endpoint ?? (environment('CARNAX_ENDPOINT')?.split(',') || 'http://127.0.0.1:8080');
@@ -53,8 +55,9 @@ export class Carnax {
   topic<T = unknown>(name: string): Topic<T>;
   /** Returns a topic whose values are bytes, such as those of other clients. */
   topic(name: string, options: { as: 'bytes' }): Topic<Uint8Array>;
-  topic<T>(name: string, { as = 'json' }: { as?: ValueFormat } = {}): Topic<T> {
-    return new Topic(this.#transport, name, as);
+  topic<T>(name: string, options: { as?: ValueFormat } = {}): Topic<T> {
+    checkNames('the options of topic', options, ['as']);
+    return new Topic(this.#transport, name, options.as ?? 'json');
   }
 
   /** Stores records in any topics: all of them, or none. */

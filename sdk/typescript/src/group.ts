@@ -2,6 +2,7 @@ import type { DeletedListener, DeletedRecords } from './fetch.js';
 import type { GroupHandler } from './group/batch.js';
 import { drainTopic } from './group/drain.js';
 import { runMember } from './group/run.js';
+import { checkNames } from './options.js';
 import type { Transport } from './transport.js';
 
 export interface GroupOptions {
@@ -36,11 +37,9 @@ export class Group {
    * Processes the records up to the present end of a topic, and returns their number. For functions that run now and
    * then. Partitions that a member or another call processes at the same time are left to it.
    */
-  drain<T = unknown>(
-    topic: string,
-    handler: GroupHandler<T>,
-    { onDeleted = warn, signal }: DrainOptions = {},
-  ): Promise<number> {
+  drain<T = unknown>(topic: string, handler: GroupHandler<T>, options: DrainOptions = {}): Promise<number> {
+    checkNames('the options of drain', options, ['onDeleted', 'signal']);
+    const { onDeleted = warn, signal } = options;
     return drainTopic(this.#transport, this.#path, topic, handler, onDeleted, signal);
   }
 
@@ -48,11 +47,9 @@ export class Group {
    * Joins the group and processes the partitions that the cluster assigns, until the signal is aborted. For workers that
    * run all the time. Rejects if the handler throws, or if the cluster cannot be reached for `timeoutMs`.
    */
-  run<T = unknown>(
-    topics: readonly string[],
-    handler: GroupHandler<T>,
-    { onDeleted = warn, signal }: RunOptions,
-  ): Promise<void> {
+  run<T = unknown>(topics: readonly string[], handler: GroupHandler<T>, options: RunOptions): Promise<void> {
+    checkNames('the options of run', options, ['onDeleted', 'signal']);
+    const { onDeleted = warn, signal } = options;
     return runMember(this.#transport, this.#path, topics, handler, onDeleted, signal);
   }
 }

@@ -1,5 +1,6 @@
 export { Carnax, type CarnaxOptions } from './client.js';
 export { CarnaxError } from './error.js';
+export { testJob, type TestJob } from './queue/test-job.js';
 export type { Reason } from './reason.js';
 // The types that calls return or pass to functions, so that applications can name them.
 export type { AppendResult, Condition } from './append.js';

@@ -1,21 +1,17 @@
+import { settling } from './held.js';
+import { checkNames } from './options.js';
+import { declareQueue, type QueueOptions } from './queue/declare.js';
 import {
   type Message,
   QueueRequests,
   type ReceiveOptions,
+  type Release,
   type Settlement,
   type SettleResult,
 } from './queue/requests.js';
 import { type MessageHandler, work, type WorkOptions } from './queue/work.js';
 import { type ApiRecord, decodeRecord, type StoredRecord } from './record.js';
 import type { Transport } from './transport.js';
-
-export interface QueueOptions {
-  topics: readonly string[];
-  /** Where the queue begins in topics that are new to it. Default: `earliest`. */
-  start?: 'earliest' | 'latest' | undefined;
-  /** Such as `{ 'deliveries.max': 3, 'dead.letter.topic': 'dead' }`. Omitted entries get their defaults. */
-  config?: Readonly<Record<string, string | number>> | undefined;
-}
 
 export interface QueueDescription {
   topics: string[];
@@ -78,12 +74,25 @@ export class Queue<T> {
     this.#requests = new QueueRequests(transport, this.#path);
   }
 
+  /**
+   * Creates the queue, or adds the topics that it lacks. A program can call this at every start: it removes no topic,
+   * and `config` applies only to a new queue.
+   */
+  async declare(options: QueueOptions): Promise<void> {
+    checkNames('the options of a queue', options, ['topics', 'start', 'config']);
+    await declareQueue(this.#transport, this.#path, options);
+  }
+
   /** Creates the queue, or replaces its topics and its configuration. */
-  async create({ topics, start, config }: QueueOptions): Promise<void> {
+  async create(options: QueueOptions): Promise<void> {
+    checkNames('the options of a queue', options, ['topics', 'start', 'config']);
+    const { topics, start, config } = options;
     await this.#transport.send({ method: 'PUT', path: this.#path, body: JSON.stringify({ topics, start, config }) });
   }
 
-  async describe({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<QueueDetails> {
+  async describe(options: { signal?: AbortSignal | undefined } = {}): Promise<QueueDetails> {
+    checkNames('the options of describe', options, ['signal']);
+    const { signal } = options;
     type Response = Omit<QueueDescription, 'oldestAgeMs'> & Partial<QueueDetails> & { oldest_age_ms?: number | null };
     const response = await this.#transport.send<Response>({ method: 'GET', path: this.#path, signal });
     const { topics, config, backlog, leased, waiting, dead, paused = false, scheduled = 0, kept = 0 } = response;
@@ -140,17 +149,34 @@ export class Queue<T> {
    * `queue_not_found`.
    */
   async work(handler: MessageHandler<T>, options: WorkOptions<T> = {}): Promise<void> {
-    const { config } = await this.describe(options);
-    await work(this.#requests, config, handler, options);
+    const known = ['concurrency', 'leaseMs', 'timeLimitMs', 'retryDelayMs', 'onError', 'signal'] as const;
+    checkNames('the options of work', options, known);
+    const { signal } = options;
+    const description = await this.describe({ signal }).catch((error: unknown) => {
+      // An abort is the normal end, also during the start.
+      if (!signal?.aborted) throw error;
+    });
+    if (description) await work(this.#requests, description.config, handler, options);
   }
 
   /** Leases messages. For functions that run briefly; {@link work} also renews and retries. */
-  receive(options: ReceiveOptions = {}): Promise<Message<T>[]> {
-    return this.#requests.receive(options);
+  async receive(options: ReceiveOptions = {}): Promise<Message<T>[]> {
+    checkNames('the options of receive', options, ['max', 'waitMs', 'leaseMs', 'ack', 'signal']);
+    return (await settling(options.ack ?? [], () => this.#requests.receive(options))).messages;
   }
 
   /** Ends or renews leases. Each receipt has its own result. */
-  settle(settlement: Settlement): Promise<SettleResult[]> {
-    return this.#requests.settle(settlement);
+  async settle(settlement: Settlement): Promise<SettleResult[]> {
+    checkNames('a settlement', settlement, ['ack', 'release', 'renew', 'reject', 'postpone', 'leaseMs', 'signal']);
+    const entries = [settlement.ack, settlement.release, settlement.reject, settlement.postpone].flatMap(
+      (list): readonly (string | Release)[] => list ?? [],
+    );
+    for (const entry of entries) {
+      // A whole message can stand for its receipt.
+      if (typeof entry === 'string' || 'deliveries' in entry) continue;
+      checkNames('an entry of a settlement', entry, ['receipt', 'delayMs', 'defaultDelayMs', 'error']);
+    }
+    const receipts = entries.map(entry => (typeof entry === 'string' ? entry : entry.receipt));
+    return settling(receipts, () => this.#requests.settle(settlement));
   }
 }

@@ -1,5 +1,6 @@
 import { decodeBase64, encodeBase64 } from './base64.js';
 import { bytesOf, jsonText } from './json.js';
+import { checkAppendNames } from './options.js';
 
 /** How values are written in requests and responses. */
 export type ValueFormat = 'json' | 'bytes';
@@ -34,8 +35,14 @@ export interface StoredRecord<T> {
   headers: [name: string, value: string | null][];
 }
 
+const FIELDS = ['key', 'value', 'headers', 'timestamp', 'partition', 'deliverAt'] as const;
+/** Records and jobs that were read can be appended again. */
+const FIELDS_OF_READS =
+  'topic offset cursor receipt deliveries reject postpone signal outcome dueAt reason error omitted'.split(' ');
+
 /** The JSON text of a record for the API. It must not change between versions: repeats are recognized by their bodies. */
 export function encodeRecord<T>(record: NewRecord<T>, format: ValueFormat): string {
+  checkAppendNames('a record', record, FIELDS, FIELDS_OF_READS);
   const { key, value, headers, partition } = record;
   const timestamp = millis(record.timestamp, 'timestamp');
   const others = { headers, timestamp, partition, deliver_at: millis(record.deliverAt, 'deliverAt') };

@@ -1,4 +1,5 @@
 import { keyReader } from './key-reader.js';
+import { checkNames } from './options.js';
 import { readUrl, type ReadUrlOptions } from './read-url.js';
 import { parseStreamCursor } from './stream/cursor.js';
 import { formatStreamId, type StreamId } from './stream/id.js';
@@ -61,6 +62,7 @@ export class Stream<T> {
    * stream. A cursor of another stream is a `TypeError`.
    */
   read(options: StreamReadOptions = {}): AsyncGenerator<StreamChunk<T>, void, undefined> {
+    checkNames('the options of read', options, ['from', 'idleMs', 'signal']);
     return readStream(this.#transport, this.#parts, options);
   }
 
@@ -69,13 +71,14 @@ export class Stream<T> {
    * Each event is a record, whose value is an array of chunks.
    */
   readUrl(options: ReadUrlOptions = {}): Promise<string> {
+    checkNames('the options of readUrl', options, ['expiresInMs', 'endpoint']);
     return readUrl(this.#transport, this.#parts, options);
   }
 
   /**
-   * Returns the chunks as server-sent events for `useChat` and `EventSource`. The last event is `[DONE]`; a browser that
-   * reconnects after it gets status 204, which stops it. So does a request for a stream that has expired. With the
-   * `Last-Event-ID` of another stream, the response begins at the first chunk.
+   * Returns the chunks as server-sent events for `useChat` and `EventSource`. The last event is `[DONE]`, or is named
+   * `failed`; a browser that reconnects after it gets status 204, which stops it. So does a request for a stream that
+   * has expired. With the `Last-Event-ID` of another stream, the response begins at the first chunk.
    *
    * @throws {CarnaxError} if the stream cannot be read.
    */
@@ -90,7 +93,9 @@ export class Stream<T> {
   }
 
   /** Like {@link respond}, but returns before the first request. An expired stream has only an event named `expired`. */
-  response({ request }: StreamResponseOptions = {}): Response {
+  response(options: StreamResponseOptions = {}): Response {
+    checkNames('the options of a response', options, ['request']);
+    const { request } = options;
     const cursor = request?.headers.get('last-event-id') ?? undefined;
     if (cursor === END_EVENT_ID) return new Response(null, { status: 204 });
     try {

@@ -1,5 +1,7 @@
 import { type AppendOptions, type AppendResult, appendToTopic } from './append.js';
 import { Batches } from './batches.js';
+import { CarnaxError } from './error.js';
+import { checkNames } from './options.js';
 import { readTopic, type ReadOptions, type ReadRecord } from './reader.js';
 import { encodeRecord, type NewRecord, type ValueFormat } from './record.js';
 import type { Transport } from './transport.js';
@@ -32,8 +34,22 @@ export class Topic<T> {
     this.#format = format;
   }
 
-  /** Creates the topic. Does nothing if it exists with these partitions and this configuration. */
-  async create({ partitions, config }: CreateOptions = {}): Promise<void> {
+  /** Creates the topic if it is missing, and never changes an existing one. A program can call this at every start. */
+  async declare(options: CreateOptions = {}): Promise<void> {
+    try {
+      await this.create(options);
+    } catch (error) {
+      if (!(error instanceof CarnaxError && error.code === 'topic_exists')) throw error;
+    }
+  }
+
+  /**
+   * Creates the topic. Does nothing if it exists with these partitions and this configuration; with others, the error is
+   * `topic_exists`.
+   */
+  async create(options: CreateOptions = {}): Promise<void> {
+    checkNames('the options of a topic', options, ['partitions', 'config']);
+    const { partitions, config } = options;
     await this.#transport.send({ method: 'PUT', path: this.#path, body: JSON.stringify({ partitions, config }) });
   }
 
@@ -61,7 +77,9 @@ export class Topic<T> {
    * Returns a stream that stores records in order, in batches. A write completes when the record is accepted; `close()`
    * completes when all records are stored. After an error, no later record is stored.
    */
-  writable({ bufferRecords = 10_000, signal }: TopicWritableOptions = {}): WritableStream<NewRecord<T>> {
+  writable(options: TopicWritableOptions = {}): WritableStream<NewRecord<T>> {
+    checkNames('the options of writable', options, ['bufferRecords', 'signal']);
+    const { bufferRecords = 10_000, signal } = options;
     if (!(bufferRecords >= 1)) throw new RangeError(`invalid bufferRecords: ${bufferRecords}`);
     const stopped = new AbortController();
     const stop = (): void => {
@@ -101,6 +119,12 @@ export class Topic<T> {
    * has when reading begins.
    */
   read(options: ReadOptions = {}): AsyncGenerator<ReadRecord<T>, void, undefined> {
+    checkNames('the options of read', options, ['from', 'partition', 'key', 'follow', 'signal']);
+    const from: unknown = options.from;
+    // A record has a cursor, and can be the start itself.
+    if (typeof from === 'object' && from !== null && !['time', 'offset', 'cursor'].some(name => name in from)) {
+      checkNames('the option from', from as Record<string, unknown>, ['time', 'offset', 'cursor']);
+    }
     return readTopic(this.#transport, this.#name, this.#format, options);
   }
 }

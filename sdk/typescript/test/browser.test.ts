@@ -55,6 +55,43 @@ test('an answer survives two reloads of the page', OPTIONS, async t => {
   }
 });
 
+/** Asks, reloads the page when it shows a failure, and reports what it shows each time. */
+const FAILING = `<script>
+  const shown = JSON.parse(sessionStorage.shown ?? '[]');
+  if (shown.length === 0) document.getElementById('ask').click();
+  const timer = setInterval(() => {
+    if (!notice.textContent) return;
+    clearInterval(timer);
+    shown.push([output.textContent, notice.textContent, events.readyState === EventSource.CLOSED]);
+    sessionStorage.shown = JSON.stringify(shown);
+    if (shown.length < 2) location.reload();
+    else fetch('/report', { method: 'POST', body: JSON.stringify(shown) });
+  }, 20);
+</script></html>`;
+
+test('a page shows the tokens of a model that fails, and then the failure, also after a reload', OPTIONS, async t => {
+  const server = await startServer();
+  let next = 0;
+  const pull = (controller: ReadableStreamDefaultController<string>): void => {
+    if (next === 10) throw new Error('the model has failed');
+    controller.enqueue(String(next++));
+  };
+  t.mock.method(console, 'error', () => undefined);
+  const model = (): ReadableStream<string> => new ReadableStream({ pull }, { highWaterMark: 0 });
+  const app = await createApp(new Carnax({ endpoint: server.endpoint }), model);
+  const pages = await startPages(t, async request => {
+    const response = await app(request);
+    if (new URL(request.url).pathname !== '/') return response;
+    return new Response((await response.text()).replace('</html>', FAILING), response);
+  });
+  try {
+    assert.deepEqual(await pages.open(), Array(2).fill(['0123456789', 'The answer has failed.', true]));
+  } finally {
+    await pages.stop();
+    await server.stop();
+  }
+});
+
 /** Reads a stream from another origin, and reports its events and how often the browser connected. */
 const DIRECT = (url: string): string => `<!doctype html><script>
   const seen = [];

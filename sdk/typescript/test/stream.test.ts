@@ -159,18 +159,13 @@ test('a response has the chunks as events, and tells browsers when to stop', asy
   assert.equal(resume('nonsense').status, 400);
 });
 
-test('the response of a failed stream breaks off after its last event', async () => {
+test('the response of a failed stream has its chunks, and then the event failed', async () => {
   const stream = await carnax.beginStream<string>('chats', 'broken');
   const writer = stream.writable().getWriter();
   await writer.write('one');
   await writer.abort();
-  const decoder = new TextDecoder();
-  let text = '';
-  const reading = (async () => {
-    for await (const bytes of stream.response().body ?? []) text += decoder.decode(bytes as Uint8Array);
-  })();
-  await assert.rejects(reading, { code: 'stream_failed' });
-  assert.match(text, /\ndata: "one"\n\nid: end\n\n$/);
+  const failed = 'id: end\nevent: failed\ndata: {"type":"error","errorText":"stream_failed"}';
+  assert.match(await stream.response().text(), new RegExp(`\ndata: "one"\n\n${failed}\n\n$`));
 });
 
 test('invalid stream ids are refused', () => {

@@ -7,7 +7,7 @@ export async function createApp(
   carnax: Carnax,
   model: () => ReadableStream<string>,
 ): Promise<(request: Request) => Promise<Response>> {
-  await carnax.topic('chats').create({ partitions: 4, config: { 'retention.ms': 259_200_000 } });
+  await carnax.topic('chats').declare({ partitions: 4, config: { 'retention.ms': 259_200_000 } });
   // The stream of the last answer. An application keeps it in its database, with the chat.
   let active: string | undefined;
 

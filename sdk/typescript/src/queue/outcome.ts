@@ -1,8 +1,6 @@
 import type { Settlement } from './requests.js';
 
 export const DELAY_MAX_MS = 43_200_000;
-const ERROR_BYTES_MAX = 1_024;
-const CAUSES_MAX = 4;
 
 /** What a worker does with a message after its handler. */
 export type Outcome = { receipt: string } & (
@@ -41,25 +39,4 @@ export function defaultDelayMs(deliveries: number): number {
 
 export function invalidDelay(delayMs: number): RangeError {
   return new RangeError(`invalid delay: ${delayMs} ms, limit 12 hours`);
-}
-
-/** Anything that was thrown, with its causes, as valid Unicode within the limit of the server. */
-export function errorText(error: unknown): string {
-  const texts = [textOf(error)];
-  while (error instanceof Error && error.cause !== undefined && texts.length <= CAUSES_MAX) {
-    error = error.cause;
-    texts.push(textOf(error));
-  }
-  const bytes = new Uint8Array(ERROR_BYTES_MAX);
-  const { written } = new TextEncoder().encodeInto(texts.join(': '), bytes);
-  return new TextDecoder().decode(bytes.subarray(0, written));
-}
-
-function textOf(value: unknown): string {
-  try {
-    const text = String(value);
-    return text === '[object Object]' ? JSON.stringify(value) : text;
-  } catch {
-    return 'an object without a text';
-  }
 }

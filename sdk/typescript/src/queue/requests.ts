@@ -53,6 +53,12 @@ export interface SettleResult {
   result: 'done' | 'lease_lost';
 }
 
+export interface Received<T> {
+  messages: Message<T>[];
+  /** Those of `ack`. */
+  results: SettleResult[];
+}
+
 type ApiMessage = ApiRecord & Pick<Message<unknown>, 'topic' | 'partition' | 'receipt' | 'deliveries'>;
 
 export class QueueRequests<T> {
@@ -70,18 +76,19 @@ export class QueueRequests<T> {
   }
 
   /** If a response is lost, its messages are delivered again when their leases end. */
-  async receive({ max, waitMs = 0, leaseMs, ack, signal }: ReceiveOptions): Promise<Message<T>[]> {
-    const { messages } = await this.#transport.send<{ messages: ApiMessage[] }>({
+  async receive({ max, waitMs = 0, leaseMs, ack, signal }: ReceiveOptions): Promise<Received<T>> {
+    const response = await this.#transport.send<{ messages: ApiMessage[]; results?: SettleResult[] }>({
       method: 'POST',
       path: `${this.#path}/receive?encoding=json`,
       body: JSON.stringify({ max, wait_ms: waitMs, lease_ms: leaseMs, ack }),
       waitMs,
       signal,
     });
-    return messages.map(message => {
+    const messages = response.messages.map(message => {
       const { topic, partition, receipt, deliveries } = message;
       return { topic, ...decodeRecord<T>(partition, message), receipt, deliveries };
     });
+    return { messages, results: response.results ?? [] };
   }
 
   async settle(

@@ -1,15 +1,9 @@
 import { CarnaxError } from '../error.js';
+import { HELD, type Lease } from '../held.js';
 import { sleep } from '../wait.js';
-import {
-  defaultDelayMs,
-  DELAY_MAX_MS,
-  errorText,
-  forVersion03,
-  invalidDelay,
-  type Outcome,
-  settlementOf,
-} from './outcome.js';
-import type { Message, QueueRequests, Settlement } from './requests.js';
+import { callCarnaxHandler, errorText } from './failure.js';
+import { defaultDelayMs, DELAY_MAX_MS, forVersion03, invalidDelay, type Outcome, settlementOf } from './outcome.js';
+import type { Message, QueueRequests, Settlement, SettleResult } from './requests.js';
 import { onSigterm } from './sigterm.js';
 
 /** Short, because a worker that stops completes its last receive: an aborted one could lease messages for no handler. */
@@ -23,6 +17,7 @@ const RENEWALS_PER_LEASE = 3;
 const TIMER_MAX_MS = 2 ** 31 - 1;
 /** The errors of a server that is too old for a settlement. */
 const REFUSALS = ['too_large', 'malformed', 'invalid_value', 'feature_level_too_low'];
+const LEASE_ADVICE = 'if a handler blocks the event loop, move that work to a thread or raise lease.ms';
 
 /** A message that a handler processes. */
 export interface WorkedMessage<T> extends Message<T> {
@@ -34,7 +29,7 @@ export interface WorkedMessage<T> extends Message<T> {
 export interface Job<T> extends WorkedMessage<T> {
   /** When the handler ends, the message waits for this time, and its delivery does not count. Throws above 12 hours. */
   postpone: (delayMs: number) => void;
-  /** Aborted at the time limit. Pass it to `fetch` and similar calls: nothing else can end the handler. */
+  /** Aborted at the time limit, and when the lease is lost. Pass it to `fetch` and similar calls: nothing else can end the handler. */
   signal: AbortSignal;
 }
 
@@ -49,7 +44,7 @@ export interface WorkOptions<T> {
   timeLimitMs?: number | undefined;
   /** The delay after a failed delivery, at most 12 hours. Default: the backoff of the queue, or 15 s, tripling up to 10 minutes. */
   retryDelayMs?: ((deliveries: number) => number) | undefined;
-  /** Called when a handler has thrown, and without a message when a request has failed. Default: a warning on the console. */
+  /** Called when a handler has thrown or a lease is lost, and without a message when a request has failed. Default: a warning on the console. */
   onError?: ((error: unknown, message?: Message<T>) => void) | undefined;
   /** Stops the worker after the messages that it processes. Default: SIGTERM does. */
   signal?: AbortSignal | undefined;
@@ -77,6 +72,12 @@ export async function work<T>(
   await new Worker(requests, handler, { ...options, concurrency, leaseMs, receiveMax }).run();
 }
 
+interface Running<T> extends Lease {
+  message: Message<T>;
+  controller: AbortController;
+  isLost: boolean;
+}
+
 type Settings<T> = WorkOptions<T> & { concurrency: number; leaseMs: number; receiveMax: number };
 
 /**
@@ -88,8 +89,8 @@ class Worker<T> {
   readonly #requests: QueueRequests<T>;
   readonly #handler: MessageHandler<T>;
   readonly #settings: Settings<T>;
-  /** The receipts of the handlers that run. */
-  readonly #running = new Set<string>();
+  /** The handlers that run, by receipt. */
+  readonly #running = new Map<string, Running<T>>();
   readonly #outcomes: Outcome[] = [];
   readonly #lastReceive = new AbortController();
   #lastReceiveTimer: ReturnType<typeof setTimeout> | undefined;
@@ -148,8 +149,8 @@ class Worker<T> {
         continue;
       }
       try {
-        for (const message of await this.#requests.receive({ max, waitMs, leaseMs, signal }))
-          void this.#handle(message);
+        const { messages } = await this.#requests.receive({ max, waitMs, leaseMs, signal });
+        for (const message of messages) void this.#handle(message);
       } catch (error) {
         if (!signal.aborted && this.#canContinue(error)) await sleep(waitMs);
       }
@@ -170,7 +171,9 @@ class Worker<T> {
     const ack = outcomes.map(({ receipt }) => receipt);
     const signal = AbortSignal.timeout(Math.ceil(Math.min(this.#attemptMs, LAST_RECEIVE_MS)));
     try {
-      for (const message of await this.#requests.receive({ max, leaseMs, ack, signal })) void this.#handle(message);
+      const { messages, results } = await this.#requests.receive({ max, leaseMs, ack, signal });
+      this.#checkAcks(ack, results);
+      for (const message of messages) void this.#handle(message);
     } catch {
       // The next requests report an error that lasts.
       this.#outcomes.push(...outcomes);
@@ -194,19 +197,55 @@ class Worker<T> {
       if (!(delayMs >= 0 && delayMs <= DELAY_MAX_MS)) throw invalidDelay(delayMs);
       chosen.outcome = { receipt, kind: 'postpone', delayMs: Math.ceil(delayMs) };
     };
-    this.#running.add(receipt);
+    const [controller, renewed] = [new AbortController(), performance.now()];
+    const running: Running<T> = { message, controller, renewed, ownSettlements: 0, isLost: false };
+    this.#running.set(receipt, running);
+    HELD.set(receipt, running);
     try {
-      await withTimeLimit(this.#settings.timeLimitMs, signal =>
-        this.#handler({ ...message, reject, postpone, signal }),
-      );
+      const job = { ...message, reject, postpone, signal: controller.signal };
+      await withTimeLimit(this.#settings.timeLimitMs, controller, () => callCarnaxHandler(this.#handler, job));
     } catch (error) {
-      this.#report(error, message);
-      if (chosen.outcome.kind === 'reject') chosen.outcome.error ??= errorText(error);
-      else chosen.outcome = this.#release(message, errorText(error));
+      if (!running.isLost) {
+        this.#report(error, message);
+        if (chosen.outcome.kind === 'reject') chosen.outcome.error ??= errorText(error);
+        else chosen.outcome = this.#release(message, errorText(error));
+      }
     }
     this.#running.delete(receipt);
-    this.#outcomes.push(chosen.outcome);
+    HELD.delete(receipt);
+    if (!running.isLost) {
+      this.#checkRenewed(running);
+      this.#outcomes.push(chosen.outcome);
+    }
     this.#notify();
+  }
+
+  /** The acknowledgement would not show this loss if another worker has finished the message. */
+  #checkRenewed({ message, renewed, ownSettlements }: Running<T>): void {
+    const [{ leaseMs }, elapsedMs] = [this.#settings, Math.round(performance.now() - renewed)];
+    if (elapsedMs <= leaseMs || ownSettlements > 0) return;
+    const text = `lease of ${leaseMs} ms not renewed for ${elapsedMs} ms, the message may be repeated; ${LEASE_ADVICE}`;
+    this.#report(leaseLost(text), message);
+  }
+
+  #checkAcks(ack: readonly string[], results: readonly SettleResult[]): void {
+    const lost = results.filter(({ receipt, result }) => result !== 'done' && ack.includes(receipt)).length;
+    if (lost > 0) this.#report(leaseLost(`${lost} leases ended before the acknowledgement, messages may be repeated`));
+  }
+
+  /** Only the results of renewals belong to handlers that run. A handler keeps its place until it ends. */
+  #checkRenewals(results: readonly SettleResult[]): void {
+    for (const { receipt, result } of results) {
+      const running = this.#running.get(receipt);
+      if (!running) continue;
+      if (result === 'done') running.renewed = performance.now();
+      else if (running.ownSettlements === 0) {
+        const error = leaseLost(`lease ended while its handler ran, aborting its signal; ${LEASE_ADVICE}`);
+        running.isLost = true;
+        this.#report(error, running.message);
+        running.controller.abort(error);
+      }
+    }
   }
 
   #release(message: Message<T>, error: string): Outcome {
@@ -226,7 +265,9 @@ class Worker<T> {
   async #settleAll(): Promise<void> {
     const { leaseMs } = this.#settings;
     while (this.#isReceiving || this.#running.size > 0 || this.#outcomes.length > 0) {
-      const renew = this.#isRenewalDue ? [...this.#running] : [];
+      const renew = this.#isRenewalDue
+        ? [...this.#running].flatMap(([receipt, { isLost }]) => (isLost ? [] : receipt))
+        : [];
       const outcomes = this.#outcomes.splice(0);
       this.#isRenewalDue = this.#mustSettle = false;
       if (renew.length + outcomes.length === 0) {
@@ -235,7 +276,10 @@ class Worker<T> {
       }
       this.#notify();
       try {
-        await this.#settle({ ...settlementOf(outcomes), renew, leaseMs });
+        const settlement = { ...settlementOf(outcomes), renew, leaseMs };
+        const results = await this.#settle(settlement);
+        this.#checkAcks(settlement.ack ?? [], results);
+        this.#checkRenewals(results);
       } catch (error) {
         // The messages are delivered again.
         this.#canContinue(error);
@@ -243,16 +287,17 @@ class Worker<T> {
     }
   }
 
-  async #settle(settlement: Settlement): Promise<void> {
+  async #settle(settlement: Settlement): Promise<SettleResult[]> {
     const attemptMs = this.#attemptMs;
     try {
-      await this.#requests.settle(settlement, attemptMs);
+      return await this.#requests.settle(settlement, attemptMs);
     } catch (error) {
       if (!(error instanceof CarnaxError && REFUSALS.includes(error.code))) throw error;
-      await this.#requests.settle(forVersion03(settlement), attemptMs);
+      const results = await this.#requests.settle(forVersion03(settlement), attemptMs);
       if (settlement.postpone?.length) {
         this.#report(new Error('the cluster cannot postpone messages before its upgrade, so their deliveries count'));
       }
+      return results;
     }
   }
 
@@ -288,8 +333,11 @@ class Worker<T> {
 }
 
 /** Rejects at the limit, even if the function ignores its signal. */
-async function withTimeLimit(limitMs: number | undefined, call: (signal: AbortSignal) => unknown): Promise<void> {
-  const controller = new AbortController();
+async function withTimeLimit(
+  limitMs: number | undefined,
+  controller: AbortController,
+  call: () => unknown,
+): Promise<void> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const exceeded = new Promise((_, reject) => {
     if (limitMs === undefined) return;
@@ -300,10 +348,14 @@ async function withTimeLimit(limitMs: number | undefined, call: (signal: AbortSi
     }, limitMs);
   });
   try {
-    await Promise.race([exceeded, call(controller.signal)]);
+    await Promise.race([exceeded, call()]);
   } finally {
     clearTimeout(timer);
   }
+}
+
+function leaseLost(text: string): CarnaxError {
+  return new CarnaxError(text, { code: 'lease_lost' });
 }
 
 function warn(error: unknown, message?: Message<unknown>): void {

@@ -18,13 +18,11 @@ const HEADERS = {
 
 /**
  * Sends each chunk as an event with its cursor as the id, and `[DONE]` at the end. If the stream has failed, the
- * response breaks off after the id that tells browsers not to reconnect. If it has expired, the only event is
- * `expired`.
+ * last event is `failed`. If it has expired, the only event is `expired`.
  */
 export function eventResponse<T>(chunks: AsyncGenerator<StreamChunk<T>>, stop: AbortController): Response {
   const encoder = new TextEncoder();
   let next: Promise<IteratorResult<StreamChunk<T>, unknown>> | undefined;
-  let failure: { error: unknown } | undefined;
   let hasChunks = false;
   const body = new ReadableStream<Uint8Array>({
     start: controller => {
@@ -32,7 +30,6 @@ export function eventResponse<T>(chunks: AsyncGenerator<StreamChunk<T>>, stop: A
       controller.enqueue(encoder.encode(':\n\n'));
     },
     pull: async controller => {
-      if (failure) throw failure.error;
       const send = (event: string): void => {
         controller.enqueue(encoder.encode(`${event}\n\n`));
       };
@@ -59,9 +56,10 @@ export function eventResponse<T>(chunks: AsyncGenerator<StreamChunk<T>>, stop: A
           return;
         }
         if (!isFinal(error)) throw error;
-        // An error discards what is not yet read, so it follows with the next call.
-        send(`id: ${END_EVENT_ID}`);
-        failure = { error };
+        // The response ends normally, because servers and browsers discard the last events of one that breaks off.
+        // `useChat` ignores the names of events, and takes this data for an error.
+        send(`id: ${END_EVENT_ID}\nevent: failed\ndata: ${JSON.stringify({ type: 'error', errorText: error.code })}`);
+        controller.close();
       }
     },
     cancel: reason => {
@@ -72,7 +70,7 @@ export function eventResponse<T>(chunks: AsyncGenerator<StreamChunk<T>>, stop: A
   return new Response(body, { headers: HEADERS });
 }
 
-function isFinal(error: unknown): boolean {
+function isFinal(error: unknown): error is CarnaxError {
   return error instanceof CarnaxError && (!error.retryable || error.code === 'stream_idle');
 }
 

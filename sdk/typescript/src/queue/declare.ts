@@ -1,0 +1,49 @@
+import { CarnaxError } from '../error.js';
+import type { Transport } from '../transport.js';
+import { sleep } from '../wait.js';
+
+const WRITES_MAX = 10;
+/** Time for the write of another instance that has read the queue before this one wrote it. */
+const CHECK_MS = 250;
+
+export interface QueueOptions {
+  topics: readonly string[];
+  /** Where the queue begins in topics that are new to it. Default: `earliest`. */
+  start?: 'earliest' | 'latest' | undefined;
+  /** Such as `{ 'deliveries.max': 3, 'dead.letter.topic': 'dead' }`. Omitted entries get their defaults. */
+  config?: Readonly<Record<string, string | number>> | undefined;
+}
+
+/** The API can only replace a whole queue, so this reads it, writes it with the missing topics, and checks the result. */
+export async function declareQueue(transport: Transport, path: string, options: QueueOptions): Promise<void> {
+  const { topics, start, config } = options;
+  if (!Array.isArray(options.topics) || topics.length === 0) throw new TypeError('invalid topics: expected names');
+  let failure: CarnaxError | undefined;
+  for (let writes = 1; ; writes++) {
+    const queue = (await find(transport, path)) ?? { topics: [], config };
+    if (topics.every(topic => queue.topics.includes(topic))) return;
+    if (writes > WRITES_MAX) {
+      const text = `queue replaced by another client during ${WRITES_MAX} attempts to add topics`;
+      throw failure ?? new CarnaxError(text, { code: 'conflict', retryable: true, sideEffects: 'possible' });
+    }
+    failure = undefined;
+    const body = JSON.stringify({ topics: [...new Set([...queue.topics, ...topics])], start, config: queue.config });
+    try {
+      // A retry needs a new read: the same body could undo what others have changed meanwhile.
+      await transport.send({ method: 'PUT', path, body, isFinal: () => true });
+    } catch (error) {
+      if (!(error instanceof CarnaxError && error.retryable)) throw error;
+      failure = error;
+    }
+    await sleep(CHECK_MS * writes * (1 + Math.random()));
+  }
+}
+
+async function find(transport: Transport, path: string): Promise<QueueOptions | undefined> {
+  try {
+    return await transport.send<QueueOptions>({ method: 'GET', path });
+  } catch (error) {
+    if (error instanceof CarnaxError && error.code === 'queue_not_found') return undefined;
+    throw error;
+  }
+}
