@@ -1,8 +1,7 @@
-import { sendOnce, withRandomKey } from './deduplication.js';
 import { settling, TEST_RECEIPT } from './held.js';
 import { checkAppendNames } from './options.js';
 import { encodeRecord, type NewRecord } from './record.js';
-import type { ApiRequest, Transport } from './transport.js';
+import type { Transport } from './transport.js';
 
 /** What must hold for a partition, also for one that gets no record. Otherwise, the error is `condition_failed`. */
 export interface Condition {
@@ -16,8 +15,8 @@ export interface Condition {
 export interface AppendOptions<C = Condition> {
   /**
    * Calls with the same key store their records once, within an hour: use the id of the event that causes them. The
-   * same key with other records is an error (`body_mismatch`). Without a key, only the retries of this call are
-   * recognized.
+   * same key with other records is an error (`body_mismatch`). Default: a random key, which covers the retries of this
+   * call.
    */
   idempotencyKey?: string | undefined;
   conditions?: readonly C[] | undefined;
@@ -72,7 +71,7 @@ export async function appendToTopic(
             ack,
           ),
         ];
-  const { duplicate, results } = await send(transport, { path, body, scope: topic, count: records.length }, options);
+  const { duplicate, results } = await send(transport, path, body, topic, options);
   return { duplicate, results: results.map(appendedPartition) };
 }
 
@@ -84,8 +83,7 @@ export async function appendAtomically(
 ): Promise<AppendResult<InTopic<AppendedPartition>>> {
   const { conditions, ack } = checked(options);
   const encoded = records.map(record => withTopic(record.topic, encodeRecord(record, 'json')));
-  const append = { path: '/append', body: atomicBody(encoded, conditions, ack), scope: '', count: records.length };
-  const { duplicate, results } = await send(transport, append, options);
+  const { duplicate, results } = await send(transport, '/append', atomicBody(encoded, conditions, ack), '', options);
   return { duplicate, results: results.map(result => ({ topic: result.topic ?? '', ...appendedPartition(result) })) };
 }
 
@@ -107,32 +105,27 @@ function checked<C>(options: AppendOptions<C>): { conditions: readonly C[]; ack:
   return { conditions, ack: ack.filter(receipt => receipt !== TEST_RECEIPT) };
 }
 
-interface EncodedAppend {
-  path: string;
-  body: string;
-  /** The cluster has one set of keys for each access token, but an event may be stored in several topics. */
-  scope: string;
-  /** The number of records. */
-  count: number;
-}
-
-/** With an identity, a retry gets the first response instead of failing at a condition that its own records have changed. */
-function send(
+/** @param scope The cluster has one set of keys for each access token, but an event may be stored in several topics. */
+async function send(
   transport: Transport,
-  { path, body, scope, count }: EncodedAppend,
+  path: string,
+  body: string,
+  scope: string,
   { idempotencyKey, ack = [], signal }: Omit<AppendOptions, 'conditions'>,
 ): Promise<AppendResult<ApiAppended>> {
-  type Response = AppendResult<ApiAppended>;
-  const request: ApiRequest = { method: 'POST', path: `${path}?encoding=json`, body, signal };
-  return settling(ack, async () => {
-    if (idempotencyKey !== undefined) {
-      const headers = { 'idempotency-key': `${scope}/${encodeURIComponent(idempotencyKey)}` };
-      return transport.send<Response>({ ...request, headers });
-    }
-    const sent = count > 0 ? sendOnce<Response>(transport, request) : transport.send<Response>(withRandomKey(request));
-    // The identity belongs to this call alone, so a duplicate is its own retry.
-    return { duplicate: false, results: (await sent).results };
-  });
+  // With the key, a retry gets the first response instead of failing at a condition that its own records have changed.
+  const key = idempotencyKey === undefined ? crypto.randomUUID() : `${scope}/${encodeURIComponent(idempotencyKey)}`;
+  const { duplicate, results } = await settling(ack, () =>
+    transport.send<AppendResult<ApiAppended>>({
+      method: 'POST',
+      path: `${path}?encoding=json`,
+      body,
+      headers: { 'idempotency-key': key },
+      signal,
+    }),
+  );
+  // A random key belongs to this call alone, so a duplicate is its own retry.
+  return { duplicate: idempotencyKey !== undefined && duplicate, results };
 }
 
 function withTopic(topic: string, record: string): string {

@@ -42,8 +42,8 @@ export interface ApiRequest {
   timeoutMs?: number;
   /** Returns an error that the body of a successful response contains. */
   check?: (body: unknown) => CarnaxError | undefined;
-  /** Sees each failure, with the side effects of all attempts, and says whether to throw it although it is retryable. */
-  isFinal?: (error: CarnaxError) => boolean;
+  /** Whether a retryable failure is repeated. Default: true. */
+  retry?: boolean;
 }
 
 /** Sends requests; repeats them as long as that may help, and changes the endpoint where one fails. */
@@ -103,8 +103,7 @@ export class Transport {
         failedEndpoints += 1;
         if (failedEndpoints % endpoints.length !== 0) delay = 0;
       }
-      if (request.isFinal?.(withSideEffects(error, sideEffects))) throw withSideEffects(error, sideEffects);
-      if (!error.retryable || Date.now() + delay + ATTEMPT_TIME_MIN_MS > deadline) {
+      if (request.retry === false || !error.retryable || Date.now() + delay + ATTEMPT_TIME_MIN_MS > deadline) {
         // The deadline has shortened the last attempt, so the error before it says more.
         const isCutOff = error.code === 'timeout' && timeoutMs === remaining;
         throw withSideEffects((isCutOff ? previous : undefined) ?? error, sideEffects);

@@ -1,9 +1,9 @@
 """Atomic appends."""
 
 import dataclasses
+import uuid
 from collections.abc import Iterable
 
-from carnax._deduplication import DEDUPLICATION, with_random_key
 from carnax._leases import TEST_RECEIPT, Message, settling
 from carnax._record import Record, encode
 from carnax._transport import Request, Transport, present, quoted
@@ -48,19 +48,16 @@ async def append(
     idempotency_key: str | None,
 ) -> AppendResult:
     """The cluster has one set of keys for each access token. With the scope, an event can be stored in several topics."""
-    encoded, receipts = [encode(topic, record) for topic, record in records], [message.receipt for message in ack]
+    receipts = [message.receipt for message in ack]
     body = present(
-        records=encoded,
+        records=[encode(topic, record) for topic, record in records],
         conditions=[encode_condition(condition) for condition in conditions],
         ack=[receipt for receipt in receipts if receipt != TEST_RECEIPT] or None,
     )
-    request = Request("POST", "/append", body)
-    # With an identity, a retry gets the first response, instead of failing at a condition that its own records have changed.
+    # With a key, a retry gets the first response, instead of failing at a condition that its own records have changed.
+    key = str(uuid.uuid4()) if idempotency_key is None else f"{quoted(scope)}/{quoted(idempotency_key)}"
     with settling(receipts):
-        if idempotency_key is not None:
-            response = await transport.send(dataclasses.replace(request, headers={"idempotency-key": f"{quoted(scope)}/{quoted(idempotency_key)}"}))
-        else:
-            response = await (DEDUPLICATION.send(transport, request) if encoded else transport.send(with_random_key(request)))
+        response = await transport.send(Request("POST", "/append", body, {"idempotency-key": key}))
     # A repeated response lacks the name of a topic that was deleted.
     results = [AppendedPartition(part.get("topic", ""), part["partition"], part["base_offset"], part["count"]) for part in response["results"]]
     return AppendResult(results, duplicate=idempotency_key is not None and response["duplicate"])

@@ -27,7 +27,7 @@ async def declare_queue(transport: Transport, path: str, topics: Sequence[str], 
         body = {"topics": sorted({*queue["topics"], *topics}), "config": queue["config"], "start": start}
         try:
             # A retry needs a new read: the same body could undo what others have changed meanwhile.
-            await transport.send(Request("PUT", path, body, is_final=lambda _: True))
+            await transport.send(Request("PUT", path, body, retry=False))
         except CarnaxError as error:
             if not error.retryable:
                 raise

@@ -93,8 +93,7 @@ class Request:
     attempt_seconds: float = ATTEMPT_SECONDS
     check: Callable[[Any], None] | None = None
     """Raises an error that the body of a successful response contains."""
-    is_final: Callable[[CarnaxError], bool] | None = None
-    """Sees each failure, with the side effects of all attempts, and says whether to raise it although it is retryable."""
+    retry: bool = True
 
 
 class Transport(abc.ABC):
@@ -125,8 +124,7 @@ class Transport(abc.ABC):
                     self._current = (current + 1) % len(endpoints)
                 if error.code == "timeout":
                     attempt_seconds *= 2
-                is_final = request.is_final is not None and request.is_final(error)
-                if is_final or not error.retryable or time.monotonic() + delay + ATTEMPT_SECONDS_MIN > deadline:
+                if not request.retry or not error.retryable or time.monotonic() + delay + ATTEMPT_SECONDS_MIN > deadline:
                     raise
             await self.sleep(delay)
             backoff = min(2 * backoff, BACKOFF_SECONDS_MAX)

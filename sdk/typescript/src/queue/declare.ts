@@ -30,7 +30,7 @@ export async function declareQueue(transport: Transport, path: string, options: 
     const body = JSON.stringify({ topics: [...new Set([...queue.topics, ...topics])], start, config: queue.config });
     try {
       // A retry needs a new read: the same body could undo what others have changed meanwhile.
-      await transport.send({ method: 'PUT', path, body, isFinal: () => true });
+      await transport.send({ method: 'PUT', path, body, retry: false });
     } catch (error) {
       if (!(error instanceof CarnaxError && error.retryable)) throw error;
       failure = error;
