@@ -80,7 +80,7 @@ resource "aws_vpc_security_group_egress_rule" "s3" {
 # The load balancer has no security group and preserves the addresses of the clients.
 resource "aws_vpc_security_group_ingress_rule" "frontend_http" {
   for_each          = toset(var.client_cidrs)
-  description       = "HTTP from clients and the load balancer's health checks"
+  description       = "HTTP from clients, and health checks of the load balancer"
   security_group_id = aws_security_group.frontend.id
   cidr_ipv4         = each.value
   from_port         = 8080
@@ -120,7 +120,7 @@ resource "aws_vpc_security_group_egress_rule" "endpoint_https" {
 
 resource "aws_vpc_security_group_ingress_rule" "metadata_ssh" {
   #checkov:skip=CKV_AWS_24:only the group of the operators' endpoint may connect
-  description                  = "SSH from the operators' endpoint"
+  description                  = "SSH from the endpoint for operators"
   security_group_id            = aws_security_group.metadata.id
   referenced_security_group_id = aws_security_group.operators.id
   from_port                    = 22
