@@ -4,7 +4,7 @@
 #   infra/package/lambda.sh [ZIP]        (default: target/lambda/carnax-lambda-ARCHITECTURE.zip)
 #
 # PACKAGE selects another function of this workspace, such as carnax-woken-consumer. PROFILE=dev packages a debug build.
-# PROGRAM packages a program that was built before.
+# PROGRAM packages a program that was built before, for any architecture.
 # For other architectures, use `cargo lambda build --release --arm64`.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -18,8 +18,7 @@ fail() {
 }
 
 case $(uname -sm) in
-  "Linux x86_64") architecture=x86_64 ;;
-  "Linux aarch64") architecture=arm64 ;;
+  "Linux x86_64" | "Linux aarch64") ;;
   *) fail "unsupported system $(uname -sm), expected Linux on x86_64 or arm64: use cargo lambda (https://www.cargo-lambda.info)" ;;
 esac
 for tool in objdump python3; do
@@ -35,6 +34,7 @@ if [[ -z $program ]]; then
   program=$folder/$([[ $profile == dev ]] && echo debug || echo "$profile")/$package
 fi
 
+architecture=$(infra/scripts/architecture.sh "$program")
 newest=$(objdump -T "$program" | grep -o 'GLIBC_[0-9.]*' | sed 's/GLIBC_//' | sort -uV | tail -n 1)
 [[ $(printf '%s\n%s\n' "$newest" "$GLIBC_MAX" | sort -V | tail -n 1) == "$GLIBC_MAX" ]] \
   || fail "the program needs glibc $newest, limit $GLIBC_MAX: build on an older system, or use cargo lambda"
@@ -42,14 +42,18 @@ newest=$(objdump -T "$program" | grep -o 'GLIBC_[0-9.]*' | sed 's/GLIBC_//' | so
 zip=${1:-$folder/lambda/$package-$architecture.zip}
 mkdir -p "$(dirname "$zip")"
 # The zip is reproducible, so that Terraform detects a change only if the program has changed.
-python3 - "$program" "$zip" <<'PYTHON'
+python3 - "$program" "$zip" "$architecture" <<'PYTHON'
 import sys, zipfile
 
-program, path = sys.argv[1:]
+program, path, architecture = sys.argv[1:]
 entry = zipfile.ZipInfo("bootstrap", (1980, 1, 1, 0, 0, 0))
 entry.external_attr = 0o755 << 16
 entry.compress_type = zipfile.ZIP_DEFLATED
 with open(program, "rb") as source, zipfile.ZipFile(path, "w") as archive:
+    # The Terraform modules compare the name of the first entry with the architecture of the function.
+    marker = zipfile.ZipInfo(f"built-for-{architecture}", entry.date_time)
+    marker.external_attr = 0o644 << 16
+    archive.writestr(marker, b"")
     archive.writestr(entry, source.read(), compresslevel=9)
 PYTHON
 printf '%s  %s  %d bytes (program: %d), glibc %s\n' "$zip" "$architecture" "$(stat -c %s "$zip")" "$(stat -c %s "$program")" "$newest"

@@ -14,6 +14,11 @@ binaries=(carnax-metadata-node carnax-frontend carnax)
 staging=$(mktemp -d)
 trap 'rm -rf "$staging"' EXIT
 for binary in "${binaries[@]}"; do
+  actual=$("$(dirname "${BASH_SOURCE[0]}")/architecture.sh" "$folder/$binary")
+  if [[ $actual != "$architecture" ]]; then
+    echo "architecture mismatch of $folder/$binary: expected $architecture, actual $actual" >&2
+    exit 1
+  fi
   install -m 0755 "$folder/$binary" "$staging/$binary"
 done
 (cd "$staging" && sha256sum "${binaries[@]}" >SHA256SUMS)
