@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Replaces the instance of one metadata node, to install a new image or a new version of the binaries. The node keeps its
+# Replaces the instance of one metadata node, to give it a new image, version, instance type or settings. The node keeps its
 # volume and its DNS name. To update the cluster, run the script for nodes 1, 2 and 3 in turn. It starts, and succeeds,
 # only if every voter is reachable and up to date.
 #
@@ -86,12 +86,8 @@ log "2/5 planning the replacement"
 plan=$(mktemp)
 trap 'rm -f "$plan"' EXIT
 terraform plan -input=false -out="$plan" -replace="$resource" "$@" >&2
-# Other pending changes must not replace a second node or a volume.
-others=$(terraform show -json "$plan" | jq -r --arg resource "$resource" '
-  .resource_changes[]
-  | select((.type == "aws_instance" and .address != $resource and (.change.actions | index("delete")))
-    or (.type == "aws_ebs_volume" and (.change.actions | index("delete")))) | .address')
-[[ -z $others ]] || fail "the plan also deletes $others"
+others=$(terraform show -json "$plan" | jq -r --arg node "$node" -f "$(dirname "${BASH_SOURCE[0]}")/unsafe-changes.jq")
+[[ -z $others ]] || fail "the plan also stops another node, or deletes or shrinks a volume: $others"
 
 log "3/5 transferring leadership"
 for _ in $(seq 30); do

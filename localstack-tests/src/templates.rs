@@ -82,6 +82,8 @@ impl Templates {
             ("architecture", if cfg!(target_arch = "aarch64") { "arm64" } else { "x86_64" }.to_owned()),
             ("ingest", INGEST.to_owned()),
             ("worker", worker.to_string()),
+            // A frequent schedule would hide that the messages of the metadata nodes do not start maintenance.
+            ("maintenance_schedule", "rate(1 day)".to_owned()),
         ]);
         let templates = Self { folder, variables };
         checked(templates.terraform(&["init", "-input=false"])?)?;

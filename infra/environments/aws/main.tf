@@ -22,6 +22,8 @@ locals {
   sqs_endpoint = var.frontend_service || length(local.wakeup_queues) > 0 || length(var.queues) > 0
   artifacts    = "s3://${module.storage.bucket}/${module.storage.artifacts_prefix}/${var.carnax_version}/${var.architecture}"
 
+  instance_family = var.architecture == "arm64" ? "t4g" : "t3"
+
   wakeup_queues = setunion(var.wakeup_queues, keys(var.workers))
 
   node_settings     = var.low_latency ? { CARNAX_TOPIC_DEFAULT_DURABILITY = "quorum" } : {}
@@ -52,7 +54,7 @@ module "metadata_cluster" {
   vpc_id               = module.network.vpc_id
   subnets              = module.network.subnets
   security_group_id    = module.network.security_groups.metadata
-  instance_type        = var.metadata_instance_type
+  instance_type        = coalesce(var.metadata_instance_type, "${local.instance_family}.small")
   architecture         = var.architecture
   volume_gib           = var.metadata_volume_gib
   object_store         = module.storage.object_store
@@ -81,7 +83,6 @@ module "frontend_lambda" {
   kms_key_arn        = var.kms_key_arn
 
   maintenance_queue_arn = module.queues.maintenance_queue.arn
-  maintenance_schedule  = local.sqs_endpoint ? null : "rate(5 minutes)"
 
   public_url             = var.public_url
   public_url_invoke_mode = var.public_url_invoke_mode
@@ -114,7 +115,7 @@ module "frontend_service" {
   vpc_id               = module.network.vpc_id
   subnet_ids           = module.network.subnets[*].id
   security_group_id    = module.network.security_groups.frontend
-  instance_type        = var.frontend_instance_type
+  instance_type        = coalesce(var.frontend_instance_type, "${local.instance_family}.medium")
   architecture         = var.architecture
   size_min             = var.frontend_size_min
   size_max             = var.frontend_size_max

@@ -25,6 +25,11 @@ output "metadata_instances" {
   value = module.metadata_cluster.instances
 }
 
+output "outdated_metadata_nodes" {
+  description = "Nodes that need `scripts/replace-metadata-node.sh` to get the configured instance type, version and settings."
+  value       = module.metadata_cluster.outdated_nodes
+}
+
 output "queues" {
   description = "The ingest queues, by name, each with url, arn, dead_letter_url and dead_letter_arn."
   value       = module.queues.queues

@@ -73,13 +73,20 @@ variable "operator_access" {
 }
 
 variable "metadata_instance_type" {
-  type    = string
-  default = "t4g.small"
+  description = "The default is t4g.small, or t3.small for x86_64. A node gets another type when it is replaced."
+  type        = string
+  default     = null
+  validation {
+    # The names of Graviton types have a `g` after the generation.
+    condition     = var.metadata_instance_type == null || can(regex("^(a1|[a-z]+[0-9]+g[a-z-]*)\\.", var.metadata_instance_type)) == (var.architecture == "arm64")
+    error_message = "The instance type does not have the architecture ${var.architecture}."
+  }
 }
 
 variable "metadata_volume_gib" {
-  type    = number
-  default = 20
+  description = "Size of the data volume of each node in GiB. It can grow while the nodes run, but not shrink."
+  type        = number
+  default     = 20
 }
 
 variable "frontend_service" {
@@ -89,9 +96,14 @@ variable "frontend_service" {
 }
 
 variable "frontend_instance_type" {
-  description = "At least 4 GiB of memory. A frontend derives its budgets from it."
+  description = "At least 4 GiB of memory. A frontend derives its budgets from it. The default is t4g.medium, or t3.medium for x86_64."
   type        = string
-  default     = "t4g.medium"
+  default     = null
+  validation {
+    # The names of Graviton types have a `g` after the generation.
+    condition     = var.frontend_instance_type == null || can(regex("^(a1|[a-z]+[0-9]+g[a-z-]*)\\.", var.frontend_instance_type)) == (var.architecture == "arm64")
+    error_message = "The instance type does not have the architecture ${var.architecture}."
+  }
 }
 
 variable "frontend_size_min" {
@@ -116,6 +128,13 @@ variable "queues" {
     concurrency_max         = optional(number)
   }))
   default = {}
+  validation {
+    condition = alltrue([
+      for queue in values(var.queues) :
+      queue.fifo ? queue.batch_size <= 10 && queue.batching_window_seconds == 0 : queue.batch_size <= 10 || queue.batching_window_seconds >= 1
+    ])
+    error_message = "Lambda requires batching_window_seconds for a batch_size above 10, and allows neither for a FIFO queue."
+  }
 }
 
 variable "wakeup_queues" {

@@ -85,6 +85,7 @@ module "frontend_lambda" {
   maintenance_timeout_seconds = 30
 
   maintenance_queue_arn = module.queues.maintenance_queue.arn
+  maintenance_schedule  = var.maintenance_schedule
   settings              = merge(local.frontend_settings, { AWS_ENDPOINT_URL_SQS = local.object_store_endpoint })
   # Only this machine can reach the function.
   url_authorization = "NONE"

@@ -74,3 +74,9 @@ variable "visibility_timeout_seconds" {
   type    = number
   default = 180
 }
+
+variable "maintenance_schedule" {
+  description = "Schedule of maintenance, which also runs without messages of the metadata nodes. Null for every five minutes."
+  type        = string
+  default     = null
+}

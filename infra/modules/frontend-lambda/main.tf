@@ -1,5 +1,5 @@
 # Frontends as Lambda functions, from one package: `http` with a function URL, `http-tokens` with a public one, `sqs-ingest` with queues,
-# `maintenance` with a queue or a schedule, and `monitor` with a schedule. They keep no state between events.
+# `maintenance` with a queue and a schedule, and `monitor` with a schedule. They keep no state between events.
 
 locals {
   function_names = merge(
@@ -165,7 +165,7 @@ resource "aws_lambda_event_source_mapping" "maintenance" {
   }
 }
 
-# --- schedules: of maintenance, if the metadata nodes cannot send messages to the queue, and of the metrics
+# --- schedules: of maintenance, which must also run if the metadata nodes send no messages, and of the metrics
 
 locals {
   schedules = {

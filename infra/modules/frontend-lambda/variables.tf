@@ -6,6 +6,14 @@ variable "name" {
 variable "zip" {
   description = "Path of the package, a zip with the binary `bootstrap`."
   type        = string
+  validation {
+    # Terraform cannot unpack a zip, but the name of its first entry starts at byte 30. package/lambda.sh states the architecture there.
+    condition = !anytrue([
+      for other in setsubtract(["arm64", "x86_64"], [var.architecture]) :
+      endswith(var.zip, "-${other}.zip") || can(regex("^.{40}${base64encode(substr("built-for-${other}", 0, 15))}", filebase64(var.zip)))
+    ])
+    error_message = "The package was not built for ${var.architecture}. Build it on such a machine, or change `architecture`."
+  }
 }
 
 variable "architecture" {
@@ -174,9 +182,10 @@ variable "maintenance_queue_arn" {
 }
 
 variable "maintenance_schedule" {
-  description = "Schedule of maintenance without queue messages, such as rate(5 minutes). Null if the metadata nodes can reach the queue."
+  description = "Schedule of maintenance, which does not depend on messages in the queue. It cannot be disabled: null selects the default."
   type        = string
-  default     = null
+  default     = "rate(5 minutes)"
+  nullable    = false
 }
 
 variable "monitor_schedule" {

@@ -19,6 +19,48 @@ locals {
       name      = "metadata"
     })
   })
+
+  # The id of the volume and the URL of the queue are inserted later, so that the first plan already knows the digest.
+  user_data = {
+    for node in keys(local.nodes) : node => templatefile("${path.module}/templates/cloud-init.yaml.tftpl", {
+      install = templatefile("${path.module}/templates/install.sh.tftpl", {
+        artifacts = var.artifacts
+        region    = data.aws_region.current.name
+        volume_id = "@VOLUME@"
+      })
+      send_logs     = local.send_logs
+      metadata_unit = file("${path.module}/templates/carnax-metadata-node.service")
+      operator_unit = file("${path.module}/templates/carnax-operator.service")
+      grow_unit     = file("${path.module}/templates/carnax-grow.service")
+      grow_timer    = file("${path.module}/templates/carnax-grow.timer")
+      metadata_environment = templatefile("${path.module}/templates/metadata-node.env.tftpl", {
+        bootstrap    = join(",", local.addresses)
+        name         = local.names[node]
+        object_store = var.object_store
+        region       = data.aws_region.current.name
+        queue        = var.maintenance_queue == null ? null : "@QUEUE@"
+        settings     = var.settings
+      })
+    })
+  }
+
+  # Each instance keeps the digest of its first boot in the tag `Configuration`.
+  digests = { for node, text in local.user_data : node => sha256("${var.architecture}\n${text}") }
+  outdated = [
+    for node, instance in aws_instance.node : node
+    if instance.instance_type != var.instance_type || lookup(instance.tags, "Configuration", "") != local.digests[node]
+  ]
+}
+
+check "nodes_are_current" {
+  assert {
+    condition     = length(local.outdated) == 0
+    error_message = <<-TEXT
+      Outdated metadata nodes: ${join(", ", local.outdated)}. They keep their instance type, version and settings until they are replaced.
+      After this apply, run scripts/replace-metadata-node.sh for each of them, one at a time (docs/operate/aws.md).
+      If you changed low_latency, also set topic.default.append.durability with `carnax cluster settings`: a stored value takes precedence.
+    TEXT
+  }
 }
 
 resource "aws_ebs_volume" "node" {
@@ -44,24 +86,10 @@ resource "aws_instance" "node" {
   subnet_id              = each.value.id
   vpc_security_group_ids = [var.security_group_id]
   iam_instance_profile   = aws_iam_instance_profile.node.name
-  user_data = templatefile("${path.module}/templates/cloud-init.yaml.tftpl", {
-    install = templatefile("${path.module}/templates/install.sh.tftpl", {
-      artifacts = var.artifacts
-      region    = data.aws_region.current.name
-      volume_id = replace(aws_ebs_volume.node[each.key].id, "-", "")
-    })
-    send_logs     = local.send_logs
-    metadata_unit = file("${path.module}/templates/carnax-metadata-node.service")
-    operator_unit = file("${path.module}/templates/carnax-operator.service")
-    metadata_environment = templatefile("${path.module}/templates/metadata-node.env.tftpl", {
-      bootstrap    = join(",", local.addresses)
-      name         = local.names[each.key]
-      object_store = var.object_store
-      region       = data.aws_region.current.name
-      queue        = one(var.maintenance_queue[*].url)
-      settings     = var.settings
-    })
-  })
+  user_data = replace(
+    replace(local.user_data[each.key], "@VOLUME@", replace(aws_ebs_volume.node[each.key].id, "-", "")),
+    "@QUEUE@", join("", var.maintenance_queue[*].url),
+  )
 
   metadata_options {
     http_endpoint = "enabled"
@@ -76,11 +104,11 @@ resource "aws_instance" "node" {
     volume_size = 8
   }
 
-  tags = { Name = "${var.name}-metadata-${each.key}" }
+  tags = { Name = "${var.name}-metadata-${each.key}", Configuration = local.digests[each.key] }
 
   lifecycle {
-    # A new image or version is used only when the node is replaced explicitly, with `-replace`.
-    ignore_changes = [ami, user_data]
+    # A change of these would stop all three instances at once. It takes effect when the node is replaced, with `-replace`.
+    ignore_changes = [ami, instance_type, user_data, tags["Configuration"]]
   }
 }
 

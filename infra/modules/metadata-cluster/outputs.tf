@@ -7,3 +7,8 @@ output "instances" {
   description = "Instance ids, by node."
   value       = { for node, instance in aws_instance.node : node => instance.id }
 }
+
+output "outdated_nodes" {
+  description = "Nodes that must be replaced to get the configured instance type, version and settings."
+  value       = local.outdated
+}

@@ -42,7 +42,7 @@ variable "architecture" {
 }
 
 variable "volume_gib" {
-  description = "Size of the data volume of each node in GiB. It contains the Raft log and the last snapshots."
+  description = "Size of the data volume of each node in GiB. It contains the Raft log and the last snapshots. It can grow, but not shrink."
   type        = number
   default     = 20
 }

@@ -81,7 +81,7 @@ resource "aws_cloudwatch_metric_alarm" "metadata_node" {
 resource "aws_cloudwatch_metric_alarm" "metadata_credits" {
   for_each            = var.metadata_instances
   alarm_name          = "${var.name}-metadata-${each.key}-credits"
-  alarm_description   = "Metadata node ${each.key} has few CPU credits left. Use a larger instance type."
+  alarm_description   = "Metadata node ${each.key} has few CPU credits left. Choose a larger instance type, and replace the nodes one at a time."
   namespace           = "AWS/EC2"
   metric_name         = "CPUCreditBalance"
   dimensions          = { InstanceId = each.value }

@@ -48,7 +48,7 @@ run "frontends_serve_kafka_clients_and_outlive_a_lost_quorum" {
   }
 }
 
-run "the_public_url_serves_browsers" {
+run "the_public_url_serves_browsers_and_maintenance_has_a_schedule" {
   command = plan
   module { source = "../../modules/frontend-lambda" }
 
@@ -58,6 +58,12 @@ run "the_public_url_serves_browsers" {
     public_url             = true
     public_url_invoke_mode = "RESPONSE_STREAM"
     cors_origins           = ["https://a.example.com", "https://b.example.com"]
+    maintenance_schedule   = null
+  }
+
+  assert {
+    condition     = aws_cloudwatch_event_rule.schedule["maintenance"].schedule_expression == "rate(5 minutes)"
+    error_message = "Maintenance depends on the messages of the metadata nodes."
   }
 
   assert {
