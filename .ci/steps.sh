@@ -79,7 +79,7 @@ step_linters() {
 
 # Checks Terraform, the chart, images, workflows and alerts.
 step_infra() {
-  infra/check.sh
+  infra/check.sh && { ! is_long || infra/check.sh changes; }
 }
 
 # Builds the manual as a site, and checks its links.

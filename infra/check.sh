@@ -2,6 +2,8 @@
 # Checks the Terraform modules, IAM policies, shell scripts, Dockerfiles, Compose file, chart, Kubernetes manifests, workflows and Prometheus alerts.
 # Needs no AWS account and changes no files.
 # Checks whose tools are not installed are reported and left out.
+#
+#   check.sh changes [VARIABLE…]      instead plans a change of each variable on an emulator of AWS, which takes several minutes
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../.ci/shared.sh"
@@ -36,6 +38,20 @@ validate() {
   terraform -chdir="$scratch/environments/$root" validate -no-color
   # Plans with a mocked provider, which needs no account.
   [[ ! -d environments/$root/tests ]] || terraform -chdir="$scratch/environments/$root" test -no-color
+  [[ $root != aws ]] || check_rules
+}
+
+check_rules() {
+  python3 -c 'import botocore' 2>/dev/null || { left_out "the constraints of AWS (botocore is not installed)"; return; }
+  terraform -chdir="$scratch/environments/aws" test -test-directory=tests/rules -verbose -json | python3 plans/test_rules.py
+}
+
+# moto is installed only here, because no other check needs it.
+check_changes() {
+  has terraform jq uv || { left_out "changes of variables (terraform, jq or uv is not installed)"; return; }
+  has_history "${RELEASES[-1]}" || { left_out "changes of variables (the clone lacks the last release)"; return; }
+  configure_terraform
+  uv run --quiet --no-project --isolated --with 'moto[server]==5.2.1' python plans/changes.py "$@"
 }
 
 # Low latency is off by default, reaches both kinds of servers, and stays when the command is repeated.
@@ -92,7 +108,13 @@ check_chart() {
   kubernetes-validate --strict --quiet "$scratch/objects.yaml"
 }
 
+if [[ ${1:-} == changes ]]; then
+  check_changes "${@:2}"
+  exit
+fi
+
 python3 lint_policies.py
+python3 plans/test_architecture.py
 check_other_clouds
 check_cluster_name
 check_low_latency

@@ -1,0 +1,244 @@
+"""Goal: after a change of any variable, a plan stops no metadata node, and reports each setting that it does not apply. The state of the last release
+keeps its resources.
+
+Method: only the real provider knows which changes replace a resource, so a cluster is applied to moto, an emulator of AWS, on loopback. Each plan
+also replaces node 1, which shows what the other nodes lack. It takes several minutes.
+"""
+
+import contextlib
+import json
+import logging
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import zipfile
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from moto.server import ThreadedMotoServer
+
+import check_plan
+from models import Json
+
+INFRA = Path(__file__).resolve().parent.parent
+NODE = 'module.metadata_cluster.aws_instance.node["{}"]'
+SCHEDULE = 'module.frontend_lambda.aws_cloudwatch_event_rule.schedule["maintenance"]'
+DEADLINE_SECONDS = 1200
+
+# By folder. moto stores neither the policy of a dead-letter queue nor the network of a zone.
+OVERRIDES = {
+    "environments/aws": """
+        provider "aws" {
+          access_key                  = "test"
+          secret_key                  = "test"
+          skip_credentials_validation = true
+          skip_metadata_api_check     = true
+          s3_use_path_style           = true
+        }
+    """,
+    "modules/queues": """
+        resource "aws_sqs_queue" "dead_letter" {
+          redrive_allow_policy = null
+        }
+    """,
+    "modules/metadata-cluster": """
+        resource "aws_route53_zone" "private" {
+          lifecycle { ignore_changes = [vpc] }
+        }
+    """,
+}
+
+# moto has no Instance Connect endpoints.
+BASE = {"region": "us-east-1", "bucket": "test", "carnax_version": "1", "lambda_zip": "first.zip", "operator_access": False, "public_url": True}
+
+
+@dataclass(frozen=True)
+class Change:
+    value: Json
+    # The checks that warn, except that of outdated nodes.
+    warnings: set[str] = field(default_factory=set)
+    is_refused: bool = False
+
+
+NO_EFFECT = {"variables_have_an_effect"}
+TOKEN = {
+    "parameter_arn": "arn:aws:ssm:us-east-1:000000000000:parameter/token",
+    "extension_layer_arn": "arn:aws:lambda:us-east-1:000000000000:layer:extension:1",
+}
+CHANGES = {
+    "alarm_email": Change("operators@example.com"),
+    "architecture": Change("x86_64"),
+    "bucket": Change("other", is_refused=True),
+    "carnax_version": Change("2"),
+    "cidr": Change("10.70.0.0/16", is_refused=True),
+    "client_cidrs": Change(["10.1.0.0/16"], NO_EFFECT),
+    "cors_origins": Change(["https://app.example.com"]),
+    "frontend_instance_type": Change("m7g.large", NO_EFFECT),
+    "frontend_service": Change(True),
+    "frontend_size_max": Change(9, NO_EFFECT),
+    "frontend_size_min": Change(3, NO_EFFECT),
+    "frontend_tls": Change({"certificate_arn": "arn:aws:acm:us-east-1:000000000000:certificate/1", "host": "carnax.example.com"}, NO_EFFECT),
+    "kms_key_arn": Change("arn:aws:kms:us-east-1:000000000000:key/1", {"stored_data_has_the_key"}),
+    "lambda_zip": Change("second.zip"),
+    "log_retention_days": Change(7),
+    "low_latency": Change(True),
+    "machine_logs": Change(True),
+    "metadata_instance_type": Change("m7g.large"),
+    "metadata_volume_gib": Change(40),
+    "name": Change("other", is_refused=True),
+    "operator_access": Change(True),
+    "public_url": Change(False),
+    "public_url_invoke_mode": Change("RESPONSE_STREAM"),
+    "queues": Change({"orders": {"fifo": True, "topic": "orders"}}),
+    "region": Change("eu-west-1", is_refused=True),
+    "wakeup_queues": Change(["grown"]),
+    "workers": Change({"count": {"zip": "first.zip", "queue": "work", "token": TOKEN}}),
+}
+
+
+class Refused(Exception):
+    """Terraform has failed."""
+
+
+@dataclass(frozen=True)
+class Workspace:
+    """A copy of the templates, with a state on the emulator."""
+
+    folder: Path
+    endpoint: str
+
+    @property
+    def root(self) -> Path:
+        return self.folder / "environments/aws"
+
+    def use_release(self) -> None:
+        release = (INFRA.parent / "testing/released/releases.txt").read_text().splitlines()[-1].split()[0]
+        archive = subprocess.check_output(["git", "archive", release, "modules", "environments"], cwd=INFRA)
+        subprocess.run(["tar", "--extract", "--directory", self.folder], input=archive, check=True)
+        for folder, text in OVERRIDES.items():
+            (self.folder / folder / "emulator_override.tf").write_text(text)
+        for name in ("first", "second"):
+            with zipfile.ZipFile(self.root / f"{name}.zip", "w") as package:
+                package.writestr("bootstrap", name)
+        self.terraform("init")
+
+    def use_current(self) -> None:
+        for file in self.folder.glob("*/*/*.tf"):
+            if file.name != "emulator_override.tf":
+                file.unlink()
+        for part in ("modules", "environments"):
+            shutil.copytree(INFRA / part, self.folder / part, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*", "*.tfstate*", "*.tfvars*"))
+        self.terraform("init")
+
+    def plan(self, changed: dict[str, Json], *arguments: str) -> Json:
+        (self.root / "terraform.tfvars.json").write_text(json.dumps(BASE | changed))
+        self.terraform("plan", "-out=plan", *arguments)
+        return json.loads(self.terraform("show", "-json", "plan"))
+
+    def terraform(self, *arguments: str) -> str:
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "TF_VAR_"))}
+        environment |= {"AWS_ENDPOINT_URL": self.endpoint, "AWS_CONFIG_FILE": os.devnull}
+        environment |= {"CHECKPOINT_DISABLE": "1", "TF_CLI_ARGS": "-no-color", "TF_INPUT": "0"}
+        result = subprocess.run(["terraform", *arguments], cwd=self.root, env=environment, capture_output=True, text=True, timeout=DEADLINE_SECONDS)
+        if result.returncode != 0:
+            raise Refused(result.stderr)
+        return result.stdout
+
+
+def changes_of(plan: Json) -> dict[str, Json]:
+    return {resource["address"]: resource["change"] for resource in plan["resource_changes"] if resource["mode"] == "managed"}
+
+
+def warnings_of(plan: Json) -> set[str]:
+    return {check["address"]["name"] for check in plan.get("checks", []) if check["address"]["kind"] == "check" and check["status"] != "pass"}
+
+
+def unsafe_changes(plan: Json) -> list[str]:
+    """The resources for which replace-metadata-node.sh refuses to replace node 1."""
+    command = ["jq", "-r", "--arg", "node", "1", "-f", str(INFRA / "scripts/unsafe-changes.jq")]
+    return subprocess.check_output(command, input=json.dumps(plan), text=True).split()
+
+
+def check_release(workspace: Workspace) -> None:
+    """Applies the last release, and upgrades it as the manual describes."""
+    workspace.use_release()
+    workspace.plan({})
+    workspace.terraform("apply", "plan")
+    stopping = workspace.plan({"metadata_instance_type": "m7g.large"}, "-refresh=false")
+    expected = [NODE.format(node) for node in (2, 3) if changes_of(stopping)[NODE.format(node)]["actions"] != ["no-op"]]
+    assert unsafe_changes(stopping) == expected, "the script and the plan disagree on the stopped nodes"
+
+    workspace.use_current()
+    upgrade = workspace.plan({"carnax_version": "0"})
+    for address, change in changes_of(upgrade).items():
+        assert "delete" not in change["actions"], f"the upgrade deletes {address}"
+        assert ".aws_instance." not in address or change["actions"] == ["no-op"], f"the upgrade changes {address}"
+    assert warnings_of(upgrade) == {"nodes_are_current"}, warnings_of(upgrade)
+
+    replacement = workspace.plan({}, *(f"-replace={NODE.format(node)}" for node in (1, 2, 3)))
+    assert NODE.format(2) in unsafe_changes(replacement), "the script would replace all nodes"
+    workspace.terraform("apply", "plan")
+    # Later plans skip the refresh, which is slow.
+    workspace.terraform("apply", "-refresh-only", "-auto-approve")
+    settled = workspace.plan({}, "-refresh=false")
+    assert not warnings_of(settled), warnings_of(settled)
+    # All values are known now, also those with ids and ARNs.
+    assert not (violations := check_plan.check(settled).violations), violations
+
+
+def check_variable(workspace: Workspace, name: str, change: Change, unchanged: dict[str, Json]) -> None:
+    try:
+        plan = workspace.plan({name: change.value}, "-refresh=false", f"-replace={NODE.format(1)}")
+    except Refused as error:
+        assert change.is_refused and f"The variable {name} cannot change" in str(error), error
+        return
+    assert not change.is_refused, "the plan is not refused"
+    changes = changes_of(plan)
+    assert all(changes[NODE.format(node)]["actions"] == ["no-op"] for node in (2, 3)), "the plan changes other nodes"
+    assert not unsafe_changes(plan), unsafe_changes(plan)
+    assert changes[SCHEDULE]["actions"] == ["no-op"], "the plan changes the schedule of maintenance"
+    assert change.warnings or changes != unchanged, "the variable has no effect"
+
+    node = changes[NODE.format(1)]
+    is_outdated = any(node["before"][attribute] != node["after"].get(attribute) for attribute in ("ami", "instance_type", "user_data"))
+    assert warnings_of(plan) == change.warnings | ({"nodes_are_current"} if is_outdated else set()), warnings_of(plan)
+    assert plan["output_changes"]["outdated_metadata_nodes"]["after"] == (["2", "3"] if is_outdated else [])
+    assert not (violations := check_plan.check(plan).violations), violations
+
+
+def check_variables(workspace: Workspace) -> None:
+    declared = re.findall(r'^variable "(\w+)"', (INFRA / "environments/aws/variables.tf").read_text(), re.MULTILINE)
+    assert set(declared) == CHANGES.keys(), f"variables without a change, or the reverse: {set(declared) ^ CHANGES.keys()}"
+    unchanged = changes_of(workspace.plan({}, "-refresh=false", f"-replace={NODE.format(1)}"))
+    for name in sys.argv[1:] or CHANGES:
+        print(f"changing {name}", flush=True)
+        check_variable(workspace, name, CHANGES[name], unchanged)
+    shrunk = unsafe_changes(workspace.plan({"metadata_volume_gib": 10}, "-refresh=false"))
+    assert len(shrunk) == 3, f"the script would shrink volumes: {shrunk}"
+
+
+@contextlib.contextmanager
+def emulator() -> Iterator[str]:
+    logging.getLogger("werkzeug").setLevel(logging.ERROR)
+    server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
+    server.start()
+    try:
+        yield "http://{}:{}".format(*server.get_host_and_port())
+    finally:
+        server.stop()
+
+
+def main() -> None:
+    with emulator() as endpoint, tempfile.TemporaryDirectory() as folder:
+        workspace = Workspace(Path(folder), endpoint)
+        check_release(workspace)
+        check_variables(workspace)
+    print("changes: all plans are safe")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,77 @@
+"""Goal: AWS accepts every value that the modules plan, and the check finds values that it would refuse.
+
+Method: standard input is the output of `terraform test -verbose -json` for a plan with all options. Each case then changes one value of it.
+"""
+
+import copy
+import json
+import re
+import sys
+import unittest
+from pathlib import Path
+
+from check_plan import check
+from models import Json
+
+MODULES = Path(__file__).resolve().parent.parent / "modules"
+
+# The type of a resource, an attribute, a value that AWS refuses, and a part of the reason.
+REFUSED: list[tuple[str, str, Json, str]] = [
+    ("aws_vpc_security_group_ingress_rule", "description", "SSH from the operators' endpoint", "does not match"),
+    ("aws_security_group", "name", "sg-metadata", "does not match"),
+    ("aws_iam_role", "name", "r" * 65, "length too large: 65, limit 64"),
+    ("aws_iam_role", "name", "two words", "does not match"),
+    ("aws_instance", "instance_type", "t4g.smal", "unknown value"),
+    ("aws_instance", "root_block_device", [{"volume_type": "gp9"}], "unknown value"),
+    ("aws_instance", "user_data", "x" * 16_385, "size too large"),
+    ("aws_lambda_function", "memory_size", 64, "too small: 64, minimum 128"),
+    ("aws_lambda_function", "timeout", 901, "too large"),
+    ("aws_lambda_function", "environment", [{"variables": {"A-B": "1"}}], "does not match"),
+    ("aws_lambda_function", "environment", [{"variables": {"AWS_REGION": "us-east-1"}}], "reserved"),
+    ("aws_lambda_function", "environment", [{"variables": {"CARNAX_INGEST": "x" * 4_096}}], "size too large"),
+    ("aws_lambda_event_source_mapping", "scaling_config", [{"maximum_concurrency": 1}], "minimum 2"),
+    ("aws_cloudwatch_metric_alarm", "dimensions", {"Cluster": "c" * 1_025}, "length too large"),
+    ("aws_cloudwatch_metric_alarm", "alarm_actions", ["arn"] * 6, "number of elements too large"),
+    ("aws_cloudwatch_event_rule", "schedule_expression", "rate(1 minutes)", "does not match"),
+    ("aws_lb_target_group", "health_check", [{"interval": 4}], "minimum 5"),
+    ("aws_sqs_queue", "visibility_timeout_seconds", 43_201, "too large"),
+]
+
+
+class Rules(unittest.TestCase):
+    plan: Json
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        for message in map(json.loads, sys.stdin):
+            assert message["@level"] != "error", message["diagnostic"]
+            if message["type"] == "test_plan":
+                cls.plan = message["test_plan"]
+
+    def test_aws_accepts_all_planned_values(self) -> None:
+        self.assertEqual(check(self.plan).violations, [])
+
+    def test_every_value_of_every_type_is_checked(self) -> None:
+        self.assertEqual(check(self.plan).unchecked, set(), "add them to operations.py")
+        declared = {kind for file in MODULES.glob("*/*.tf") for kind in re.findall(r'^resource "(\w+)"', file.read_text(), re.MULTILINE)}
+        self.assertEqual(declared - {resource["type"] for resource in self.plan["resource_changes"]}, set(), "enable them in the plan")
+
+    def test_each_function_url_has_an_alarm_for_server_errors(self) -> None:
+        planned = [(resource["type"], resource["change"]["after"]) for resource in self.plan["resource_changes"]]
+        served = [values["function_name"] for kind, values in planned if kind == "aws_lambda_function_url"]
+        watched = [values["dimensions"]["FunctionName"] for _, values in planned if values.get("metric_name") == "Url5xxCount"]
+        self.assertCountEqual(watched, served)
+
+    def test_refused_values_are_found(self) -> None:
+        for kind, name, value, reason in REFUSED:
+            with self.subTest(kind=kind, name=name):
+                resource = copy.deepcopy(next(resource for resource in self.plan["resource_changes"] if resource["type"] == kind))
+                resource["change"]["after"][name] = value
+                violations = check({"resource_changes": [resource]}).violations
+                self.assertEqual(len(violations), 1, violations)
+                self.assertIn(f": {name}", violations[0])
+                self.assertIn(reason, violations[0])
+
+
+if __name__ == "__main__":
+    unittest.main()
