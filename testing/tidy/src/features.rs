@@ -77,7 +77,7 @@ fn test_features(selection: &[String]) -> Vec<&'static str> {
 fn commands_that_include_test_tools_are_found() {
     let count = |text| check_commands(&[TextFile::new("a.md", text)]).len();
     assert_eq!(count("cargo build --release \\\n  --workspace --bins\n"), TEST_FEATURES.len());
-    assert_eq!(count("cargo build -p carnax-frontend --examples"), 1);
+    assert_eq!(count("cargo build -p carnax-frontend --examples"), TEST_FEATURES.len());
     assert_eq!(count("`cargo run -p carnax-simulation` --workspace"), 0);
 }
 

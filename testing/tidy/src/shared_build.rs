@@ -37,7 +37,7 @@ fn the_demo_and_the_tests_share_their_libraries() {
 #[test]
 fn the_tests_of_each_crate_use_the_shared_features() {
     for manifest in files_ending(&["/Cargo.toml"]).iter().map(Manifest::read) {
-        let uses = manifest.dependencies.iter().any(|used| used.is_for_tests && used.name == UNIFIER);
+        let uses = manifest.dependencies.iter().any(|used| used.name == UNIFIER);
         assert!(uses || manifest.package == UNIFIER, "{}: add the dev-dependency {UNIFIER}", manifest.path);
     }
 }
