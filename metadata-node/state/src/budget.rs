@@ -1,5 +1,6 @@
 //! The bound on work that grows with the state.
 
+use crate::deliberate_bugs::Threshold;
 use crate::feature_level::FeatureLevel;
 
 /// The rows of one kind that an entry may still remove or change. Its size decides what `apply` does, so it changes only with a
@@ -11,7 +12,7 @@ impl Budget {
     pub(crate) const UNLIMITED: Self = Self(usize::MAX);
 
     pub(crate) fn of(level: FeatureLevel) -> Self {
-        if level >= FeatureLevel::V0_4 { Self(2_000) } else { Self::UNLIMITED }
+        if level >= FeatureLevel::V0_4 { Self(Threshold::StepRows.of(2_000)) } else { Self::UNLIMITED }
     }
 
     pub(crate) fn halved(self) -> Self {

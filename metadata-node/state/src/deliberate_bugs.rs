@@ -1,9 +1,12 @@
-//! Deliberate bugs that the checker of the simulation has to find. They require the feature `deliberate-bugs`.
+//! Deliberate bugs that the checker of the simulation has to find, and [thresholds](Threshold) that tests lower. Both
+//! require the feature `deliberate-bugs`.
 //!
-//! A bug is enabled for the whole process instead of one state, so that code that creates or restores states does not
-//! depend on it.
+//! They apply to the whole process instead of one state, so that code that creates or restores states does not depend on
+//! them.
 
+use std::ops::RangeInclusive;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use carnax_core::limits;
@@ -86,47 +89,106 @@ pub fn makes(bug: DeliberateBug) -> bool {
     DELIBERATE_BUGS && MADE.get() == Some(&bug)
 }
 
-static INLINE_OFFSETS_MAX: OnceLock<u64> = OnceLock::new();
+/// Declares [`Threshold`]. A row has the values with which a few rows reach it.
+macro_rules! thresholds {
+    ($($(#[$doc:meta])* $name:ident = $tiny:expr,)*) => {
+        /// A constant that decides when work is split, cut or refused, and that a test can [lower](Self::lower).
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Threshold {
+            $($(#[$doc])* $name,)*
+        }
 
-/// Lowers [`INLINE_OFFSETS_MAX`](limits::INLINE_OFFSETS_MAX), so that a short simulation reaches it.
-pub fn lower_inline_offsets_max(to: u64) {
-    let _ = INLINE_OFFSETS_MAX.set(to);
+        impl Threshold {
+            /// All thresholds.
+            pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// Values that a few rows reach. Below them, work may make no progress.
+            pub fn tiny(self) -> RangeInclusive<u64> {
+                match self {
+                    $(Self::$name => $tiny,)*
+                }
+            }
+        }
+    };
+}
+
+thresholds! {
+    /// The rows of one kind that an entry removes or changes.
+    StepRows = 2..=8,
+    /// The inline offsets that the archive may lack.
+    InlineOffsets = 4..=40,
+    /// The unfinished messages that all queues share.
+    UnfinishedMessages = 8..=60,
+    /// The kept dead messages of a queue.
+    KeptMessages = 1..=8,
+    /// The kept dead messages that all queues share.
+    AllKeptMessages = 4..=30,
+    /// The bytes of the error texts of a queue.
+    ErrorBytes = 200..=1_500,
+    /// The bytes of error texts that all queues share.
+    AllErrorBytes = 500..=5_000,
+    /// The rows of each kind that the deletion of a topic copies at level 13.
+    BookmarkRows = 1..=4,
+    /// The ranges of dead messages that a queue remembers.
+    Deaths = 1..=3,
+    /// The spans of holes in a partition.
+    HoleSpans = 1..=3,
+    /// The ranges of formerly scheduled records in a partition.
+    PastRanges = 2..=4,
+    /// The blocks of scheduled records that an entry turns into such ranges.
+    ExpiredBlocks = 1..=2,
+    /// The blocks of scheduled records that a receive passes.
+    PassedBlocks = 1..=3,
+    /// The partitions in which it passes them.
+    PassedPartitions = 1..=2,
+    /// The runs whose last leases a command ends.
+    ExpiredRuns = 1..=3,
+    /// The runs that a command skips, or releases for a holder.
+    UnnamedRuns = 1..=3,
+    /// The kept runs that retention searches for a recent death.
+    SearchedKeptRuns = 1..=3,
+    /// The runs of an ordered partition, at which redrives are refused.
+    OrderedRuns = 2..=6,
+    /// The slices that one `Retain` removes.
+    RetainedSlices = 1..=3,
+    /// The positions of queues that it moves.
+    RetainedPositions = 1..=3,
+    /// The transactions that a command aborts for their age.
+    ExpiredTransactions = 1..=2,
+    /// The ids of purged topics that are remembered.
+    FormerTopics = 1..=3,
+    /// The rows in a frame of a snapshot.
+    FrameRows = 1..=4,
+    /// The milliseconds for which a new leader aborts no transaction.
+    ExpiryDelayMillis = 500..=500,
+}
+
+static LOWERED: [AtomicU64; Threshold::ALL.len()] =
+    [const { AtomicU64::new(u64::MAX) }; Threshold::ALL.len()];
+
+impl Threshold {
+    /// Lowers the threshold in this process; `u64::MAX` restores it. All states must see the same value for an entry.
+    pub fn lower(self, to: u64) {
+        LOWERED[self as usize].store(to, Ordering::Relaxed);
+    }
+
+    /// The value of a constant, unless it was lowered. Without the feature, this compiles to the constant.
+    #[inline]
+    pub(crate) fn of<T: Copy + Ord + TryFrom<u64>>(self, constant: T) -> T {
+        if !DELIBERATE_BUGS {
+            return constant;
+        }
+        let lowered = LOWERED[self as usize].load(Ordering::Relaxed);
+        T::try_from(lowered).map_or(constant, |lowered| lowered.min(constant))
+    }
 }
 
 /// The number of inline offsets that the archive may lack.
 pub(crate) fn inline_offsets_max() -> u64 {
-    if DELIBERATE_BUGS && let Some(lowered) = INLINE_OFFSETS_MAX.get() {
-        return *lowered;
-    }
-    limits::INLINE_OFFSETS_MAX
-}
-
-static EXPIRY_DELAY: OnceLock<Duration> = OnceLock::new();
-
-/// Lowers [`TRANSACTION_EXPIRY_DELAY`](limits::TRANSACTION_EXPIRY_DELAY), so that a short simulation outlasts it.
-pub fn lower_expiry_delay(to: Duration) {
-    let _ = EXPIRY_DELAY.set(to);
+    Threshold::InlineOffsets.of(limits::INLINE_OFFSETS_MAX)
 }
 
 /// The time for which a new leader aborts no transaction.
 pub fn expiry_delay() -> Duration {
-    if DELIBERATE_BUGS && let Some(lowered) = EXPIRY_DELAY.get() {
-        return *lowered;
-    }
-    limits::TRANSACTION_EXPIRY_DELAY
-}
-
-static UNFINISHED_MESSAGES_MAX: OnceLock<u64> = OnceLock::new();
-
-/// Lowers [`UNFINISHED_MESSAGES_MAX`](limits::UNFINISHED_MESSAGES_MAX), so that a short simulation reaches it.
-pub fn lower_unfinished_messages_max(to: u64) {
-    let _ = UNFINISHED_MESSAGES_MAX.set(to);
-}
-
-/// The number of unfinished messages that all queues share.
-pub(crate) fn unfinished_messages_max() -> u64 {
-    if DELIBERATE_BUGS && let Some(lowered) = UNFINISHED_MESSAGES_MAX.get() {
-        return *lowered;
-    }
-    limits::UNFINISHED_MESSAGES_MAX
+    limits::TRANSACTION_EXPIRY_DELAY.min(Duration::from_millis(Threshold::ExpiryDelayMillis.of(u64::MAX)))
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use carnax_frontend::deliberate_bugs::DeliberateBug;
 use carnax_metadata_node::MemoryNodeDisk;
-use carnax_metadata_state::{deliberate_bugs, invariant};
+use carnax_metadata_state::deliberate_bugs::{self, Threshold};
+use carnax_metadata_state::invariant;
 use carnax_object_store::{FaultStore, MemoryStore};
 use turmoil::Sim;
 
@@ -70,7 +71,7 @@ pub fn run(seed: u64, bug: Option<Bug>) -> anyhow::Result<Verdict> {
     world::set_faults_end(scenario.faults_end, scenario.settling);
     if let Some(limits) = scenario.inline {
         world::select_quorum_topics(seed);
-        deliberate_bugs::lower_inline_offsets_max(limits.offsets);
+        Threshold::InlineOffsets.lower(limits.offsets);
         if limits.has_larger_appends() {
             world::allow_larger_appends();
         }
@@ -79,9 +80,9 @@ pub fn run(seed: u64, bug: Option<Bug>) -> anyhow::Result<Verdict> {
         world::require_tokens();
     }
     if scenario.combined.is_some_and(|features| features.limit == Some(Limit::UnfinishedMessages)) {
-        deliberate_bugs::lower_unfinished_messages_max(UNFINISHED_TOTAL_MAX);
+        Threshold::UnfinishedMessages.lower(UNFINISHED_TOTAL_MAX);
     }
-    deliberate_bugs::lower_expiry_delay(EXPIRY_DELAY);
+    Threshold::ExpiryDelayMillis.lower(EXPIRY_DELAY.as_millis().try_into()?);
     invariant::watch(scenario.combined.map_or(INVARIANT_INTERVAL, |_| COMBINED_INVARIANT_INTERVAL));
     let seeded = carnax_metadata_raft::seed_elections(Arc::new(SeededEntropy::new(seed)));
     seeded.map_err(|_| anyhow::anyhow!("a simulation was run in this process before"))?;

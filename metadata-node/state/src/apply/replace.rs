@@ -16,6 +16,7 @@ use carnax_rpc::{
 use super::commit::{check_size, stale_incarnation};
 use super::unit::{at_most, invalid};
 use crate::command::{self, Apply, Outcome, Reply};
+use crate::deliberate_bugs::Threshold;
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::{Partition, Slice};
 use crate::log::segment::{Moment, Segment, Segments};
@@ -65,7 +66,11 @@ impl Apply for command::Retain<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         at_most("partitions", self.partitions.len(), limits::RETAIN_PARTITIONS_MAX)?;
         let (mut moved, mut positions) = (0, 0);
-        let mut slices_left = if at.level >= FeatureLevel::V0_4 { RETAIN_SLICES_MAX } else { usize::MAX };
+        let mut slices_left = if at.level >= FeatureLevel::V0_4 {
+            Threshold::RetainedSlices.of(RETAIN_SLICES_MAX)
+        } else {
+            usize::MAX
+        };
         for on in self.partitions {
             let Some(topic) = state.topics.live(on.topic) else { continue };
             let Ok(partition) = topic.partition(on.partition) else { continue };
@@ -77,7 +82,9 @@ impl Apply for command::Retain<'_> {
             moved += 1;
             positions += state.groups.queues.readers(&topic.name);
             state.move_log_start(at, *on, start);
-            if at.level >= FeatureLevel::V0_4 && positions >= RETAIN_POSITIONS_MAX {
+            if at.level >= FeatureLevel::V0_4
+                && positions >= Threshold::RetainedPositions.of(RETAIN_POSITIONS_MAX)
+            {
                 break;
             }
         }

@@ -17,7 +17,7 @@ use carnax_rpc::{AlterTopic, CreateTopic, PartitionOffsets, TopicConfig, TopicDe
 use imbl::{OrdMap, OrdSet, Vector};
 
 pub(crate) use self::deletion::Deletion;
-use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::deliberate_bugs::{self, DeliberateBug, Threshold};
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::Partition;
 use crate::log::segment::{Moment, SegmentNumber, Segments};
@@ -289,7 +289,7 @@ impl Topics {
     pub(crate) fn remember(&mut self, id: TopicId, name: TopicName) {
         self.former.insert(id, name);
         self.former_order.push_back(id);
-        if self.former_order.len() > FORMER_MAX
+        if self.former_order.len() > Threshold::FormerTopics.of(FORMER_MAX)
             && let Some(oldest) = self.former_order.pop_front()
         {
             self.former.remove(&oldest);

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::capacity::Sizes;
 use super::errors::ENTRY_BYTES;
 use super::{DEATHS_MAX, Queue, Queues, Run, partition_of};
+use crate::deliberate_bugs::Threshold;
 use crate::log::segment::Moment;
 use crate::log::topic::Topics;
 
@@ -54,7 +55,8 @@ struct Room {
 impl Queues {
     /// Must precede [`topic_deleted`](Self::topic_deleted).
     pub(crate) fn add_bookmarks(&mut self, id: TopicId, topic: &TopicName) {
-        let mut room = Room { runs: ROWS_MAX, kept: ROWS_MAX, blocks: ROWS_MAX, errors: ROWS_MAX };
+        let rows = Threshold::BookmarkRows.of(ROWS_MAX);
+        let mut room = Room { runs: rows, kept: rows, blocks: rows, errors: rows };
         // A queue with many runs must not take the room of the others.
         let mut names: Vec<_> = self.by_topic.get(topic).into_iter().flatten().cloned().collect();
         names.sort_by_key(|name| self.by_name[name].runs.len() + self.by_name[name].kept.len());
@@ -109,7 +111,8 @@ impl Queues {
                 };
                 let mut deaths: Vec<_> =
                     bookmark.deaths.iter().filter(is_delivered).chain(&*queue.deaths).copied().collect();
-                queue.deaths = Arc::new(deaths.split_off(deaths.len().saturating_sub(DEATHS_MAX)));
+                queue.deaths =
+                    Arc::new(deaths.split_off(deaths.len().saturating_sub(Threshold::Deaths.of(DEATHS_MAX))));
             });
             resumed.expect("the index has only existing queues");
             self.raise_version(name);

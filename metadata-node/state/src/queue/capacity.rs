@@ -10,7 +10,7 @@ use imbl::OrdMap;
 
 use super::check::at_most;
 use super::{Queue, Queues};
-use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::deliberate_bugs::{self, DeliberateBug, Threshold};
 use crate::feature_level::FeatureLevel;
 use crate::limit_share;
 use crate::log::topic::Topics;
@@ -89,20 +89,29 @@ impl Usage {
 impl Queues {
     /// The number of messages by which the runs of a queue may grow.
     pub(crate) fn room(&self, queue: &Queue, unfinished_max: u64, level: FeatureLevel) -> u64 {
-        let max = deliberate_bugs::unfinished_messages_max();
+        let max = Threshold::UnfinishedMessages.of(limits::UNFINISHED_MESSAGES_MAX);
         let in_cluster = self.usage.queue_room(queue, |sizes| sizes.unfinished, max, level);
         unfinished_max.saturating_sub(queue.runs.messages()).min(in_cluster)
     }
 
     pub(super) fn kept_max(&self, queue: &Queue) -> u64 {
-        let room = self.usage.queue_room(queue, |sizes| sizes.kept, ALL_KEPT_MAX, FeatureLevel::V0_4);
-        QUEUE_KEPT_MAX.min(queue.kept.messages() + room)
+        let room = self.usage.queue_room(
+            queue,
+            |sizes| sizes.kept,
+            Threshold::AllKeptMessages.of(ALL_KEPT_MAX),
+            FeatureLevel::V0_4,
+        );
+        Threshold::KeptMessages.of(QUEUE_KEPT_MAX).min(queue.kept.messages() + room)
     }
 
     pub(super) fn error_bytes_max(&self, queue: &Queue) -> u64 {
-        let room =
-            self.usage.queue_room(queue, |sizes| sizes.error_bytes, ALL_ERRORS_BYTES_MAX, FeatureLevel::V0_4);
-        QUEUE_ERRORS_BYTES_MAX.min(queue.errors.bytes() + room)
+        let room = self.usage.queue_room(
+            queue,
+            |sizes| sizes.error_bytes,
+            Threshold::AllErrorBytes.of(ALL_ERRORS_BYTES_MAX),
+            FeatureLevel::V0_4,
+        );
+        Threshold::ErrorBytes.of(QUEUE_ERRORS_BYTES_MAX).min(queue.errors.bytes() + room)
     }
 
     pub(super) fn check_new_queue(&self, owner: Option<&TokenId>) -> Result<(), Problem> {

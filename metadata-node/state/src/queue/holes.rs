@@ -8,6 +8,7 @@ use carnax_core::offset::Offset;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use crate::deliberate_bugs::Threshold;
 use crate::feature_level::FeatureLevel;
 
 /// Beyond this number in a partition, two neighbors are joined.
@@ -38,7 +39,7 @@ impl Holes {
             Some(span) if span.from < new.to => *span = span.joined(new),
             _ => spans.insert(index, new),
         }
-        if spans.len() > SPANS_MAX {
+        if spans.len() > Threshold::HoleSpans.of(SPANS_MAX) {
             let closest =
                 (1..spans.len()).min_by_key(|index| spans[index - 1].joined(spans[*index]).records());
             let index = closest.expect("there are several spans");

@@ -11,6 +11,7 @@ use carnax_rpc::MessageRange;
 
 use super::run::Run;
 use super::{Queue, Queues};
+use crate::deliberate_bugs::Threshold;
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::log::topic::Topics;
@@ -102,8 +103,10 @@ impl Queue {
     fn first_needed(&self, now: Timestamp, partition: TopicPartition) -> Option<Offset> {
         let unfinished = self.first_unfinished(partition);
         let mut kept = self.kept.starting_from(partition, Offset::ZERO).enumerate();
-        let recent = kept
-            .find(|(index, (_, run))| *index == SEARCHED_RUNS_MAX || now.since(run.due) < HELD_AFTER_DEATH);
+        let recent = kept.find(|(index, (_, run))| {
+            *index == Threshold::SearchedKeptRuns.of(SEARCHED_RUNS_MAX)
+                || now.since(run.due) < HELD_AFTER_DEATH
+        });
         unfinished.into_iter().chain(recent.map(|(_, (from, _))| from)).min()
     }
 }

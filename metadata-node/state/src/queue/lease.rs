@@ -17,7 +17,7 @@ use super::marks::Marks;
 use super::position::{PARTITION_KEY, partition_of};
 use super::priority::Source;
 use super::run::{Lease, Run};
-use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::deliberate_bugs::{self, DeliberateBug, Threshold};
 use crate::log::topic::Topics;
 
 /// Blocks of scheduled records that one receive passes.
@@ -146,7 +146,7 @@ impl Queue {
         let mut grant = Grant {
             topics,
             marks,
-            blocks_left: PASSED_BLOCKS_MAX,
+            blocks_left: Threshold::PassedBlocks.of(PASSED_BLOCKS_MAX),
             now,
             lease: Lease { id: request.lease, holder: request.holder.clone(), backoff_ms: 0 },
             until: now.saturating_add(duration),

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::at_most;
 use super::timetable::{Timetable, partitions_of};
+use crate::deliberate_bugs::Threshold;
 use crate::limit_share;
 
 /// Beyond this number of past ranges in a partition, two neighbors are joined.
@@ -54,17 +55,17 @@ impl Marks {
 
     /// Replaces some blocks whose records are all due by past ranges.
     pub(crate) fn expire(&mut self, now: Timestamp) {
-        for _ in 0..EXPIRED_BLOCKS_MAX {
+        for _ in 0..Threshold::ExpiredBlocks.of(EXPIRED_BLOCKS_MAX) {
             let first = self.blocks.partitions_by_time().next();
             let Some((latest, on)) = first.filter(|(latest, _)| *latest <= now) else { return };
             let Some(offsets) = self.blocks.by_time(on).next().map(ScheduleBlock::bounds) else { return };
             self.blocks.remove(on, offsets.clone());
             let past = self.past.entry(on).or_default();
             past.insert(past.partition_point(|range| range.latest <= latest), PastRange { offsets, latest });
-            if past.len() > PAST_RANGES_MAX {
+            if past.len() > Threshold::PastRanges.of(PAST_RANGES_MAX) {
                 // The first range is never joined, or retention might never reach it.
                 let span = |index: &usize| past[index + 1].latest.since(past[index - 1].latest);
-                let index = (1..PAST_RANGES_MAX).min_by_key(span).expect("there are several ranges");
+                let index = (1..past.len() - 1).min_by_key(span).expect("there are several ranges");
                 let (earlier, later) = (past.remove(index).offsets, &mut past[index].offsets);
                 *later = earlier.start.min(later.start)..earlier.end.max(later.end);
             }

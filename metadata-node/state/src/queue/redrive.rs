@@ -20,6 +20,7 @@ use super::position::PARTITION_KEY;
 use super::run::{Lease, Run};
 use super::settle::DEATHS_MAX;
 use super::{Queue, Queues};
+use crate::deliberate_bugs::Threshold;
 use crate::log::topic::Topics;
 
 /// Runs of a partition with `order=partition`; each command visits all of them.
@@ -104,7 +105,7 @@ impl Queues {
                     ErrorCode::TooManyRequests,
                     "unfinished ranges in an ordered partition",
                     runs,
-                    ORDERED_RUNS_MAX,
+                    Threshold::OrderedRuns.of(ORDERED_RUNS_MAX),
                 )
                 .map_err(|problem| problem.with_reason(Reason::QueueFull))?;
             }
@@ -147,7 +148,7 @@ impl Queue {
             ];
             deaths.splice(index..=index, rest.into_iter().filter(|rest| rest.from < rest.to));
         }
-        deaths.drain(..deaths.len().saturating_sub(DEATHS_MAX));
+        deaths.drain(..deaths.len().saturating_sub(Threshold::Deaths.of(DEATHS_MAX)));
     }
 
     /// Changes the new messages up to the end of a range into runs.

@@ -16,6 +16,7 @@ use carnax_rpc::{QueueOrder, ReceiveMessages};
 use super::lease::Grant;
 use super::position::PARTITION_KEY;
 use super::{Marks, Queue, Run, Scope};
+use crate::deliberate_bugs::Threshold;
 
 /// Partitions in which a receive passes scheduled records, however few messages it wants.
 const PASSED_PARTITIONS_MAX: usize = 200;
@@ -26,7 +27,12 @@ impl Queue {
         if self.topics.values().flatten().all(|topic| grant.marks.blocks.topic_len(*topic) == 0) {
             return;
         }
-        for on in self.new_by_priority(grant.topics, scope, request.lease, PASSED_PARTITIONS_MAX) {
+        for on in self.new_by_priority(
+            grant.topics,
+            scope,
+            request.lease,
+            Threshold::PassedPartitions.of(PASSED_PARTITIONS_MAX),
+        ) {
             let Some((position, partition)) = self.locate(grant.topics, on) else { continue };
             let next = self.pass_marked(grant, on, position.next..partition.stable_offset());
             if next > position.next {

@@ -19,6 +19,7 @@ use super::check::{at_most, check_range};
 use super::position::notice;
 use super::run::Run;
 use super::{Queue, Queues};
+use crate::deliberate_bugs::Threshold;
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::log::topic::Topics;
@@ -68,7 +69,11 @@ impl Queue {
     ) -> (MessagesSettled, Touched) {
         let mut touched = Touched::default();
         let mut unsettled = Vec::new();
-        let runs_max = if at.level >= FeatureLevel::V0_4 { UNNAMED_RUNS_MAX } else { usize::MAX };
+        let runs_max = if at.level >= FeatureLevel::V0_4 {
+            Threshold::UnnamedRuns.of(UNNAMED_RUNS_MAX)
+        } else {
+            usize::MAX
+        };
         let mut skipped = 0;
         for (index, settlement) in settlements.iter().enumerate() {
             touched.add(self, topics, settlement.range.on);
@@ -102,7 +107,7 @@ impl Queue {
             return Vec::new();
         }
         let mut touched = Touched::default();
-        for _ in 0..EXPIRED_RUNS_MAX {
+        for _ in 0..Threshold::ExpiredRuns.of(EXPIRED_RUNS_MAX) {
             let Some((range, _)) = self.runs.first_exhausted().filter(|(_, run)| run.due <= at.time) else {
                 break;
             };
@@ -229,7 +234,7 @@ impl Queue {
                 Some(last) if (last.on, last.to) == (range.on, range.from) => last.to = range.to,
                 _ => deaths.push(range),
             }
-            if deaths.len() > DEATHS_MAX {
+            if deaths.len() > Threshold::Deaths.of(DEATHS_MAX) {
                 deaths.remove(0);
             }
         }

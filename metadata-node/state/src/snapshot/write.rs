@@ -17,6 +17,7 @@ use super::{
     token, transaction, usage, wakeup,
 };
 use crate::State;
+use crate::deliberate_bugs::Threshold;
 use crate::feature_level::FeatureLevel;
 use crate::group::Groups;
 use crate::log::partition::Partition;
@@ -273,7 +274,7 @@ struct PartitionRows {
 
 impl PartitionRows {
     fn begin(&mut self, partition: &Partition, frames: &mut Frames<'_>) -> io::Result<()> {
-        if !self.more.is_empty() || self.rows >= ROWS_MAX {
+        if !self.more.is_empty() || self.rows >= Threshold::FrameRows.of(ROWS_MAX) {
             self.flush(frames)?;
         }
         self.partitions.push((partition.log_start.0, partition.end.0, Vec::new()));
@@ -282,7 +283,7 @@ impl PartitionRows {
     }
 
     fn add(&mut self, slice: SliceRow, frames: &mut Frames<'_>) -> io::Result<()> {
-        if self.rows >= ROWS_MAX {
+        if self.rows >= Threshold::FrameRows.of(ROWS_MAX) {
             self.flush(frames)?;
         }
         match self.partitions.last_mut() {
@@ -336,7 +337,7 @@ impl Frames<'_> {
         for (row_weight, row) in rows {
             batch.push(row);
             weight = weight.saturating_add(row_weight);
-            if batch.len() >= ROWS_MAX || weight >= FRAME_WEIGHT_MAX {
+            if batch.len() >= Threshold::FrameRows.of(ROWS_MAX) || weight >= FRAME_WEIGHT_MAX {
                 self.put(&frame(std::mem::take(&mut batch)))?;
                 weight = 0;
             }

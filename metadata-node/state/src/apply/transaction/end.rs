@@ -14,7 +14,7 @@ use carnax_rpc::{
 use super::invalid_state;
 use crate::budget::Budget;
 use crate::command::{self, Apply, Outcome, Reply};
-use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::deliberate_bugs::{self, DeliberateBug, Threshold};
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::maintenance::retention;
@@ -61,7 +61,10 @@ impl Apply for AbortTransaction {
 
 impl Apply for command::ExpireTransactions {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        let overdue = state.transactions.overdue(at.time).take(limits::EXPIRE_TRANSACTIONS_MAX);
+        let overdue = state
+            .transactions
+            .overdue(at.time)
+            .take(Threshold::ExpiredTransactions.of(limits::EXPIRE_TRANSACTIONS_MAX));
         let mut budget = Budget::of(at.level);
         let overdue = overdue.take_while(|(_, known)| {
             let (producer, parts) = (known.pair.producer, &state.transactions.parts);
