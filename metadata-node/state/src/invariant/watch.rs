@@ -1,7 +1,7 @@
 //! For the simulation: checks the states of this process after every `n`th entry.
 //!
 //! All nodes reach the same states. So each state is checked on the first node that reaches it, and some states on all
-//! nodes, where their bytes are compared too.
+//! nodes, where their bytes are compared too. The snapshot of each checked state is read back.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,9 +32,34 @@ type Log = Option<(ClusterId, Incarnation)>;
 /// CRC32C of the states that were checked on all nodes, by entry.
 static STATES: Mutex<BTreeMap<(Log, LogIndex), u32>> = Mutex::new(BTreeMap::new());
 
+/// All states since [`keep_states`] was called, as the first node has reached them.
+static PAST: Mutex<Option<BTreeMap<(ClusterId, LogIndex), State>>> = Mutex::new(None);
+
 /// Starts checking states after every `every`th entry. Each check visits the whole state.
 pub fn watch(every: u64) {
     EVERY.store(every, Ordering::Relaxed);
+}
+
+/// Starts keeping all states for [`last_state`], or stops and drops them.
+pub fn keep_states(keeps: bool) {
+    *PAST.lock().unwrap_or_else(PoisonError::into_inner) = keeps.then(BTreeMap::new);
+}
+
+/// Returns the newest kept state of a cluster up to an entry and a log time.
+pub fn last_state(cluster: ClusterId, entry: LogIndex, until: Timestamp) -> Option<State> {
+    let past = PAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut states = past.as_ref()?.range((cluster, LogIndex(0))..=(cluster, entry)).map(|(_, state)| state);
+    states.rfind(|state| state.log_time() <= until).cloned()
+}
+
+fn keep(state: &State) {
+    if carnax_rpc::DELIBERATE_BUGS
+        && EVERY.load(Ordering::Relaxed) > 0
+        && let Some(cluster) = &state.cluster
+        && let Some(past) = &mut *PAST.lock().unwrap_or_else(PoisonError::into_inner)
+    {
+        past.entry((cluster.id, state.applied())).or_insert_with(|| state.clone());
+    }
 }
 
 /// Returns the violations so far.
@@ -44,6 +69,8 @@ pub fn broken() -> Vec<String> {
 
 /// Returns a copy of the state before an entry that is to be checked.
 pub(crate) fn before(state: &State, entry: LogIndex) -> Option<State> {
+    // No entry leads to the first state of a restored cluster.
+    keep(state);
     let every = EVERY.load(Ordering::Relaxed);
     let is_due = carnax_rpc::DELIBERATE_BUGS && entry.0.checked_rem(every) == Some(0);
     (is_due && (is_new(state, entry) || is_on_all(entry))).then(|| state.clone())
@@ -65,10 +92,13 @@ fn is_new(state: &State, entry: LogIndex) -> bool {
 
 /// Checks the state after an entry.
 pub(crate) fn after(before: Option<State>, state: &State) {
+    keep(state);
     let Some(before) = before else { return };
     let mut violations = check(state);
     violations.extend(check_step(&before, state));
-    if is_on_all(state.applied()) && !equals_other_nodes(state) {
+    let bytes = bytes_of(state);
+    violations.extend(read_back(&bytes).err());
+    if is_on_all(state.applied()) && !equals_other_nodes(state, &bytes) {
         violations.push("two nodes applied the same entries and have different states".to_owned());
     }
     let at = state.applied();
@@ -104,14 +134,25 @@ fn record(violation: String) {
     }
 }
 
+fn bytes_of(state: &State) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    if let Err(error) = snapshot::write(state, &mut bytes) {
+        record(format!("failed to write the snapshot after entry {}: {error}", state.applied()));
+    }
+    bytes
+}
+
+/// A node may take a snapshot after any entry, and later have nothing else to start from.
+fn read_back(bytes: &[u8]) -> Result<(), String> {
+    let state = snapshot::read(&mut &*bytes, snapshot::Limits { bytes_max: u64::MAX })
+        .map_err(|error| format!("the snapshot cannot be read: {error}"))?;
+    if bytes_of(&state) == bytes { Ok(()) } else { Err("the snapshot is read as another state".to_owned()) }
+}
+
 /// Whether the other nodes had the same state after this entry. Replication depends on this: the state must be a
 /// function of the log.
-fn equals_other_nodes(state: &State) -> bool {
-    let mut bytes = Vec::new();
-    if snapshot::write(state, &mut bytes).is_err() {
-        return false;
-    }
-    let sum = checksum::crc32c(&bytes);
+fn equals_other_nodes(state: &State, bytes: &[u8]) -> bool {
+    let sum = checksum::crc32c(bytes);
     let mut states = STATES.lock().unwrap_or_else(PoisonError::into_inner);
     let log = state.cluster.as_ref().map(|cluster| (cluster.id, cluster.incarnation));
     *states.entry((log, state.applied())).or_insert(sum) == sum
