@@ -55,12 +55,13 @@ impl Checkpoints {
         self.inner().done.iter().copied().collect()
     }
 
-    /// Computes checksums until the future is dropped.
-    pub(crate) async fn run(self) {
+    /// Computes checksums until the future is dropped. With `is_inline`, it uses no other thread, so that a simulation repeats.
+    pub(crate) async fn run(self, is_inline: bool) {
         loop {
             self.0.arrived.notified().await;
             while let Some((applied, state)) = self.take() {
-                let computed = blocking(move || checksum(&state)).await;
+                let compute = move || checksum(&state);
+                let computed = if is_inline { compute() } else { blocking(compute).await };
                 let mut inner = self.inner();
                 inner.computing = None;
                 match computed {

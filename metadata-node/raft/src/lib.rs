@@ -41,7 +41,7 @@ pub use network::PeerClock;
 pub use node::RaftNode;
 pub use proposer::Applied;
 pub use runtime::seed_elections;
-pub use seed::seed;
+pub use seed::{seed, seeded_state};
 pub use settings::{Components, LOG_ENTRIES_KEPT, RaftSettings, SNAPSHOT_LOG_BYTES, Storage};
 pub use state_machine::{AppliedEntry, StateView};
 pub use status::{Leadership, Member, NoLeader, RaftStatus, Role};

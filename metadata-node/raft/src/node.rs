@@ -159,7 +159,7 @@ impl RaftNode {
             snapshot_ends,
             stop.clone(),
         ));
-        let checkpoints = watches.checkpoints.clone().run();
+        let checkpoints = watches.checkpoints.clone().run(matches!(node.store, SnapshotStore::Memory(_)));
         tasks.spawn(until_stopped(Box::pin(checkpoints)));
         let snapshots = tasks::snapshots(raft.clone(), watches.log_bytes, settings.snapshot_log_bytes);
         let disk = tasks::watch_disk(raft, flushes, settings.fsync_age_max, fatal);

@@ -7,6 +7,7 @@ use carnax_core::id::NodeId;
 use carnax_metadata_state::State;
 use openraft::Membership;
 
+use crate::log_store::MemoryDisk;
 use crate::runtime::blocking;
 use crate::settings::Storage;
 use crate::snapshot_store::SnapshotStore;
@@ -42,4 +43,12 @@ pub async fn seed(storage: Storage, node: NodeId, address: &str, state: State) -
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the disk already has a snapshot"));
     }
     store.save(meta, state).await.map(drop)
+}
+
+/// Returns the state in the snapshot of a disk, for simulations.
+///
+/// # Errors
+/// The snapshot cannot be read.
+pub fn seeded_state(disk: MemoryDisk) -> io::Result<Option<State>> {
+    Ok(SnapshotStore::Memory(disk).load()?.map(|(_, state, _)| state))
 }
