@@ -1,5 +1,6 @@
 //! Checks a history for broken promises.
 
+mod audit;
 mod cleanup;
 mod combined;
 mod guarantees;
@@ -17,7 +18,7 @@ pub(crate) use combined::{copies_of_erased_key, count_combined_events, remains};
 pub(crate) use leases::count_queue_events;
 pub(crate) use service::longest_waits;
 pub(crate) use tables::count_table_events;
-pub(crate) use transactions::count_open_at_restore;
+pub(crate) use transactions::{count_open_at_restore, writes};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -95,6 +96,8 @@ pub(crate) enum Promise {
     Mirrors,
     /// A client is served beside one that is at its quotas and limits.
     Limits,
+    /// Each change has an attempt in the audit log, and no outcome that contradicts its response.
+    Audit,
 }
 
 impl fmt::Display for Breach {
@@ -130,6 +133,7 @@ impl fmt::Display for Breach {
             Promise::Mirrors => "mirrors",
             Promise::DeletedTopics => "deleted topics",
             Promise::Limits => "limits",
+            Promise::Audit => "audit",
         };
         write!(f, "{promise}: {}", self.evidence)
     }
@@ -168,6 +172,7 @@ pub(crate) fn check(history: &History) -> Vec<Breach> {
     leases::check(history, &mut breaches);
     tables::check(history, &mut breaches);
     combined::check(history, &mut breaches);
+    audit::check(history, &mut breaches);
     breaches.sort_by_key(|breach| breach.promise);
     breaches
 }

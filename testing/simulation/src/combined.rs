@@ -6,19 +6,25 @@
 //!                                                     └─ guest without `read`, greedy client
 //! recreated topic, in the same objects ── readers, table, queue
 //! topic with an erased key, in the same objects ── table
+//! operator: schedules, an erased key and a deletion on `latest`; checksums, the audit log, copies of the cluster
 //! ```
 
+mod copies;
+mod crowded;
 mod eraser;
 mod greedy;
 mod guest;
+mod inspector;
 mod recreated;
 mod redrive;
 mod scheduled;
 mod user;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use carnax::{AlterSettingsRequest, Client, ConfigValue};
+use carnax_object_store::MemoryStore;
 use futures::FutureExt;
 use futures::future::join_all;
 use tokio::time::sleep;
@@ -48,6 +54,8 @@ pub(crate) struct CombinedRun {
     pub(crate) scenario: Scenario,
     pub(crate) pipeline: Pipeline,
     pub(crate) features: Combined,
+    /// The objects, without the network and its faults.
+    pub(crate) bucket: Arc<MemoryStore>,
     pub(crate) recorder: Recorder,
 }
 
@@ -57,6 +65,9 @@ impl CombinedRun {
         let Self { scenario, features, recorder, .. } = &self;
         let client = clients::client(&FRONTENDS, seeds.next())?;
         self.create_topics(&client).boxed_local().await;
+        for log in [ENTRIES[0], TABLE] {
+            recorder.changed("topic.create", format!("topic/{}", log.topic), Duration::ZERO);
+        }
         let [queue_seed, guest_seed, greedy_seed] = [(); 3].map(|()| seeds.next());
         let (_, _, guest, greedy) = tokio::try_join!(
             when(features.has_queue(), worker::create_queue(queue_seed, self.pipeline.queue, recorder)),
@@ -169,6 +180,18 @@ impl CombinedRun {
         if self.erases_key() {
             clients.add(eraser::run(seeds.next(), scenario.tables.is_some(), recorder.clone()));
         }
+        if features.crowded.is_some_and(|crowded| crowded.erases_key) {
+            clients.add(crowded::erase_key(seeds.next(), recorder.clone()));
+        }
+        if features.crowded.is_some_and(|crowded| crowded.has_undo) {
+            clients.add(crowded::delete_and_undelete(seeds.next(), recorder.clone()));
+        }
+        if features.has_checkpoints {
+            clients.add(inspector::compare_states(seeds.next(), recorder.clone()));
+        }
+        if features.has_copies {
+            clients.add(copies::run(seeds.next(), Arc::clone(&self.bucket), recorder.clone()));
+        }
     }
 
     async fn finish(&self, client: &Client, seeds: &mut SplitMix) -> HostResult {
@@ -180,6 +203,9 @@ impl CombinedRun {
         when(features.has_queue(), pipeline::finish_queue(seeds.next(), client, recorder)).await?;
         if let Some(rules) = scenario.tables {
             tables::load_all(rules, recorder).await?;
+        }
+        if features.has_audit {
+            inspector::read_audit_log(seeds.next(), recorder).await?;
         }
         if self.erases_key() {
             self.await_key_erasure(client, seeds.next()).await;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use carnax_core::time::Timestamp;
 
-use self::combined::CombinedHistory;
+use self::combined::{Change, CombinedHistory};
 pub(crate) use self::kafka::{
     BatchOutcome, ClassicCommit, ClassicRead, Generation, KafkaBatch, KafkaHistory, OffsetCommit, OffsetRead,
 };
@@ -377,6 +377,11 @@ impl Recorder {
     /// Records that an operation ends now.
     pub(crate) fn served(&self, client: &'static str, from: Duration) {
         self.lock().waits.push(Wait { client, from, duration: now() - from });
+    }
+
+    /// Records that a change succeeds now.
+    pub(crate) fn changed(&self, action: &'static str, resource: String, sent: Duration) {
+        self.lock().combined.changes.push(Change { action, resource, request: sent..now() });
     }
 
     /// Counts a fault or an operation.

@@ -44,7 +44,9 @@ pub(crate) struct NodeHost {
 impl NodeHost {
     pub(crate) fn new(name: &'static str, seed: u64, scenario: &Scenario) -> Self {
         let mut backup = BackupSettings::off();
-        if scenario.disks_lost_at.is_some() || scenario.inline.is_some() || scenario.has_backlog() {
+        let has_restores =
+            scenario.disks_lost_at.is_some() || scenario.combined.is_some_and(|it| it.has_copies);
+        if has_restores || scenario.inline.is_some() || scenario.has_backlog() {
             backup.backup = BackupMode::On;
             backup.backup_interval_ms = BACKUP_INTERVAL_MS;
             backup.backup_snapshot_bytes = 4 * scenario.log.snapshot_bytes;
@@ -123,6 +125,7 @@ pub(crate) struct FrontendHost {
     has_kafka: bool,
     has_tables: bool,
     has_mirror: bool,
+    has_audit: bool,
     /// Whether its workers ask for jobs every second, because the seed is short.
     is_hurried: bool,
 }
@@ -146,6 +149,7 @@ impl FrontendHost {
             has_kafka: scenario.has_kafka,
             has_tables: scenario.tables.is_some(),
             has_mirror: scenario.combined.is_some_and(|features| features.has_mirror),
+            has_audit: scenario.combined.is_some_and(|features| features.has_audit),
             is_hurried: scenario.pipeline.is_some(),
         }
     }
@@ -173,7 +177,7 @@ impl FrontendHost {
                 .fixed
                 .insert(MIRROR.to_owned(), format!("bootstrap.servers={MIRROR_SOURCE}\n{login}"));
         }
-        settings.audit = false;
+        settings.audit = self.has_audit;
         settings.table_worker = self.has_tables;
         settings.roles = self.roles;
         settings.merge_workers = Some(self.merge_workers);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_metadata_node::{Disk, MemoryNodeDisk, RestoreComponents, RestoreSettings, Restored, restore};
+use carnax_object_store::InvalidObjectStoreUrl;
 use carnax_platform::entropy::Entropy;
 
 use crate::bucket::RemoteStore;
@@ -29,17 +30,7 @@ pub(crate) async fn run(
         return Ok(());
     }
     let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(seed));
-    let settings = RestoreSettings {
-        object_store: unused_url()?,
-        s3_path_style: false,
-        dir: "unused".into(),
-        node_listen: format!("{}:7001", NODES[0]),
-        node_advertise: None,
-        voters: None,
-        offset_margin,
-        settle_ms: SETTLE_MS,
-        discard_tail: false,
-    };
+    let settings = settings(offset_margin, SETTLE_MS)?;
     loop {
         let disk = MemoryNodeDisk::default();
         let components = RestoreComponents {
@@ -59,6 +50,20 @@ pub(crate) async fn run(
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
+}
+
+pub(crate) fn settings(offset_margin: u32, settle_ms: u64) -> Result<RestoreSettings, InvalidObjectStoreUrl> {
+    Ok(RestoreSettings {
+        object_store: unused_url()?,
+        s3_path_style: false,
+        dir: "unused".into(),
+        node_listen: format!("{}:7001", NODES[0]),
+        node_advertise: None,
+        voters: None,
+        offset_margin,
+        settle_ms,
+        discard_tail: false,
+    })
 }
 
 fn describe(lost_at: Duration, restored: Restored) -> Restore {

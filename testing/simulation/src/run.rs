@@ -82,7 +82,12 @@ pub fn run(seed: u64, bug: Option<Bug>) -> anyhow::Result<Verdict> {
     if scenario.combined.is_some_and(|features| features.limit == Some(Limit::UnfinishedMessages)) {
         Threshold::UnfinishedMessages.lower(UNFINISHED_TOTAL_MAX);
     }
+    if scenario.combined.and_then(|features| features.crowded).is_some_and(|it| it.has_schedules) {
+        world::schedule_until(scenario.faults_end + Duration::from_millis(500));
+    }
+    invariant::keep_states(scenario.combined.is_some_and(|features| features.has_copies));
     Threshold::ExpiryDelayMillis.lower(EXPIRY_DELAY.as_millis().try_into()?);
+    scenario.tiny_limits.iter().for_each(|(threshold, to)| threshold.lower(*to));
     invariant::watch(scenario.combined.map_or(INVARIANT_INTERVAL, |_| COMBINED_INVARIANT_INTERVAL));
     let seeded = carnax_metadata_raft::seed_elections(Arc::new(SeededEntropy::new(seed)));
     seeded.map_err(|_| anyhow::anyhow!("a simulation was run in this process before"))?;
@@ -137,8 +142,10 @@ impl Simulation<'_> {
         recorder.lock().must_always_serve = scenario.outage.is_some();
         recorder.lock().kafka_held = scenario.kafka_held();
         recorder.lock().pipeline.retention = scenario.pipeline.and_then(|pipeline| pipeline.latest.retention);
+        recorder.lock().pipeline.last_due = world::last_due();
+        let bucket = Arc::new(MemoryStore::new());
         let store = RecordingStore {
-            inner: MemoryStore::new(),
+            inner: Arc::clone(&bucket),
             recorder: recorder.clone(),
             merge_delay_max: scenario.merge_delay_max,
             entropy: SeededEntropy::new(seed ^ 0x5_10e),
@@ -170,7 +177,7 @@ impl Simulation<'_> {
             let frontend = FrontendHost::new(name, scenario, bug);
             add_server(name, Box::new(move || Box::pin(frontend.clone().run())));
         }
-        clients::add(&mut sim, scenario, &nodes, &recorder);
+        clients::add(&mut sim, scenario, &nodes, bucket, &recorder);
         Self {
             scenario: scenario.clone(),
             sim,

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use carnax_core::id::PartitionIndex;
 use carnax_metadata_node::LogLength;
+use carnax_metadata_state::deliberate_bugs::Threshold;
 use carnax_object_store::FaultRates;
 
 use crate::history::{CleanupRules, CleanupTopic, Partition, Retention};
@@ -198,6 +199,8 @@ pub(crate) struct Scenario {
     pub(crate) tables: Option<Tables>,
     /// Selects from the clients of the pipeline and of tables, and adds others.
     pub(crate) combined: Option<Combined>,
+    /// The lowered budgets and limits of the state.
+    pub(crate) tiny_limits: Vec<(Threshold, u64)>,
 }
 
 /// The timing of Kafka clients and event streams.
@@ -284,6 +287,7 @@ impl Scenario {
             pipeline: None,
             tables: None,
             combined: None,
+            tiny_limits: Vec::new(),
         }
     }
 

@@ -151,6 +151,17 @@ pub(crate) fn is_quorum_topic(seed: u64, topic: &str) -> bool {
     SplitMix(seed ^ u64::from(crc32c::crc32c(topic.as_bytes()))).chance(500)
 }
 
+static LAST_DUE: OnceLock<Duration> = OnceLock::new();
+
+/// Gives some records of a pipeline delivery times, up to this one.
+pub(crate) fn schedule_until(last_due: Duration) {
+    LAST_DUE.get_or_init(|| last_due);
+}
+
+pub(crate) fn last_due() -> Option<Duration> {
+    LAST_DUE.get().copied()
+}
+
 static HAS_TOKENS: OnceLock<()> = OnceLock::new();
 
 /// Lets the frontends require a token in all requests.

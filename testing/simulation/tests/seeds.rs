@@ -127,6 +127,19 @@ const COMBINED_EVENTS: [&str; 12] = [
     "restores",
 ];
 
+/// A seed with tiny limits, in which all features meet on one topic.
+const CROWDED: u64 = 19_003_852;
+/// Events that must occur in it.
+const CROWDED_EVENTS: [&str; 7] = [
+    "scheduled deliveries on crowded topics",
+    "values of erased keys on crowded topics",
+    "crowded topics undeleted",
+    "table rows read",
+    "checkpoints of all nodes",
+    "audit records",
+    "copies",
+];
+
 /// A deliberate bug, which the checker must find.
 struct Bug {
     name: &'static str,
@@ -153,7 +166,7 @@ const fn bug_in_pipeline(name: &'static str, expected: &'static str, first_seed:
     Bug { name, expected, first_seed, feature: Some("pipeline") }
 }
 
-const BUGS: [Bug; 39] = [
+const BUGS: [Bug; 40] = [
     // In the metadata nodes.
     bug("forget-duplicates", "the state", 10_000_005),
     bug("skip-from-check", "exactly once", 2_000_034),
@@ -198,6 +211,8 @@ const BUGS: [Bug; 39] = [
     bug_in_pipeline("lease-twice", "leases", 13_000_002),
     bug_in_pipeline("overtake-key", "order", 13_000_004),
     Bug { first_seed: 13_000_011, ..bug_with("snapshot-forgets-runs", "messages", "pipeline-restore") },
+    // The watcher finds it before any node reads a snapshot.
+    bug_in_pipeline("snapshot-forgets-runs", "the state: after entry", 13_000_004),
     // In tables.
     Bug { first_seed: 14_000_001, ..bug_with("retain-past-export", "T1", "tables") },
     Bug { first_seed: 14_000_001, ..bug_with("share-older-export", "T2", "tables") },
@@ -288,6 +303,11 @@ fn forwarded_producers_with_old_timestamps_continue_after_a_promotion() {
 #[test]
 fn one_way_resets_keep_all_promises_and_repeat_byte_for_byte() {
     run_selected(&[], &[18_002_629], &["one-way resets"]);
+}
+
+#[test]
+fn a_crowded_topic_with_tiny_limits_keeps_all_promises_and_repeats_byte_for_byte() {
+    run_selected(&[], &[CROWDED], &CROWDED_EVENTS);
 }
 
 #[test]

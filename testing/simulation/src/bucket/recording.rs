@@ -1,5 +1,6 @@
 //! An object store that records when objects are created and deleted.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use crate::world::{SeededEntropy, SplitMix, now};
 /// The faults are injected above this store, so that it records also operations whose response is lost.
 #[derive(Debug)]
 pub(crate) struct RecordingStore {
-    pub(crate) inner: MemoryStore,
+    pub(crate) inner: Arc<MemoryStore>,
     pub(crate) recorder: Recorder,
     /// The maximum time to upload a merged object or the data file of a table.
     pub(crate) merge_delay_max: Duration,

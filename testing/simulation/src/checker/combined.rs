@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::transactions::writes;
 use super::{Breach, Promise};
+use crate::history::pipeline::{ErasedKey, Lease, PipelineHistory, Position};
 use crate::history::{History, Value};
 use crate::scenario::WAIT_MAX;
 use crate::scenario::pipeline::TABLE;
@@ -25,6 +26,9 @@ pub(super) fn check(history: &History, breaches: &mut Vec<Breach>) {
     }
     for fault in &combined.key_erasure.faults {
         report(Promise::Erasure, format!("erasure of a key: {fault}"));
+    }
+    for (source, position) in reads_of_erased_key(history) {
+        report(Promise::Erasure, format!("{source} has {position} after {:?}", history.pipeline.erasure));
     }
     for fault in &combined.mirror_faults {
         report(Promise::Mirrors, fault.clone());
@@ -51,14 +55,19 @@ pub(super) fn check(history: &History, breaches: &mut Vec<Breach>) {
     }
 }
 
-pub(crate) fn count_combined_events(history: &History) -> [(&'static str, usize); 6] {
+pub(crate) fn count_combined_events(history: &History) -> [(&'static str, usize); 9] {
     let combined = &history.combined;
     let was_found = |value: &&Value| combined.contents.values().any(|values| values.contains(*value));
     let erased = if combined.is_erasure_due { erased_values(history) } else { BTreeSet::new() };
+    let leases = history.pipeline.queue.leases.iter();
+    let is_scheduled = |lease: &&Lease| lease.record.due(history.pipeline.last_due).is_some();
     [
         ("values erased", erased.iter().filter(was_found).count()),
         ("values of erased keys", combined.key_erasure.erased.iter().filter(was_found).count()),
         ("records read by the guest", combined.guest_reads.len()),
+        ("values of erased keys on crowded topics", of_erased_key(&history.pipeline).len()),
+        ("scheduled deliveries on crowded topics", leases.filter(is_scheduled).count()),
+        ("audit records", combined.audit_log.as_ref().map_or(0, Vec::len)),
         ("topics deleted", combined.deletions.len()),
         ("records of recreated topics", combined.recreated_reads.len()),
         ("operations beside a greedy client", combined.modest_waits.len()),
@@ -69,6 +78,33 @@ pub(crate) fn copies_of_erased_key(history: &History) -> Vec<String> {
     let existing = history.combined.contents.iter().filter(|(key, _)| !history.deleted.contains_key(*key));
     let copies = existing.filter(|(_, values)| !values.is_disjoint(&history.combined.key_erasure.erased));
     copies.map(|(key, _)| format!("{key}, stored at {:?}, contains it", history.stored.get(key))).collect()
+}
+
+/// The values that the erasure of a key on the crowded topic must remove.
+fn of_erased_key(pipeline: &PipelineHistory) -> BTreeSet<Value> {
+    let Some(ErasedKey { log, key, requested, .. }) = pipeline.erasure else { return BTreeSet::new() };
+    let earlier =
+        writes(pipeline).filter(|(_, it)| it.log == log && it.acknowledged.is_some_and(|at| at < requested));
+    earlier.flat_map(|(_, write)| &write.records).filter(|it| it.key == key).map(|it| it.value).collect()
+}
+
+/// Where those values were returned, although the erasure had reported them as unreadable.
+fn reads_of_erased_key(history: &History) -> Vec<(&'static str, Position)> {
+    let pipeline = &history.pipeline;
+    let Some(ErasedKey { log, unreadable, .. }) = pipeline.erasure else { return Vec::new() };
+    let reads = pipeline.reads.iter().filter(|read| read.started > unreadable);
+    let fetched =
+        reads.flat_map(|read| read.records.iter().map(|(at, record)| (read.from.log.at(*at), *record)));
+    let stored = pipeline.stored.get(&log).into_iter().flatten().map(|(at, record)| (log.at(*at), *record));
+    let leases = pipeline.queue.leases.iter().filter(|lease| lease.requested > unreadable);
+    let loads = history.tables.loads.iter().filter(|load| load.started > unreadable);
+    let found = (fetched.chain(stored).map(|it| ("a fetch", it)))
+        .chain(leases.map(|lease| ("the queue", (lease.message, lease.record))))
+        .chain(loads.flat_map(|load| &load.rows).map(|row| ("the table", *row)));
+    let erased = of_erased_key(pipeline);
+    found
+        .filter_map(|(source, (at, record))| erased.contains(&record.value).then_some((source, at)))
+        .collect()
 }
 
 /// The existing objects that contain an erased value, each with one of them.
@@ -134,7 +170,7 @@ fn deleted_at(history: &History, value: Value) -> Option<Duration> {
 }
 
 /// Whether no restore can have undone a request.
-fn is_kept(history: &History, request: &Range<Duration>) -> bool {
+pub(super) fn is_kept(history: &History, request: &Range<Duration>) -> bool {
     history.restore.as_ref().is_none_or(|it| request.end < it.archived_until || request.start > it.lost_at)
 }
 
@@ -143,6 +179,34 @@ mod tests {
     use super::*;
     use crate::history::Restore;
     use crate::history::combined::Sighting;
+    use crate::history::pipeline::{Record, Write};
+
+    #[test]
+    fn an_erasure_removes_the_earlier_records_of_its_key_and_no_others() {
+        let second = Duration::from_secs;
+        let broken = |stored: &[u64]| {
+            let mut history = History::default();
+            let (requested, started) = (second(2), second(3));
+            history.pipeline.erasure =
+                Some(ErasedKey { log: TABLE, key: 1, requested, started, unreadable: second(5) });
+            let records = [(1, 1), (2, 1), (1, 4)].into_iter().zip(0..).map(|((key, sent), value)| {
+                let write = Write::new(TABLE, vec![Record { key, value }], second(sent));
+                history.pipeline.plain_writes.push(Write {
+                    acknowledged: Some(write.sent),
+                    base_offset: Some(value),
+                    ..write
+                });
+                (value, Record { key, value })
+            });
+            let records = records.filter(|(offset, _)| stored.contains(offset)).collect();
+            history.pipeline.stored.insert(TABLE, records);
+            crate::checker::check(&history).iter().map(|breach| breach.promise).collect::<Vec<_>>()
+        };
+        assert_eq!(broken(&[1, 2]), []);
+        assert_eq!(broken(&[0, 1, 2]), [Promise::Erasure]);
+        assert_eq!(broken(&[2]), [Promise::Compaction]);
+        assert_eq!(broken(&[1]), [Promise::Compaction]);
+    }
 
     #[test]
     fn a_value_of_a_deleted_topic_is_neither_read_nor_stored_unless_a_restore_undoes_the_deletion() {

@@ -14,7 +14,7 @@ use crate::scenario::pipeline::TABLE;
 const LOG_TIME_LAG_MAX: Duration = Duration::from_millis(100);
 
 pub(super) fn check(history: &History, breaches: &mut Vec<Breach>) {
-    let pipeline = &history.pipeline;
+    let pipeline = &without_refusals_of_deleted_topic(history.pipeline.clone());
     let mut messages: BTreeMap<Position, Vec<&Lease>> = BTreeMap::new();
     for lease in &pipeline.queue.leases {
         messages.entry(lease.message).or_default().push(lease);
@@ -26,6 +26,7 @@ pub(super) fn check(history: &History, breaches: &mut Vec<Breach>) {
     for lease in &pipeline.queue.leases {
         checker.check_successors(lease);
         checker.check_refusals(lease);
+        checker.check_schedule(lease);
     }
     if let Some(outputs) = &pipeline.queue.outputs {
         pipeline.queue.leases.iter().for_each(|lease| checker.check_order(lease));
@@ -89,6 +90,12 @@ impl<'a> Checker<'a> {
         }
     }
 
+    fn check_schedule(&mut self, lease: &Lease) {
+        if let Some(due) = lease.record.due(self.pipeline.last_due).filter(|due| lease.received < *due) {
+            self.report(Promise::Messages, format!("a message is delivered before {due:?}: {lease:?}"));
+        }
+    }
+
     /// A lease is not lost before its deadline. A release or rejection that a frontend repeats finds its own effect.
     fn check_refusals(&mut self, lease: &Lease) {
         // Retention also removes leased messages.
@@ -124,6 +131,10 @@ impl<'a> Checker<'a> {
         let Position { log, offset } = lease.message;
         let Some(records) = self.lasting.get(&log).filter(|_| order != Order::None) else { return };
         for (offset, record) in records.range(..offset) {
+            // A scheduled message joins the order when it is due.
+            if record.due(pipeline.last_due) > lease.record.due(pipeline.last_due) {
+                continue;
+            }
             let older = self.leases_of(log.at(*offset));
             let is_exempt = match order {
                 Order::Partition => older.iter().any(|older| older.response == lease.response),
@@ -288,6 +299,24 @@ impl<'a> Checker<'a> {
     fn report(&mut self, promise: Promise, evidence: String) {
         self.breaches.push(Breach { promise, evidence });
     }
+}
+
+/// The leases of a deleted topic seem lost until it returns, also to a frontend that repeats a successful settlement. An
+/// append is then refused with the messages of other topics.
+fn without_refusals_of_deleted_topic(mut pipeline: PipelineHistory) -> PipelineHistory {
+    let Some(deletion) = pipeline.deletion.clone() else { return pipeline };
+    let leases = &mut pipeline.queue.leases;
+    let responses: Vec<_> =
+        leases.iter().filter(|it| it.message.log == TABLE).map(|it| it.response).collect();
+    for Lease { message, response, settlements, .. } in leases {
+        for it in settlements.iter_mut().filter(|it| it.sent <= deletion.end && it.ended >= deletion.start) {
+            let is_shared = matches!(it.action, Action::Append(_)) && responses.contains(response);
+            if it.outcome == Settled::LeaseLost && (message.log == TABLE || is_shared) {
+                it.outcome = Settled::Unknown;
+            }
+        }
+    }
+    pipeline
 }
 
 /// The stored records of the queue's topics that key compaction and retention cannot remove before their delivery.

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::transactions::writes;
 use super::{Breach, Promise, lost_at};
-use crate::history::History;
-use crate::history::pipeline::{Isolation, Log, Position, Record};
+use crate::history::pipeline::{Isolation, Log, PipelineHistory, Position, Record};
 use crate::history::tables::{Event, Load, TableHistory};
+use crate::history::{History, Value};
 use crate::scenario::tables::{EVENTS, GRACE};
 
 /// A committed record below the stable offset, and the request by which a client knew that.
@@ -14,6 +15,8 @@ use crate::scenario::tables::{EVENTS, GRACE};
 struct Known {
     position: Position,
     key: u8,
+    /// None for a tombstone.
+    value: Option<Value>,
     /// Whether the request was a load.
     is_row: bool,
     started: Duration,
@@ -25,11 +28,16 @@ pub(super) fn check(history: &History, breaches: &mut Vec<Breach>) {
     let archived_until = history.restore.as_ref().map_or(Duration::MAX, |restore| restore.archived_until);
     let lost_at = lost_at(history);
     let known = known_records(history);
+    let erasable = erasable_values(&history.pipeline);
     for load in &tables.loads {
         let may_be_lost =
             |it: &Known| load.ended > lost_at && it.ended >= archived_until && it.started <= lost_at;
         let expected = known.iter().filter(|it| it.position.log.topic == load.topic && !may_be_lost(it));
-        let missing: Vec<_> = expected.filter(|it| !reflects(load, it, tables)).collect();
+        let is_erasing = history.pipeline.erasure.is_some_and(|erasure| erasure.requested < load.ended);
+        let may_be_erased =
+            |it: &Known| is_erasing && it.value.is_some_and(|value| erasable.contains(&value));
+        let missing: Vec<_> =
+            expected.filter(|it| !reflects(load, it, tables) && !may_be_erased(it)).collect();
         let skipped = missing
             .iter()
             .find(|it| rows(load, it.position.log).any(|(offset, _)| offset > it.position.offset));
@@ -68,27 +76,34 @@ pub(crate) fn count_table_events(history: &History) -> [(&'static str, usize); 5
 /// From acknowledgements, fetches and loads.
 fn known_records(history: &History) -> Vec<Known> {
     let mut known = Vec::new();
-    let mut add =
-        |position, key, started, ended| known.push(Known { position, key, is_row: false, started, ended });
+    let mut add = |position, key, value, started, ended| {
+        known.push(Known { position, key, value, is_row: false, started, ended })
+    };
     for append in &history.tables.appends {
         for event in &append.events {
             if let Some(offset) = event.offset {
-                add(event.log.at(offset), event.key, append.sent, append.ended);
+                add(event.log.at(offset), event.key, event.value, append.sent, append.ended);
             }
         }
     }
     for read in history.pipeline.reads.iter().filter(|read| read.isolation != Isolation::ReadUncommitted) {
         for (offset, record) in &read.records {
-            add(read.from.log.at(*offset), record.key, read.started, read.ended);
+            add(read.from.log.at(*offset), record.key, Some(record.value), read.started, read.ended);
         }
     }
     for load in &history.tables.loads {
         for (position, record) in &load.rows {
             let Load { started, ended, .. } = *load;
-            known.push(Known { position: *position, key: record.key, is_row: true, started, ended });
+            let (key, value) = (record.key, Some(record.value));
+            known.push(Known { position: *position, key, value, is_row: true, started, ended });
         }
     }
     known
+}
+
+fn erasable_values(pipeline: &PipelineHistory) -> BTreeSet<Value> {
+    let records = writes(pipeline).flat_map(|(_, write)| write.records.iter().map(move |it| (write, it)));
+    records.filter(|(write, it)| pipeline.may_be_erased(write, it.key)).map(|(_, it)| it.value).collect()
 }
 
 /// Whether a record is a row. In a compacted table, a later row or tombstone of its key can replace it.

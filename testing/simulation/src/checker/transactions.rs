@@ -200,6 +200,7 @@ impl<'a> Checker<'a> {
                 !self.positions.contains_key(&record.value)
                     && !self.is_compacted(write, **record)
                     && !self.may_be_expired(write)
+                    && !self.pipeline.may_be_erased(write, record.key)
             };
             if let Some(record) = write.records.iter().find(is_missing).filter(|_| must_be_stored) {
                 let promise = if write.log == TABLE { Promise::Compaction } else { promise };
@@ -267,7 +268,7 @@ fn may_be_committed(transaction: &Transaction, at: Duration) -> bool {
     transaction.commit_sent.is_some_and(|sent| sent <= at) && transaction.end != TransactionEnd::Refused
 }
 
-pub(super) fn writes(pipeline: &PipelineHistory) -> impl Iterator<Item = (Option<&Transaction>, &Write)> {
+pub(crate) fn writes(pipeline: &PipelineHistory) -> impl Iterator<Item = (Option<&Transaction>, &Write)> {
     let in_transactions =
         pipeline.transactions.iter().flat_map(|it| it.writes.iter().map(move |write| (Some(it), write)));
     in_transactions.chain(pipeline.plain_writes.iter().map(|write| (None, write)))

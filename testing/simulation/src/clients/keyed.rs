@@ -1,12 +1,12 @@
 //! The records of a pipeline: their keys, and their batches.
 
 use bytes::Bytes;
-use carnax_core::record::{self, Batch, BatchBuilder, Compression, NewRecord};
+use carnax_core::record::{self, Batch, BatchBuilder, Compression, DELIVER_AT_HEADER, Header, NewRecord};
 
 use crate::history::Value;
 use crate::history::pipeline::{Log, Record};
 use crate::scenario::pipeline::{COUNTERS, TABLE};
-use crate::world::{START, SplitMix, now};
+use crate::world::{START, SplitMix, last_due, now};
 
 const ENTRY_KEYS: u64 = 4;
 
@@ -32,7 +32,12 @@ pub(crate) fn compress(records: &[Record], compression: Compression) -> Bytes {
     for record in records {
         let (key, value) = ([record.key], record.value.to_be_bytes());
         let timestamp = START.saturating_add(now());
-        let record = NewRecord { timestamp, key: Some(&key), value: Some(&value), headers: &[] };
+        let header = record.due(last_due()).map(|due| Header {
+            key: DELIVER_AT_HEADER.into(),
+            value: Some(START.saturating_add(due).millis().to_string().into()),
+        });
+        let record =
+            NewRecord { timestamp, key: Some(&key), value: Some(&value), headers: header.as_slice() };
         builder.push(&record).expect("the batches of a pipeline are small");
     }
     builder.build(compression)

@@ -6,7 +6,7 @@ use carnax::{Client, EraseKeys, Erasure, PartitionIndex};
 use carnax_core::record::Compression;
 use tokio::time::timeout;
 
-use super::user::User;
+use super::user::{User, values};
 use crate::checker;
 use crate::clients::{self, create_topic, keyed, retry};
 use crate::history::Recorder;
@@ -62,7 +62,7 @@ pub(super) async fn progress(client: &Client) -> Erasure {
 pub(super) async fn finish(erasure: &Erasure, seed: u64, recorder: &Recorder) {
     let mut faults = checker::copies_of_erased_key(&recorder.lock());
     let mut user = User::administrator(seed);
-    let values = user.fetch_to_end(TOPIC).await;
+    let values = user.fetch_to_end(TOPIC, "base64").await.iter().flat_map(values).collect();
     let known = &mut recorder.lock().combined.key_erasure;
     faults.extend(erasure.finished.is_none().then(|| format!("not finished: {erasure:?}")));
     faults.extend(known.kept.difference(&values).map(|value| format!("{value} was erased too")));

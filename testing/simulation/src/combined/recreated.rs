@@ -103,8 +103,11 @@ async fn delete(user: &mut User, undeleted: Option<String>, recorder: &Recorder)
     let call = Call::delete(format!("/v1/topics/{TOPIC}"));
     let purge = undeleted.map(|id| Call::delete(format!("/v1/deleted-topics/{TOPIC}/{id}")));
     loop {
-        let mut has_failed =
-            user.send(call.clone()).await.is_err_and(|failure| !failure.is(ErrorCode::TopicNotFound));
+        let deleted = user.send(call.clone()).await;
+        if deleted.is_ok() {
+            recorder.changed("topic.delete", format!("topic/{TOPIC}"), sent);
+        }
+        let mut has_failed = deleted.is_err_and(|failure| !failure.is(ErrorCode::TopicNotFound));
         if let Some(purge) = &purge {
             has_failed |= user.send(purge.clone()).await.is_err();
         }

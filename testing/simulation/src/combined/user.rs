@@ -1,6 +1,5 @@
 //! An HTTP client with a token of its own. It sends each request once, to a random frontend.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base64::Engine;
@@ -62,16 +61,16 @@ impl User {
         ))
     }
 
-    /// Returns all values of the first partition. Repeats failed requests.
-    pub(super) async fn fetch_to_end(&mut self, topic: &str) -> BTreeSet<Value> {
-        let (mut all, mut offset) = (BTreeSet::new(), json!(0));
+    /// Returns all records of the first partition. Repeats failed requests.
+    pub(super) async fn fetch_to_end(&mut self, topic: &str, encoding: &str) -> Vec<Json> {
+        let (mut all, mut offset) = (Vec::new(), json!(0));
         loop {
-            let path = format!("/v1/topics/{topic}/partitions/0/records?encoding=base64&offset={offset}");
+            let path = format!("/v1/topics/{topic}/partitions/0/records?encoding={encoding}&offset={offset}");
             let Ok(mut page) = self.send(Call::get(path)).await else {
                 self.idle(500).await;
                 continue;
             };
-            all.extend(values(&page));
+            all.extend(page["records"].as_array().into_iter().flatten().cloned());
             if page["caught_up"] == true {
                 return all;
             }

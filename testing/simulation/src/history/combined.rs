@@ -25,6 +25,27 @@ pub(crate) struct CombinedHistory {
     pub(crate) modest_waits: Vec<Wait>,
     pub(crate) jobs: Vec<ScheduledJob>,
     pub(crate) mirror_faults: Vec<String>,
+    /// Some of the successful requests that an audit log must have.
+    pub(crate) changes: Vec<Change>,
+    /// The audit log at the end, if there is one.
+    pub(crate) audit_log: Option<Vec<AuditRecord>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Change {
+    pub(crate) action: &'static str,
+    pub(crate) resource: String,
+    /// Includes the retries.
+    pub(crate) request: Range<Duration>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct AuditRecord {
+    pub(crate) time: Duration,
+    pub(crate) id: String,
+    pub(crate) action: String,
+    pub(crate) resource: String,
+    pub(crate) outcome: String,
 }
 
 /// The acknowledged values of the topic of which a key is erased.

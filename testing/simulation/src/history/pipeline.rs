@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::Value;
@@ -12,6 +13,11 @@ pub(crate) struct PipelineHistory {
     pub(crate) set_up: Option<Duration>,
     /// The retention of the topic `latest`.
     pub(crate) retention: Option<Duration>,
+    /// The latest delivery time, if records have any.
+    pub(crate) last_due: Option<Duration>,
+    /// The time in which the topic `latest` may have been deleted.
+    pub(crate) deletion: Option<Range<Duration>>,
+    pub(crate) erasure: Option<ErasedKey>,
     pub(crate) starts: Vec<ProducerStart>,
     pub(crate) transactions: Vec<Transaction>,
     /// Appends outside of transactions.
@@ -26,6 +32,19 @@ pub(crate) struct PipelineHistory {
     /// How long long polls went on after a commit in the healed cluster.
     pub(crate) wake_ups: Vec<(Isolation, Duration)>,
     pub(crate) queue: WorkHistory,
+}
+
+/// The erasure of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ErasedKey {
+    pub(crate) log: Log,
+    pub(crate) key: u8,
+    /// The records that were acknowledged before are erased.
+    pub(crate) requested: Duration,
+    /// The records that were sent later stay. An attempt without a response may start another erasure at any time.
+    pub(crate) started: Duration,
+    /// When the cluster reported that the records are no longer readable.
+    pub(crate) unreadable: Duration,
 }
 
 /// A partition that transactions write to.
@@ -220,6 +239,21 @@ impl fmt::Display for Position {
 impl Log {
     pub(crate) const fn at(self, offset: u64) -> Position {
         Position { log: self, offset }
+    }
+}
+
+impl Record {
+    /// The delivery time, which a third of the random values have. It may have passed when the record is sent.
+    pub(crate) fn due(self, last_due: Option<Duration>) -> Option<Duration> {
+        let last_due = last_due.filter(|_| (self.value >> 32) % 3 == 1)?;
+        Some(last_due.saturating_sub(Duration::from_millis((self.value >> 40) % 4_000)))
+    }
+}
+
+impl PipelineHistory {
+    /// Whether the erasure of a key may have removed a record of a batch.
+    pub(crate) fn may_be_erased(&self, write: &Write, key: u8) -> bool {
+        self.erasure.is_some_and(|it| it.log == write.log && it.key == key && write.sent <= it.started)
     }
 }
 

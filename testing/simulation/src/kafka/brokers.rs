@@ -171,7 +171,11 @@ impl Brokers {
             let (api, Err(failure)) = (request.api, result) else { continue };
             tracing::debug!(?api, ?failure, ?transferred, host, now = ?now(), "Kafka request failed");
             let refusals = FORBIDDEN.iter().filter(|_| self.restricted.is_some());
+            // Real clients then refresh their metadata. A frontend may remember that the topic was missing.
+            let is_deleted =
+                failure.is(KafkaError::UnknownTopicId) && self.recorder.lock().pipeline.deletion.is_some();
             if failure.is_fatal()
+                && !is_deleted
                 && !request.expected_errors.iter().chain(refusals).any(|error| failure.is(*error))
             {
                 let error = format!("{api:?} at {host} after {:?}: {failure:?}", now());

@@ -224,9 +224,10 @@ fn read_errors(reader: &mut Reader) -> Result<(i16, ()), DecodeError> {
     Ok((first_error(errors), ()))
 }
 
-fn first_error(mut errors: impl Iterator<Item = i16>) -> i16 {
-    let none = KafkaError::None.code();
-    errors.find(|error| *error != none).unwrap_or(none)
+/// A partition that was not attempted only repeats the error of another one.
+fn first_error(errors: impl Iterator<Item = i16>) -> i16 {
+    let (none, skipped) = (KafkaError::None.code(), KafkaError::OperationNotAttempted.code());
+    errors.filter(|error| *error != none).min_by_key(|error| *error == skipped).unwrap_or(none)
 }
 
 fn millis(duration: Duration) -> i32 {

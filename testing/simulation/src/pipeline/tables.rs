@@ -136,9 +136,10 @@ pub(crate) async fn rebuild(seed: u64, rules: Tables, recorder: Recorder) -> Hos
         TOPICS.into_iter().filter(|topic| cleanup(topic, rules).retention.is_none()).collect();
     while rules.has_rebuilds && pause(&mut random, Duration::from_secs(3)).await {
         let topic = topics[random.index(topics.len())];
-        let call = Call::post(format!("/v1/tables/{topic}/rebuild"), &json!({}))?;
+        let (call, sent) = (Call::post(format!("/v1/tables/{topic}/rebuild"), &json!({}))?, now());
         if call.send::<Json>(any_frontend(&mut random), TIMEOUT).await.is_ok() {
             recorder.count("tables rebuilt");
+            recorder.changed("table.rebuild", format!("topic/{topic}"), sent);
         }
         let topic = TOPICS[random.index(TOPICS.len())];
         let call = Call::post(format!("/v1/tables/{topic}/rewrite"), &json!({}))?;

@@ -11,7 +11,7 @@ use carnax_core::http::{
     SettleRequest, SettleResponse, SettleResult,
 };
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use tokio::time::sleep;
 
 use crate::clients::keyed;
@@ -47,12 +47,13 @@ pub(crate) async fn create_queue(seed: u64, rules: QueueRules, recorder: &Record
         config["retention.wait.ms"] = json!(0);
     }
     let call = Call::put(path(""), &json!({"topics": topics, "start": "earliest", "config": config}))?;
-    let mut worker = Worker::new(seed, recorder);
+    let (mut worker, sent) = (Worker::new(seed, recorder), now());
     while let Err(failure) = worker.send::<QueueResponse>(&call).await {
         if now() > faults_end() + RECOVERY_TIMEOUT {
             return Err(format!("failed to create the queue: {failure:?}").into());
         }
     }
+    recorder.changed("queue.put", format!("group/{QUEUE}"), sent);
     Ok(())
 }
 
@@ -100,11 +101,9 @@ pub(super) async fn drain(seed: u64, recorder: &Recorder) -> HostResult {
     while now() < faults_end() + RECOVERY_TIMEOUT {
         held = worker.receive(100, &held).await?;
         if held.is_empty() {
-            last = worker.send::<QueueResponse>(&Call::get(path(""))).await.ok();
-            if last
-                .as_ref()
-                .is_some_and(|queue| queue.backlog + queue.leased + queue.waiting + queue.dead == 0)
-            {
+            last = worker.send::<Json>(&Call::get(path(""))).await.ok();
+            let counts = ["backlog", "leased", "waiting", "dead", "scheduled"];
+            if last.as_ref().is_some_and(|queue| counts.iter().all(|count| queue[count] == 0)) {
                 return Ok(());
             }
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use carnax_object_store::MemoryStore;
 use turmoil::Sim;
 
 use crate::clients::{Clients, backlog, operator};
@@ -20,12 +21,24 @@ use crate::world::{self, SeededEntropy, SplitMix};
 use crate::{cleanup, clients, kafka, members, observer, pipeline, producers, restore, sqs, streams};
 
 /// Adds the host of the clients, and that of the queues.
-pub(super) fn add(sim: &mut Sim<'_>, scenario: &Scenario, nodes: &[NodeHost], recorder: &Recorder) {
+pub(super) fn add(
+    sim: &mut Sim<'_>,
+    scenario: &Scenario,
+    nodes: &[NodeHost],
+    bucket: Arc<MemoryStore>,
+    recorder: &Recorder,
+) {
     let mut clients = Clients::default();
     let mut seeds = SplitMix(scenario.seed ^ 0xc11e);
     if let Some((pipeline, features)) = scenario.pipeline.zip(scenario.combined) {
         add_restore(&mut clients, &mut seeds, scenario, nodes, recorder);
-        let run = CombinedRun { scenario: scenario.clone(), pipeline, features, recorder: recorder.clone() };
+        let run = CombinedRun {
+            scenario: scenario.clone(),
+            pipeline,
+            features,
+            bucket,
+            recorder: recorder.clone(),
+        };
         return sim.client("clients", run.run(clients, seeds));
     }
     if let Some((pipeline, rules)) = scenario.pipeline.zip(scenario.tables) {

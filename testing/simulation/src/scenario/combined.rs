@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use carnax_metadata_state::deliberate_bugs::Threshold;
+
 use super::operations::PlannedFault;
 use super::pipeline::{Cleanup, Pipeline, SET_UP, draw_fault, millis};
 use super::tables::Tables;
@@ -18,6 +20,8 @@ const SCHEDULED_SEEDS: u64 = 16_000_000;
 const MIRROR_SEEDS: u64 = 17_000_000;
 /// From this seed on, connections may be reset and refused.
 const RESET_SEEDS: u64 = 18_000_000;
+/// From this seed on, there may be crowded topics, tiny limits, checkpoints, an audit log and copies of the cluster.
+const CROWDED_SEEDS: u64 = 19_000_000;
 /// The limit of unfinished messages in all queues.
 pub(crate) const UNFINISHED_TOTAL_MAX: u64 = 200;
 
@@ -47,6 +51,21 @@ pub(crate) struct Combined {
     pub(crate) has_mirror: bool,
     /// Whether the seed goes on until no object contains an erased value.
     pub(crate) awaits_erasure: bool,
+    pub(crate) crowded: Option<Crowded>,
+    /// Whether an operator compares the checksums of the nodes.
+    pub(crate) has_checkpoints: bool,
+    pub(crate) has_audit: bool,
+    /// Whether the cluster is restored into other buckets, to earlier times.
+    pub(crate) has_copies: bool,
+}
+
+/// What happens to the topic `latest`, which then also has transactions, the queue and a table.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Crowded {
+    pub(crate) has_schedules: bool,
+    pub(crate) erases_key: bool,
+    /// Whether it is deleted and undeleted.
+    pub(crate) has_undo: bool,
 }
 
 /// A limit of the cluster that all clients share.
@@ -92,6 +111,67 @@ impl Combined {
     pub(crate) const fn has_queue(self) -> bool {
         self.has_workers || self.has_share_group
     }
+
+    /// Each threshold has its own random numbers, so that a new one does not change the others.
+    fn draw_tiny_limits(self, seed: u64) -> Vec<(Threshold, u64)> {
+        if seed < CROWDED_SEEDS || !SplitMix(seed ^ 0x71_4e).chance(700) {
+            return Vec::new();
+        }
+        let draw = |threshold: &Threshold| {
+            let name = crc32c::crc32c(format!("{threshold:?}").as_bytes());
+            let (mut random, (least, most)) =
+                (SplitMix(seed ^ u64::from(name)), threshold.tiny().into_inner());
+            random.chance(600).then(|| (*threshold, least + random.below(most - least + 1)))
+        };
+        Threshold::ALL.iter().filter(|threshold| self.allows_tiny(**threshold)).filter_map(draw).collect()
+    }
+
+    /// Whether the promises that the clients check also hold beyond a threshold.
+    const fn allows_tiny(self, threshold: Threshold) -> bool {
+        match threshold {
+            // A queue at its share may be late, and the greedy client has its own limit.
+            Threshold::UnfinishedMessages => self.limit.is_none() && !self.has_scheduled_jobs,
+            // Only a kept job can be sent back.
+            Threshold::KeptMessages | Threshold::AllKeptMessages => !self.has_redrives,
+            // The repeated purge of a forgotten topic fails.
+            Threshold::FormerTopics => !self.has_undo,
+            _ => true,
+        }
+    }
+
+    /// Adds the features of [`CROWDED_SEEDS`]. A crowded topic replaces the features that have topics of their own.
+    fn draw_crowded(mut self, scenario: &Scenario) -> Self {
+        if scenario.seed < CROWDED_SEEDS {
+            return self;
+        }
+        let random = &mut SplitMix(scenario.seed ^ 0xc20_3ded);
+        self.has_checkpoints = random.chance(500);
+        self.has_audit = random.chance(700) && self.has_tokens;
+        self.has_copies = random.chance(400);
+        if !random.chance(400) {
+            return self;
+        }
+        // A restore may lose the erasure, or the end of the deletion.
+        let has_restore = scenario.disks_lost_at.is_some();
+        let crowded = Crowded {
+            has_schedules: random.chance(750),
+            erases_key: random.chance(600) && !has_restore,
+            has_undo: random.chance(750) && !has_restore,
+        };
+        Self {
+            crowded: Some(crowded),
+            has_transactions: true,
+            has_workers: self.has_workers || !self.has_share_group,
+            has_quotas: false,
+            limit: None,
+            has_recreated_topic: false,
+            has_undo: false,
+            has_scheduled_jobs: false,
+            has_redrives: false,
+            has_mirror: false,
+            ..self
+        }
+    }
 }
 
 impl Scenario {
@@ -123,13 +203,20 @@ impl Scenario {
                 && self.disks_lost_at.is_none()
                 && limit.is_none()
                 && random.chance(500),
+            crowded: None,
+            has_checkpoints: false,
+            has_audit: false,
+            has_copies: false,
         };
+        let combined = combined.draw_crowded(self);
+        let is_crowded = combined.crowded.is_some();
         let latest = draw_cleanup(random);
-        pipeline.queue.reads_table = random.chance(700);
+        pipeline.queue.reads_table = random.chance(700) || is_crowded;
         // Retention needs some seconds to remove the first record.
-        let longer = if random.chance(200) || combined.has_mirror { 4_000 } else { 500 };
+        let least = if is_crowded { 1_500 } else { 500 };
+        let longer = if random.chance(200) || combined.has_mirror { 4_000 } else { least };
         let faults_end = self.faults_end + Duration::from_millis(longer);
-        let tables = random.chance(400).then(|| Tables {
+        let tables = (random.chance(400) || is_crowded).then(|| Tables {
             latest,
             events: draw_cleanup(random),
             has_cdc: false,
@@ -152,7 +239,8 @@ impl Scenario {
             operations.planned.extend(draw_resets(random, &operations.planned, faults_end));
         }
         operations.planned.sort_by_key(|planned| planned.at);
-        Some(Self { faults_end, operations, pipeline, tables, combined: Some(combined), ..self.clone() })
+        let (tiny_limits, combined) = (combined.draw_tiny_limits(self.seed), Some(combined));
+        Some(Self { faults_end, operations, pipeline, tables, combined, tiny_limits, ..self.clone() })
     }
 }
 

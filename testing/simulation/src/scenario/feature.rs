@@ -63,6 +63,16 @@ pub enum Feature {
     Mirrors,
     /// The same with connections that are reset, and refused in one direction
     Resets,
+    /// The same with schedules, the erasure of a key, or a deletion that is undone, on the topic of all other features
+    Crowded,
+    /// The same with budgets and limits that a few rows reach
+    TinyLimits,
+    /// The same with comparisons of the checksums of all nodes
+    Checkpoints,
+    /// The same with an audit log
+    Audit,
+    /// The same with restores into other buckets, to earlier times
+    Copies,
 }
 
 impl Feature {
@@ -73,6 +83,11 @@ impl Feature {
             let mut cleanups = scenario.tables.iter().flat_map(|tables| [tables.latest, tables.events]);
             return match self {
                 Self::Erasure => features.awaits_erasure,
+                Self::Crowded => features.crowded.is_some(),
+                Self::TinyLimits => !scenario.tiny_limits.is_empty(),
+                Self::Checkpoints => features.has_checkpoints,
+                Self::Audit => features.has_audit,
+                Self::Copies => features.has_copies,
                 Self::Mirrors => features.has_mirror,
                 Self::Resets => scenario.plans(|fault| matches!(fault, Fault::Reset { .. })),
                 Self::Redrives => features.has_redrives,
