@@ -35,6 +35,7 @@ use carnax_core::time::Timestamp;
 
 use crate::budget::Budget;
 use crate::command::{Command, Outcome};
+use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::entry::Entry;
 use crate::feature_level::FeatureLevel;
 use crate::invariant;
@@ -97,6 +98,12 @@ impl State {
         self.protect_audit_log(at, command)?;
         self.hold_for_mirrors(at, command)?;
         let outcome = self.dispatch_within_shares(at, command);
+        if deliberate_bugs::makes(DeliberateBug::PanicInApply) {
+            assert!(
+                self.topics.by_name.keys().all(|name| name.as_str() != deliberate_bugs::POISON),
+                "deliberate bug"
+            );
+        }
         if outcome.is_ok() && matches!(command, Command::AlterSettings(_) | Command::CreateTopic { .. }) {
             self.follow_audit_retention(at);
         }

@@ -77,7 +77,14 @@ pub enum DeliberateBug {
     RetainPastExport,
     /// A sweep also deletes files that could still be committed when its mark was set.
     SweepYoungFiles,
+    /// Snapshots are inconsistent while a queue is named [`POISON`].
+    WriteBadSnapshots,
+    /// Creating a topic named [`POISON`] panics after it has changed the state.
+    PanicInApply,
 }
+
+/// The name that triggers the bugs of the tests of recovery.
+pub const POISON: &str = "poison";
 
 /// Enables a bug in this process. Only the first call has an effect.
 pub fn make(bug: DeliberateBug) {

@@ -29,7 +29,7 @@ mod transaction;
 mod watch;
 
 pub(crate) use watch::{after, before, merge_reads_inline, merged_twice, round_planned};
-pub use watch::{broken, keep_states, last_state, merge_rounds, watch};
+pub use watch::{broken, inconsistent_snapshot, keep_states, last_state, merge_rounds, watch};
 
 /// Returns the names of the given predicates that are false for a value.
 macro_rules! violated {

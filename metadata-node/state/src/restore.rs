@@ -20,6 +20,7 @@
 
 pub mod copy;
 pub mod missing;
+pub mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -40,7 +40,16 @@ impl Holdings {
     /// Objects that are covered by two later complete snapshots. If the newest snapshot is damaged, the previous one
     /// and the archive after it are still available.
     pub fn superseded(&self) -> Superseded {
-        let Some(kept) = self.snapshots.iter().rev().nth(1).copied() else { return Superseded::default() };
+        self.second_newest().map(|kept| self.before(kept)).unwrap_or_default()
+    }
+
+    /// The snapshot before the newest one.
+    pub fn second_newest(&self) -> Option<LogIndex> {
+        self.snapshots.iter().rev().nth(1).copied()
+    }
+
+    /// Objects that a restore from the snapshot `kept` or a later one does not read.
+    pub fn before(&self, kept: LogIndex) -> Superseded {
         Superseded {
             snapshots: self.snapshots.range(..kept).copied().collect(),
             ranges: self.ranges.iter().copied().filter(|range| range.last <= kept).collect(),

@@ -127,6 +127,11 @@ pub(crate) fn merge_reads_inline(sources: usize) {
     }
 }
 
+/// Records a snapshot that the reader refuses or changes. A node survives it, but it shows a bug.
+pub fn inconsistent_snapshot(cause: &str) {
+    record(format!("a snapshot is inconsistent: {cause}"));
+}
+
 fn record(violation: String) {
     let mut broken = BROKEN.lock().unwrap_or_else(PoisonError::into_inner);
     if broken.len() < RECORDED_MAX {

@@ -88,6 +88,11 @@ impl Queue {
         self.runs.parts(range).chain(self.kept.parts(range)).any(|(part, _)| part == range)
     }
 
+    /// Whether a message is in a run, which may be kept.
+    pub(crate) fn has_message(&self, (on, from): (TopicPartition, Offset)) -> bool {
+        self.remembers(MessageRange { on, from, to: Offset(from.0.saturating_add(1)) })
+    }
+
     fn forget_beyond(&mut self, max: u64) {
         while self.kept.messages() > max
             && let Some((oldest, _)) = self.kept.first_dead()

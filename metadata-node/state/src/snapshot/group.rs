@@ -26,7 +26,7 @@ pub(super) struct GroupsHead {
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct GroupHead {
-    name: GroupName,
+    pub(super) name: GroupName,
     assignor: Assignor,
     epoch: u32,
     last_active: Timestamp,
@@ -236,21 +236,20 @@ impl GroupsReader {
         classic_group::add_member(Arc::make_mut(classic), row)
     }
 
-    pub(super) fn add_offsets(&mut self, state: &State, rows: Vec<OffsetRow>) -> Checked {
+    pub(super) fn add_offset(&mut self, state: &State, row: OffsetRow) -> Checked {
         let (_, group) = self.group.as_mut().ok_or("offsets before a group")?;
-        for (topic, partition, offset, at, metadata) in rows {
-            let on = TopicPartition { topic, partition: PartitionIndex(partition) };
-            let offset = Offset(offset);
-            let at = Timestamp::from_millis(at);
-            // Kafka clients may commit offsets above the high watermark.
-            require(state.may_refer_to(on) && offset <= Offset::MAX, "a committed offset out of range")?;
-            require(group.offsets.get(on).is_none(), "a committed offset twice")?;
-            require(
-                metadata.as_ref().is_none_or(|text| text.len() <= limits::OFFSET_METADATA_BYTES_MAX),
-                "too much metadata of an offset",
-            )?;
-            group.offsets.set(on, Committed { offset, at, metadata: metadata.map(Into::into) });
-        }
+        let (topic, partition, offset, at, metadata) = row;
+        let on = TopicPartition { topic, partition: PartitionIndex(partition) };
+        let offset = Offset(offset);
+        let at = Timestamp::from_millis(at);
+        // Kafka clients may commit offsets above the high watermark.
+        require(state.may_refer_to(on) && offset <= Offset::MAX, "a committed offset out of range")?;
+        require(group.offsets.get(on).is_none(), "a committed offset twice")?;
+        require(
+            metadata.as_ref().is_none_or(|text| text.len() <= limits::OFFSET_METADATA_BYTES_MAX),
+            "too much metadata of an offset",
+        )?;
+        group.offsets.set(on, Committed { offset, at, metadata: metadata.map(Into::into) });
         let count = state.groups.offset_count.saturating_add(group.offsets.len());
         require(count <= limits::GROUP_OFFSETS_MAX, "too many committed offsets")
     }

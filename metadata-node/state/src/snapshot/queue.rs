@@ -36,7 +36,7 @@ pub(super) type HolesRow = (TopicPartition, Vec<HoleSpan>);
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct QueueHead {
-    name: GroupName,
+    pub(super) name: GroupName,
     version: u64,
     start: QueueStart,
     config: ConfigEntries,
@@ -91,9 +91,11 @@ pub(super) struct RunRow(
 );
 
 pub(super) fn head(name: &GroupName, queue: &Queue) -> QueueHead {
+    let is_bad =
+        deliberate_bugs::makes(DeliberateBug::WriteBadSnapshots) && name.as_str() == deliberate_bugs::POISON;
     QueueHead {
         name: name.clone(),
-        version: queue.version,
+        version: if is_bad { u64::MAX } else { queue.version },
         start: queue.start,
         config: (*queue.entries).clone(),
         topics: queue.topics.keys().cloned().collect(),
@@ -138,8 +140,11 @@ pub(super) fn run_rows(runs: &Runs) -> impl Iterator<Item = RunRow> {
     })
 }
 
+/// Entries of version 0.4 can leave texts without a message. They are omitted, so that a node that has dropped them when it
+/// read a snapshot has the same checksum as one that has not.
 pub(super) fn error_rows(queue: &Queue) -> impl Iterator<Item = ErrorRow> {
-    queue.errors.iter().map(|((partition, offset), time, text)| (partition, offset, time, text.to_owned()))
+    let texts = queue.errors.iter().filter(|(message, ..)| queue.has_message(*message));
+    texts.map(|((partition, offset), time, text)| (partition, offset, time, text.to_owned()))
 }
 
 /// The rows of each frame.

@@ -12,12 +12,14 @@ use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 
 use super::check::{Checked, require};
+use super::error::{FRAME_TOO_LONG, FRAMES_MISSING, ReadError, TRAILING_BYTES};
 use super::frame::{
     DeadRow, FRAME_BYTES_MAX, Frame, Head, MAGIC, PartitionRow, SegmentRow, SessionRow, SliceRow, TopicHead,
     VERSION, slice_from_row,
 };
 use super::group::GroupsReader;
-use super::remembered::{add_keys, add_producers};
+use super::remembered::{add_key, add_producer};
+use super::salvage::{Dropped, Salvage, Tolerance, continues_group};
 use super::{
     backlog, compact, erasure, inline, job, kafka, mirror, page, queue, registry, table, token, transaction,
     usage, wakeup,
@@ -41,61 +43,34 @@ pub struct Limits {
     pub bytes_max: u64,
 }
 
-/// Why a snapshot cannot be read.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadError {
-    /// The source failed or ended too early.
-    #[error("failed to read snapshot")]
-    Io(#[from] io::Error),
-    /// The magic is missing.
-    #[error("not a snapshot of a metadata node")]
-    NotASnapshot,
-    /// Written by a newer build.
-    #[error("unknown version {version} of snapshot")]
-    UnknownVersion {
-        /// The version in the header.
-        version: u32,
-    },
-    /// Longer than the limit.
-    #[error("snapshot too large: limit {limit} bytes")]
-    TooLarge { limit: u64 },
-    /// The content of a frame does not match its checksum.
-    #[error("checksum mismatch in frame {frame} of snapshot")]
-    Checksum {
-        /// Number of the frame, from 0.
-        frame: u64,
-    },
-    /// The checksum of a frame is correct, but its content cannot be decoded.
-    #[error("frame {frame} of snapshot cannot be decoded")]
-    Content {
-        /// Number of the frame, from 0.
-        frame: u64,
-        /// The error of the decoder.
-        #[source]
-        source: carnax_msgpack::Error,
-    },
-    /// The frames are inconsistent.
-    #[error("inconsistent snapshot in frame {frame}: {what}")]
-    Contradiction {
-        /// Number of the frame, from 0.
-        frame: u64,
-        /// Description of the problem.
-        what: &'static str,
-    },
-}
-
-/// Reads a snapshot to the end of the source. `from` should be buffered if small reads are expensive.
+/// Reads a snapshot to the end of the source, and refuses any inconsistent row. `from` should be buffered if small reads are expensive.
 ///
 /// Besides the state, it allocates memory for one frame, and never much more than the source really contains.
 ///
 /// # Errors
 /// Any [`ReadError`].
 pub fn read(from: &mut impl Read, limits: Limits) -> Result<State, ReadError> {
-    read_frames(from, limits)
+    read_frames(from, limits, Tolerance::Strict).map(|(state, _)| state)
+}
+
+/// As [`read`], but drops the inconsistent rows that `tolerance` allows, and returns them. Servers read snapshots this way.
+///
+/// # Errors
+/// Any [`ReadError`].
+pub fn salvage(
+    from: &mut impl Read,
+    limits: Limits,
+    tolerance: Tolerance,
+) -> Result<(State, Vec<Dropped>), ReadError> {
+    read_frames(from, limits, tolerance)
 }
 
 /// Not generic, so that the decoder is compiled once and not in each crate that calls it.
-fn read_frames(from: &mut dyn Read, limits: Limits) -> Result<State, ReadError> {
+fn read_frames(
+    from: &mut dyn Read,
+    limits: Limits,
+    tolerance: Tolerance,
+) -> Result<(State, Vec<Dropped>), ReadError> {
     let mut start = [0; 12];
     from.read_exact(&mut start)?;
     let (magic, version) = start.split_at(MAGIC.len());
@@ -111,21 +86,23 @@ fn read_frames(from: &mut dyn Read, limits: Limits) -> Result<State, ReadError> 
     let Frame::Head(head) = frames.next()? else {
         return Err(frames.contradiction("no head"));
     };
-    let mut reader = StateReader { state: begin(&head), topic: None, groups: GroupsReader::default() };
+    let salvage = Salvage::new(tolerance);
+    let mut reader =
+        StateReader { state: begin(&head), topic: None, groups: GroupsReader::default(), salvage };
     loop {
         let number = frames.number;
         let checksum = frames.checksum;
         match frames.next()? {
             Frame::End(end) => {
                 if end.frames != number || end.checksum != checksum {
-                    return Err(frames.contradiction("frames are missing or reordered"));
+                    return Err(frames.contradiction(FRAMES_MISSING));
                 }
                 reader.end_topic().map_err(|what| frames.contradiction(what))?;
-                reader.groups.end(&mut reader.state).map_err(|what| frames.contradiction(what))?;
+                reader.end_group().map_err(|what| frames.contradiction_in(reader.salvage.part(), what))?;
                 queue::end(&mut reader.state).map_err(|what| frames.contradiction(what))?;
                 registry::end(&reader.state).map_err(|what| frames.contradiction(what))?;
                 if frames.from.read(&mut [0])? != 0 {
-                    return Err(frames.contradiction("trailing bytes"));
+                    return Err(frames.contradiction(TRAILING_BYTES));
                 }
                 if deliberate_bugs::makes(DeliberateBug::ForgetDuplicates) {
                     reader.state.producers = Producers::default();
@@ -133,9 +110,11 @@ fn read_frames(from: &mut dyn Read, limits: Limits) -> Result<State, ReadError> 
                 }
                 transaction::end(&mut reader.state);
                 reader.state.count_shares(None);
-                return Ok(reader.state);
+                return Ok((reader.state, reader.salvage.finish()));
             }
-            frame => reader.add(frame).map_err(|what| frames.contradiction(what))?,
+            frame => reader
+                .add_or_drop(frame)
+                .map_err(|what| frames.contradiction_in(reader.salvage.part(), what))?,
         }
     }
 }
@@ -162,7 +141,7 @@ impl Frames<'_> {
         self.left = self.left.checked_sub(u64::from(length) + 8).ok_or(too_large)?;
         let frame = self.number;
         if length > FRAME_BYTES_MAX {
-            return Err(self.contradiction("a frame is too long"));
+            return Err(self.contradiction(FRAME_TOO_LONG));
         }
         self.content.clear();
         // The buffer grows with the bytes that arrive, regardless of the stated length.
@@ -179,7 +158,11 @@ impl Frames<'_> {
     }
 
     fn contradiction(&self, what: &'static str) -> ReadError {
-        ReadError::Contradiction { frame: self.number.saturating_sub(1), what }
+        self.contradiction_in(None, what)
+    }
+
+    fn contradiction_in(&self, part: Option<String>, what: &'static str) -> ReadError {
+        ReadError::Contradiction { frame: self.number.saturating_sub(1), what, part }
     }
 }
 
@@ -189,6 +172,7 @@ struct StateReader {
     /// The topic whose partitions are being read, with their expected number.
     topic: Option<(TopicId, Topic, u32)>,
     groups: GroupsReader,
+    salvage: Salvage,
 }
 
 fn begin(head: &Head) -> State {
@@ -208,6 +192,26 @@ fn begin(head: &Head) -> State {
 }
 
 impl StateReader {
+    fn add_or_drop(&mut self, frame: Frame) -> Checked {
+        // The faults of the previous group or topic must not count as those of this frame.
+        if !continues_group(&frame) {
+            self.end_group()?;
+        }
+        if !self.salvage.enter(&frame) {
+            return Ok(());
+        }
+        if self.salvage.may_drop() {
+            self.end_topic()?;
+        }
+        let added = self.add(frame);
+        self.salvage.tolerate(added)
+    }
+
+    fn end_group(&mut self) -> Checked {
+        let added = self.groups.end(&mut self.state);
+        self.salvage.tolerate_group(added)
+    }
+
     #[expect(clippy::too_many_lines, reason = "an exhaustive match of the frames")]
     fn add(&mut self, frame: Frame) -> Checked {
         // Any later frame may be the first that refers to the last topic.
@@ -224,8 +228,8 @@ impl StateReader {
             Frame::Sessions(sessions) => {
                 sessions.into_iter().try_for_each(|session| self.add_session(session))
             }
-            Frame::Producers(rows) => add_producers(&mut self.state, rows),
-            Frame::Keys(rows) => add_keys(&mut self.state, rows),
+            Frame::Producers(rows) => self.add_rows(rows, add_producer),
+            Frame::Keys(rows) => self.add_rows(rows, add_key),
             Frame::Segments(segments) => segments.into_iter().try_for_each(|row| self.add_segment(row)),
             Frame::Dead(segments) => {
                 segments.into_iter().for_each(|row| self.add_dead(row));
@@ -240,7 +244,9 @@ impl StateReader {
             Frame::Member(row) => self.groups.add_member(&self.state, *row),
             Frame::ClassicGroup(row) => self.groups.add_classic(row),
             Frame::ClassicMember(row) => self.groups.add_classic_member(&self.state, *row),
-            Frame::Offsets(rows) => self.groups.add_offsets(&self.state, rows),
+            Frame::Offsets(rows) => rows
+                .into_iter()
+                .try_for_each(|row| self.salvage.tolerate(self.groups.add_offset(&self.state, row))),
             Frame::Wakeups(rows) => self.add_rows(rows, wakeup::add),
             Frame::Jobs(row) => job::read(&mut self.state, row),
             Frame::Seats(rows) => self.add_rows(rows, job::read_seat),
@@ -276,10 +282,7 @@ impl StateReader {
             Frame::Transactions(rows) => self.add_rows(rows, transaction::add),
             Frame::TransactionParts(rows) => self.add_rows(rows, transaction::add_part),
             Frame::OpenRanges(rows) => self.add_rows(rows, transaction::add_range),
-            Frame::PendingOffsets(rows) => {
-                self.groups.end(&mut self.state)?;
-                self.add_rows(rows, transaction::add_offset)
-            }
+            Frame::PendingOffsets(rows) => self.add_rows(rows, transaction::add_offset),
             Frame::AbortedOffsets(offsets) => {
                 self.state.transactions.aborted_offsets = offsets;
                 Ok(())
@@ -316,10 +319,7 @@ impl StateReader {
             Frame::IdleTransactionalIds(count) => {
                 require(self.state.transactions.restore_idle(count), "too many idle transactional ids")
             }
-            Frame::Owners(rows) => {
-                self.groups.end(&mut self.state)?;
-                self.add_rows(rows, token::add_owner)
-            }
+            Frame::Owners(rows) => self.add_rows(rows, token::add_owner),
             Frame::Former(former) => self.add_former(former),
             Frame::Topic(head) => self.begin_topic(head),
             Frame::Partitions(rows) => rows.into_iter().try_for_each(|row| self.add_partition(row)),
@@ -340,7 +340,7 @@ impl StateReader {
     }
 
     fn add_rows<R>(&mut self, rows: Vec<R>, add: fn(&mut State, R) -> Checked) -> Checked {
-        rows.into_iter().try_for_each(|row| add(&mut self.state, row))
+        rows.into_iter().try_for_each(|row| self.salvage.tolerate(add(&mut self.state, row)))
     }
 
     fn close_before(&mut self, time: Timestamp) -> Checked {

@@ -39,26 +39,22 @@ pub(super) fn key_rows(state: &State) -> impl Iterator<Item = (u64, KeyRow)> {
     })
 }
 
-pub(super) fn add_producers(state: &mut State, rows: Vec<ProducerRow>) -> Checked {
+pub(super) fn add_producer(state: &mut State, row: ProducerRow) -> Checked {
     let window = state.settings.typed.producer_window;
-    for row in rows {
-        let (id, producer) = producer_from_row(row);
-        require(producer.is_valid(), "an invalid producer")?;
-        require(state.may_keep(producer.last_seen, window), "a producer outside its window")?;
-        require(state.producers.restore(id, producer), "producers out of order")?;
-    }
+    let (id, producer) = producer_from_row(row);
+    require(producer.is_valid(), "an invalid producer")?;
+    require(state.may_keep(producer.last_seen, window), "a producer outside its window")?;
+    require(state.producers.restore(id, producer), "producers out of order")?;
     check_slices(state)
 }
 
-pub(super) fn add_keys(state: &mut State, rows: Vec<KeyRow>) -> Checked {
+pub(super) fn add_key(state: &mut State, (principal, key, row): KeyRow) -> Checked {
     let window = state.settings.typed.idempotency_window;
-    for (principal, key, row) in rows {
-        let reply = reply_from_row(&row);
-        require(principal.len() <= limits::PRINCIPAL_BYTES_MAX, "a principal that is too long")?;
-        require(state.may_keep(reply.append_time, window), "an idempotency key outside its window")?;
-        let stamp = IdempotencyStamp { principal, key, body_hash: reply.body_hash, arrived: None };
-        require(state.keys.restore(&stamp, reply), "idempotency keys out of order or repeated")?;
-    }
+    let reply = reply_from_row(&row);
+    require(principal.len() <= limits::PRINCIPAL_BYTES_MAX, "a principal that is too long")?;
+    require(state.may_keep(reply.append_time, window), "an idempotency key outside its window")?;
+    let stamp = IdempotencyStamp { principal, key, body_hash: reply.body_hash, arrived: None };
+    require(state.keys.restore(&stamp, reply), "idempotency keys out of order or repeated")?;
     check_slices(state)
 }
 

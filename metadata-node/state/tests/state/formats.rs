@@ -3,4 +3,5 @@
 pub(crate) mod archive;
 pub(crate) mod entries;
 pub(crate) mod golden_files;
+mod salvage;
 pub(crate) mod snapshots;

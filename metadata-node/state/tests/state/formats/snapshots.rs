@@ -24,7 +24,7 @@ type Key = (String, IdempotencyKey, Reply);
 type Change<T> = (fn(&mut Vec<T>), &'static str);
 
 /// The contents of all frames except the last one, which contains the checksum.
-fn frames_of(bytes: &[u8]) -> Vec<Vec<u8>> {
+pub(super) fn frames_of(bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut frames = Vec::new();
     let mut rest = &bytes[12..];
     while let Some((header, following)) = rest.split_at_checked(8) {
@@ -37,7 +37,7 @@ fn frames_of(bytes: &[u8]) -> Vec<Vec<u8>> {
 }
 
 /// A snapshot with these frames and valid checksums.
-fn snapshot_of(frames: &[Vec<u8>]) -> Vec<u8> {
+pub(super) fn snapshot_of(frames: &[Vec<u8>]) -> Vec<u8> {
     #[derive(Serialize)]
     struct End {
         frames: u64,
@@ -113,13 +113,13 @@ fn an_empty_state_is_restored() {
 fn truncated_and_damaged_snapshots_are_refused() {
     let bytes = snapshot_bytes(&cluster_with_jobs().state);
     for length in 0..bytes.len() {
-        assert!(read_snapshot(&bytes[..length]).is_err(), "truncated to {length} bytes");
+        assert!(read_snapshot(&bytes[..length]).unwrap_err().is_damage(), "truncated to {length} bytes");
     }
     // One or two bits of every byte.
     for bit in (0..bytes.len() * 8).step_by(7) {
         let mut damaged = bytes.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
-        assert!(read_snapshot(&damaged).is_err(), "bit {bit} changed");
+        assert!(read_snapshot(&damaged).unwrap_err().is_damage(), "bit {bit} changed");
     }
     let mut longer = bytes;
     longer.push(0);
