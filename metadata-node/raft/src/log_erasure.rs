@@ -1,5 +1,5 @@
 //! Removes the log and the snapshots before a [cut](carnax_metadata_state::LogCut) from the disk, because they contain the
-//! records of small appends.
+//! records of small appends. Likewise removes a skipped entry, so that no node meets it again.
 //!
 //! ```text
 //!  close the newest log file ─▶ write a snapshot that covers it ─▶ purge, which deletes the file
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::log_store::LogSize;
 use crate::network::PurgeFloor;
+use crate::panics::Skips;
 use crate::runtime::blocking;
 use crate::state_machine::{Raft, StateView};
 use crate::types::LogId;
@@ -30,6 +31,7 @@ pub(crate) struct LogErasure {
     pub(crate) log: LogSize,
     pub(crate) purge_floor: PurgeFloor,
     pub(crate) view: watch::Receiver<Arc<StateView>>,
+    pub(crate) skips: Skips,
     /// A file with the index of the last finished cut. Without it, the work is repeated after a restart.
     pub(crate) marker: Option<PathBuf>,
     /// Since when a cut is unfinished.
@@ -42,8 +44,9 @@ impl LogErasure {
         let mut finished = self.read_marker().await;
         loop {
             sleep(PERIOD).await;
-            let cut = self.view.borrow().state.log_cut().map(|cut| cut.index.0);
-            let Some(index) = cut.filter(|_| cut != finished) else { continue };
+            let skipped = self.skips.last_passed(self.view.borrow().applied);
+            let cut = self.view.borrow().state.log_cut().map(|cut| cut.index).max(skipped).map(|cut| cut.0);
+            let Some(index) = cut.filter(|_| cut > finished) else { continue };
             self.unfinished.send_replace(Some(Instant::now()));
             while let Err(error) = self.erase(index).await {
                 tracing::warn!(%error, "failed to erase records from the log, retrying");
@@ -51,6 +54,9 @@ impl LogErasure {
             }
             self.unfinished.send_replace(None);
             finished = cut;
+            if let Some(entry) = skipped {
+                tracing::info!(%entry, "removed the entry from the log, --skip-entry is no longer needed for it");
+            }
         }
     }
 

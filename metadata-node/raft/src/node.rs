@@ -14,7 +14,7 @@ use carnax_rpc::DiskUsage;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{OwnedMutexGuard, broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -26,6 +26,7 @@ use crate::log_store::{Flushes, LogSize};
 use crate::network::{Connections, Envelopes, PeerClock, router, takeover};
 use crate::proposer::{Applied, Proposer, Stamper};
 use crate::read::Reader;
+use crate::read_back::UnreadableSnapshot;
 use crate::settings::{Components, RaftSettings};
 use crate::snapshot_store::SnapshotStore;
 use crate::state_machine::{AppliedEntry, Raft, StateView, Watches};
@@ -83,14 +84,14 @@ impl RaftNode {
     async fn start(settings: RaftSettings, components: Components) -> Result<Self, OpenError> {
         let marker = components.storage.file("log-erased");
         let flushes = Flushes::default();
-        let envelopes = Envelopes::new(&settings, Arc::clone(&components.clock));
-        let connections =
-            Connections::new(envelopes.clone(), Arc::clone(&components.network), settings.election_max);
+        let config = Arc::new(settings.config(&components.storage)?);
         let Opened { log, store, machine, watches, files } =
             storage::open(components.storage, settings.clone(), flushes.clone()).await?;
+        let envelopes = Envelopes::new(&settings, components.clock)
+            .reporting(watches.read_backs.clone(), watches.skips.clone());
+        let connections = Connections::new(envelopes.clone(), components.network, settings.election_max);
         let log_size = log.size();
-        let raft =
-            Raft::new(settings.node.0, Arc::new(settings.config()?), connections.clone(), log, machine);
+        let raft = Raft::new(settings.node.0, config, connections.clone(), log, machine);
         let raft = Box::pin(raft).await.map_err(|error| OpenError::Raft(error.to_string()))?;
         elect_alone(&raft, settings.node.0).await;
         let stop = CancellationToken::new();
@@ -114,6 +115,7 @@ impl RaftNode {
             log: log_size.clone(),
             purge_floor: connections.purge_floor.clone(),
             view: watches.view.clone(),
+            skips: watches.skips.clone(),
             marker,
             unfinished: watch::Sender::default(),
         };
@@ -161,6 +163,7 @@ impl RaftNode {
         ));
         let checkpoints = watches.checkpoints.clone().run(matches!(node.store, SnapshotStore::Memory(_)));
         tasks.spawn(until_stopped(Box::pin(checkpoints)));
+        tasks.spawn(until_stopped(Box::pin(tasks::retry_snapshots(raft.clone(), watches.read_backs))));
         let snapshots = tasks::snapshots(raft.clone(), watches.log_bytes, settings.snapshot_log_bytes);
         let disk = tasks::watch_disk(raft, flushes, settings.fsync_age_max, fatal);
         tasks.spawn(until_stopped(Box::pin(snapshots)));
@@ -175,6 +178,24 @@ impl RaftNode {
     /// For how long this node has been removing the log before the last cut from its disk; zero if that is finished.
     pub fn erasing_for(&self) -> Duration {
         self.0.erasing_since.borrow().map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// The members whose last snapshot has failed its read-back, so that their logs grow. A leader knows this of all members, a
+    /// follower only of itself and its leader.
+    pub fn unreadable_snapshots(&self) -> Vec<(NodeId, UnreadableSnapshot)> {
+        let RaftStatus { members, leadership, .. } = self.status();
+        let leader = leadership.leader.map(|(leader, _)| leader);
+        let peers =
+            members.iter().map(|member| member.node).filter(|node| leadership.leads || Some(*node) == leader);
+        let of_peers = peers.filter_map(|node| Some((node, self.0.envelopes.unreadable_snapshot(node)?)));
+        let own = self.0.watches.read_backs.failure().map(|own| (self.0.node, own));
+        own.into_iter().chain(of_peers).collect()
+    }
+
+    /// Waits until this node reads no snapshot of its disk, and keeps it from doing so until the result is dropped. A read-back
+    /// of the backup thus adds no third state.
+    pub async fn read_back_turn(&self) -> Option<OwnedMutexGuard<()>> {
+        self.0.store.turn().await
     }
 
     /// The calls of its peers, for the server of this node. When `stop` is cancelled, the streams of the leader end,

@@ -37,12 +37,12 @@ pub async fn seed(storage: Storage, node: NodeId, address: &str, state: State) -
     };
     let existing = match store.clone() {
         store @ SnapshotStore::Memory(_) => store.load()?,
-        store @ SnapshotStore::Directory(_) => blocking(move || store.load()).await?,
+        store @ SnapshotStore::Directory(..) => blocking(move || store.load()).await?,
     };
     if existing.is_some() {
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the disk already has a snapshot"));
     }
-    store.save(meta, state).await.map(drop)
+    store.save(meta, state).await?.map(drop).map_err(crate::types::invalid_data)
 }
 
 /// Returns the state in the snapshot of a disk, for simulations.

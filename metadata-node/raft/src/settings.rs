@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::id::{ClusterId, NodeId};
+use carnax_core::id::{ClusterId, LogIndex, NodeId};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::FeatureLevel;
 use carnax_platform::clock::Clock;
@@ -49,6 +49,10 @@ pub struct RaftSettings {
     pub level_max: FeatureLevel,
     /// How long an fsync may take before the node gives up leadership and fails.
     pub fsync_age_max: Duration,
+    /// Entries that are skipped if they panic. All nodes need the same ones.
+    pub skip_entries: Vec<LogIndex>,
+    /// Whether a snapshot is read back before it replaces the older one. Only a benchmark turns this off.
+    pub reads_snapshots_back: bool,
 }
 
 impl RaftSettings {
@@ -66,6 +70,8 @@ impl RaftSettings {
             log_bytes_kept: LOG_BYTES_KEPT,
             level_max: FeatureLevel::CURRENT,
             fsync_age_max: Duration::from_secs(10),
+            skip_entries: Vec::new(),
+            reads_snapshots_back: true,
         }
     }
 
@@ -74,7 +80,7 @@ impl RaftSettings {
         usize::try_from(self.log_bytes_kept / LOG_FILES_KEPT).unwrap_or(usize::MAX).max(1)
     }
 
-    pub(crate) fn config(&self) -> Result<Config, openraft::ConfigError> {
+    pub(crate) fn config(&self, storage: &Storage) -> Result<Config, openraft::ConfigError> {
         Config {
             cluster_name: self.cluster.to_string(),
             // openraft also uses this interval as the timeout of a heartbeat. So it is as long as openraft allows, and
@@ -92,7 +98,9 @@ impl RaftSettings {
             max_in_snapshot_log_to_keep: u64::MAX,
             // A lagging follower receives log entries, not a snapshot, while the log still contains them.
             replication_lag_threshold: u64::MAX / 2,
-            allow_log_reversion: None,
+            // A follower that starts from an older copy of its folder receives the lost entries again. Otherwise the leader
+            // would never go back to them. A simulated disk is no copy: there, openraft's assertion finds lost writes.
+            allow_log_reversion: Some(matches!(storage, Storage::Directory(_))),
             // After a restart, a leader does not know the logs of its followers or what it has committed, so it needs
             // an election.
             enable_leader_restore: Some(false),

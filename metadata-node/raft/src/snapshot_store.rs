@@ -8,8 +8,8 @@
 //! | 16 | … | metadata: last log id and membership, as MessagePack |
 //! | … | … | the state, in its own format with checksums, to the end of the file |
 //!
-//! Integers are little-endian. A file gets its final name only after it is complete and fsynced. Older snapshots are
-//! deleted afterwards.
+//! Integers are little-endian. A file gets its final name only after it is complete, fsynced and read back. Older
+//! snapshots are deleted afterwards.
 
 mod data;
 mod frame;
@@ -20,14 +20,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use carnax_metadata_state::State;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use data::TEMPORARY_SUFFIX;
 pub(crate) use data::{Snapshot, SnapshotData};
+use data::{TEMPORARY_SUFFIX, TemporaryFile};
 pub(crate) use incoming::Incoming;
 
 use crate::log_store::MemoryDisk;
+use crate::read_back::UnreadableSnapshot;
 use crate::runtime::blocking;
 use crate::types::{REPLACE_DISK, SnapshotMeta, invalid_data};
 
@@ -36,7 +37,8 @@ const SUFFIX: &str = ".snapshot";
 /// The snapshots of one node. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) enum SnapshotStore {
-    Directory(PathBuf),
+    /// The lock is held while a snapshot is read, so that the node builds at most one further state at a time.
+    Directory(PathBuf, Arc<Mutex<()>>),
     Memory(MemoryDisk),
 }
 
@@ -49,22 +51,23 @@ impl SnapshotStore {
                 fs::remove_file(path)?;
             }
         }
-        Ok(Self::Directory(directory))
+        Ok(Self::Directory(directory, Arc::default()))
     }
 
     /// Reads the newest snapshot. Blocks.
     pub(crate) fn load(&self) -> io::Result<Option<(SnapshotMeta, State, SnapshotData)>> {
         let data = match self {
             Self::Memory(disk) => disk.snapshot().map(SnapshotData::Memory),
-            Self::Directory(directory) => newest(directory)?.map(open_file).transpose()?,
+            Self::Directory(directory, _) => newest(directory)?.map(open_file).transpose()?,
         };
         let Some(data) = data else { return Ok(None) };
         let (meta, state) = data.read().map_err(|error| match &data {
             SnapshotData::File { path, .. } => invalid_data(format!(
-                "cannot read {}: {error}; unless a newer version wrote it, it is damaged: {REPLACE_DISK}",
-                path.display()
+                "cannot read {}: {error}; unless a newer version wrote it, {}",
+                path.display(),
+                remedy_at_start(&error)
             )),
-            SnapshotData::Memory(_) => error,
+            SnapshotData::Memory(_) => invalid_data(error),
         })?;
         Ok(Some((meta, state, data)))
     }
@@ -73,41 +76,94 @@ impl SnapshotStore {
     pub(crate) fn is_empty(&self) -> bool {
         match self {
             Self::Memory(disk) => disk.snapshot().is_none(),
-            Self::Directory(directory) => !directory.exists() || matches!(newest(directory), Ok(None)),
+            Self::Directory(directory, _) => !directory.exists() || matches!(newest(directory), Ok(None)),
         }
     }
 
-    /// Checks a received snapshot without installing it.
-    pub(crate) async fn check(&self, meta: SnapshotMeta, data: SnapshotData) -> io::Result<()> {
-        let check = move || validate(&meta, &data).map(drop);
+    /// Waits until no other snapshot is being read, and prevents that until the result is dropped.
+    pub(crate) async fn turn(&self) -> Option<OwnedMutexGuard<()>> {
         match self {
-            Self::Memory(_) => check(),
-            Self::Directory(_) => blocking(check).await,
+            Self::Memory(_) => None,
+            Self::Directory(_, reading) => Some(Arc::clone(reading).lock_owned().await),
         }
     }
 
-    /// Writes a snapshot, which is durable when this returns. If the future is dropped, writing continues in the
-    /// background.
-    pub(crate) async fn save(&self, meta: SnapshotMeta, state: State) -> io::Result<SnapshotData> {
-        match self {
-            Self::Memory(disk) => {
-                let mut bytes = Vec::new();
-                frame::write(&mut bytes, &meta, &state)?;
-                let bytes = Bytes::from(bytes);
-                disk.put_snapshot(bytes.clone());
-                Ok(SnapshotData::Memory(bytes))
-            }
-            Self::Directory(directory) => {
-                let directory = directory.clone();
+    /// Runs work that reads a snapshot, in its turn. Dropping the future does not stop it once it has begun.
+    async fn reading<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let Some(turn) = self.turn().await else { return work() };
+        blocking(move || {
+            let _turn = turn;
+            work()
+        })
+        .await
+    }
+
+    /// Checks a snapshot without installing it.
+    pub(crate) async fn check(
+        &self,
+        meta: SnapshotMeta,
+        data: SnapshotData,
+    ) -> Result<(), UnreadableSnapshot> {
+        self.reading(move || Ok(validate(&meta, &data).map(drop))).await?
+    }
+
+    /// Writes a snapshot and reads it back. Only then does it replace the older ones. It is durable when this returns. The
+    /// outer error is that of a write.
+    pub(crate) async fn save(
+        &self,
+        meta: SnapshotMeta,
+        state: State,
+    ) -> io::Result<Result<SnapshotData, UnreadableSnapshot>> {
+        let data = self.write(meta.clone(), state).await?;
+        match self.check(meta.clone(), data.clone()).await {
+            Ok(()) => self.keep(meta, data).await.map(Ok),
+            Err(unreadable) => Ok(Err(unreadable)),
+        }
+    }
+
+    /// [`save`](Self::save) without the read-back, as the baseline of a benchmark.
+    pub(crate) async fn save_unread(&self, meta: SnapshotMeta, state: State) -> io::Result<SnapshotData> {
+        let data = self.write(meta.clone(), state).await?;
+        self.keep(meta, data).await
+    }
+
+    /// Writes a snapshot that is removed when the result is dropped, unless it is [kept](Self::keep).
+    async fn write(&self, meta: SnapshotMeta, state: State) -> io::Result<SnapshotData> {
+        let Self::Directory(directory, _) = self else {
+            let mut bytes = Vec::new();
+            frame::write(&mut bytes, &meta, &state)?;
+            return Ok(SnapshotData::Memory(bytes.into()));
+        };
+        let path = directory.join(format!("building-{}{TEMPORARY_SUFFIX}", index(&meta)));
+        blocking(move || {
+            let temporary = Arc::new(TemporaryFile(path.clone()));
+            let mut file = io::BufWriter::new(File::create(&path)?);
+            frame::write(&mut file, &meta, &state)?;
+            file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?;
+            Ok(SnapshotData::File { file: Arc::new(File::open(&path)?), path, _temporary: Some(temporary) })
+        })
+        .await
+    }
+
+    /// Makes a complete snapshot the newest one.
+    async fn keep(&self, meta: SnapshotMeta, data: SnapshotData) -> io::Result<SnapshotData> {
+        match (self, &data) {
+            (Self::Directory(directory, _), SnapshotData::File { path, .. }) => {
+                let (directory, path) = (directory.clone(), path.clone());
                 blocking(move || {
-                    let temporary = directory.join(format!("building-{}{TEMPORARY_SUFFIX}", index(&meta)));
-                    let mut file = io::BufWriter::new(File::create(&temporary)?);
-                    frame::write(&mut file, &meta, &state)?;
-                    file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?;
-                    publish(&directory, &temporary, &meta)
+                    let _temporary = data;
+                    publish(&directory, &path, &meta)
                 })
                 .await
             }
+            (Self::Memory(disk), SnapshotData::Memory(bytes)) => {
+                disk.put_snapshot(bytes.clone());
+                Ok(data)
+            }
+            _ => Err(invalid_data("cannot mix snapshots in files and in memory")),
         }
     }
 
@@ -115,7 +171,7 @@ impl SnapshotStore {
     pub(crate) async fn receive(&self) -> io::Result<Incoming> {
         match self {
             Self::Memory(_) => Ok(Incoming::memory()),
-            Self::Directory(directory) => Incoming::file(directory.clone()).await,
+            Self::Directory(directory, _) => Incoming::file(directory.clone()).await,
         }
     }
 
@@ -125,34 +181,25 @@ impl SnapshotStore {
         meta: SnapshotMeta,
         data: SnapshotData,
     ) -> io::Result<(State, SnapshotData)> {
-        match (self, data) {
-            (Self::Directory(directory), data @ SnapshotData::File { .. }) => {
-                let directory = directory.clone();
-                blocking(move || {
-                    let state = validate(&meta, &data)?;
-                    let SnapshotData::File { path, .. } = &data else { return Err(mixed_storage()) };
-                    Ok((state, publish(&directory, path, &meta)?))
-                })
-                .await
-            }
-            (Self::Memory(disk), SnapshotData::Memory(bytes)) => {
-                let state = validate(&meta, &SnapshotData::Memory(bytes.clone()))?;
-                disk.put_snapshot(bytes.clone());
-                Ok((state, SnapshotData::Memory(bytes)))
-            }
-            _ => Err(mixed_storage()),
-        }
+        let (announced, received) = (meta.clone(), data.clone());
+        let state = self.reading(move || validate(&announced, &received).map_err(invalid_data)).await?;
+        Ok((state, self.keep(meta, data).await?))
     }
 }
 
-fn mixed_storage() -> io::Error {
-    invalid_data("cannot mix snapshots in files and in memory")
+fn remedy_at_start(error: &UnreadableSnapshot) -> String {
+    if error.damaged {
+        return format!("it is damaged: {REPLACE_DISK}");
+    }
+    "the disk is intact, but the state is inconsistent: keep all folders, and see \
+     docs/operate/recovery.md#a-node-cannot-read-its-snapshot"
+        .to_owned()
 }
 
-fn validate(meta: &SnapshotMeta, data: &SnapshotData) -> io::Result<State> {
+fn validate(meta: &SnapshotMeta, data: &SnapshotData) -> Result<State, UnreadableSnapshot> {
     let (found, state) = data.read()?;
     if found != *meta {
-        return Err(invalid_data(format!("snapshot contains {found}, but the sender announced {meta}")));
+        return Err(UnreadableSnapshot::damage(&format!("snapshot contains {found}, expected {meta}")));
     }
     Ok(state)
 }
@@ -203,6 +250,8 @@ fn index(meta: &SnapshotMeta) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
     use crate::types::{LeaderId, LogId, StoredMembership};
 
@@ -217,10 +266,10 @@ mod tests {
         frame::write(&mut complete, &meta(7), &State::default()).unwrap();
         assert_eq!(frame::read(&complete[..]).unwrap().0, meta(7));
         for at in 0..complete.len() {
-            assert!(frame::read(&complete[..at]).is_err(), "cut after {at}");
+            assert!(frame::read(&complete[..at]).unwrap_err().damaged, "cut after {at}");
             let mut flipped = complete.clone();
             flipped[at] ^= 0x10;
-            assert!(frame::read(&flipped[..]).is_err(), "flipped at {at}");
+            assert!(frame::read(&flipped[..]).unwrap_err().damaged, "flipped at {at}");
         }
     }
 
@@ -229,8 +278,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(directory.path().to_owned()).unwrap();
         assert!(store.load().unwrap().is_none());
-        let first = store.save(meta(5), State::default()).await.unwrap();
-        store.save(meta(9), State::default()).await.unwrap();
+        let first = store.save(meta(5), State::default()).await.unwrap().unwrap();
+        store.save(meta(9), State::default()).await.unwrap().unwrap();
         let mut chunk = first.chunk(0, 8).await.unwrap();
         assert_eq!(chunk.split_to(8), "CNXSNAP1", "a replaced snapshot stays readable while it is sent");
 
@@ -257,6 +306,28 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_snapshot_that_is_damaged_before_its_read_back_replaces_nothing() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::open(directory.path().to_owned()).unwrap();
+        store.save(meta(5), State::default()).await.unwrap().unwrap();
+        let mut complete = Vec::new();
+        frame::write(&mut complete, &meta(9), &State::default()).unwrap();
+        let turn = store.turn().await;
+        let damage = async {
+            let path = directory.path().join("building-9.partial");
+            while fs::read(&path).ok().as_ref() != Some(&complete) {
+                tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+            }
+            fs::write(&path, &complete[..complete.len() - 1]).unwrap();
+            drop(turn);
+        };
+        let (saved, ()) = tokio::join!(store.save(meta(9), State::default()), damage);
+        assert!(saved.unwrap().unwrap_err().damaged);
+        assert_eq!(store.load().unwrap().unwrap().0, meta(5));
+        assert_eq!(files(directory.path()).unwrap().len(), 1);
+    }
+
+    #[tokio::test]
     async fn two_snapshots_can_be_published_at_the_same_time() {
         let directory = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(directory.path().to_owned()).unwrap();
@@ -264,7 +335,7 @@ mod tests {
             let older = store.save(meta(round * 10), State::default());
             let newer = store.save(meta(round * 10 + 1), State::default());
             let (older, newer) = tokio::join!(older, newer);
-            for snapshot in [older.unwrap(), newer.unwrap()] {
+            for snapshot in [older.unwrap().unwrap(), newer.unwrap().unwrap()] {
                 assert_eq!(snapshot.chunk(0, 8).await.unwrap(), "CNXSNAP1");
             }
         }

@@ -7,7 +7,9 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use carnax_core::error_code::ErrorCode;
 use carnax_core::id::LogIndex;
+use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::archive::ArchivedEntry;
 use carnax_metadata_state::{Entry, EntryError, FeatureLevel, Outcome, State};
@@ -18,6 +20,9 @@ use tokio::sync::{broadcast, watch};
 
 use crate::applied_log::{AppliedLog, is_worth_archiving};
 use crate::checkpoint::Checkpoints;
+use crate::panics::{self, Skips};
+use crate::read_back::ReadBacks;
+use crate::settings::RaftSettings;
 use crate::snapshot_store::{Snapshot, SnapshotData, SnapshotStore};
 use crate::types::{LogId, Outcomes, RaftPayload, SnapshotMeta, StoredMembership, Types, invalid_data};
 
@@ -57,6 +62,8 @@ pub(crate) struct Watches {
     pub(crate) log_bytes: watch::Receiver<u64>,
     pub(crate) applied_log: AppliedLog,
     pub(crate) checkpoints: Checkpoints,
+    pub(crate) read_backs: ReadBacks,
+    pub(crate) skips: Skips,
 }
 
 #[derive(Debug)]
@@ -73,15 +80,15 @@ pub(crate) struct StateMachine {
     checkpoints: Checkpoints,
     /// The highest feature level that this node supports.
     level_max: FeatureLevel,
+    read_backs: ReadBacks,
+    reads_back: bool,
+    skips: Skips,
 }
 
 impl StateMachine {
-    /// Starts from the newest snapshot, and keeps up to `archive_bytes` of applied entries in memory. Blocks.
-    pub(crate) fn open(
-        store: SnapshotStore,
-        archive_bytes: u64,
-        level_max: FeatureLevel,
-    ) -> io::Result<(Self, Watches)> {
+    /// Starts from the newest snapshot. Blocks.
+    pub(crate) fn open(store: SnapshotStore, settings: &RaftSettings) -> io::Result<(Self, Watches)> {
+        let RaftSettings { archive_bytes, level_max, .. } = *settings;
         let view = watch::Sender::new(Arc::new(StateView { state: State::default(), applied: LogIndex(0) }));
         let feed = broadcast::Sender::new(FEED_ENTRIES_MAX);
         let log_bytes = watch::Sender::new(0);
@@ -94,12 +101,17 @@ impl StateMachine {
         };
         let applied_log = AppliedLog::new(index_of(applied), archive_bytes);
         let checkpoints = Checkpoints::default();
+        let read_backs = ReadBacks::default();
+        let skips = Skips::new(&settings.skip_entries);
+        skips.begin_at(index_of(applied));
         let watches = Watches {
             view: view.subscribe(),
             feed: feed.clone(),
             log_bytes: log_bytes.subscribe(),
             applied_log: applied_log.clone(),
             checkpoints: checkpoints.clone(),
+            read_backs: read_backs.clone(),
+            skips: skips.clone(),
         };
         let snapshot = NewestSnapshot(Arc::new(Mutex::new(snapshot)));
         let machine = Self {
@@ -114,6 +126,9 @@ impl StateMachine {
             applied_log,
             checkpoints,
             level_max,
+            read_backs,
+            reads_back: settings.reads_snapshots_back,
+            skips,
         };
         machine.publish();
         Ok((machine, watches))
@@ -121,13 +136,14 @@ impl StateMachine {
 
     fn publish(&self) {
         let applied = index_of(self.applied);
+        self.skips.set_applied(applied);
         self.view.send_replace(Arc::new(StateView { state: self.state.clone(), applied }));
     }
 
     /// Applies one entry.
     ///
     /// # Errors
-    /// If the entry is damaged, or was written by a newer version. The node stops instead of skipping it.
+    /// If the entry is damaged, was written by a newer version, or panics. The node stops instead of skipping it.
     fn apply_one(
         &mut self,
         id: LogId,
@@ -145,7 +161,12 @@ impl StateMachine {
             EntryPayload::Normal(encoded) => {
                 let entry = Entry::decode_up_to(&encoded.0, self.level_max)
                     .map_err(|error| invalid_data(format!("cannot apply entry {id}: {error}")))?;
-                let decided = Arc::new(self.state.apply(index, &entry));
+                let Some(decided) = self.decide(index, &entry, batch)? else {
+                    // The archive gets an empty entry, so that a restore skips it too.
+                    self.apply_one(id, EntryPayload::Blank, batch)?;
+                    return Ok(skipped(&entry, self.state.log_time()));
+                };
+                let decided = Arc::new(decided);
                 if entry.commands.is_empty() {
                     self.checkpoints.offer(index, self.state.clone());
                 }
@@ -169,6 +190,36 @@ impl StateMachine {
         self.applied = Some(id);
         Ok(outcomes)
     }
+
+    /// The outcomes of the commands; none if the entry panics and the operator has named it.
+    fn decide(
+        &mut self,
+        index: LogIndex,
+        entry: &Entry,
+        batch: &AppliedBatch,
+    ) -> io::Result<Option<Vec<Outcome>>> {
+        // A clone for every entry would make each one copy the parts of the state that it changes.
+        let before = self.skips.is_named(index).then(|| self.state.clone());
+        if let Some(outcomes) = panics::try_apply(&mut self.state, index, entry) {
+            return Ok(Some(outcomes));
+        }
+        if let Some(before) = before {
+            self.state = before;
+            self.skips.skip(index, entry);
+            return Ok(None);
+        }
+        self.state = self.view.borrow().state.clone();
+        for earlier in batch.entries.iter().filter(|earlier| !earlier.bytes.is_empty()) {
+            self.state.apply(earlier.index, &Entry::decode(&earlier.bytes).map_err(invalid_data)?);
+        }
+        Err(invalid_data(panics::describe(&self.state, index, entry)))
+    }
+}
+
+/// The outcomes of a skipped entry, in case its proposers still wait.
+fn skipped(entry: &Entry, log_time: Timestamp) -> Outcomes {
+    let problem = Problem::new(ErrorCode::Internal, "the log entry of this command panics and was skipped");
+    Outcomes(Some((log_time, Arc::new(vec![Err(problem); entry.commands.len()]))))
 }
 
 impl RaftStateMachine<Types> for StateMachine {
@@ -200,6 +251,13 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok(())
     }
 
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
+        if self.read_backs.is_paused() && !force {
+            return None;
+        }
+        Some(self.get_snapshot_builder().await)
+    }
+
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
         self.log_bytes.send_replace(0);
@@ -208,6 +266,8 @@ impl RaftStateMachine<Types> for StateMachine {
             newest: self.snapshot.clone(),
             meta,
             state: self.state.clone(),
+            read_backs: self.read_backs.clone(),
+            reads_back: self.reads_back,
         }
     }
 
@@ -220,13 +280,14 @@ impl RaftStateMachine<Types> for StateMachine {
                 "snapshot out of order: it ends at entry {end}, applied {applied}"
             )));
         }
-        let (state, data) = self.store.install(meta.clone(), data).await?;
+        let (state, data) = Box::pin(self.store.install(meta.clone(), data)).await?;
         check_level(&state, self.level_max)?;
         self.state = state;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.snapshot.offer(meta, data);
         self.log_bytes.send_replace(0);
+        self.skips.begin_at(index_of(self.applied));
         self.applied_log.restart(index_of(self.applied));
         self.publish();
         // Fails if there are no receivers.
@@ -273,15 +334,33 @@ pub(crate) struct SnapshotBuilder {
     newest: NewestSnapshot,
     meta: SnapshotMeta,
     state: State,
+    read_backs: ReadBacks,
+    reads_back: bool,
 }
 
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let data = self.store.save(self.meta.clone(), self.state.clone()).await?;
-        self.newest.offer(&self.meta, data.clone());
-        Ok(Snapshot { meta: self.meta.clone(), snapshot: data })
+        let (meta, state) = (self.meta.clone(), std::mem::take(&mut self.state));
+        let saved = if self.reads_back {
+            Box::pin(self.store.save(meta, state)).await?
+        } else {
+            Ok(Box::pin(self.store.save_unread(meta, state)).await?)
+        };
+        match saved {
+            Ok(data) => {
+                self.read_backs.succeed("disk");
+                self.newest.offer(&self.meta, data.clone());
+                Ok(Snapshot { meta: self.meta.clone(), snapshot: data })
+            }
+            // An error would stop the node. openraft ignores a snapshot that is not newer than its last one, and so purges
+            // nothing.
+            Err(unreadable) => {
+                self.read_backs.fail("disk", unreadable);
+                Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Memory(Bytes::new()) })
+            }
+        }
     }
 }
 
@@ -305,6 +384,7 @@ impl NewestSnapshot {
 
 #[cfg(test)]
 mod tests {
+    use carnax_core::id::{ClusterId, NodeId};
     use openraft::entry::RaftEntry as _;
 
     use super::*;
@@ -313,7 +393,8 @@ mod tests {
 
     async fn machine_at(index: u64) -> StateMachine {
         let store = SnapshotStore::Memory(MemoryDisk::new());
-        let (mut machine, _) = StateMachine::open(store, 0, FeatureLevel::CURRENT).unwrap();
+        let settings = RaftSettings::new(ClusterId::from_parts(Timestamp::EPOCH, 1), NodeId(1));
+        let (mut machine, _) = StateMachine::open(store, &settings).unwrap();
         let entry = |index| RaftEntry::new_blank(LogId::new(LeaderId { term: 1, node_id: 1 }, index));
         machine
             .apply(futures::stream::iter((1..=index).map(|index| Ok((entry(index), None)))))

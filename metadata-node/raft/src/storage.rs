@@ -78,8 +78,7 @@ fn open_directory(directory: &Path, settings: &RaftSettings, flushes: Flushes) -
 }
 
 fn load(store: &SnapshotStore, settings: &RaftSettings) -> Result<(StateMachine, Watches), OpenError> {
-    StateMachine::open(store.clone(), settings.archive_bytes, settings.level_max)
-        .map_err(OpenError::Snapshots)
+    StateMachine::open(store.clone(), settings).map_err(OpenError::Snapshots)
 }
 
 /// Stops the node if its log is incomplete. Replaces its snapshot if that is missing, or if a follower has `refused` it.

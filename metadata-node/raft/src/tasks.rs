@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::log_store::Flushes;
 use crate::membership;
 use crate::network::Connections;
+use crate::read_back::ReadBacks;
 use crate::state_machine::Raft;
 use crate::status::{self, Leadership};
 
@@ -35,6 +36,16 @@ pub(crate) async fn snapshots(raft: Raft, mut log_bytes: watch::Receiver<u64>, b
         // The count is reset when the snapshot begins, which fails while the previous one is still being written.
         let begun = log_bytes.wait_for(|bytes| *bytes < bytes_max);
         if let Ok(Err(_)) = tokio::time::timeout(SNAPSHOT_RETRY, begun).await {
+            return;
+        }
+    }
+}
+
+/// Requests another snapshot when the pause after a failed read-back is over.
+pub(crate) async fn retry_snapshots(raft: Raft, read_backs: ReadBacks) {
+    loop {
+        tokio::time::sleep(SNAPSHOT_RETRY).await;
+        if read_backs.is_retry_due() && raft.trigger().snapshot().await.is_err() {
             return;
         }
     }

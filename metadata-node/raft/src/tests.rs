@@ -5,6 +5,7 @@
 mod changes;
 mod cluster;
 mod log_size;
+mod older_copy;
 mod reachability;
 mod skipped_snapshot;
 mod stories;

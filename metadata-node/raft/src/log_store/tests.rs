@@ -9,7 +9,8 @@ mod memory;
 use std::io;
 
 use bytes::Bytes;
-use carnax_metadata_state::FeatureLevel;
+use carnax_core::id::{ClusterId, NodeId};
+use carnax_core::time::Timestamp;
 use openraft::entry::RaftEntry as _;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -19,6 +20,7 @@ use openraft::{EntryPayload, RaftLogReader, StorageError};
 use tempfile::TempDir;
 
 use super::{DiskLog, Flushes, Log, MemoryDisk, MemoryLog};
+use crate::settings::RaftSettings;
 use crate::snapshot_store::SnapshotStore;
 use crate::state_machine::StateMachine;
 use crate::types::{EncodedEntry, LeaderId, LogId, RaftEntry, Types, Vote};
@@ -39,16 +41,22 @@ impl StoreBuilder<Types, Log, StateMachine, TempDir> for Builder {
             let disk = MemoryDisk::new();
             (Log::Memory(MemoryLog::open(disk.clone(), flushes).unwrap()), SnapshotStore::Memory(disk))
         };
-        let (machine, _) = StateMachine::open(store, 0, FeatureLevel::CURRENT).unwrap();
+        let settings = RaftSettings::new(ClusterId::from_parts(Timestamp::EPOCH, 1), NodeId(1));
+        let (machine, _) = StateMachine::open(store, &settings).unwrap();
         Ok((directory, log, machine))
     }
 }
 
-#[tokio::test]
-async fn both_logs_pass_the_suite_of_openraft() {
-    for is_on_disk in [true, false] {
-        Box::pin(Suite::test_all(Builder(is_on_disk))).await.unwrap();
-    }
+#[test]
+fn both_logs_pass_the_suite_of_openraft() {
+    let suite = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        for is_on_disk in [true, false] {
+            runtime.block_on(Box::pin(Suite::test_all(Builder(is_on_disk)))).unwrap();
+        }
+    };
+    // Without optimizations, the suite has a state machine for each of its tests on the stack, which nearly fills the default one.
+    std::thread::Builder::new().stack_size(8 * 1024 * 1024).spawn(suite).unwrap().join().unwrap();
 }
 
 fn log_id(index: u64) -> LogId {

@@ -194,7 +194,14 @@ impl RaftNetworkV2<Types> for PeerClient {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.ask(Heartbeat(self.seal(rpc.into())), &option).await.map(Into::into)
+        let acknowledged = rpc.prev_log_id.map(|id| id.index);
+        let response = self.ask(Heartbeat(self.seal(rpc.into())), &option).await?.into();
+        // A heartbeat names the last entry that the follower has acknowledged.
+        if matches!(response, AppendEntriesResponse::<Types>::Conflict) {
+            let node = self.target;
+            log_repeated!(warn, %node, acknowledged, "node has lost acknowledged entries, sending them again");
+        }
+        Ok(response)
     }
 
     fn stream_append<'s, S>(

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{ClusterId, NodeId};
+use carnax_core::id::{ClusterId, LogIndex, NodeId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::FeatureLevel;
@@ -14,6 +14,8 @@ use carnax_platform::clock::Clock;
 use carnax_rpc::DiskUsage;
 use serde::{Deserialize, Serialize};
 
+use crate::panics::Skips;
+use crate::read_back::{ReadBacks, UnreadableSnapshot};
 use crate::settings::RaftSettings;
 
 /// The protocol version. Only incompatible changes increase it, not additions.
@@ -37,6 +39,12 @@ pub(super) struct Envelope<T> {
     /// Whether the sender leads, but most voters do not answer it; never set by older versions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     lacks_quorum: bool,
+    /// Why the last snapshot of the sender has failed its read-back; never set by older versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unreadable: Option<Box<UnreadableSnapshot>>,
+    /// The last entry that the process of the sender has skipped; never set by older versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    skipped: Option<LogIndex>,
     body: T,
 }
 
@@ -55,12 +63,13 @@ pub struct PeerClock {
 }
 
 /// The last messages of a peer, with times of this node's monotonic clock.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 struct Heard {
     clock: PeerClock,
     at: Duration,
     lacks_quorum: bool,
     led_at: Option<Duration>,
+    unreadable: Option<Box<UnreadableSnapshot>>,
 }
 
 /// Creates and validates the envelopes of one node, and records when peers were heard. Clones share these records.
@@ -73,6 +82,8 @@ pub(crate) struct Envelopes {
     peers: Arc<Mutex<BTreeMap<NodeId, Heard>>>,
     disk: Arc<Mutex<Option<DiskUsage>>>,
     lacks_quorum: Arc<AtomicBool>,
+    read_backs: ReadBacks,
+    skips: Skips,
 }
 
 impl Envelopes {
@@ -86,7 +97,14 @@ impl Envelopes {
             peers: Arc::default(),
             disk: Arc::default(),
             lacks_quorum: Arc::default(),
+            read_backs: ReadBacks::default(),
+            skips: Skips::default(),
         }
+    }
+
+    /// Also reports the failures of a state machine.
+    pub(crate) fn reporting(self, read_backs: ReadBacks, skips: Skips) -> Self {
+        Self { read_backs, skips, ..self }
     }
 
     pub(super) fn seal<T>(&self, to: NodeId, body: T) -> Envelope<T> {
@@ -103,6 +121,8 @@ impl Envelopes {
             level_max,
             disk: self.disk(),
             lacks_quorum,
+            unreadable: self.read_backs.failure().map(Box::new),
+            skipped: self.skips.last_skipped(),
             body,
         }
     }
@@ -140,6 +160,13 @@ impl Envelopes {
         if envelope.to != self.node {
             return refuse(format!("message for node {}, this is node {}", envelope.to, self.node));
         }
+        if let Some(entry) = envelope.skipped.filter(|entry| self.skips.has_applied(*entry)) {
+            return refuse(format!(
+                "node {} has skipped log entry {entry}, which node {} has applied: see \
+                 docs/operate/recovery.md#a-command-panics",
+                envelope.from, self.node
+            ));
+        }
         let heard_at = self.clock.wall();
         let ahead_millis = envelope.wall.millis().saturating_sub(heard_at.millis());
         let level_max = envelope.level_max.unwrap_or(FeatureLevel::UNRECORDED);
@@ -147,7 +174,8 @@ impl Envelopes {
         let at = self.clock.monotonic();
         let mut peers = self.peers();
         let led_at = peers.get(&envelope.from).and_then(|before| before.led_at);
-        peers.insert(envelope.from, Heard { clock, at, lacks_quorum: envelope.lacks_quorum, led_at });
+        let (lacks_quorum, unreadable) = (envelope.lacks_quorum, envelope.unreadable);
+        peers.insert(envelope.from, Heard { clock, at, lacks_quorum, led_at, unreadable });
         drop(peers);
         Ok((envelope.from, envelope.body))
     }
@@ -164,6 +192,11 @@ impl Envelopes {
         self.peers().iter().map(|(node, heard)| (*node, heard.clock)).collect()
     }
 
+    /// The failed read-back of a peer, according to its last message.
+    pub(crate) fn unreadable_snapshot(&self, peer: NodeId) -> Option<UnreadableSnapshot> {
+        self.peers().get(&peer)?.unreadable.as_deref().cloned()
+    }
+
     /// The time since the last message of each peer as the leader of this node, with a quorum. A removed node still
     /// receives replies, but no messages of a leader.
     pub(crate) fn leaders_heard(&self) -> BTreeMap<NodeId, Duration> {
@@ -174,5 +207,51 @@ impl Envelopes {
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Heard>> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carnax_metadata_state::Entry;
+    use carnax_platform::clock::SystemClock;
+
+    use super::*;
+
+    /// A node that began with a snapshot of entry 5.
+    fn node(id: u64, applied: u64) -> Envelopes {
+        let settings = RaftSettings::new(ClusterId::from_parts(Timestamp::EPOCH, 1), NodeId(id));
+        let node = Envelopes::new(&settings, Arc::new(SystemClock::new()));
+        node.skips.begin_at(LogIndex(5));
+        node.skips.set_applied(LogIndex(applied));
+        node
+    }
+
+    #[test]
+    fn a_node_refuses_a_peer_that_has_skipped_an_entry_that_it_has_applied() {
+        let entry = Entry { level: FeatureLevel::CURRENT, log_time: Timestamp::EPOCH, commands: Vec::new() };
+        let accepts = |receiver: &Envelopes, skipped| {
+            let sender = node(1, 9);
+            sender.skips.skip(LogIndex(skipped), &entry);
+            receiver.open(sender.seal(NodeId(2), ())).is_ok()
+        };
+        let receiver = node(2, 7);
+        assert_eq!([5, 6, 7, 8].map(|skipped| accepts(&receiver, skipped)), [true, false, false, true]);
+        receiver.skips.skip(LogIndex(7), &entry);
+        assert!(accepts(&receiver, 7));
+    }
+
+    #[test]
+    fn a_peer_learns_of_a_failed_read_back_and_of_its_end() {
+        let (follower, leader) = (node(1, 5), node(2, 5));
+        let reported = || {
+            let bytes = rmp_serde::to_vec_named(&follower.seal(NodeId(2), 0_u8)).unwrap();
+            leader.open::<u8>(carnax_msgpack::decode(&bytes).unwrap()).unwrap();
+            leader.unreadable_snapshot(NodeId(1))
+        };
+        let unreadable = UnreadableSnapshot::damage("checksum mismatch");
+        follower.read_backs.fail("disk", unreadable.clone());
+        assert_eq!(reported(), Some(unreadable));
+        follower.read_backs.succeed("disk");
+        assert_eq!(reported(), None);
     }
 }

@@ -11,6 +11,7 @@ use carnax_metadata_state::State;
 use openraft::type_config::alias;
 
 use super::frame;
+use crate::read_back::UnreadableSnapshot;
 use crate::runtime::blocking;
 use crate::types::{SnapshotMeta, Types};
 
@@ -60,7 +61,7 @@ impl SnapshotData {
     }
 
     /// Decodes the snapshot. Blocks.
-    pub(super) fn read(&self) -> io::Result<(SnapshotMeta, State)> {
+    pub(super) fn read(&self) -> Result<(SnapshotMeta, State), UnreadableSnapshot> {
         match self {
             Self::Memory(bytes) => frame::read(bytes.as_ref()),
             Self::File { path, .. } => frame::read(io::BufReader::new(File::open(path)?)),

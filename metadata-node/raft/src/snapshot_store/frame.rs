@@ -4,14 +4,14 @@ use std::io::{self, Read, Write};
 
 use carnax_core::checksum;
 use carnax_metadata_state::State;
-use carnax_metadata_state::snapshot::{self, Limits};
+use carnax_metadata_state::snapshot::{self, Tolerance};
 
 use crate::format;
+use crate::read_back::{UnreadableSnapshot, read_state};
 use crate::types::{SnapshotMeta, invalid_data};
 
 const MAGIC: [u8; 8] = *b"CNXSNAP1";
 const META_BYTES_MAX: u32 = 1024 * 1024;
-const STATE_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
 pub(super) fn write(mut to: impl Write, meta: &SnapshotMeta, state: &State) -> io::Result<()> {
     let meta = rmp_serde::to_vec_named(&format::SnapshotMeta::from(meta.clone())).map_err(invalid_data)?;
@@ -24,7 +24,13 @@ pub(super) fn write(mut to: impl Write, meta: &SnapshotMeta, state: &State) -> i
 }
 
 /// Reads and validates a snapshot.
-pub(super) fn read(mut from: impl Read) -> io::Result<(SnapshotMeta, State)> {
+pub(super) fn read(mut from: impl Read) -> Result<(SnapshotMeta, State), UnreadableSnapshot> {
+    let meta = read_meta(&mut from)?;
+    let (state, _) = read_state(&mut from, Tolerance::Informative)?;
+    Ok((meta, state))
+}
+
+fn read_meta(mut from: impl Read) -> io::Result<SnapshotMeta> {
     if read_bytes(&mut from)? != MAGIC {
         return Err(invalid_data("not a snapshot, or a snapshot of a newer version"));
     }
@@ -41,8 +47,7 @@ pub(super) fn read(mut from: impl Read) -> io::Result<(SnapshotMeta, State)> {
         return Err(invalid_data("damaged snapshot: checksum mismatch in its metadata"));
     }
     let meta: format::SnapshotMeta = carnax_msgpack::decode(&meta).map_err(invalid_data)?;
-    let state = snapshot::read(&mut from, Limits { bytes_max: STATE_BYTES_MAX }).map_err(invalid_data)?;
-    Ok((meta.into(), state))
+    Ok(meta.into())
 }
 
 fn read_bytes<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {

@@ -42,8 +42,11 @@ async fn a_skipped_snapshot_is_answered_after_the_fsync_of_vote_and_entries() {
         wait_until("the entries are written", || follower.raft.log_bytes() > 0).await;
 
         let meta = SnapshotMeta { last_log_id: Some(id(3)), last_membership: StoredMembership::default() };
-        let data =
-            SnapshotStore::Memory(MemoryDisk::new()).save(meta.clone(), State::default()).await.unwrap();
+        let data = SnapshotStore::Memory(MemoryDisk::new())
+            .save(meta.clone(), State::default())
+            .await
+            .unwrap()
+            .unwrap();
         let snapshot = Snapshot { meta, snapshot: data };
         let mut client = leader.new_client(2, &peer).await;
         client
