@@ -76,6 +76,14 @@ pub struct Settings {
     #[arg(long, env = "CARNAX_FEATURE_LEVEL_MAX", value_name = "N", hide = true)]
     pub feature_level_max: Option<u32>,
 
+    /// Skip these log entries if they panic. Use it only when a node stops with this advice, and then on all nodes.
+    #[arg(long, env = "CARNAX_SKIP_ENTRY", value_delimiter = ',', value_name = "INDEX,…")]
+    pub skip_entry: Vec<u64>,
+
+    /// Replace the snapshot on disk without reading the new one back, as the baseline of a benchmark.
+    #[arg(long, hide = true)]
+    pub unsafe_no_read_back: bool,
+
     /// Serve the HTTP port with TLS, using the certificate of --tls-cert. Clients need no certificate.
     #[arg(long, env = "CARNAX_HTTP_TLS")]
     pub http_tls: bool,
@@ -155,6 +163,8 @@ impl Settings {
             admin_token: None,
             topic_default_durability: None,
             feature_level_max: None,
+            skip_entry: Vec::new(),
+            unsafe_no_read_back: false,
             http_tls: false,
             backup: BackupSettings::off(),
             tls: ClusterTlsSettings::default(),

@@ -15,6 +15,7 @@ pub(crate) mod membership;
 mod mirrors;
 mod queues;
 mod scrape;
+mod snapshots;
 mod tables;
 mod tokens;
 mod topics;
@@ -30,7 +31,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_metadata_raft::{RaftNode, StateView};
+use carnax_metadata_raft::{RaftNode, ReadBacks, StateView};
 use carnax_metadata_state::{
     Command, CommandRequest, FeatureLevel, Reply, State, check_level, is_time_known,
 };
@@ -73,8 +74,9 @@ struct Inner {
     archived: AtomicU64,
     /// Without an archive: the term in which the bucket records that this leader deletes objects all the same.
     off_term: AtomicU64,
-    /// The last cut of the log before which this node has deleted the backup.
+    /// The entry before which this node has deleted the backup.
     backup_start: AtomicU64,
+    backup_read_backs: ReadBacks,
     job_scan: JobScan,
     mirror_workers: Mutex<MirrorWorkers>,
     queue_quota: QueueQuota,
@@ -124,6 +126,7 @@ impl Handle {
             archived: AtomicU64::default(),
             off_term: AtomicU64::default(),
             backup_start: AtomicU64::default(),
+            backup_read_backs: ReadBacks::default(),
             job_scan: JobScan::default(),
             mirror_workers: Mutex::default(),
             queue_quota: QueueQuota::default(),

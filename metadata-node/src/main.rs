@@ -8,6 +8,7 @@ use carnax_metadata_node::{
     ADMIN_TOKEN_VARIABLE, Components, CopyOptions, CopyTarget, Disk, RestoreComponents, RestoreOptions,
     RestoreSettings, Settings,
 };
+use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use carnax_object_store::{ObjectStoreSettings, location};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
@@ -38,6 +39,10 @@ const RESTORE_EXAMPLE: &str = "Example:
 struct Arguments {
     #[command(flatten)]
     settings: Settings,
+
+    /// Bytes of log after which a snapshot is written, for tests and benchmarks.
+    #[arg(long, hide = true, value_parser = clap::value_parser!(u64).range(1_024..))]
+    snapshot_log_bytes: Option<u64>,
 
     #[command(next_help_heading = "Logs")]
     #[command(flatten)]
@@ -85,6 +90,9 @@ enum Output {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    if carnax_rpc::DELIBERATE_BUGS {
+        make_deliberate_bug()?;
+    }
     let mut arguments: Vec<_> = std::env::args_os().collect();
     if arguments.get(1).is_some_and(|argument| argument == RESTORE) {
         arguments.remove(0);
@@ -96,6 +104,7 @@ async fn main() -> anyhow::Result<()> {
     let _telemetry = arguments.log.start_with_spans(SERVICE, LOG_FILTER)?;
     carnax_platform::open_files::allow_connections(carnax_platform::rpc::CONNECTIONS_MAX as u64);
     let mut settings = arguments.settings;
+    settings.log.snapshot_bytes = arguments.snapshot_log_bytes.unwrap_or(settings.log.snapshot_bytes);
     settings.read_admin_token(std::env::var(ADMIN_TOKEN_VARIABLE).ok())?;
     let store_settings = ObjectStoreSettings { s3_path_style: settings.s3_path_style, s3_hedging: false };
     let object_store = carnax_object_store::open(&settings.object_store, &store_settings).await?;
@@ -152,6 +161,20 @@ async fn restore(arguments: RestoreArguments) -> anyhow::Result<()> {
     };
     writeln!(std::io::stdout(), "{text}").context("failed to write the report")?;
     anyhow::ensure!(restored.complete || !restored.dry_run, "the bucket is incomplete");
+    Ok(())
+}
+
+/// For the tests of recovery. Shipped programs are built without the feature `deliberate-bugs`, and ignore the variable.
+fn make_deliberate_bug() -> anyhow::Result<()> {
+    let Some(name) = std::env::var_os("CARNAX_DELIBERATE_BUG") else { return Ok(()) };
+    deliberate_bugs::make(match name.to_str() {
+        Some("write-bad-snapshots") => DeliberateBug::WriteBadSnapshots,
+        Some("panic-in-apply") => DeliberateBug::PanicInApply,
+        _ => anyhow::bail!(
+            "unknown deliberate bug {}: expected write-bad-snapshots or panic-in-apply",
+            name.display()
+        ),
+    });
     Ok(())
 }
 

@@ -31,6 +31,7 @@ use std::sync::Arc;
 
 use carnax_core::cluster_document::{Former, IncarnationDocument};
 use carnax_core::id::{ClusterId, Incarnation, NodeId, TopicPartition};
+use carnax_metadata_state::restore::repair::repair;
 use carnax_metadata_state::restore::{self as state_restore, NewCluster, PartitionEnd};
 use carnax_metadata_state::{FeatureLevel, State, answer, invariant};
 use carnax_object_store::ObjectStore;
@@ -93,7 +94,7 @@ pub async fn restore_with(
     let (fence, replaced) = fence::next_incarnation(&**object_store, cluster).await?;
     let restore = Restore { settings, options, components, fence, disk_id: entropy.next_u128() };
     let (vault, loaded) = load_newest(object_store, &restore.fence, None).await?;
-    check_sound(&restore.begin(&loaded)?.0)?;
+    check_sound(&restore.begin(&loaded)?.state)?;
     if options.dry_run {
         return Ok(Box::pin(restore.plan(&vault, loaded, None)).await?.report);
     }
@@ -122,6 +123,14 @@ struct Restore<'a> {
     disk_id: u128,
 }
 
+/// The state of the new cluster without its gaps.
+struct Begun {
+    state: State,
+    /// The id of the first node.
+    node: NodeId,
+    dropped: Named,
+}
+
 /// What a restore will write and delete.
 struct Plan {
     state: State,
@@ -134,8 +143,7 @@ struct Plan {
 }
 
 impl Restore<'_> {
-    /// The state of the new cluster without its gaps, and the id of its first node.
-    fn begin(&self, loaded: &Loaded) -> Result<(State, NodeId), RestoreError> {
+    fn begin(&self, loaded: &Loaded) -> Result<Begun, RestoreError> {
         let mut state = loaded.state.clone();
         if self.options.skip_missing && state.feature_level() < Some(FeatureLevel::V0_3) {
             return Err(RestoreError::CannotSkip);
@@ -148,7 +156,13 @@ impl Restore<'_> {
             disk: self.disk_id,
         };
         let node = state_restore::begin(&mut state, &new)?;
-        Ok((state, node))
+        let repaired = repair(&mut state).map_err(|error| RestoreError::Unsound(vec![error.to_string()]))?;
+        let dropped = || loaded.dropped.iter().chain(&repaired);
+        let deciding = Named::of(dropped().filter(|rows| rows.decides));
+        if deciding.count > 0 && !self.options.drop_inconsistent {
+            return Err(RestoreError::Inconsistent(deciding));
+        }
+        Ok(Begun { state, node, dropped: Named::of(dropped()) })
     }
 
     /// Compares the backup with the bucket. Changes nothing. `later` is a state whose offsets are not assigned again.
@@ -178,7 +192,7 @@ impl Restore<'_> {
             "objects after the end of the archive found"
         );
 
-        let (mut state, node) = self.begin(&loaded)?;
+        let Begun { mut state, node, dropped } = self.begin(&loaded)?;
         let missing = Missing::find(&**object_store, &state, &tail).await?;
         let inline = state_restore::lost_inline_offsets(&loaded.state, loaded.unused);
         let gaps = plan_gaps(&mut state, &tail, later, self.settings.offset_margin, inline);
@@ -221,6 +235,8 @@ impl Restore<'_> {
             tail_objects_deleted: 0,
             skipped: gaps.into_iter().filter_map(Gap::skipped).collect(),
             damaged: loaded.damaged,
+            dropped,
+            refused_appends: loaded.refused_appends,
             missing_offsets: Named::of(&missing.records),
             missing_skipped: self.options.skip_missing,
             missing_table_files: Named::of(&missing.table_files),

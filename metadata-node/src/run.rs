@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::{OpenError, RaftNode, RaftSettings};
 use carnax_object_store::ObjectStore;
@@ -307,6 +308,8 @@ async fn open(
         log_entries_kept: settings.log.entries_kept,
         level_max: settings.level_max(),
         archive_bytes: if settings.backup.is_on() { backup::ENTRIES_BYTES_KEPT } else { 0 },
+        skip_entries: settings.skip_entry.iter().copied().map(LogIndex).collect(),
+        reads_snapshots_back: !settings.unsafe_no_read_back,
         ..RaftSettings::new(identity.cluster, identity.node)
     };
     let components = carnax_metadata_raft::Components {

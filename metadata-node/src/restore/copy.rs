@@ -5,19 +5,22 @@ mod objects;
 use std::sync::Arc;
 
 use carnax_core::cluster_document::{FORMAT_VERSION, IncarnationDocument};
-use carnax_core::id::ClusterId;
+use carnax_core::id::{ClusterId, LogIndex};
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_core::time::Timestamp;
+use carnax_metadata_state::State;
 use carnax_metadata_state::restore::copy::{detach, history, restart_table};
 use carnax_object_store::ObjectStore;
 use serde::{Deserialize, Serialize};
 
 use self::objects::Copier;
+use super::load::Loaded;
 use super::{
     Copied, Restore, RestoreComponents, RestoreError, RestoreOptions, RestoreSettings, Restored, check_sound,
-    delete, fence, load, load_newest,
+    delete, fence, load,
 };
 use crate::startup::bootstrap::BootstrapDocument;
+use crate::tasks::backup::Vault;
 
 /// The key of [`Unfinished`].
 const UNFINISHED: &str = "cluster/unfinished-copy.json";
@@ -63,18 +66,27 @@ pub async fn restore_copy(
     }
     let cluster = ClusterId::from_parts(clock.wall(), entropy.next_u128());
     let (fence, _) = fence::next_incarnation(&**object_store, cluster).await?;
-    let (vault, newest) = load_newest(object_store, &fence, None).await?;
-    let backup_from = load::first_time(&vault, &newest).await?;
-    let complete_from = backup_from.max(clock.wall().saturating_sub(history(&newest.state)));
-    let loaded = match until.or(unfinished.map(|copy| copy.log_time)) {
+    let vault = newest_backup(object_store, &fence).await?;
+    let until = until.or(unfinished.map(|copy| copy.log_time));
+    // With a time, the newest state only tells which offsets to skip, and how long the history is.
+    let newest = match Box::pin(load::load(&vault)).await {
+        Ok(newest) => Ok(Box::new(newest.ok_or(RestoreError::NoBackup)?)),
+        Err(
+            error @ (RestoreError::Unusable(_) | RestoreError::Entry { .. } | RestoreError::Panicked { .. }),
+        ) => Err(error),
+        Err(error) => return Err(error),
+    };
+    let backup_from = load::first_time(&vault).await?.unwrap_or(vault.cluster.time());
+    let complete_from = |state: &State| backup_from.max(clock.wall().saturating_sub(history(state)));
+    let (loaded, newest) = match until {
         Some(until) if is_future || until < backup_from => {
+            let complete_from = newest.map_or(backup_from, |newest| complete_from(&newest.state));
             return Err(RestoreError::OutsideBackup { until, complete_from });
         }
-        Some(until) => {
-            Box::new(Box::pin(load::load_until(&vault, Some(until))).await?.ok_or(RestoreError::NoBackup)?)
-        }
-        None => newest.clone(),
+        Some(until) => load_earlier(&vault, until, newest).await?,
+        None => newest.map(|newest| (newest.clone(), newest))?,
     };
+    let complete_from = complete_from(&newest.state);
     let wanted = Unfinished {
         format_version: FORMAT_VERSION,
         original: vault.cluster,
@@ -108,6 +120,38 @@ pub async fn restore_copy(
     let report = Box::pin(Restore { components, ..restore }.write(plan)).await?;
     delete(&*target.store, &[UNFINISHED.to_owned()]).await?;
     Ok(report)
+}
+
+/// The newest incarnation that has a backup.
+async fn newest_backup(
+    store: &Arc<dyn ObjectStore>,
+    fence: &IncarnationDocument,
+) -> Result<Vault, RestoreError> {
+    for former in &fence.former {
+        let vault =
+            Vault { store: Arc::clone(store), cluster: former.cluster, incarnation: former.incarnation };
+        if vault.inventory().await?.holdings.end() > LogIndex(0) {
+            return Ok(vault);
+        }
+    }
+    Err(RestoreError::NoBackup)
+}
+
+/// The state at a time, and the latest one that can be read.
+async fn load_earlier(
+    vault: &Vault,
+    until: Timestamp,
+    newest: Result<Box<Loaded>, RestoreError>,
+) -> Result<(Box<Loaded>, Box<Loaded>), RestoreError> {
+    let mut loaded =
+        Box::new(Box::pin(load::load_until(vault, Some(until))).await?.ok_or(RestoreError::NoBackup)?);
+    let newest = newest.unwrap_or_else(|error| {
+        loaded
+            .damaged
+            .push(format!("later offsets are estimated, because the end of the backup is unusable: {error}"));
+        loaded.clone()
+    });
+    Ok((loaded, newest))
 }
 
 /// Fails unless the place is empty or has an unfinished copy.

@@ -6,6 +6,7 @@ use carnax_core::time::{Timestamp, Utc};
 use carnax_metadata_state::EntryError;
 use carnax_object_store::ObjectStoreError;
 
+use super::report::Named;
 use crate::startup::bootstrap::BootstrapError;
 use crate::startup::identity::IdentityError;
 use crate::tasks::backup::VaultError;
@@ -19,7 +20,7 @@ pub enum RestoreError {
     /// No incarnation has a snapshot or a complete archive.
     #[error("no backup in this bucket: the cluster ran with --backup off, or has not written a backup yet")]
     NoBackup,
-    /// All snapshots are damaged.
+    /// All snapshots are damaged, or inconsistent beyond repair.
     #[error("no usable snapshot in this bucket: {}", .0.join("; "))]
     Unusable(Vec<String>),
     /// The former cluster seems to run.
@@ -82,8 +83,25 @@ pub enum RestoreError {
         /// The reason.
         source: EntryError,
     },
-    /// The restored state violates an invariant.
-    #[error("the restored state is inconsistent: {}", .0.join("; "))]
+    /// An entry of the archive panics in this version.
+    #[error(
+        "log entry {index} of {:.3} panics: use the version that wrote it, or restore an earlier time with --until and --into",
+        Utc(*.time)
+    )]
+    Panicked { index: LogIndex, time: Timestamp },
+    /// The restored state has inconsistent parts that can be dropped.
+    #[error(
+        "the restored state is inconsistent in {} parts: {}. Add --drop-inconsistent to restore everything else, or restore an \
+         earlier time with --until and --into",
+        .0.count,
+        .0.first.join("; ")
+    )]
+    Inconsistent(Named),
+    /// The restored state violates an invariant, in a part that is never dropped.
+    #[error(
+        "the restored state is inconsistent, and cannot be repaired: {}. Restore an earlier time with --until and --into",
+        .0.join("; ")
+    )]
     Unsound(Vec<String>),
     /// A setting is invalid.
     #[error("cannot create the new cluster: {0}")]

@@ -75,6 +75,11 @@ pub struct Restored {
     pub skipped: Vec<SkippedOffsets>,
     /// Damaged parts of the backup, with the reasons.
     pub damaged: Vec<String>,
+    /// The inconsistent parts of the state that were dropped, with the reasons.
+    pub dropped: Named,
+    /// The number of archived appends that were refused after rows of the snapshot were dropped. At most this many
+    /// acknowledged ones are lost, and later records of their partitions may have lower offsets than before.
+    pub refused_appends: u64,
     /// The offsets of the records in missing objects and unusable pages.
     pub missing_offsets: Named,
     /// Whether these offsets were turned into gaps.
@@ -209,6 +214,7 @@ impl fmt::Display for Restored {
         }
         self.write_skipped(f)?;
         self.write_damage(f)?;
+        self.write_dropped(f)?;
         self.write_copy(f)?;
         if !self.complete {
             writeln!(f, "  incomplete   the bucket lacks data, see above")?;
@@ -235,6 +241,22 @@ impl Restored {
                 f,
                 "               {topic}/{partition}: offsets {from} to {to}, {tail_records} records may be \
                  lost"
+            )?;
+        }
+        Ok(())
+    }
+
+    fn write_dropped(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.dropped.count > 0 {
+            writeln!(f, "  dropped      {} inconsistent parts", self.dropped.count)?;
+            self.dropped.first.iter().try_for_each(|part| writeln!(f, "               {part}"))?;
+        }
+        if self.refused_appends > 0 {
+            writeln!(
+                f,
+                "  refused      {} later appends, possibly because of that: their records are lost, and the offsets after \
+                 them may be lower than before",
+                self.refused_appends
             )?;
         }
         Ok(())

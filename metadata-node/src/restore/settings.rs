@@ -66,6 +66,10 @@ pub struct RestoreOptions {
     /// Permanently give up the records of missing segments and manifest pages, so that consumers continue after them.
     #[arg(long)]
     pub skip_missing: bool,
+
+    /// Drop inconsistent rows of queues, groups, producers, wake-ups and maintenance, and list them. Never drops a topic.
+    #[arg(long)]
+    pub drop_inconsistent: bool,
 }
 
 /// The options of a restore that leaves the original cluster alone.

@@ -9,12 +9,15 @@
 //! A restore reads the newest complete snapshot and the entries that follow it without a gap. Ranges of different
 //! leaders may overlap, which is harmless because only applied entries are archived.
 //!
+//! A snapshot counts only after it was read back. If that fails, the archive continues and nothing is deleted.
+//!
 //! After a write, the leader notes in the log what the archive contains, which allows further inline appends.
 //!
 //! The incarnation is checked before and after each write. If a restore has replaced it, the write does not count, and
 //! the node stops permanently, because its cluster no longer exists. While there are no new entries, the bucket
 //! receives no requests.
 
+mod history;
 mod off;
 mod settings;
 mod snapshot;
@@ -25,10 +28,10 @@ mod vault;
 use std::sync::Arc;
 
 use carnax_core::id::LogIndex;
-use carnax_core::limits::DELETE_GRACE;
 use carnax_core::object_key::BackupOffKey;
 use carnax_core::problem::Problem;
-use carnax_metadata_state::restore::copy::delete_grace;
+use carnax_core::time::Timestamp;
+use carnax_metadata_state::archive::ArchivedEntry;
 use carnax_metadata_state::{Command, InlineMark, LogCut, answer};
 use carnax_platform::entropy::Entropy;
 use carnax_platform::log_repeated;
@@ -38,6 +41,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use off::BackupOff;
 pub use settings::{BackupMode, BackupSettings};
 use settings::{POLL_INTERVAL, RETRY_PAUSE_MIN};
+use snapshot::PART_BYTES;
 pub use vault::VaultError;
 pub(crate) use vault::{Vault, get_small, list_each};
 
@@ -74,8 +78,10 @@ struct Progress {
     stored: Option<Stored>,
     /// Bytes that this process had applied at its last write.
     applied_bytes: u64,
-    /// The last cut before which this leader has deleted the backup.
-    erased: Option<LogCut>,
+    /// The last cut of the log that has its snapshots.
+    covered: Option<LogCut>,
+    /// Objects must be deleted as soon as no restore has to reach a time before this one.
+    prune_for: Option<Timestamp>,
 }
 
 /// The contents of the bucket.
@@ -101,6 +107,8 @@ enum WriteError {
     Unconfirmed(Problem),
     #[error("this node no longer leads")]
     LeaderChanged,
+    #[error("the last snapshot has failed its read-back")]
+    Unreadable,
 }
 
 impl Backup {
@@ -167,20 +175,27 @@ impl Backup {
     fn due(&mut self) -> Option<Progress> {
         let Some(term) = self.handle.raft().leading_term() else {
             self.progress = None;
+            self.handle.backup_read_backs().clear();
             self.waiting_since = None;
             return None;
         };
         let archivable = *self.handle.raft().watch_archivable().borrow();
         if self.progress.is_none_or(|progress| progress.term != term) {
-            self.progress =
-                Some(Progress { term, stored: None, applied_bytes: archivable.bytes, erased: None });
+            self.progress = Some(Progress {
+                term,
+                stored: None,
+                applied_bytes: archivable.bytes,
+                covered: None,
+                prune_for: None,
+            });
             self.next_write = Instant::now();
         }
         if archivable.worth <= self.handle.archived() {
             self.waiting_since = None;
-            return self
-                .progress
-                .filter(|_| self.unfinished_cut().is_some() && self.next_write <= Instant::now());
+            let has_work = self.uncovered_cut().is_some()
+                || self.is_prune_due()
+                || self.handle.backup_read_backs().is_retry_due();
+            return self.progress.filter(|_| has_work && self.next_write <= Instant::now());
         }
         self.waiting_since.get_or_insert_with(Instant::now);
         let progress = self.progress?;
@@ -199,7 +214,7 @@ impl Backup {
         // Before the write, which therefore includes everything that the mark counts.
         let mark = answer::new_inline_mark(&self.handle.raft().state().state);
         progress.applied_bytes = self.handle.raft().watch_archivable().borrow().bytes;
-        let cut = self.unfinished_cut();
+        let cut = self.uncovered_cut();
         let mut snapshot_written = false;
         let mut stored = match progress.stored {
             Some(stored) => stored,
@@ -211,9 +226,14 @@ impl Backup {
         };
         snapshot_written |= self.archive(&mut stored).await?;
         let is_large = stored.archive_bytes >= self.settings.archive_bytes_after(stored.snapshot_bytes);
-        if is_large || stored.archive_objects >= ARCHIVE_OBJECTS_MAX {
-            self.snapshot(&mut stored).await?;
-            snapshot_written = true;
+        let is_retry = self.handle.backup_read_backs().is_retry_due();
+        if is_large || is_retry || stored.archive_objects >= ARCHIVE_OBJECTS_MAX {
+            match self.snapshot(&mut stored).await {
+                Ok(()) => snapshot_written = true,
+                // The archive is complete without it.
+                Err(WriteError::Unreadable) => {}
+                Err(error) => return Err(error),
+            }
         }
         self.check_incarnation().await?;
         progress.stored = Some(stored);
@@ -221,50 +241,14 @@ impl Backup {
         self.handle.set_archived(stored.end);
         self.note_archived(mark).await;
         if let Some(cut) = cut {
-            self.erase(cut, &mut stored, progress.erased.is_none()).await?;
-            self.handle.set_backup_start(cut.index);
-            self.progress = Some(Progress { stored: Some(stored), erased: Some(cut), ..progress });
-        } else if snapshot_written {
-            // An operator who keeps dead objects for longer wants to restore to an earlier time.
-            let grace = delete_grace(&self.handle.raft().state().state);
-            let pruned = if grace > DELETE_GRACE {
-                self.vault.prune_before(self.handle.log_time().saturating_sub(grace)).await
-            } else {
-                self.vault.prune().await
-            };
-            match pruned {
-                Ok(objects) => tracing::info!(objects, "deleted old backup objects"),
-                Err(error) => tracing::warn!(%error, "failed to delete old backup objects"),
-            }
+            let covered = self.cover(cut, &mut stored, progress.covered.is_none()).await;
+            progress.stored = Some(stored);
+            self.progress = Some(progress);
+            covered?;
+            progress.covered = Some(cut);
         }
-        Ok(())
-    }
-
-    /// The last cut of the log, if this node leads and has not deleted the backup before it.
-    fn unfinished_cut(&self) -> Option<LogCut> {
-        let erased = self.progress?.erased;
-        self.handle.raft().state().state.log_cut().filter(|cut| Some(*cut) != erased)
-    }
-
-    /// Deletes everything before a cut, which contains the records of small appends. Two snapshots replace it, so that a
-    /// restore can still do without one of them.
-    async fn erase(&self, cut: LogCut, stored: &mut Stored, is_first: bool) -> Result<(), WriteError> {
-        let snapshots = self.vault.inventory().await.map_err(VaultError::from)?.holdings.snapshots;
-        // An earlier leader may have written them.
-        if !is_first || snapshots.range(cut.index..).count() < 2 {
-            let end = stored.end;
-            self.snapshot(stored).await?;
-            // The key of a snapshot is its last entry, so the second one needs another entry.
-            self.handle.propose(Command::ExpireSessions).await.map_err(WriteError::Unconfirmed)?;
-            self.snapshot(stored).await?;
-            // A restore from the first snapshot needs the entries up to the second one.
-            let between = self.handle.raft().applied_entries(end, ENTRIES_BYTES_KEPT).unwrap_or_default();
-            self.vault.put_entries(&between).await?;
-        }
-        self.check_incarnation().await?;
-        self.vault.prune().await.map_err(VaultError::from)?;
-        if is_first {
-            self.vault.delete_former().await.map_err(VaultError::from)?;
+        if snapshot_written || cut.is_some() || self.is_prune_due() {
+            self.prune(progress).await?;
         }
         Ok(())
     }
@@ -325,31 +309,50 @@ impl Backup {
                     self.snapshot(stored).await?;
                     return Ok(true);
                 }
-                Some(entries) => {
-                    let Some(last) = entries.last().map(|entry| entry.index) else { break };
-                    let bytes = self.vault.put_entries(&entries).await?;
-                    self.handle.metrics().backup.bytes.with_label_values(&["archive"]).inc_by(bytes);
-                    stored.end = last;
-                    stored.archive_bytes += bytes;
-                    stored.archive_objects += 1;
-                }
+                Some(entries) if entries.is_empty() => break,
+                Some(entries) => self.put_entries(&entries, stored).await?,
             }
         }
         Ok(false)
     }
 
+    async fn put_entries(&self, entries: &[ArchivedEntry], stored: &mut Stored) -> Result<(), WriteError> {
+        let Some(last) = entries.last() else { return Ok(()) };
+        let bytes = self.vault.put_entries(entries).await?;
+        self.handle.metrics().backup.bytes.with_label_values(&["archive"]).inc_by(bytes);
+        stored.end = last.index;
+        stored.archive_bytes += bytes;
+        stored.archive_objects += 1;
+        Ok(())
+    }
+
     async fn snapshot(&self, stored: &mut Stored) -> Result<(), WriteError> {
-        let view = self.handle.raft().state();
-        let attempt = self.entropy.next_u64();
-        let bytes = self.vault.put_snapshot(view.applied, view.state.clone(), attempt).await?;
-        tracing::info!(index = %view.applied, bytes, "snapshot written to the bucket");
-        self.handle.metrics().backup.bytes.with_label_values(&["snapshot"]).inc_by(bytes);
-        *stored = Stored {
-            end: view.applied.max(stored.end),
-            archive_bytes: 0,
-            archive_objects: 0,
-            snapshot_bytes: bytes,
+        let (raft, read_backs) = (self.handle.raft(), self.handle.backup_read_backs());
+        if read_backs.is_paused() {
+            return Err(WriteError::Unreadable);
+        }
+        let view = raft.state();
+        let last = view.applied;
+        // A restore from an older snapshot needs all entries, also those that this one includes.
+        let mut missing = raft.applied_entries(stored.end, ENTRIES_BYTES_KEPT).unwrap_or_default();
+        missing.retain(|entry| entry.index <= last);
+        self.put_entries(&missing, stored).await?;
+        let state = view.state.clone();
+        drop(view);
+        let uploaded = self.vault.upload_snapshot(PART_BYTES, last, state, self.entropy.next_u64()).await?;
+        let _turn = raft.read_back_turn().await;
+        let bytes = match self.vault.complete_snapshot(&uploaded).await {
+            Err(VaultError::Snapshot { reason, .. }) => {
+                read_backs.fail("backup", reason);
+                return Err(WriteError::Unreadable);
+            }
+            completed => completed?,
         };
+        read_backs.succeed("backup");
+        tracing::info!(index = %last, bytes, "snapshot written to the bucket");
+        self.handle.metrics().backup.bytes.with_label_values(&["snapshot"]).inc_by(bytes);
+        *stored =
+            Stored { end: last.max(stored.end), archive_bytes: 0, archive_objects: 0, snapshot_bytes: bytes };
         Ok(())
     }
 
@@ -363,7 +366,7 @@ impl Backup {
         let seconds = |since: Instant| i64::try_from(since.elapsed().as_secs()).unwrap_or(i64::MAX);
         metrics.age.set(self.last_success.map_or(-1, seconds));
         metrics.waiting.set(self.waiting_since.map_or(0, seconds));
-        let overdue = self.unfinished_cut().map_or(0, |cut| self.handle.log_time().since(cut.time).as_secs());
+        let overdue = self.erasure_overdue().as_secs();
         self.handle
             .metrics()
             .jobs

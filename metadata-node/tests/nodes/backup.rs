@@ -115,16 +115,33 @@ async fn the_log_is_archived_despite_changes_of_leadership_and_an_idle_cluster_s
             cluster.wait_for_voters(3).await;
         }
     }
+    let third = async {
+        while keys(&cluster, &SnapshotKey::folder(Incarnation(1))).await.len() <= 2 {
+            writer.commit(&cluster).await;
+            wait_archived(&cluster, Incarnation(1)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, third).await.expect("timeout while waiting for a third snapshot");
+    settle(&cluster).await;
+    let young = keys(&cluster, &SnapshotKey::folder(Incarnation(1))).await;
+    assert!(young.len() > 2, "snapshots must stay for delete.grace.ms: {young:?}");
+    let entries = [("delete.grace.ms".to_owned(), Some("1000".to_owned()))].into();
+    cluster.call(AlterSettings { entries }).await.unwrap();
+    let pruned = async {
+        while keys(&cluster, &SnapshotKey::folder(Incarnation(1))).await.contains(&young[0]) {
+            writer.commit(&cluster).await;
+            wait_archived(&cluster, Incarnation(1)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, pruned).await.expect("older snapshots must be deleted");
+    settle(&cluster).await;
     let snapshots = keys(&cluster, &SnapshotKey::folder(Incarnation(1))).await;
-    assert_eq!(snapshots.len(), 2, "older snapshots must be deleted: {snapshots:?}");
+    assert!(snapshots.len() >= 2, "{snapshots:?}");
     let first: ArchiveKey = keys(&cluster, &ArchiveKey::folder(Incarnation(1))).await[0].parse().unwrap();
     assert!(
         first.last > snapshots[0].parse::<SnapshotKey>().unwrap().last,
         "archive objects before the snapshots must be deleted"
     );
-
-    wait_archived(&cluster, Incarnation(1)).await;
-    settle(&cluster).await;
 }
 
 /// Waits until the cluster sends no more requests to the bucket. After the last write to the archive, it checks the

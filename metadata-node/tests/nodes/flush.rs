@@ -289,3 +289,36 @@ async fn a_restore_reports_flushed_records_that_the_archive_lacks() {
     assert_eq!((restored.tail_objects, restored.unreferenced_merged_objects), (1, 0), "{restored}");
     assert_eq!((restored.tail_records, restored.tail_objects_deleted), (4, 1), "two for each partition");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cut_of_the_log_erases_the_backup_only_after_the_grace() {
+    let cluster = start().await;
+    let set = async |name: &str, millis: u64| {
+        let entries = [(name.to_owned(), Some(millis.to_string()))].into();
+        cluster.call(AlterSettings { entries }).await.unwrap();
+    };
+    let (archive, snapshots) = (ArchiveKey::folder(Incarnation(1)), SnapshotKey::folder(Incarnation(1)));
+    set("delete.grace.ms", 86_400_000).await;
+    let mut writer = InlineWriter::open(&cluster).await;
+    writer.append(&cluster, "secret").await;
+    wait_archived(&cluster, Incarnation(1)).await;
+    let history = keys(&cluster, &archive).await;
+    // A third snapshot shows that the first cut is finished.
+    set("erase.delay.ms", 1_000).await;
+    let started = Instant::now();
+    let pause = async || {
+        assert!(started.elapsed() < 2 * TIMEOUT, "timeout while waiting for the backup");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    };
+    while keys(&cluster, &snapshots).await.len() <= 2 {
+        writer.append(&cluster, "later").await;
+        pause().await;
+    }
+    assert!(keys(&cluster, &archive).await.starts_with(&history));
+
+    set("erase.delay.ms", 86_400_000).await;
+    set("delete.grace.ms", 1_000).await;
+    while keys(&cluster, &archive).await.iter().any(|key| history.contains(key)) {
+        pause().await;
+    }
+}

@@ -286,8 +286,13 @@ async fn a_period_without_backup_is_reported_until_there_is_a_newer_snapshot() {
             former.cluster.start_node(0);
             former.cluster.wait_for_voters(1).await;
             wait_archived(&former.cluster, INCARNATION).await;
+            let unmarked = async {
+                while !keys(&former.cluster, &BackupOffKey::folder(INCARNATION)).await.is_empty() {
+                    tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+                }
+            };
+            tokio::time::timeout(TIMEOUT, unmarked).await.expect("the mark must be deleted");
             former.cluster.stop_node(0).await;
-            assert_eq!(keys(&former.cluster, &BackupOffKey::folder(INCARNATION)).await, [""; 0]);
         }
         let restored = former.restore(|_| ()).await;
         let missing = restored.missing_objects.first.iter();

@@ -1,14 +1,17 @@
 //! Snapshots in the bucket: the state in several parts, and an index object.
 //!
-//! The index is JSON and is written last: a snapshot without an index is ignored. The index contains the size and the
-//! checksum of each part, so that parts written concurrently by two leaders are never mixed.
+//! The index is JSON and is written last, after the parts were read back: a snapshot without an index is ignored. The index
+//! contains the size and the checksum of each part, so that parts written concurrently by two leaders are never mixed.
 
+use std::fmt::Display;
 use std::io::{self, Read, Write};
 
 use bytes::{Buf, Bytes};
 use carnax_core::id::{ClusterId, Incarnation, LogIndex};
 use carnax_core::object_key::SnapshotPartKey;
 use carnax_core::time::Timestamp;
+use carnax_metadata_raft::{UnreadableSnapshot, read_state};
+use carnax_metadata_state::snapshot::{Dropped, Tolerance};
 use carnax_metadata_state::{State, snapshot};
 use carnax_object_store::{GetRange, ObjectStoreError, Payload};
 use serde::{Deserialize, Serialize};
@@ -19,14 +22,13 @@ use super::vault::{Vault, VaultError, get_small};
 
 const FORMAT_VERSION: u32 = 1;
 /// The size of a part. At most three parts are in memory.
-const PART_BYTES: usize = 16 * 1024 * 1024;
+pub(super) const PART_BYTES: usize = 16 * 1024 * 1024;
 /// A single-threaded runtime buffers all parts, because it cannot upload while it encodes. Its states are small.
 const BUFFERED_PARTS_MAX: usize = 4_096;
 const INDEX_BYTES_MAX: u64 = 16 * 1024 * 1024;
-const STATE_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct SnapshotIndex {
+pub(super) struct SnapshotIndex {
     format_version: u32,
     cluster: ClusterId,
     incarnation: Incarnation,
@@ -43,26 +45,30 @@ struct Part {
     crc32c: u32,
 }
 
-impl Vault {
-    /// Writes a state whose last entry is `last`, and returns its size. The snapshot is complete when this returns. If
-    /// the future is dropped, parts remain, which are deleted after later snapshots.
-    pub(crate) async fn put_snapshot(
-        &self,
-        last: LogIndex,
-        state: State,
-        attempt: u64,
-    ) -> Result<u64, VaultError> {
-        self.put_snapshot_in(PART_BYTES, last, state, attempt).await
-    }
+/// A snapshot that was read.
+#[derive(Debug)]
+pub(crate) struct StoredSnapshot {
+    pub(crate) state: State,
+    pub(crate) dropped: Vec<Dropped>,
+    pub(crate) bytes: u64,
+}
 
-    /// [`put_snapshot`](Self::put_snapshot) with another size of the parts.
-    pub(super) async fn put_snapshot_in(
+impl SnapshotIndex {
+    fn bytes(&self) -> u64 {
+        self.parts.iter().map(|part| part.bytes).sum()
+    }
+}
+
+impl Vault {
+    /// Writes the parts of a state whose last entry is `last`. Unless the snapshot is [completed](Self::complete_snapshot), they
+    /// are deleted after later snapshots.
+    pub(super) async fn upload_snapshot(
         &self,
         part_bytes: usize,
         last: LogIndex,
         state: State,
         attempt: u64,
-    ) -> Result<u64, VaultError> {
+    ) -> Result<SnapshotIndex, VaultError> {
         let key = self.snapshot_key(last);
         let log_time = state.log_time();
         let buffered = if has_one_thread() { BUFFERED_PARTS_MAX } else { 1 };
@@ -86,11 +92,9 @@ impl Vault {
             let part = SnapshotPartKey { snapshot: key, attempt, part }.to_string();
             self.store.put_if_absent(&part, payload).await?;
         }
-        let invalid = |reason: String| VaultError::Snapshot { key: key.to_string(), reason };
         let written = writing.await.unwrap_or_else(|error| Err(io::Error::other(error)));
-        written.map_err(|error| invalid(error.to_string()))?;
-        let bytes = parts.iter().map(|part| part.bytes).sum();
-        let index = SnapshotIndex {
+        written.map_err(|error| damaged(key, error))?;
+        Ok(SnapshotIndex {
             format_version: FORMAT_VERSION,
             cluster: self.cluster,
             incarnation: self.incarnation,
@@ -98,9 +102,22 @@ impl Vault {
             log_time,
             attempt: format!("{attempt:016x}"),
             parts,
-        };
-        let document = serde_json::to_vec(&index).expect("the index is plain data");
-        let key = key.to_string();
+        })
+    }
+
+    /// Reads uploaded parts back, then writes their index, and returns their size. Deletes them if they are unreadable.
+    pub(super) async fn complete_snapshot(&self, index: &SnapshotIndex) -> Result<u64, VaultError> {
+        let read = self.read_parts(index, Tolerance::Informative, drop).await;
+        if matches!(read, Err(VaultError::Snapshot { .. })) {
+            let keys = self.part_keys(index)?.iter().map(ToString::to_string).collect();
+            if let Err(error) = self.delete(keys).await {
+                tracing::warn!(%error, "failed to delete the parts of an unreadable snapshot");
+            }
+        }
+        read?;
+        let bytes = index.bytes();
+        let document = serde_json::to_vec(index).expect("the index is plain data");
+        let key = self.snapshot_key(index.last_index).to_string();
         match self.store.put_if_absent(&key, Payload::from(Bytes::from(document))).await {
             // Another leader has written the same state.
             Ok(()) | Err(ObjectStoreError::AlreadyExists { .. }) => Ok(bytes),
@@ -112,38 +129,60 @@ impl Vault {
         }
     }
 
-    /// Reads a snapshot and returns its state and its size.
-    pub(crate) async fn snapshot(&self, last: LogIndex) -> Result<(State, u64), VaultError> {
-        let key = self.snapshot_key(last);
-        let invalid = |reason: String| VaultError::Snapshot { key: key.to_string(), reason };
+    /// Reads a snapshot, without the inconsistent rows that `tolerance` allows.
+    pub(crate) async fn snapshot(
+        &self,
+        last: LogIndex,
+        tolerance: Tolerance,
+    ) -> Result<StoredSnapshot, VaultError> {
         let index = self.snapshot_index(last).await?;
-        let attempt = u64::from_str_radix(&index.attempt, 16).map_err(|error| invalid(error.to_string()))?;
-        let bytes = index.parts.iter().map(|part| part.bytes).sum();
+        let (state, dropped) = self.read_parts(&index, tolerance, |read| read).await?;
+        Ok(StoredSnapshot { state, dropped, bytes: index.bytes() })
+    }
+
+    /// Reads a complete snapshot back.
+    pub(super) async fn check_snapshot(&self, last: LogIndex) -> Result<(), VaultError> {
+        self.read_parts(&self.snapshot_index(last).await?, Tolerance::Informative, drop).await
+    }
+
+    /// `finish` runs on the thread of the reader, because freeing a large state takes long.
+    async fn read_parts<T: Send + 'static>(
+        &self,
+        index: &SnapshotIndex,
+        tolerance: Tolerance,
+        finish: fn((State, Vec<Dropped>)) -> T,
+    ) -> Result<T, VaultError> {
+        let key = self.snapshot_key(index.last_index);
         let buffered = if has_one_thread() { index.parts.len().max(1) } else { 1 };
         let (sender, receiver) = mpsc::channel(buffered);
         let read = move || {
             let mut parts = PartReader { receiver, part: Bytes::new() };
-            snapshot::read(&mut parts, snapshot::Limits { bytes_max: STATE_BYTES_MAX })
+            read_state(&mut parts, tolerance).map(finish)
         };
         let (read, reading) = if has_one_thread() {
             (Some(read), None)
         } else {
             (None, Some(tokio::task::spawn_blocking(read)))
         };
-        for (part, expected) in (0..).zip(&index.parts) {
-            let bytes = self.part(SnapshotPartKey { snapshot: key, attempt, part }, *expected).await?;
+        for (part, expected) in self.part_keys(index)?.into_iter().zip(&index.parts) {
+            let bytes = self.part(part, *expected).await?;
             if sender.send(bytes).await.is_err() {
                 break;
             }
         }
         drop(sender);
-        let state = match (read, reading) {
-            (_, Some(reading)) => reading.await.map_err(|error| invalid(error.to_string()))?,
+        let read = match (read, reading) {
+            (_, Some(reading)) => reading.await.map_err(|error| damaged(key, error))?,
             (Some(read), None) => read(),
             (None, None) => unreachable!("one of them is set above"),
         };
-        let state = state.map_err(|error| invalid(error.to_string()))?;
-        Ok((state, bytes))
+        read.map_err(|reason| VaultError::Snapshot { key: key.to_string(), reason })
+    }
+
+    fn part_keys(&self, index: &SnapshotIndex) -> Result<Vec<SnapshotPartKey>, VaultError> {
+        let snapshot = self.snapshot_key(index.last_index);
+        let attempt = u64::from_str_radix(&index.attempt, 16).map_err(|error| damaged(snapshot, error))?;
+        Ok((0..).zip(&index.parts).map(|(part, _)| SnapshotPartKey { snapshot, attempt, part }).collect())
     }
 
     /// The log time of a snapshot; none if it is damaged.
@@ -154,21 +193,9 @@ impl Vault {
         }
     }
 
-    /// As [`prune`](Self::prune), but keeps what a restore to `time` or later needs.
-    pub(super) async fn prune_before(&self, time: Timestamp) -> Result<usize, ObjectStoreError> {
-        let mut holdings = self.inventory().await?.holdings;
-        for last in std::mem::take(&mut holdings.snapshots) {
-            holdings.snapshots.insert(last);
-            if self.snapshot_time(last).await? > Some(time) {
-                break;
-            }
-        }
-        self.delete_superseded(&holdings).await
-    }
-
     async fn snapshot_index(&self, last: LogIndex) -> Result<SnapshotIndex, VaultError> {
         let key = self.snapshot_key(last);
-        let invalid = |reason: String| VaultError::Snapshot { key: key.to_string(), reason };
+        let invalid = |reason: String| damaged(key, reason);
         let document = get_small(&*self.store, &key.to_string(), INDEX_BYTES_MAX).await?;
         let document = document.ok_or_else(|| invalid("the index is missing".to_owned()))?;
         let index: SnapshotIndex =
@@ -183,7 +210,7 @@ impl Vault {
     }
 
     async fn part(&self, key: SnapshotPartKey, expected: Part) -> Result<Bytes, VaultError> {
-        let invalid = |reason| VaultError::Snapshot { key: key.to_string(), reason };
+        let invalid = |reason: String| damaged(key, reason);
         let found = self.store.get(&key.to_string(), GetRange::WholeUpTo(expected.bytes)).await;
         let (bytes, _) = match found {
             Ok(found) => found,
@@ -194,10 +221,14 @@ impl Vault {
         };
         let payload = Payload::from(bytes.clone());
         if (payload.length(), payload.crc32c()) != (expected.bytes, expected.crc32c) {
-            return Err(invalid("damaged part".to_owned()));
+            return Err(invalid("checksum mismatch in a part".to_owned()));
         }
         Ok(bytes)
     }
+}
+
+fn damaged(key: impl Display, cause: impl Display) -> VaultError {
+    VaultError::Snapshot { key: key.to_string(), reason: UnreadableSnapshot::damage(&cause.to_string()) }
 }
 
 /// Whether the runtime has a single thread, as in simulations. Then a state is encoded and decoded without other

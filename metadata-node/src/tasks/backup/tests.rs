@@ -5,10 +5,12 @@ use std::sync::Arc;
 use carnax_core::id::{ClusterId, Incarnation, LogIndex};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::archive::ArchivedEntry;
+use carnax_metadata_state::snapshot::Tolerance;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, State, snapshot};
 use carnax_object_store::{Failure, Fault, FaultStore, MemoryStore, ObjectStore, Payload, Verb};
 use carnax_rpc::OpenSession;
 
+use super::snapshot::StoredSnapshot;
 use super::*;
 
 type Store = Arc<FaultStore<MemoryStore>>;
@@ -18,6 +20,17 @@ pub(crate) fn vault() -> (Store, Vault) {
     let cluster = ClusterId::from_parts(Timestamp::from_millis(1_700_000_000_000), 1);
     let vault = Vault { store: Arc::clone(&store) as _, cluster, incarnation: Incarnation(1) };
     (store, vault)
+}
+
+impl Vault {
+    pub(crate) async fn put_snapshot(
+        &self,
+        last: LogIndex,
+        state: State,
+        attempt: u64,
+    ) -> Result<u64, VaultError> {
+        self.complete_snapshot(&self.upload_snapshot(PART_BYTES, last, state, attempt).await?).await
+    }
 }
 
 /// An entry of a log that begins with the bootstrap and continues with sessions. Every third entry has no commands.
@@ -60,8 +73,10 @@ pub(crate) fn bytes_of(state: &State) -> Vec<u8> {
 #[tokio::test]
 async fn a_snapshot_in_parts_can_be_read_and_its_index_has_the_documented_format() {
     let (store, vault) = vault();
-    vault.put_snapshot_in(100, LogIndex(20), state(20), 0xab).await.unwrap();
-    let (found, bytes) = vault.snapshot(LogIndex(20)).await.unwrap();
+    let uploaded = vault.upload_snapshot(100, LogIndex(20), state(20), 0xab).await.unwrap();
+    vault.complete_snapshot(&uploaded).await.unwrap();
+    let StoredSnapshot { state: found, bytes, .. } =
+        vault.snapshot(LogIndex(20), Tolerance::Strict).await.unwrap();
     assert!(bytes_of(&found) == bytes_of(&state(20)) && bytes == bytes_of(&found).len() as u64);
     let parts = vault.list("1/snapshot-parts/").await.unwrap();
     assert!(parts.len() > 5, "{parts:?}");
@@ -98,15 +113,15 @@ async fn only_a_complete_snapshot_is_used() {
         .await
         .expect("another leader has written the same snapshot");
     assert_eq!(vault.inventory().await.unwrap().holdings.base(), LogIndex(20));
-    vault.snapshot(LogIndex(20)).await.unwrap();
+    vault.snapshot(LogIndex(20), Tolerance::Strict).await.unwrap();
 
     let part = "1/snapshot-parts/00000000000000000020-0000000000000002/000000".to_owned();
     store.delete_many(std::slice::from_ref(&part)).await.remove(0).unwrap();
-    let missing = vault.snapshot(LogIndex(20)).await.unwrap_err();
+    let missing = vault.snapshot(LogIndex(20), Tolerance::Strict).await.unwrap_err();
     assert!(matches!(missing, VaultError::Snapshot { .. }), "{missing}");
     let wrong = bytes_of(&state(19));
     store.put_if_absent(&part, Payload::from(bytes::Bytes::from(wrong))).await.unwrap();
-    let damaged = vault.snapshot(LogIndex(20)).await.unwrap_err();
+    let damaged = vault.snapshot(LogIndex(20), Tolerance::Strict).await.unwrap_err();
     assert!(matches!(damaged, VaultError::Snapshot { .. }), "{damaged}");
 }
 
@@ -134,10 +149,10 @@ async fn objects_replaced_by_two_later_snapshots_are_deleted_even_after_an_inter
         vault.put_snapshot(LogIndex(last), state(last), last).await.unwrap();
     }
     store.script(Verb::DeleteMany, [Fault::default(), Fault::fail(Failure::Lost)]);
-    assert!(vault.prune().await.is_err());
+    assert!(vault.prune_before(Timestamp::from_millis(i64::MAX)).await.is_err());
     let holdings = vault.inventory().await.unwrap().holdings;
     assert_eq!(holdings.snapshots, [LogIndex(8), LogIndex(12)].into(), "the index is deleted first");
-    vault.prune().await.unwrap();
+    vault.prune_before(Timestamp::from_millis(i64::MAX)).await.unwrap();
     let keys: Vec<_> = vault.list("1/").await.unwrap().into_iter().map(|object| object.key).collect();
     assert_eq!(
         keys,
@@ -149,4 +164,33 @@ async fn objects_replaced_by_two_later_snapshots_are_deleted_even_after_an_inter
             "1/snapshots/00000000000000000012",
         ]
     );
+}
+
+#[tokio::test]
+async fn a_snapshot_that_fails_its_read_back_leaves_no_object() {
+    let (store, vault) = vault();
+    let uploaded = vault.upload_snapshot(100, LogIndex(20), state(20), 1).await.unwrap();
+    let part = vault.list("1/").await.unwrap().remove(2).key;
+    store.delete_many(std::slice::from_ref(&part)).await.remove(0).unwrap();
+    store.put_if_absent(&part, Payload::from(bytes::Bytes::from_static(b"other bytes"))).await.unwrap();
+    let error = vault.complete_snapshot(&uploaded).await.unwrap_err();
+    assert!(matches!(&error, VaultError::Snapshot { reason, .. } if reason.damaged), "{error}");
+    assert!(vault.list("1/").await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn the_backup_keeps_what_a_restore_to_the_horizon_needs() {
+    let (_, vault) = vault();
+    for last in [4, 8, 14, 20] {
+        vault.put_snapshot(LogIndex(last), state(last), last).await.unwrap();
+    }
+    let time = |index: i64| Timestamp::from_millis(1_700_000_000_000 + index);
+    for (horizon, start, next) in
+        [(3, None, Some(4)), (7, Some(4), Some(8)), (8, Some(8), Some(14)), (99, Some(14), None)]
+    {
+        let pruned = vault.prune_before(time(horizon)).await.unwrap();
+        assert_eq!((pruned.start, pruned.next), (start.map(LogIndex), next.map(time)));
+        let oldest = vault.inventory().await.unwrap().holdings.snapshots.pop_first();
+        assert_eq!(oldest, Some(LogIndex(start.unwrap_or(4))));
+    }
 }

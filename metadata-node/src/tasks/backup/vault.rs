@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carnax_core::id::{ClusterId, Incarnation, LogIndex};
 use carnax_core::object_key::{ArchiveKey, BackupOffKey, SnapshotKey, SnapshotPartKey};
-use carnax_metadata_state::archive::{self, ArchiveError, ArchiveRange, ArchivedEntry, Holdings};
+use carnax_metadata_raft::UnreadableSnapshot;
+use carnax_metadata_state::archive::{self, ArchiveError, ArchiveRange, ArchivedEntry, Holdings, Superseded};
 use carnax_object_store::{
     GetRange, LIST_PAGE_KEYS_MAX, ListedObject, ObjectStore, ObjectStoreError, Payload,
 };
@@ -44,12 +45,13 @@ pub enum VaultError {
         /// The key of the object.
         key: String,
     },
-    /// A snapshot is incomplete or damaged.
+    /// A snapshot is incomplete, damaged or inconsistent.
     #[error("invalid snapshot {key}: {reason}")]
     Snapshot {
         /// The key of the object.
         key: String,
-        reason: String,
+        /// The reason.
+        reason: UnreadableSnapshot,
     },
 }
 
@@ -119,14 +121,8 @@ impl Vault {
         }
     }
 
-    /// Deletes everything that two later complete snapshots replace. The index of a snapshot is deleted before its
-    /// parts.
-    pub(crate) async fn prune(&self) -> Result<usize, ObjectStoreError> {
-        self.delete_superseded(&self.inventory().await?.holdings).await
-    }
-
-    pub(super) async fn delete_superseded(&self, holdings: &Holdings) -> Result<usize, ObjectStoreError> {
-        let gone = holdings.superseded();
+    /// Returns the number of deleted objects. The index of a snapshot is deleted before its parts.
+    pub(super) async fn delete_superseded(&self, gone: Superseded) -> Result<usize, ObjectStoreError> {
         let Some(parts_before) = gone.parts_before else { return Ok(0) };
         let snapshots = gone.snapshots.iter().map(|last| self.snapshot_key(*last).to_string()).collect();
         let mut deleted = self.delete(snapshots).await?;
@@ -190,7 +186,7 @@ impl Vault {
         ArchiveKey { incarnation: self.incarnation, first, last }
     }
 
-    async fn delete(&self, keys: Vec<String>) -> Result<usize, ObjectStoreError> {
+    pub(super) async fn delete(&self, keys: Vec<String>) -> Result<usize, ObjectStoreError> {
         if keys.is_empty() {
             return Ok(0);
         }
