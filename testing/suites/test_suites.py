@@ -103,6 +103,13 @@ def test_restores() -> None:
     run("testing/faults/restores.py", PROGRAMS)
 
 
+@cases("bad-snapshots", "panic", "inconsistent", long=["destroyed"])
+def test_recovery(case: str) -> None:
+    """Recovers from unreadable snapshots and a panic; with --long, also a cluster that version 0.4.0 has destroyed."""
+    released = ["--released", released_servers("0.4")] if case == "destroyed" else []
+    run("testing/faults/recovery.py", PROGRAMS, case, *released)
+
+
 @pytest.mark.alone
 @cases("--test exchange --test share --client librdkafka", long=["--long"])
 def test_kafka(case: str) -> None:
