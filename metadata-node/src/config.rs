@@ -80,10 +80,6 @@ pub struct Settings {
     #[arg(long, env = "CARNAX_SKIP_ENTRY", value_delimiter = ',', value_name = "INDEX,…")]
     pub skip_entry: Vec<u64>,
 
-    /// Replace the snapshot on disk without reading the new one back, as the baseline of a benchmark.
-    #[arg(long, hide = true)]
-    pub unsafe_no_read_back: bool,
-
     /// Serve the HTTP port with TLS, using the certificate of --tls-cert. Clients need no certificate.
     #[arg(long, env = "CARNAX_HTTP_TLS")]
     pub http_tls: bool,
@@ -164,7 +160,6 @@ impl Settings {
             topic_default_durability: None,
             feature_level_max: None,
             skip_entry: Vec::new(),
-            unsafe_no_read_back: false,
             http_tls: false,
             backup: BackupSettings::off(),
             tls: ClusterTlsSettings::default(),

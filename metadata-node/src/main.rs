@@ -170,10 +170,8 @@ fn make_deliberate_bug() -> anyhow::Result<()> {
     deliberate_bugs::make(match name.to_str() {
         Some("write-bad-snapshots") => DeliberateBug::WriteBadSnapshots,
         Some("panic-in-apply") => DeliberateBug::PanicInApply,
-        _ => anyhow::bail!(
-            "unknown deliberate bug {}: expected write-bad-snapshots or panic-in-apply",
-            name.display()
-        ),
+        Some("skip-read-back") => DeliberateBug::SkipReadBack,
+        _ => anyhow::bail!("unknown deliberate bug: {}", name.display()),
     });
     Ok(())
 }

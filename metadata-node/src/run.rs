@@ -309,7 +309,6 @@ async fn open(
         level_max: settings.level_max(),
         archive_bytes: if settings.backup.is_on() { backup::ENTRIES_BYTES_KEPT } else { 0 },
         skip_entries: settings.skip_entry.iter().copied().map(LogIndex).collect(),
-        reads_snapshots_back: !settings.unsafe_no_read_back,
         ..RaftSettings::new(identity.cluster, identity.node)
     };
     let components = carnax_metadata_raft::Components {

@@ -22,7 +22,7 @@ WRITERS = 4
 # Each writer appends this often, unless the previous append takes longer.
 PERIOD_SECONDS = 0.01
 WARM_UP_SECONDS = 2.0
-BASELINE = "--unsafe-no-read-back"
+BASELINE = {"CARNAX_DELIBERATE_BUG": "skip-read-back"}
 
 
 @dataclass
@@ -68,14 +68,14 @@ def resident_mib(node: Server) -> float:
     return int(re.findall(r"VmRSS:\s+(\d+) kB", pathlib.Path(f"/proc/{node.running().pid}/status").read_text())[0]) / 1_024
 
 
-def run_phase(cluster: Cluster, arguments: list[str], seconds: float, result: Result) -> None:
+def run_phase(cluster: Cluster, settings: dict[str, str], seconds: float, result: Result) -> None:
     frontend = cluster.frontends[0]
     for node in cluster.nodes:
         node.kill()
     for node in cluster.nodes:
-        usual, node.arguments = node.arguments, node.arguments + arguments
+        usual, node.settings = node.settings, node.settings | settings
         node.start()
-        node.arguments = usual
+        node.settings = usual
     cluster.wait_until_healthy()
     wait_for("first append", lambda: frontend.call("POST", "/v1/topics/topic-0/records", {"records": [{"value": "x"}]}))
     start = time.monotonic() + WARM_UP_SECONDS
@@ -94,7 +94,7 @@ def run_phase(cluster: Cluster, arguments: list[str], seconds: float, result: Re
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/optimized")
+    parser.add_argument("programs", type=pathlib.Path, help="folder with programs that have the deliberate bugs, such as target/optimized")
     parser.add_argument("--topics", type=int, default=20_000)
     parser.add_argument("--seconds", type=float, default=20, help="length of each of the four phases")
     parser.add_argument("--snapshot-log-bytes", type=int, default=3_000_000, help="the default of a node is 268435456")
@@ -109,7 +109,7 @@ def main() -> None:
             list(pool.map(lambda first: create_topics(cluster.frontends[0], range(first, arguments.topics, 32)), range(32)))
         without, with_read_back = Result(), Result()
         for result in [without, with_read_back, with_read_back, without]:
-            run_phase(cluster, [BASELINE] if result is without else [], arguments.seconds, result)
+            run_phase(cluster, BASELINE if result is without else {}, arguments.seconds, result)
         assert without.snapshots and with_read_back.snapshots, "no snapshot was written: lower --snapshot-log-bytes"
         print(f"{arguments.topics} topics, snapshots of {max(path.stat().st_size for path in snapshots(cluster)) / 2**20:.1f} MiB")
     for name, result in [("without read-back", without), ("with read-back", with_read_back)]:

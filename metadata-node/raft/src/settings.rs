@@ -51,8 +51,6 @@ pub struct RaftSettings {
     pub fsync_age_max: Duration,
     /// Entries that are skipped if they panic. All nodes need the same ones.
     pub skip_entries: Vec<LogIndex>,
-    /// Whether a snapshot is read back before it replaces the older one. Only a benchmark turns this off.
-    pub reads_snapshots_back: bool,
 }
 
 impl RaftSettings {
@@ -71,7 +69,6 @@ impl RaftSettings {
             level_max: FeatureLevel::CURRENT,
             fsync_age_max: Duration::from_secs(10),
             skip_entries: Vec::new(),
-            reads_snapshots_back: true,
         }
     }
 

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use carnax_metadata_state::State;
+use carnax_metadata_state::deliberate_bugs::{self, DeliberateBug};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 pub(crate) use data::{Snapshot, SnapshotData};
@@ -118,16 +119,12 @@ impl SnapshotStore {
         state: State,
     ) -> io::Result<Result<SnapshotData, UnreadableSnapshot>> {
         let data = self.write(meta.clone(), state).await?;
-        match self.check(meta.clone(), data.clone()).await {
-            Ok(()) => self.keep(meta, data).await.map(Ok),
-            Err(unreadable) => Ok(Err(unreadable)),
+        if !deliberate_bugs::makes(DeliberateBug::SkipReadBack)
+            && let Err(unreadable) = self.check(meta.clone(), data.clone()).await
+        {
+            return Ok(Err(unreadable));
         }
-    }
-
-    /// [`save`](Self::save) without the read-back, as the baseline of a benchmark.
-    pub(crate) async fn save_unread(&self, meta: SnapshotMeta, state: State) -> io::Result<SnapshotData> {
-        let data = self.write(meta.clone(), state).await?;
-        self.keep(meta, data).await
+        self.keep(meta, data).await.map(Ok)
     }
 
     /// Writes a snapshot that is removed when the result is dropped, unless it is [kept](Self::keep).

@@ -81,7 +81,6 @@ pub(crate) struct StateMachine {
     /// The highest feature level that this node supports.
     level_max: FeatureLevel,
     read_backs: ReadBacks,
-    reads_back: bool,
     skips: Skips,
 }
 
@@ -127,7 +126,6 @@ impl StateMachine {
             checkpoints,
             level_max,
             read_backs,
-            reads_back: settings.reads_snapshots_back,
             skips,
         };
         machine.publish();
@@ -267,7 +265,6 @@ impl RaftStateMachine<Types> for StateMachine {
             meta,
             state: self.state.clone(),
             read_backs: self.read_backs.clone(),
-            reads_back: self.reads_back,
         }
     }
 
@@ -335,7 +332,6 @@ pub(crate) struct SnapshotBuilder {
     meta: SnapshotMeta,
     state: State,
     read_backs: ReadBacks,
-    reads_back: bool,
 }
 
 impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
@@ -343,12 +339,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (meta, state) = (self.meta.clone(), std::mem::take(&mut self.state));
-        let saved = if self.reads_back {
-            Box::pin(self.store.save(meta, state)).await?
-        } else {
-            Ok(Box::pin(self.store.save_unread(meta, state)).await?)
-        };
-        match saved {
+        match Box::pin(self.store.save(meta, state)).await? {
             Ok(data) => {
                 self.read_backs.succeed("disk");
                 self.newest.offer(&self.meta, data.clone());

@@ -81,6 +81,8 @@ pub enum DeliberateBug {
     WriteBadSnapshots,
     /// Creating a topic named [`POISON`] panics after it has changed the state.
     PanicInApply,
+    /// A snapshot on disk replaces the older one without being read back.
+    SkipReadBack,
 }
 
 /// The name that triggers the bugs of the tests of recovery.
