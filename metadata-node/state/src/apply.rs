@@ -77,21 +77,31 @@ impl State {
         self.applied = self.applied.max(index);
         let time_was_known = is_time_known(self.log_time);
         self.log_time = self.log_time.max(entry.log_time);
-        self.forget_expired(Budget::of(entry.level));
-        let at = Moment { index: self.applied, time: self.log_time, level: entry.level };
+        let at = self.moment(entry);
+        self.forget_expired(Budget::of(at.level));
         if is_time_known(at.time) && !time_was_known {
             self.jobs.time_became_known(at);
         }
         self.cut_log_if_due(at);
-        let outcomes = entry.commands.iter().map(|command| self.decide(at, command)).collect();
+        let outcomes = entry.commands.iter().map(|command| self.decide(entry, command)).collect();
+        let at = self.moment(entry);
         self.purge_expired_topics(at, Budget::of(at.level));
         self.work_off_backlog(at, Budget::of(at.level));
         invariant::after(before, self);
         outcomes
     }
 
-    fn decide(&mut self, at: Moment, command: &Command) -> Outcome {
-        check_level(command, at.level)?;
+    /// From level 14 on, an entry of a lower level than the cluster's follows the rules of the cluster's. It continues the work
+    /// that other entries began, and older rules do not know all the rows that this work has to change.
+    fn moment(&self, entry: &Entry) -> Moment {
+        let of_cluster = self.feature_level().filter(|level| *level >= FeatureLevel::V0_5);
+        let level = of_cluster.map_or(entry.level, |level| level.max(entry.level));
+        Moment { index: self.applied, time: self.log_time, level }
+    }
+
+    fn decide(&mut self, entry: &Entry, command: &Command) -> Outcome {
+        check_level(command, entry.level)?;
+        let at = self.moment(entry);
         if !matches!(command, Command::Bootstrap { .. }) {
             self.cluster()?;
         }

@@ -10,7 +10,7 @@ use carnax_rpc::{
 
 use crate::producers::values;
 use crate::support::{
-    START, code, commit, delete, read_snapshot, refusal, snapshot_bytes, topic_id, topic_ref, unit,
+    Cluster, START, code, commit, delete, read_snapshot, refusal, snapshot_bytes, topic_id, topic_ref, unit,
 };
 use crate::writer::{
     Writer, at, expecting, holding, keyed, records, set_fencing_token, stamped, with_other_body,
@@ -122,7 +122,7 @@ fn a_fencing_token_refuses_units_that_require_another_one() {
 
 #[test]
 fn an_entry_of_level_1_refuses_units_with_producers_keys_and_conditions() {
-    let mut writer = Writer::new();
+    let mut writer = Writer::of(Cluster::of_level(FeatureLevel::V0_4));
     let topic = writer.cluster.create("flights", 1, 1);
     let plain = records(topic, &[0]);
     for unit in

@@ -9,7 +9,7 @@ use carnax_rpc::{
 };
 
 use super::administration::reset;
-use super::{LEASE, WITH_DEAD_LETTERS, Workers, name, put, range};
+use super::{LEASE, WITH_DEAD_LETTERS, Workers, name, put, range, settlement};
 use crate::support::{code, delete, snapshot_bytes, trim};
 
 /// A queue with a run for each message. Lease `n` has the offsets from `1000 * n` on.
@@ -103,4 +103,22 @@ fn a_deleted_queue_is_freed_in_steps_and_its_name_is_free_at_once() {
     assert!(due(&workers.writer.cluster.state, workers.now()));
     workers.apply(Command::ExpireSessions).unwrap();
     assert!(!due(&workers.writer.cluster.state, workers.now()));
+}
+
+#[test]
+fn a_checkpoint_of_level_1_continues_a_sweep_under_its_own_level_only_below_level_14() {
+    for (level, kept) in [(FeatureLevel::V0_4, 2_000), (FeatureLevel::V0_5, 2_500)] {
+        let mut workers = Workers::of_level(level, 1, &[("dead.letter.topic", "dead")]);
+        workers.checks_entries = false;
+        workers.append(0, 2_500);
+        for lease in 0..5 {
+            workers.receive(lease, 500);
+            let reject = |offset| settlement(lease, range(0, offset..offset + 1), SettleAction::Reject);
+            workers.settle_all((lease * 500..lease * 500 + 500).map(reject).collect());
+        }
+        workers.apply(Command::PutQueue(put(None, &[("dead.letter.topic", "")]))).unwrap();
+        workers.writer.cluster.level = FeatureLevel(1);
+        workers.writer.cluster.apply_all(Vec::new());
+        assert_eq!(workers.describe().kept, kept, "level {level}");
+    }
 }
