@@ -21,6 +21,7 @@ mod check;
 mod errors;
 mod extent;
 mod holes;
+mod inactive;
 mod kept;
 mod lease;
 mod marks;
@@ -90,6 +91,8 @@ pub(crate) struct Queue {
     pub(crate) runs: Runs,
     /// The messages below `next` that wait for their delivery time.
     pub(crate) schedule: Timetable,
+    /// Those of deleted topics.
+    pub(crate) inactive_schedule: Timetable,
     /// Dead messages that get no dead letter. Their `due` is the time of their death.
     pub(crate) kept: Runs,
     /// The number of kept messages that a limit or a trim has removed.
@@ -144,6 +147,7 @@ impl Queue {
             kept: Runs::new(&QueueConfig::default()),
             forgotten: 0,
             schedule: Timetable::default(),
+            inactive_schedule: Timetable::default(),
             errors: Errors::default(),
             paused: false,
             config,
@@ -169,7 +173,8 @@ impl Queue {
 
     /// Changes each run, and builds all indexes anew.
     fn rebuild(&mut self, topics: &Topics, now: Timestamp, change: impl Fn(Run) -> Run) {
-        let former = std::mem::replace(&mut self.runs, Runs::new(&self.config));
+        let empty = self.runs.emptied(&self.config);
+        let former = std::mem::replace(&mut self.runs, empty);
         for (on, from, run) in former.iter() {
             self.runs.insert(on, from, change(run.clone()));
         }
@@ -279,7 +284,7 @@ impl Queues {
         self.remove_bookmarks(id, topic);
     }
 
-    /// Removes the messages of a deleted topic. The queues keep its name.
+    /// Removes the messages of a deleted topic, unless they are [inactive]. The queues keep its name.
     pub(crate) fn topic_deleted(&mut self, topic: &TopicName) {
         for name in self.by_topic.get(topic).cloned().iter().flatten() {
             self.change_known(name, |queue| queue.remove_partitions(topic));

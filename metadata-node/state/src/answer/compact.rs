@@ -159,7 +159,7 @@ fn oldest_new_record(
     known: &Compaction,
 ) -> Option<Timestamp> {
     let first = partition.slices.some_from(known.clean_until, 1).pop()?;
-    let latest = first.latest(state.segments.get(first.segment)?.append_time, FeatureLevel::CURRENT);
+    let latest = first.latest(first.append_time(&state.segments)?, FeatureLevel::CURRENT);
     if !state.segments.rewritten().contains_key(&first.segment) {
         return Some(latest);
     }
@@ -188,13 +188,14 @@ fn is_too_young(state: &State, config: &TopicConfig, slice: &Slice, now: Timesta
     if lag.is_zero() {
         return false;
     }
-    // A rewrite loses the time of the append. Waiting again after each one must not exceed `max.compaction.lag.ms`.
+    // A merge keeps only the newest append time, and below level 14 none. Waiting again must not exceed
+    // `max.compaction.lag.ms`.
     let is_overdue =
         config.max_compaction_lag.is_some_and(|max| now.since(slice.max_timestamp_or(now)) >= max.max(lag));
     if is_overdue && state.segments.rewritten().contains_key(&slice.segment) {
         return false;
     }
-    let append_time = state.segments.get(slice.segment).map_or(now, |segment| segment.append_time);
+    let append_time = slice.append_time(&state.segments).unwrap_or(now);
     append_time.max(slice.max_timestamp).saturating_add(lag) > now
 }
 

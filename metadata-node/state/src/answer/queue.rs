@@ -4,7 +4,7 @@ mod delivery;
 mod messages;
 mod schedule;
 
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 use carnax_core::id::{TopicId, TopicPartition};
 use carnax_core::limits;
@@ -220,7 +220,7 @@ fn describe(state: &State, name: &GroupName, queue: &Queue, now: Timestamp) -> Q
         scheduled,
         retention_overdue_ms: u64::try_from(overdue.unwrap_or_default().as_millis()).unwrap_or(u64::MAX),
         paused: queue.paused,
-        kept: queue.kept.messages(),
+        kept: queue.active_kept(),
         forgotten: queue.forgotten,
         member_count: queue.members.len() as u64,
         newly_created: false,
@@ -253,7 +253,8 @@ fn describe_partition(
 /// Returns the counts of a queue, and the number of messages whose delivery time has not come.
 fn counts(state: &State, queue: &Queue, now: Timestamp) -> (QueueCounts, u64) {
     let mut counts = QueueCounts { totals: queue.totals, ..QueueCounts::default() };
-    for (_, from, run) in queue.runs.iter().filter(|(on, from, _)| !queue.sweep.is_stale(*on, *from)) {
+    let active = queue.runs.iter().filter(|(on, ..)| queue.runs.is_active(on.topic));
+    for (_, from, run) in active.filter(|(on, from, _)| !queue.sweep.is_stale(*on, *from)) {
         let messages = run.to.since(from);
         if run.dead.is_some() {
             counts.dead += messages;
@@ -315,15 +316,10 @@ fn new_messages(state: &State, on: TopicPartition, position: &Position, partitio
     first.map_or(0, |first| state.groups.queues.holes.records(on, first.from..partition.stable_offset()))
 }
 
-/// When the object with an offset was written: at the append, or later by a merge.
+/// When the newest record of the page or slice with an offset was appended.
 fn stored_at(state: &State, partition: &Partition, offset: Offset) -> Option<Timestamp> {
-    if let Some(page) = partition.pages.first_ending_after(offset) {
-        return Some(page.written());
+    match partition.pages.first_ending_after(offset) {
+        Some(page) => Some(page.append_time()),
+        None => partition.slices.some_from(offset, 1).pop()?.append_time(&state.segments),
     }
-    let mut time = None;
-    partition.slices.visit_from(offset, &mut |slice| {
-        time = state.segments.get(slice.segment).map(|segment| segment.append_time);
-        ControlFlow::Break(())
-    });
-    time
 }

@@ -11,6 +11,7 @@ use super::commit::stale_incarnation;
 use super::unit::{at_most, invalid};
 use crate::command::{Apply, Outcome, Reply};
 use crate::feature_level::FeatureLevel;
+use crate::log::append_time::KeptAppendTime;
 use crate::log::page::Page;
 use crate::log::partition::Slice;
 use crate::log::segment::Moment;
@@ -61,17 +62,22 @@ impl State {
         if last.end() > partition.stable_offset() {
             return None;
         }
-        let mut latest = Timestamp::MIN;
+        let (mut latest, mut appended) = (Timestamp::MIN, Timestamp::MIN);
         let mut ids = Vec::with_capacity(found.len());
         for slice in &found {
             let only = self.segments.rewritten().get(&slice.segment).copied().flatten();
             let segment = self.segments.get(slice.segment).filter(|_| only == Some(*on))?;
             latest = latest.max(max_timestamp(slice, segment.append_time, at.level));
+            appended = appended.max(slice.append_time(&self.segments)?);
             ids.push(segment.id);
         }
         let range = (*ids.iter().min()?, *ids.iter().max()?);
         let bytes = found.iter().map(|slice: &Slice| u64::from(slice.length)).sum();
-        Some(Page { bytes, ..page(request, size, latest, range) })
+        Some(Page {
+            bytes,
+            appended: KeptAppendTime::of(appended, at.level),
+            ..page(request, size, latest, range)
+        })
     }
 
     fn put_page(&mut self, request: &ReplaceByPage, page: Page) {
@@ -114,5 +120,6 @@ fn page(
         size,
         max_timestamp,
         segments,
+        appended: KeptAppendTime::NONE,
     }
 }

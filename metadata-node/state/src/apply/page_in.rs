@@ -9,6 +9,7 @@ use carnax_core::problem::Problem;
 use carnax_rpc::PlannedSlice;
 
 use crate::command::{self, Apply, Outcome, Reply};
+use crate::log::append_time::KeptAppendTime;
 use crate::log::page::Page;
 use crate::log::partition::{Partition, Slice, Slices};
 use crate::log::segment::{Moment, Segment};
@@ -32,7 +33,7 @@ impl Apply for command::PageIn<'_> {
         }
         let mut slices = Slices::default();
         for listed in content.slices() {
-            slices.push(state.add_paged_segment(at, on, listed));
+            slices.push(state.add_paged_segment(at, on, &page, listed));
         }
         let partition = state.paged_partition(on);
         partition.slices.visit(&mut |slice| slices.push(*slice));
@@ -51,7 +52,13 @@ impl Apply for command::PageIn<'_> {
 
 impl State {
     /// Adds the object of a listed slice as the next segment; returns the slice.
-    fn add_paged_segment(&mut self, at: Moment, on: TopicPartition, listed: &PlannedSlice) -> Slice {
+    fn add_paged_segment(
+        &mut self,
+        at: Moment,
+        on: TopicPartition,
+        page: &Page,
+        listed: &PlannedSlice,
+    ) -> Slice {
         let narrow = |number: u64| u32::try_from(number).expect("checked by ManifestPage::decode");
         let id = listed.segment.segment;
         let slice = Slice {
@@ -61,6 +68,7 @@ impl State {
             start: narrow(listed.bytes.start),
             length: narrow(listed.bytes.length),
             records: narrow(listed.end_offset.since(listed.base_offset)),
+            appended: KeptAppendTime::of(page.append_time().min(id.time()), at.level),
         };
         let incarnation = listed.segment.incarnation;
         let size = narrow(listed.segment_size);

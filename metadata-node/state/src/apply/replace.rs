@@ -18,6 +18,7 @@ use super::unit::{at_most, invalid};
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::deliberate_bugs::Threshold;
 use crate::feature_level::FeatureLevel;
+use crate::log::append_time::KeptAppendTime;
 use crate::log::partition::{Partition, Slice};
 use crate::log::segment::{Moment, Segment, Segments};
 use crate::log::topic::PartitionRef;
@@ -189,6 +190,7 @@ fn new_slice(
     if !found.is_sorted_by(|first, second| partition.can_join(first, second)) {
         return None;
     }
+    let appended = found.iter().map(|slice| slice.append_time(segments).unwrap_or(at.time)).max()?;
     Some(Slice {
         base: *base_offset,
         segment,
@@ -196,6 +198,7 @@ fn new_slice(
         start: u32::try_from(bytes.start).ok()?,
         length: u32::try_from(bytes.length).ok()?,
         records: u32::try_from(last.end().since(*base_offset)).ok()?,
+        appended: KeptAppendTime::of(appended, at.level),
     })
 }
 

@@ -89,13 +89,13 @@ fn runs_are_delivered_and_disjoint((state, queue): (&State, &Queue)) -> bool {
         follows
             && (1..=u64::from(limits::RECEIVE_MESSAGES_MAX)).contains(&run.to.since(from))
             && partition_of(&state.topics, on).is_some_and(|partition| partition.log_start <= from)
-            && queue.positions.get(&on).is_some_and(|position| run.to <= position.next)
+            && queue.next(on).is_some_and(|next| run.to <= next)
     })
 }
 
 /// Without a dead-letter topic, dead messages are dropped, also when the setting is removed.
 fn dead_runs_have_a_topic((_, queue): (&State, &Queue)) -> bool {
-    queue.config.dead_letter_topic.is_some() || queue.runs.first_dead().is_none()
+    queue.config.dead_letter_topic.is_some() || queue.runs.iter().all(|(_, _, run)| run.dead.is_none())
 }
 
 /// A run moves between the two sets, and the sweep removes it from either.
@@ -104,9 +104,8 @@ fn kept_runs_are_dead_and_in_the_log((state, queue): (&State, &Queue)) -> bool {
         && queue.kept.iter().all(|(on, from, run)| {
             run.dead.is_some()
                 && queue.runs.parts(MessageRange { on, from, to: run.to }).next().is_none()
-                && queue.locate(&state.topics, on).is_some_and(|(position, partition)| {
-                    partition.log_start <= from && run.to <= position.next
-                })
+                && partition_of(&state.topics, on).is_some_and(|partition| partition.log_start <= from)
+                && queue.next(on).is_some_and(|next| run.to <= next)
         })
 }
 
@@ -156,11 +155,13 @@ fn marks_are_in_partitions(state: &State) -> bool {
 
 /// A message enters the schedule when `next` passes it, and leaves it when it gets a run.
 fn scheduled_messages_were_passed_and_have_no_run((state, queue): (&State, &Queue)) -> bool {
-    let mut rebuilt = Timetable::default();
-    queue.schedule.iter().all(|(on, block)| {
-        queue
-            .locate(&state.topics, on)
-            .is_some_and(|(position, log)| rebuilt.try_push(on, block.clone(), log.log_start..position.next))
-    }) && rebuilt == queue.schedule
-        && queue.runs.iter().all(|(on, from, run)| queue.schedule.parts(on, from..run.to).next().is_none())
+    [(&queue.schedule, true), (&queue.inactive_schedule, false)].into_iter().all(|(schedule, is_active)| {
+        let mut rebuilt = Timetable::default();
+        schedule.iter().all(|(on, block)| {
+            let bounds = partition_of(&state.topics, on).zip(queue.next(on));
+            queue.runs.is_active(on.topic) == is_active
+                && bounds.is_some_and(|(log, next)| rebuilt.try_push(on, block.clone(), log.log_start..next))
+        }) && rebuilt == *schedule
+            && queue.runs.iter().all(|(on, from, run)| schedule.parts(on, from..run.to).next().is_none())
+    })
 }

@@ -16,6 +16,7 @@ use carnax_rpc::PlannedPage;
 use imbl::OrdMap;
 
 use crate::feature_level::FeatureLevel;
+use crate::log::append_time::KeptAppendTime;
 use crate::log::segment::Moment;
 
 /// A reference to a manifest page.
@@ -37,6 +38,7 @@ pub(crate) struct Page {
     pub(crate) max_timestamp: Timestamp,
     /// Smallest and largest id of its segments.
     pub(crate) segments: (SegmentId, SegmentId),
+    pub(crate) appended: KeptAppendTime,
 }
 
 /// The pages of a partition, in order. Most partitions have none, which takes one word.
@@ -68,18 +70,17 @@ impl Page {
         PlannedPage { key: self.key(on), size: u64::from(self.size) }
     }
 
-    /// The time of its newest record for retention. All its records were appended before its newest segment was written, and
-    /// no record counts as newer than its append.
+    /// The time of its newest record for retention. No record counts as newer than its append.
     pub(crate) fn latest(&self, level: FeatureLevel) -> Timestamp {
         if level < FeatureLevel::PAGE_TIMESTAMPS {
             return self.max_timestamp;
         }
-        self.max_timestamp.min(self.written())
+        self.max_timestamp.min(self.append_time())
     }
 
-    /// When its newest segment was written.
-    pub(crate) fn written(&self) -> Timestamp {
-        self.segments.1.time()
+    /// When its newest record was appended. A page from below level 14 knows only when its newest segment was written.
+    pub(crate) fn append_time(&self) -> Timestamp {
+        self.appended.or(self.segments.1.time())
     }
 
     /// Whether the page may contain a segment with an id in this range.

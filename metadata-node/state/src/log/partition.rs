@@ -17,6 +17,7 @@ pub(crate) use slice::Slice;
 pub(crate) use slices::{Slices, Summary};
 
 use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::log::append_time::KeptAppendTime;
 use crate::log::page::{Page, Pages};
 use crate::log::segment::SegmentNumber;
 
@@ -84,7 +85,8 @@ impl Partition {
             return false;
         }
         let NewSlice { segment, start, length, records, max_timestamp, .. } = new;
-        self.slices.push(Slice { base, segment, max_timestamp, start, length, records });
+        let appended = KeptAppendTime::NONE;
+        self.slices.push(Slice { base, segment, max_timestamp, start, length, records, appended });
         true
     }
 

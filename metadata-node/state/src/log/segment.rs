@@ -23,7 +23,7 @@ use crate::log::inline::{InlineSegment, InlineSegments};
 pub(crate) struct Segment {
     pub(crate) id: SegmentId,
     pub(crate) incarnation: Incarnation,
-    /// Log time of its commit.
+    /// Log time of its commit. The records of a rewritten segment are older: each slice knows their append time.
     pub(crate) append_time: Timestamp,
     /// Length of the object in bytes.
     pub(crate) size: u32,
@@ -46,7 +46,8 @@ pub(crate) struct DeadSegment {
 pub(crate) struct Moment {
     pub(crate) index: LogIndex,
     pub(crate) time: Timestamp,
-    /// The level of the entry. The effect of an entry never changes, so rules of higher levels do not apply to it.
+    /// The level of the entry, or from level 14 on that of the cluster if it is higher. The effect of an entry never changes,
+    /// so rules of higher levels do not apply to it.
     pub(crate) level: FeatureLevel,
 }
 

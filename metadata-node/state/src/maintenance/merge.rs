@@ -143,6 +143,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::log::append_time::KeptAppendTime;
     use crate::log::segment::SegmentNumber;
 
     const MIB: u64 = 1024 * 1024;
@@ -164,6 +165,7 @@ mod tests {
             start: 8,
             length: u32::try_from(*length).unwrap(),
             records: 1,
+            appended: KeptAppendTime::NONE,
         };
         (0..).zip(lengths).map(slice).collect()
     }

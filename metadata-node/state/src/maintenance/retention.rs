@@ -11,9 +11,68 @@ use carnax_core::time::Timestamp;
 
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::feature_level::FeatureLevel;
+use crate::log::page::Page;
+use crate::log::partition::{Partition, Slice};
 use crate::log::segment::{Moment, Segments};
 use crate::log::topic::PartitionRef;
 use crate::maintenance::table::Tables;
+
+/// The times from which retention counts for the records of a slice or page.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Age {
+    /// The time of the newest record.
+    latest: Timestamp,
+    /// When the last record was appended, or released by the end of a transaction.
+    readable: Timestamp,
+    level: FeatureLevel,
+}
+
+impl Age {
+    pub(crate) fn of_slice(
+        partition: &Partition,
+        slice: &Slice,
+        segments: &Segments,
+        level: FeatureLevel,
+    ) -> Option<Self> {
+        let appended = slice.append_time(segments)?;
+        Some(Self {
+            latest: slice.latest(appended, level),
+            readable: readable(partition, slice.end(), appended),
+            level,
+        })
+    }
+
+    fn of_page(partition: &Partition, page: &Page, level: FeatureLevel) -> Self {
+        Self {
+            latest: page.latest(level),
+            readable: readable(partition, page.end, page.append_time()),
+            level,
+        }
+    }
+
+    /// That of the first page or slice that ends after an offset.
+    pub(crate) fn at(
+        partition: &Partition,
+        offset: Offset,
+        segments: &Segments,
+        level: FeatureLevel,
+    ) -> Option<Self> {
+        match partition.pages.first_ending_after(offset) {
+            Some(page) => Some(Self::of_page(partition, page, level)),
+            None => Self::of_slice(partition, &partition.slices.some_from(offset, 1).pop()?, segments, level),
+        }
+    }
+
+    /// The time after which the records have expired: they are older than the retention, and their [`stay`] is over. Queues,
+    /// tables and open transactions can keep them longer.
+    pub(crate) fn expiry(self, retention: Duration) -> Timestamp {
+        let by_age = self.latest.saturating_add(retention);
+        if self.level < FeatureLevel::V0_3 {
+            return by_age;
+        }
+        by_age.max(self.readable.saturating_add(stay(retention)))
+    }
+}
 
 /// The log start that retention requires, if it is above the current one. It passes at most `slices_left` slices.
 ///
@@ -35,23 +94,22 @@ pub(crate) fn log_start(
     let mut start = partition.log_start;
     let mut left = config.retention_bytes.map_or(0, |_| partition.bytes());
     let holds = LazyCell::new(holds);
-    let mut is_removable = |latest: Timestamp, written: Timestamp, end: Offset, bytes: u64| {
-        let readable = partition.releases.last_below(end).map_or(written, |released| released.max(written));
+    let mut is_removable = |age: Age, end: Offset, bytes: u64| {
         left = left.saturating_sub(bytes);
-        let is_due = |at: Moment| {
-            config.retention.is_some_and(|retention| has_expired(latest, readable, retention, at))
+        let is_due = |time: Timestamp| {
+            config.retention.is_some_and(|retention| time > age.expiry(retention))
                 || config.retention_bytes.is_some_and(|kept| left >= kept)
         };
-        if !is_due(at) {
+        if !is_due(at.time) {
             return false;
         }
         let wait =
             holds.iter().filter(|(from, _)| *from < end).map(|(_, wait)| *wait).max().unwrap_or_default();
-        at.time.since(readable) >= wait && is_due(Moment { time: at.time.saturating_sub(wait), ..at })
+        at.time.since(age.readable) >= wait && is_due(at.time.saturating_sub(wait))
     };
     let end = partition.stable_offset().min(tables.held_from(known));
     for page in partition.pages.all() {
-        if page.end > end || !is_removable(page.latest(at.level), page.written(), page.end, page.bytes) {
+        if page.end > end || !is_removable(Age::of_page(partition, page, at.level), page.end, page.bytes) {
             return (start > partition.log_start).then_some(start);
         }
         start = start.max(page.end);
@@ -60,13 +118,8 @@ pub(crate) fn log_start(
         if slice.end() > end || *slices_left == 0 {
             return ControlFlow::Break(());
         }
-        let append_time = segments.get(slice.segment).map_or(at.time, |segment| segment.append_time);
-        if !is_removable(
-            slice.latest(append_time, at.level),
-            append_time,
-            slice.end(),
-            u64::from(slice.length),
-        ) {
+        let age = Age::of_slice(partition, slice, segments, at.level);
+        if !age.is_some_and(|age| is_removable(age, slice.end(), u64::from(slice.length))) {
             if deliberate_bugs::makes(DeliberateBug::RetireTooMuch) {
                 start = slice.end();
             }
@@ -85,9 +138,7 @@ pub(crate) fn stay(retention: Duration) -> Duration {
     retention.min(limits::RETENTION_AFTER_APPEND)
 }
 
-/// Whether records are older than the retention, and their [`stay`] is over. The state does not keep the append times of
-/// rewritten slices, so the stay starts again with each rewrite.
-fn has_expired(latest: Timestamp, readable: Timestamp, retention: Duration, at: Moment) -> bool {
-    let is_new = at.level >= FeatureLevel::V0_3 && at.time.since(readable) <= stay(retention);
-    at.time.since(latest) > retention && !is_new
+/// When the records below an offset had all become readable.
+fn readable(partition: &Partition, end: Offset, appended: Timestamp) -> Timestamp {
+    partition.releases.last_below(end).map_or(appended, |released| released.max(appended))
 }

@@ -1,7 +1,8 @@
 //! The progress of a queue in a deleted topic, from which it continues if the topic returns.
 //!
-//! One command copies a limited number of rows. A partition with more continues at the first message that was left out, so
-//! that it loses none, but delivers later ones again.
+//! From level 14 on, a bookmark has only positions, and the other rows [stay](super::inactive). At level 13, it has copies
+//! of a limited number of rows. A partition with more continues at the first message that was left out, and so delivers
+//! later ones again.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::capacity::Sizes;
 use super::errors::ENTRY_BYTES;
-use super::{DEATHS_MAX, Queue, Queues, Run, partition_of};
+use super::{DEATHS_MAX, Position, Queue, Queues, Run, partition_of};
 use crate::deliberate_bugs::Threshold;
 use crate::log::segment::Moment;
 use crate::log::topic::Topics;
@@ -29,19 +30,26 @@ const ROWS_MAX: usize = 5_000;
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bookmark {
     pub(crate) topic: TopicName,
-    order: QueueOrder,
-    partitions: Vec<Progress>,
-    deaths: Vec<MessageRange>,
+    pub(super) order: QueueOrder,
+    /// In order.
+    pub(super) partitions: Vec<Progress>,
+    pub(super) deaths: Vec<MessageRange>,
+    /// Whether the rows are still in the queue.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) rows_stay: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Progress {
-    partition: TopicPartition,
+pub(super) struct Progress {
+    pub(super) partition: TopicPartition,
     next: Offset,
     runs: Vec<(Offset, Run)>,
     kept: Vec<(Offset, Run)>,
     schedule: Vec<Arc<ScheduleBlock>>,
     errors: Vec<(Offset, Timestamp, Arc<str>)>,
+    /// As in a [`Position`], if the rows stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    oldest: Option<(Offset, Timestamp)>,
 }
 
 /// The rows that a deletion may still copy.
@@ -63,29 +71,21 @@ impl Queues {
         for name in &names {
             self.change_known(name, |queue| {
                 let partitions = queue.partitions_of(id).map(|on| queue.progress(on, &mut room)).collect();
-                let deaths = queue.deaths.iter().filter(|dead| dead.on.topic == id).copied().collect();
-                queue.add_bookmark(
-                    id,
-                    Arc::new(Bookmark {
-                        topic: topic.clone(),
-                        order: queue.config.order,
-                        partitions,
-                        deaths,
-                    }),
-                );
+                queue.add_bookmark(id, Arc::new(queue.bookmark(id, topic, partitions)));
             });
         }
     }
 
     pub(crate) fn remove_bookmarks(&mut self, id: TopicId, topic: &TopicName) {
         for name in self.by_topic.get(topic).cloned().iter().flatten() {
-            self.change_known(name, |queue| queue.take_bookmark(id));
+            self.change_known(name, |queue| queue.drop_bookmark(id));
         }
     }
 
     /// Checks that the queues of a name have removed the runs that they had in a deleted topic.
     pub(crate) fn check_swept(&self, id: TopicId, topic: &TopicName) -> Result<(), Problem> {
-        if self.of_topic(topic).flat_map(|queue| queue.sweep.stale.keys()).all(|on| on.topic != id) {
+        let without_rows = self.of_topic(topic).filter(|queue| queue.runs.is_active(id));
+        if without_rows.flat_map(|queue| queue.sweep.stale.keys()).all(|on| on.topic != id) {
             return Ok(());
         }
         Err(Problem::of(ErrorCode::TooManyRequests).with(|facts| {
@@ -100,11 +100,17 @@ impl Queues {
             let bookmark = self.change_known(name, |queue| queue.take_bookmark(id));
             let resumed = self.change_bounded(name, |queue| {
                 queue.add_partitions(topics, topic);
-                queue.move_topic(topics, at.time, id, queue.start);
-                let Some(bookmark) = bookmark else { return };
-                for progress in &bookmark.partitions {
-                    queue.resume(at, progress, bookmark.order);
-                    queue.refresh(topics, at.time, progress.partition);
+                let Some(bookmark) = bookmark else {
+                    return queue.move_topic(topics, at.time, id, queue.start);
+                };
+                if bookmark.rows_stay {
+                    queue.activate(topics, at.time, id, &bookmark);
+                } else {
+                    queue.move_topic(topics, at.time, id, queue.start);
+                    for progress in &bookmark.partitions {
+                        queue.resume(at, progress, bookmark.order);
+                        queue.refresh(topics, at.time, progress.partition);
+                    }
                 }
                 let is_delivered = |dead: &&MessageRange| {
                     queue.positions.get(&dead.on).is_some_and(|position| dead.to <= position.next)
@@ -121,13 +127,22 @@ impl Queues {
 }
 
 impl Queue {
+    pub(super) fn bookmark(&self, id: TopicId, topic: &TopicName, partitions: Vec<Progress>) -> Bookmark {
+        let deaths = self.deaths.iter().filter(|dead| dead.on.topic == id).copied().collect();
+        Bookmark { topic: topic.clone(), order: self.config.order, partitions, deaths, rows_stay: false }
+    }
+
     pub(crate) fn add_bookmark(&mut self, id: TopicId, bookmark: Arc<Bookmark>) {
+        if bookmark.rows_stay {
+            self.runs.deactivate(id);
+        }
         self.bookmarked.replace(Sizes::default(), bookmark.sizes());
         self.bookmarks.insert(id, bookmark);
     }
 
     pub(super) fn take_bookmark(&mut self, id: TopicId) -> Option<Arc<Bookmark>> {
         let bookmark = self.bookmarks.remove(&id)?;
+        self.runs.activate(id);
         self.bookmarked.replace(bookmark.sizes(), Sizes::default());
         Some(bookmark)
     }
@@ -162,6 +177,7 @@ impl Queue {
             kept,
             schedule: self.schedule.parts(on, Offset::ZERO..next).collect(),
             errors,
+            oldest: None,
         }
     }
 
@@ -191,7 +207,30 @@ impl Queue {
     }
 }
 
+impl Progress {
+    /// Without copies of rows.
+    pub(super) fn at(partition: TopicPartition, Position { next, oldest, .. }: Position) -> Self {
+        Self {
+            partition,
+            next,
+            runs: Vec::new(),
+            kept: Vec::new(),
+            schedule: Vec::new(),
+            errors: Vec::new(),
+            oldest,
+        }
+    }
+
+    pub(super) fn position(&self) -> Position {
+        Position { oldest: self.oldest, ..Position::at(self.next) }
+    }
+}
+
 impl Bookmark {
+    pub(super) fn progress(&self, on: TopicPartition) -> Option<&Progress> {
+        self.partitions.get(self.partitions.binary_search_by_key(&on, |progress| progress.partition).ok()?)
+    }
+
     /// Whether its topic is deleted, and its rows are in order and in the log.
     pub(crate) fn is_valid(&self, topics: &Topics, id: TopicId) -> bool {
         let is_in_log = |Progress { partition, next, runs, kept, schedule, .. }: &Progress| {

@@ -91,7 +91,7 @@ impl Queues {
     pub(crate) fn room(&self, queue: &Queue, unfinished_max: u64, level: FeatureLevel) -> u64 {
         let max = Threshold::UnfinishedMessages.of(limits::UNFINISHED_MESSAGES_MAX);
         let in_cluster = self.usage.queue_room(queue, |sizes| sizes.unfinished, max, level);
-        unfinished_max.saturating_sub(queue.runs.messages()).min(in_cluster)
+        unfinished_max.saturating_sub(queue.runs.active_messages()).min(in_cluster)
     }
 
     pub(super) fn kept_max(&self, queue: &Queue) -> u64 {

@@ -20,7 +20,7 @@ pub(super) const PARTITION_KEY: u64 = 0;
 pub(crate) struct Position {
     /// The first offset that was neither delivered nor read ahead.
     pub(crate) next: Offset,
-    /// The first unfinished offset, and the log time since which it is the first. Merges do not keep append times, so
+    /// The first unfinished offset, and the log time since which it is the first. A merge keeps only its newest append time, so
     /// this shows the age of a message that is stuck.
     pub(crate) oldest: Option<(Offset, Timestamp)>,
     /// When a run can be leased next.
@@ -172,7 +172,7 @@ impl Queue {
             self.topics.remove(name);
             self.implicit.remove(name);
             for id in self.bookmarked_topics(name) {
-                self.take_bookmark(id);
+                self.drop_bookmark(id);
             }
         }
     }
@@ -195,10 +195,16 @@ impl Queue {
     /// Removes the partitions of a topic of the queue, but not its name.
     pub(super) fn remove_partitions(&mut self, name: &TopicName) {
         let Some(id) = self.topics.insert(name.clone(), None).flatten() else { return };
-        Arc::make_mut(&mut self.deaths).retain(|range| range.on.topic != id);
         self.schedule.remove_topic(id);
         for on in self.partitions_of(id).collect::<Vec<_>>() {
             self.discard(on, Offset::MAX);
+        }
+        self.remove_positions(id);
+    }
+
+    pub(super) fn remove_positions(&mut self, id: TopicId) {
+        Arc::make_mut(&mut self.deaths).retain(|range| range.on.topic != id);
+        for on in self.partitions_of(id).collect::<Vec<_>>() {
             self.with_new.remove(&on);
             if let Some(due) = self.positions.remove(&on).and_then(|position| position.due) {
                 self.by_due.remove(&(due, on));

@@ -37,7 +37,8 @@ impl Queues {
     ) -> Result<ChangedMessages, Problem> {
         let mut queue = self.open_for(&request.queue, &request.ranges)?;
         let messages_max = queue.runs.messages() + room;
-        let ranges = request.ranges.iter().flat_map(|range| queue.revive(now, *range)).collect();
+        let ranges =
+            queue.active(&request.ranges).into_iter().flat_map(|range| queue.revive(now, range)).collect();
         check_room(queue.runs.messages(), messages_max)?;
         self.store_changed(topics, now, &request.queue, queue, ranges)
     }
@@ -56,8 +57,8 @@ impl Queues {
         let messages_max = queue.runs.messages() + room;
         let lease = Lease { id: request.lease, holder: None, backoff_ms: 0 };
         let due = now.saturating_add(Duration::from_millis(queue.config.lease_ms.into()));
-        let mut ranges = Vec::new();
-        for range in &request.ranges {
+        let (wanted, mut ranges) = (queue.active(&request.ranges), Vec::new());
+        for range in &wanted {
             queue.add_runs_until(topics, now, *range, messages_max)?;
             for part in queue.runs.first_parts(*range, usize::MAX) {
                 let run = queue.runs.take(part);
@@ -65,7 +66,7 @@ impl Queues {
                 ranges.push(part);
             }
         }
-        for partition in partitions(&request.ranges) {
+        for partition in partitions(&wanted) {
             queue.end_other_leases(now, partition, &lease);
             queue.refresh(topics, now, partition);
         }
@@ -117,6 +118,10 @@ impl Queues {
 }
 
 impl Queue {
+    fn active(&self, ranges: &[MessageRange]) -> Vec<MessageRange> {
+        ranges.iter().copied().filter(|range| self.runs.is_active(range.on.topic)).collect()
+    }
+
     /// Returns the parts of the range that were dead. A worker that is copying them loses its lease.
     fn revive(&mut self, now: Timestamp, range: MessageRange) -> Vec<MessageRange> {
         let mut dead = Vec::new();

@@ -43,14 +43,21 @@ pub(crate) struct Runs {
     by_offset: OrdMap<(TopicPartition, Offset), Run>,
     /// Number of offsets in all runs.
     messages: u64,
+    /// The same for each topic that has any.
+    topic_messages: OrdMap<TopicId, u64>,
+    /// The topics whose runs are [inactive](super::inactive). After a change, each of their runs must be taken and inserted
+    /// again.
+    inactive: OrdSet<TopicId>,
+    inactive_messages: u64,
     by_lease: OrdSet<(LeaseId, TopicPartition, Offset)>,
     by_holder: OrdSet<(MemberId, TopicPartition, Offset)>,
     /// Runs with a key that are not dead, by their [rank](Self::rank).
     by_key: OrdSet<(TopicPartition, u64, (bool, Offset))>,
     /// Runs that can be delivered when they are due: not dead or exhausted, and the first of their key.
     deliverable: OrdSet<(TopicPartition, Timestamp, Offset)>,
-    /// Runs that have had all their deliveries, and die when they are due.
+    /// Active runs that have had all their deliveries, and die when they are due.
     exhausted: OrdSet<(Timestamp, TopicPartition, Offset)>,
+    /// Active runs that are dead.
     dead: OrdSet<(Timestamp, TopicPartition, Offset)>,
 }
 
@@ -76,6 +83,9 @@ impl Runs {
             order: config.order,
             by_offset: OrdMap::new(),
             messages: 0,
+            topic_messages: OrdMap::new(),
+            inactive: OrdSet::new(),
+            inactive_messages: 0,
             by_lease: OrdSet::new(),
             by_holder: OrdSet::new(),
             by_key: OrdSet::new(),
@@ -85,8 +95,38 @@ impl Runs {
         }
     }
 
+    /// No runs, and the same inactive topics.
+    pub(super) fn emptied(&self, config: &QueueConfig) -> Self {
+        Self { inactive: self.inactive.clone(), ..Self::new(config) }
+    }
+
+    /// Includes inactive ones.
     pub(crate) fn messages(&self) -> u64 {
         self.messages
+    }
+
+    pub(crate) fn active_messages(&self) -> u64 {
+        self.messages - self.inactive_messages
+    }
+
+    pub(super) fn messages_of(&self, topic: TopicId) -> u64 {
+        self.topic_messages.get(&topic).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn is_active(&self, topic: TopicId) -> bool {
+        !self.inactive.contains(&topic)
+    }
+
+    pub(super) fn deactivate(&mut self, topic: TopicId) {
+        if self.inactive.insert(topic).is_none() {
+            self.inactive_messages += self.messages_of(topic);
+        }
+    }
+
+    pub(super) fn activate(&mut self, topic: TopicId) {
+        if self.inactive.remove(&topic).is_some() {
+            self.inactive_messages -= self.messages_of(topic);
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -133,17 +173,19 @@ impl Runs {
         self.by_offset.get_next(&(on, from)).map(|(start, _)| *start)
     }
 
-    /// The runs of a lease, in order.
+    /// The active runs of a lease, in order.
     pub(crate) fn of_lease(&self, id: LeaseId) -> impl Iterator<Item = (MessageRange, &Run)> {
         let entries = self.by_lease.range((id, first_partition(), Offset::ZERO)..);
-        entries.take_while(move |(of, ..)| *of == id).filter_map(|(_, on, from)| self.get(*on, *from))
+        let entries = entries.take_while(move |(of, ..)| *of == id);
+        entries.filter(|(_, on, _)| self.is_active(on.topic)).filter_map(|(_, on, from)| self.get(*on, *from))
     }
 
-    /// The ranges of up to `count` runs of a holder, in order.
+    /// The active ranges among up to `count` runs of a holder, in order.
     pub(super) fn of_holder(&self, holder: &MemberId, count: usize) -> Vec<MessageRange> {
         let entries = self.by_holder.range((holder.clone(), first_partition(), Offset::ZERO)..);
         let entries = entries.take_while(|(of, ..)| of == holder).take(count);
-        entries.filter_map(|(_, on, from)| Some(self.get(*on, *from)?.0)).collect()
+        let active = entries.filter(|(_, on, _)| self.is_active(on.topic));
+        active.filter_map(|(_, on, from)| Some(self.get(*on, *from)?.0)).collect()
     }
 
     /// The runs with a key that are not dead, in order.
@@ -181,7 +223,8 @@ impl Runs {
 
     /// Adds a run that overlaps no other.
     pub(crate) fn insert(&mut self, on: TopicPartition, from: Offset, run: Run) {
-        self.messages = self.messages.saturating_add(run.to.since(from));
+        self.count(on.topic, |messages| messages.saturating_add(run.to.since(from)));
+        let is_active = self.is_active(on.topic);
         if let Some(Lease { id, holder, .. }) = &run.lease {
             self.by_lease.insert((*id, on, from));
             if let Some(holder) = holder {
@@ -189,11 +232,11 @@ impl Runs {
             }
         }
         if run.dead.is_some() {
-            self.dead.insert((run.due, on, from));
+            self.dead.extend(is_active.then_some((run.due, on, from)));
         } else {
             let is_first = run.key.is_none_or(|key| self.add_to_key(on, key, self.rank(from, &run)));
             if self.is_exhausted(&run) {
-                self.exhausted.insert((run.due, on, from));
+                self.exhausted.extend(is_active.then_some((run.due, on, from)));
             } else if is_first {
                 self.deliverable.insert((on, run.ready(), from));
             }
@@ -223,7 +266,7 @@ impl Runs {
 
     fn remove(&mut self, on: TopicPartition, from: Offset) -> Run {
         let run = self.by_offset.remove(&(on, from)).expect("the caller has found the run");
-        self.messages = self.messages.saturating_sub(run.to.since(from));
+        self.count(on.topic, |messages| messages.saturating_sub(run.to.since(from)));
         if let Some(Lease { id, holder, .. }) = &run.lease {
             self.by_lease.remove(&(*id, on, from));
             if let Some(holder) = holder {
@@ -240,6 +283,18 @@ impl Runs {
             self.remove_from_key(on, key, self.rank(from, &run));
         }
         run
+    }
+
+    /// Changes the numbers of messages that include a topic.
+    fn count(&mut self, topic: TopicId, change: impl Fn(u64) -> u64) {
+        self.messages = change(self.messages);
+        if !self.is_active(topic) {
+            self.inactive_messages = change(self.inactive_messages);
+        }
+        match change(self.messages_of(topic)) {
+            0 => self.topic_messages.remove(&topic),
+            messages => self.topic_messages.insert(topic, messages),
+        };
     }
 
     /// Orders the runs of a key. With `order=key`, a leased run stays ahead of an earlier one that is sent back, so that

@@ -130,6 +130,9 @@ impl Queue {
         Settlement { range, lease, action, error }: &Settlement,
         unsettled: &mut dyn FnMut(Offset, Offset, UnsettledReason),
     ) {
+        if !self.runs.is_active(range.on.topic) {
+            return unsettled(range.from, range.to, UnsettledReason::LeaseLost);
+        }
         let parts =
             self.runs.parts(*range).map(|(part, run)| (part, run.is_held_by(lease), run.dead.is_some()));
         let mut done = range.from;
@@ -277,7 +280,7 @@ impl Queues {
         for (id, range) in &unit.acknowledged {
             check_range(*range)?;
             let mut held = range.from;
-            for (part, run) in queue.runs.parts(*range) {
+            for (part, run) in queue.runs.parts(*range).filter(|_| queue.runs.is_active(range.on.topic)) {
                 if part.from == held
                     && !queue.sweep.is_stale(part.on, held)
                     && run.is_held_by(&LeaseRef::Id(*id))

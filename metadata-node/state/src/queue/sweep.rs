@@ -16,7 +16,7 @@ use crate::log::topic::Topics;
 /// The outstanding work of a queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Sweep {
-    /// The first run to which changed settings were not applied.
+    /// The first run to which changed settings, or the deletion or return of its topic, were not applied.
     pub(crate) cursor: Option<(TopicPartition, Offset)>,
     /// The offsets below which runs must be removed: the log start, or `Offset::MAX` if they do not count as expired.
     pub(crate) stale: OrdMap<TopicPartition, Offset>,

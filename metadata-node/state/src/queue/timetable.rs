@@ -178,6 +178,15 @@ impl<const BY_LATEST: bool> Timetable<BY_LATEST> {
         }
     }
 
+    /// Moves the blocks of a topic to a table that has none of it, in one step for each partition.
+    pub(super) fn move_topic(&mut self, topic: TopicId, to: &mut Self) {
+        for on in partitions_of(&self.partitions, topic) {
+            self.change_partition(on, |blocks| {
+                to.change_partition(on, |empty| std::mem::swap(blocks, empty))
+            });
+        }
+    }
+
     fn change_partition(&mut self, on: TopicPartition, change: impl FnOnce(&mut Blocks)) {
         let blocks = self.partitions.entry(on).or_default();
         let summary = |blocks: &Blocks| {

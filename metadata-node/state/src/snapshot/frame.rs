@@ -33,6 +33,7 @@ use super::wakeup::WakeupRow;
 use crate::cluster::node::Node;
 use crate::feature_level::FeatureLevel;
 use crate::group::TopicChange;
+use crate::log::append_time::KeptAppendTime;
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
 use crate::log::topic::Deletion;
@@ -191,8 +192,17 @@ pub(super) struct TopicHead {
 /// Log start, end, the first slices.
 pub(super) type PartitionRow = (u64, u64, Vec<SliceRow>);
 
-/// Base offset, segment number, largest timestamp, first byte, bytes, records.
-pub(super) type SliceRow = (u64, u64, i64, u32, u32, u32);
+/// Base offset, segment number, largest timestamp, first byte, bytes, records, append time.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SliceRow(
+    u64,
+    u64,
+    i64,
+    u32,
+    u32,
+    u32,
+    #[serde(default, skip_serializing_if = "KeptAppendTime::is_none")] KeptAppendTime,
+);
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct End {
@@ -203,12 +213,12 @@ pub(super) struct End {
 }
 
 pub(super) fn slice_to_row(slice: &Slice) -> SliceRow {
-    let Slice { base, segment, max_timestamp, start, length, records } = *slice;
-    (base.0, segment.0, max_timestamp.millis(), start, length, records)
+    let Slice { base, segment, max_timestamp, start, length, records, appended } = *slice;
+    SliceRow(base.0, segment.0, max_timestamp.millis(), start, length, records, appended)
 }
 
 pub(super) fn slice_from_row(row: SliceRow) -> Slice {
-    let (base, segment, max_timestamp, start, length, records) = row;
+    let SliceRow(base, segment, max_timestamp, start, length, records, appended) = row;
     Slice {
         base: Offset(base),
         segment: SegmentNumber(segment),
@@ -216,5 +226,6 @@ pub(super) fn slice_from_row(row: SliceRow) -> Slice {
         start,
         length,
         records,
+        appended,
     }
 }

@@ -3,15 +3,30 @@
 use carnax_core::id::{Incarnation, LogIndex, PageId, PartitionIndex, SegmentId, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use super::check::{Checked, require};
 use crate::State;
+use crate::log::append_time::KeptAppendTime;
 use crate::log::page::{DeadPage, Page};
 use crate::log::topic::Topic;
 
 /// Id, incarnation, first offset, one past the last offset, bytes of its slices, number of slices, bytes of its object,
-/// largest timestamp, smallest and largest id of its segments.
-pub(super) type PageRow = (PageId, Incarnation, u64, u64, u64, u32, u32, i64, SegmentId, SegmentId);
+/// largest timestamp, smallest and largest id of its segments, append time.
+#[derive(Serialize, Deserialize)]
+pub(super) struct PageRow(
+    PageId,
+    Incarnation,
+    u64,
+    u64,
+    u64,
+    u32,
+    u32,
+    i64,
+    SegmentId,
+    SegmentId,
+    #[serde(default, skip_serializing_if = "KeptAppendTime::is_none")] KeptAppendTime,
+);
 
 /// Log index at which it died, partition, log time at which it died, whether it owns its slices, page.
 pub(super) type DeadPageRow = (LogIndex, TopicPartition, Timestamp, bool, PageRow);
@@ -52,12 +67,35 @@ pub(super) fn read_dead(state: &mut State, rows: Vec<DeadPageRow>) -> Checked {
 }
 
 fn page_to_row(page: &Page) -> PageRow {
-    let Page { id, incarnation, base, end, bytes, slices, size, max_timestamp, segments } = *page;
-    (id, incarnation, base.0, end.0, bytes, slices, size, max_timestamp.millis(), segments.0, segments.1)
+    let Page {
+        id,
+        incarnation,
+        base,
+        end,
+        bytes,
+        slices,
+        size,
+        max_timestamp,
+        segments: (first, last),
+        appended,
+    } = *page;
+    PageRow(
+        id,
+        incarnation,
+        base.0,
+        end.0,
+        bytes,
+        slices,
+        size,
+        max_timestamp.millis(),
+        first,
+        last,
+        appended,
+    )
 }
 
 fn page_from_row(row: PageRow) -> Page {
-    let (id, incarnation, base, end, bytes, slices, size, max_timestamp, first, last) = row;
+    let PageRow(id, incarnation, base, end, bytes, slices, size, max_timestamp, first, last, appended) = row;
     Page {
         id,
         incarnation,
@@ -68,5 +106,6 @@ fn page_from_row(row: PageRow) -> Page {
         size,
         max_timestamp: Timestamp::from_millis(max_timestamp),
         segments: (first, last),
+        appended,
     }
 }

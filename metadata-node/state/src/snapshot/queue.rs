@@ -241,8 +241,10 @@ pub(super) fn add_past_marks(state: &mut State, (on, past): PastRow) -> Checked 
 pub(super) fn add_scheduled(state: &mut State, (on, block): BlockRow) -> Checked {
     let log_start = partition_of(&state.topics, on).ok_or("a schedule in an unknown partition")?.log_start;
     change_last(state, |queue| {
-        let next = queue.positions.get(&on).map_or(log_start, |position| position.next);
-        require(queue.schedule.try_push(on, block, log_start..next), "an invalid schedule")
+        let next = queue.next(on).unwrap_or(log_start);
+        let schedule =
+            if queue.runs.is_active(on.topic) { &mut queue.schedule } else { &mut queue.inactive_schedule };
+        require(schedule.try_push(on, block, log_start..next), "an invalid schedule")
     })
 }
 
@@ -278,9 +280,8 @@ fn add_to(state: &mut State, row: RunRow, runs: fn(&mut Queue) -> &mut Runs) -> 
     let on = TopicPartition { topic, partition };
     let log_start = partition_of(&state.topics, on).map(|partition| partition.log_start);
     change_last(state, |queue| {
-        let bounds = log_start.zip(queue.positions.get(&on));
-        let is_delivered =
-            bounds.is_some_and(|(log_start, position)| log_start <= from && to <= position.next);
+        let bounds = log_start.zip(queue.next(on));
+        let is_delivered = bounds.is_some_and(|(log_start, next)| log_start <= from && to <= next);
         require(
             from < to && (is_delivered || queue.sweep.is_stale(on, from)),
             "a run outside the delivered offsets",

@@ -250,12 +250,20 @@ fn write_queues(queues: &Queues, frames: &mut Frames<'_>) -> io::Result<()> {
         frames.put(&Frame::Queue(Box::new(queue::head(name, known))))?;
         frames.put_rows(queue::member_rows(known), Frame::QueueMembers)?;
         frames.put_rows(queue::position_rows(known), Frame::QueuePositions)?;
-        queue::block_rows(&known.schedule).try_for_each(|rows| frames.put(&Frame::QueueSchedule(rows)))?;
+        // Rows that stay in a deleted topic are checked against its bookmark.
+        let (with_rows, with_copies): (Vec<_>, Vec<_>) =
+            known.bookmarks.clone().into_iter().partition(|(_, bookmark)| bookmark.rows_stay);
+        for (topic, bookmark) in with_rows {
+            frames.put(&Frame::QueueBookmark(topic, bookmark))?;
+        }
+        for schedule in [&known.schedule, &known.inactive_schedule] {
+            queue::block_rows(schedule).try_for_each(|rows| frames.put(&Frame::QueueSchedule(rows)))?;
+        }
         frames.put_rows(known.sweep.stale.clone().into_iter(), Frame::QueueStaleRuns)?;
         frames.put_rows(queue::run_rows(&known.runs), Frame::QueueRuns)?;
         frames.put_rows(queue::run_rows(&known.kept), Frame::QueueKeptRuns)?;
         frames.put_rows(queue::error_rows(known), Frame::QueueErrors)?;
-        for (topic, bookmark) in known.bookmarks.clone() {
+        for (topic, bookmark) in with_copies {
             frames.put(&Frame::QueueBookmark(topic, bookmark))?;
         }
     }

@@ -21,6 +21,7 @@ use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
 use crate::log::topic::PartitionRef;
 use crate::maintenance::merge::final_bytes;
+use crate::maintenance::retention::Age;
 
 /// The time between two passes, unless `erase.delay.ms` is shorter.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -159,12 +160,17 @@ fn lifetime(state: &State, run: &Run<'_>) -> Lifetime {
     if config.cleanup_compact || config.retention_bytes.is_some() {
         return Lifetime::Topic(run.on.topic);
     }
-    let times = run.slices.iter().filter_map(|slice| {
-        Some(slice.latest(state.segments.get(slice.segment)?.append_time, FeatureLevel::CURRENT))
-    });
-    let Some((latest, retention)) = times.max().zip(config.retention) else { return Lifetime::Unlimited };
-    let expiry = latest.saturating_add(retention).since(Timestamp::EPOCH);
-    Lifetime::Period(expiry.as_millis() / state.settings.typed.erase_delay.as_millis())
+    let expiry = |slice| {
+        let partition = run.topic.partition(run.on.partition).ok()?;
+        Some(
+            Age::of_slice(partition, slice, &state.segments, FeatureLevel::CURRENT)?
+                .expiry(config.retention?),
+        )
+    };
+    let Some(expiry) = run.slices.iter().filter_map(expiry).max() else { return Lifetime::Unlimited };
+    Lifetime::Period(
+        expiry.since(Timestamp::EPOCH).as_millis() / state.settings.typed.erase_delay.as_millis(),
+    )
 }
 
 /// The run, if its slices have not changed since the start of the pass and are in no other plan.

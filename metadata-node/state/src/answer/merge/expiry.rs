@@ -3,6 +3,8 @@
 //! A merge pays off if the merged slice outlives the objects that it replaces, which are kept for `delete.grace.ms`.
 //! Records that expire earlier would only be stored twice until then. They are merged nevertheless if memory is scarce.
 
+use std::time::Duration;
+
 use carnax_core::id::TopicPartition;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
@@ -11,6 +13,7 @@ use carnax_rpc::TopicConfig;
 use crate::State;
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::Partition;
+use crate::maintenance::retention::Age;
 
 /// The first offset that is worth merging: retention will remove all records below it within `delete.grace.ms`.
 pub(super) fn first_lasting(
@@ -26,7 +29,7 @@ pub(super) fn first_lasting(
     let grace = state.settings.typed.delete_grace;
     let by_age = config
         .retention
-        .map(|retention| first_since(state, partition, now.saturating_add(grace).saturating_sub(retention)));
+        .map(|retention| first_unexpired(state, partition, retention, now.saturating_add(grace)));
     let by_bytes = config.retention_bytes.map(|kept| {
         // The same number of bytes is expected to arrive as in the last period of this length.
         let recent = partition.slices.first_reaching(now.saturating_sub(grace));
@@ -38,16 +41,13 @@ pub(super) fn first_lasting(
     by_age.max(by_bytes).unwrap_or(Offset::ZERO).min(scheduled)
 }
 
-/// The first offset whose slice has a record of this time or a later one.
-fn first_since(state: &State, partition: &Partition, time: Timestamp) -> Offset {
-    if let Some(first) = partition.slices.first_reaching(time) {
+/// About the first offset that has not expired at a time. The tree of slices can be searched only by timestamp.
+fn first_unexpired(state: &State, partition: &Partition, retention: Duration, time: Timestamp) -> Offset {
+    if let Some(first) = partition.slices.first_reaching(time.saturating_sub(retention)) {
         return first.base;
     }
-    // Records without timestamps expire by the time of their append.
+    // Records with old timestamps or none expire by the time of their append.
     let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
-    let is_newer = partition.slices.last().is_some_and(|last| {
-        let segment = state.segments.get(last.segment);
-        segment.is_some_and(|segment| last.latest(segment.append_time, level) >= time)
-    });
-    if is_newer { Offset::ZERO } else { partition.end }
+    let age = partition.slices.last().and_then(|last| Age::of_slice(partition, last, &state.segments, level));
+    if age.is_some_and(|age| age.expiry(retention) >= time) { Offset::ZERO } else { partition.end }
 }

@@ -200,7 +200,7 @@ fn read_ahead(state: &State, queue: &Queue, scope: &Scope, lease: LeaseId) -> Ve
 
 fn too_many_unfinished(state: &State, queue: &Queue) -> Problem {
     let of_queue = state.settings.typed.queue_unfinished_max;
-    let (scope, limit, setting) = if queue.runs.messages() >= of_queue {
+    let (scope, limit, setting) = if queue.runs.active_messages() >= of_queue {
         ("the queue", of_queue, " (queue.unfinished.max)")
     } else {
         ("all queues", limits::UNFINISHED_MESSAGES_MAX, ", of which this queue has its share")

@@ -1,6 +1,6 @@
 //! Scheduled messages in descriptions, lists and the replies to receives.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 use std::time::Duration;
 
 use carnax_core::id::TopicPartition;
@@ -11,6 +11,7 @@ use carnax_rpc::schedule::{ScheduleBlock, UnreadBlock};
 
 use crate::State;
 use crate::feature_level::FeatureLevel;
+use crate::maintenance::retention::Age;
 use crate::queue::{Queue, Scope};
 
 /// Blocks that a frontend reads at a time.
@@ -48,15 +49,9 @@ pub(super) fn retention_overdue(state: &State, on: TopicPartition, now: Timestam
     let first = state.groups.queues.marks.blocks.first_offset(on)?;
     let topic = state.topics.get(on.topic).filter(|topic| topic.typed.cleanup_delete)?;
     let partition = topic.partition(on.partition).ok()?;
-    let mut time = partition.pages.first_ending_after(first).map(|page| page.latest(FeatureLevel::V0_4));
-    partition.slices.visit_from(first, &mut |slice| {
-        time = time.or(state
-            .segments
-            .get(slice.segment)
-            .map(|segment| slice.latest(segment.append_time, FeatureLevel::V0_4)));
-        ControlFlow::Break(())
-    });
-    now.since(time?).checked_sub(topic.typed.retention?)
+    Some(now.since(
+        Age::at(partition, first, &state.segments, FeatureLevel::CURRENT)?.expiry(topic.typed.retention?),
+    ))
 }
 
 /// The blocks to read. An idle queue reads none before its time.

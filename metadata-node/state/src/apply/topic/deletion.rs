@@ -1,7 +1,7 @@
 //! Deletes, undeletes and purges topics.
 //!
 //! A deletion removes what refers to the name of the topic. What refers to its id stays until the purge: records, table,
-//! committed offsets, sequence numbers, open transactions and wake-ups.
+//! committed offsets, sequence numbers, open transactions, wake-ups and the rows of queues.
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
@@ -37,7 +37,11 @@ impl Apply for DeleteTopic {
             let table = state.tables.by_topic.remove(name);
             state.topics.delete(topic_id, Deletion { time: at.time, table });
             state.topic_changed(topic_id, name);
-            state.groups.queues.add_bookmarks(topic_id, name);
+            if at.level >= FeatureLevel::V0_5 {
+                state.groups.queues.deactivate(topic_id, name);
+            } else {
+                state.groups.queues.add_bookmarks(topic_id, name);
+            }
         }
         state.groups.queues.topic_deleted(name);
         state.kafka_producers.note_deletion(at.level);

@@ -7,7 +7,8 @@ use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::time::Timestamp;
 
 use crate::feature_level::FeatureLevel;
-use crate::log::segment::SegmentNumber;
+use crate::log::append_time::KeptAppendTime;
+use crate::log::segment::{SegmentNumber, Segments};
 
 /// The contiguous bytes of one segment with the records at the offsets `base .. base + records` of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,7 +20,10 @@ pub(crate) struct Slice {
     pub(crate) start: u32,
     pub(crate) length: u32,
     pub(crate) records: u32,
+    pub(crate) appended: KeptAppendTime,
 }
+
+const _: () = assert!(size_of::<Slice>() == 40, "there can be ten million slices");
 
 impl Slice {
     /// One past the last offset.
@@ -30,6 +34,11 @@ impl Slice {
     /// Whether one slice can cover the offsets from this slice to the end of a later one.
     pub(crate) fn can_reach(&self, last: &Self) -> bool {
         u32::try_from(last.end().since(self.base)).is_ok()
+    }
+
+    /// When its newest record was appended, or was last rewritten below level 14.
+    pub(crate) fn append_time(&self, segments: &Segments) -> Option<Timestamp> {
+        Some(self.appended.or(segments.get(self.segment)?.append_time))
     }
 
     /// The time of its newest record for retention. A record never counts as newer than its append, regardless of its

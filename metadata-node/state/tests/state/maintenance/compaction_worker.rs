@@ -77,7 +77,9 @@ impl CompactionWorker {
             let records = bucket.read(slice).expect("the object of a new plan exists");
             let new = plan.clean_until.0..plan.until.0;
             for record in records.iter().flatten().filter(|record| new.contains(&record.offset)) {
-                assert!(cluster.now - slice.append_time.millis() >= LAG, "compacted before the lag");
+                // The plan of a rewritten slice has the time of the rewrite.
+                let appended = if slice.rewritten { record.timestamp } else { slice.append_time.millis() };
+                assert!(cluster.now - appended >= LAG, "compacted before the lag");
                 if newest.len() == KEYS_MAX && !newest.contains_key(&record.key) {
                     break;
                 }

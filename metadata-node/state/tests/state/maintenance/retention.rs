@@ -176,6 +176,27 @@ fn records_with_old_timestamps_stay_for_five_minutes_unless_the_retention_is_sho
 }
 
 #[test]
+fn rewrites_and_pages_keep_the_append_time_from_level_14_on() {
+    for (level, start) in [(13, 0), (14, 1)] {
+        for is_paged in [false, true] {
+            let mut log = Log::new(level, &[("retention.ms", "60000")]);
+            log.append(&[START]);
+            for _ in 0..3 {
+                log.writer.wait(6_500);
+                log.merge(0, START);
+            }
+            let (page, content) = log.page_out(0);
+            if !is_paged {
+                log.writer.cluster.apply(Command::PageIn { page, content: content.encode().into() }).unwrap();
+            }
+            log.writer.cluster.restart_without("t");
+            assert_eq!(log.start_after(MINUTE), 0, "level {level}");
+            assert_eq!(log.start_after(MINUTE + 1), start, "level {level}");
+        }
+    }
+}
+
+#[test]
 fn resetting_the_limit_of_future_timestamps_restores_its_default() {
     for (level, limit) in [(11, None), (12, Some("3600000"))] {
         let mut log = Log::new(level, &[(TIMESTAMP_AFTER_MAX, "5")]);

@@ -43,7 +43,11 @@ struct Frontend {
 
 impl Frontend {
     fn new(order: &str) -> Self {
-        let workers = Workers::new(1, &[("order", order), ("lease.ms", "43200000")]);
+        Self::of_level(FeatureLevel::CURRENT, order)
+    }
+
+    fn of_level(level: FeatureLevel, order: &str) -> Self {
+        let workers = Workers::of_level(level, 1, &[("order", order), ("lease.ms", "43200000")]);
         Self { request: workers.request(0, 1), workers, log: BTreeMap::new(), refills: 0 }
     }
 
@@ -289,7 +293,7 @@ fn marks_outside_their_slice_or_beyond_the_limit_are_refused() {
 
 /// A cluster with every frame of scheduled records, and an entry with their commands.
 pub(crate) fn golden() -> (Cluster, Entry) {
-    let mut frontend = Frontend::new("none");
+    let mut frontend = Frontend::of_level(FeatureLevel::V0_4, "none");
     frontend.append(&[job(1)]);
     frontend.workers.wait(1);
     frontend.receive(1);

@@ -3,14 +3,16 @@
 use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, Entry, FeatureLevel};
-use carnax_rpc::{SettleAction, Settlement};
+use carnax_rpc::{SettleAction, Settlement, UnitExtension};
 
 use super::{LEASE, WITH_DEAD_LETTERS, Workers, put, range, settlement};
-use crate::support::{Cluster, code, delete, purge, topic_id, undelete};
+use crate::support::{Cluster, code, delete, purge, slice, topic_id, undelete, unit};
+
+const RENEW: SettleAction = SettleAction::Renew { lease_ms: None };
 
 /// Offsets 0 and 2 are finished, 1 is dead, 3 is leased, 4 is new, and the topic is deleted.
-fn interrupted(config: &[(&str, &str)]) -> Workers {
-    let mut workers = Workers::new(1, config);
+fn interrupted(level: FeatureLevel, config: &[(&str, &str)]) -> Workers {
+    let mut workers = Workers::of_level(level, 1, config);
     workers.append(0, 5);
     workers.receive(1, 4);
     workers.settle(1, 0..1, SettleAction::Acknowledge);
@@ -28,7 +30,7 @@ fn bring_back() -> Command {
 
 #[test]
 fn a_queue_reads_a_namesake_meanwhile_and_then_continues() {
-    let mut workers = interrupted(&[WITH_DEAD_LETTERS]);
+    let mut workers = interrupted(FeatureLevel::CURRENT, &[WITH_DEAD_LETTERS]);
     workers.writer.cluster.create("t", 3, 2);
     assert!(workers.receive(2, 9).is_empty() && workers.take_dead_letters(3, 9).is_none());
     workers.apply(delete("t")).unwrap();
@@ -42,14 +44,17 @@ fn a_queue_reads_a_namesake_meanwhile_and_then_continues() {
 
 #[test]
 fn no_change_of_the_queue_meanwhile_loses_a_message() {
-    for (changes, expected, kept) in [
-        (vec![put(None, &[("order", "partition")])], vec![(0, 1..5, 1)], 0),
-        (vec![put(None, &[("dead.letter.topic", "")])], vec![(0, 3..4, 2), (0, 4..5, 1)], 1),
-        (vec![put(Some(&[]), &[])], vec![(0, 0..5, 1)], 0),
+    let (former, current) = (FeatureLevel::V0_4, FeatureLevel::CURRENT);
+    let without_letters = put(None, &[("dead.letter.topic", "")]);
+    for (level, change, expected, kept) in [
+        (former, put(None, &[("order", "partition")]), vec![(0, 1..5, 1)], 0),
+        (former, without_letters.clone(), vec![(0, 3..4, 2), (0, 4..5, 1)], 1),
+        (current, without_letters, vec![(0, 3..4, 2), (0, 4..5, 1)], 1),
+        (former, put(Some(&[]), &[]), vec![(0, 0..5, 1)], 0),
+        (current, put(Some(&[]), &[]), vec![(0, 0..5, 1)], 0),
     ] {
-        let mut workers = interrupted(&[WITH_DEAD_LETTERS]);
-        let changes = changes.into_iter().map(Command::PutQueue);
-        for command in changes.chain([bring_back(), Command::PutQueue(put(Some(&["t"]), &[]))]) {
+        let mut workers = interrupted(level, &[WITH_DEAD_LETTERS]);
+        for command in [Command::PutQueue(change), bring_back(), Command::PutQueue(put(Some(&["t"]), &[]))] {
             workers.apply(command).unwrap();
         }
         assert_eq!((workers.receive(2, 9), workers.describe().kept), (expected, kept));
@@ -71,19 +76,59 @@ fn transactions_end_while_their_topic_is_deleted() {
 }
 
 #[test]
-fn messages_beyond_the_limit_of_a_bookmark_are_new_again() {
-    let mut workers = Workers::new(1, &[]);
+fn the_messages_of_a_deleted_topic_are_inactive_until_its_purge() {
+    let mut workers = interrupted(FeatureLevel::CURRENT, &[WITH_DEAD_LETTERS]);
+    workers.writer.alter_settings(&[("queue.unfinished.max", Some("2"))]).unwrap();
+    assert_eq!((workers.counts().backlog, workers.counts().dead), (0, 0));
+    assert_eq!(code(workers.acknowledge_in_unit(1, range(0, 3..4))), ErrorCode::LeaseLost);
+    let reorder = || Command::PutQueue(put(None, &[("order", "partition")]));
+    assert_eq!(
+        code(workers.apply(reorder())),
+        ErrorCode::Conflict,
+        "finished messages would be delivered again"
+    );
+
+    let namesake = workers.writer.cluster.create("t", 3, 1);
+    workers.commit(unit(vec![slice(namesake, 0, 0, 30, 3, 5)]), UnitExtension::default());
+    assert_eq!(workers.receive(2, 9), [(0, 0..2, 1)], "the new topic has all the room");
+    workers.writer.cluster.delete_and_purge("t");
+    workers.apply(purge("t", topic_id(1))).unwrap();
+    workers.apply(reorder()).unwrap();
+}
+
+/// Of 11,000 messages, the odd ones are finished, the even ones get this settlement, and the topic is deleted.
+fn many_runs(level: FeatureLevel, action: SettleAction) -> Workers {
+    let mut workers = Workers::of_level(level, 1, &[]);
     workers.checks_entries = false;
     workers.append(0, 11_000);
     for lease in 0..11 {
         workers.receive(lease, 1_000);
-        let odd = (lease * 1_000 + 1..lease * 1_000 + 1_000).step_by(2);
-        workers.settle_all(
-            odd.map(|offset| settlement(lease, range(0, offset..offset + 1), SettleAction::Acknowledge))
-                .collect(),
-        );
+        let settle = |offset| {
+            let action = if offset % 2 == 1 { SettleAction::Acknowledge } else { action };
+            settlement(lease, range(0, offset..offset + 1), action)
+        };
+        workers.settle_all((lease * 1_000..lease * 1_000 + 1_000).map(settle).collect());
     }
     workers.apply(delete("t")).unwrap();
+    workers
+}
+
+#[test]
+fn any_number_of_messages_returns_with_the_topic() {
+    for (action, leased, kept) in [(RENEW, 5_500, 0), (SettleAction::Reject, 0, 5_500)] {
+        let mut workers = many_runs(FeatureLevel::CURRENT, action);
+        workers.writer.cluster.apply(bring_back()).unwrap();
+        let queue = workers.describe();
+        assert_eq!(
+            (queue.counts.leased, queue.kept, queue.partitions[0].next),
+            (leased, kept, Offset(11_000))
+        );
+    }
+}
+
+#[test]
+fn messages_beyond_the_limit_of_a_bookmark_are_new_again_at_level_13() {
+    let mut workers = many_runs(FeatureLevel::V0_4, RENEW);
     assert_eq!(
         code(workers.apply(bring_back())),
         ErrorCode::TooManyRequests,
@@ -95,7 +140,7 @@ fn messages_beyond_the_limit_of_a_bookmark_are_new_again() {
 }
 
 pub(crate) fn golden() -> (Entry, Cluster) {
-    let mut workers = interrupted(&[]);
+    let mut workers = interrupted(FeatureLevel::V0_4, &[]);
     let commands = vec![delete("dead"), undelete("dead", topic_id(2), "back"), purge("unknown", topic_id(9))];
     workers.writer.cluster.apply_all(commands.clone());
     (Entry { level: FeatureLevel::V0_4, log_time: workers.now(), commands }, workers.writer.cluster)

@@ -7,6 +7,7 @@ use carnax_core::time::Timestamp;
 use proptest::prelude::*;
 
 use super::{Slice, Slices};
+use crate::log::append_time::KeptAppendTime;
 use crate::log::segment::SegmentNumber;
 
 #[derive(Debug, Clone)]
@@ -53,8 +54,15 @@ fn push(tree: &mut Slices, model: &mut Vec<Slice>, end: &mut u64, time: i64) {
     let records = 1 + u32::try_from(*end % 3).unwrap();
     // Timestamps are not in order, so that the first slice with a timestamp is not the first one of its leaf.
     let max_timestamp = Timestamp::from_millis(time + i64::try_from(*end * 31 % 97).unwrap());
-    let slice =
-        Slice { base: Offset(*end), segment: SegmentNumber(1), max_timestamp, start: 0, length: 7, records };
+    let slice = Slice {
+        base: Offset(*end),
+        segment: SegmentNumber(1),
+        max_timestamp,
+        start: 0,
+        length: 7,
+        records,
+        appended: KeptAppendTime::NONE,
+    };
     *end = slice.end().0;
     tree.push(slice);
     model.push(slice);

@@ -1,0 +1,79 @@
+//! The rows of a queue in a deleted topic, from level 14 on. They stay where they are, and are *inactive*: no worker gets
+//! or settles them, and descriptions and `queue.unfinished.max` leave them out.
+//!
+//! Only the positions move into a [`Bookmark`]. The [sweep](super::sweep) takes the runs out of the indexes by time, and
+//! puts them back after an undeletion. Changes of the settings and the limits on kept messages apply to them as to others.
+
+use std::sync::Arc;
+
+use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
+use carnax_core::offset::Offset;
+use carnax_core::time::Timestamp;
+use carnax_core::topic::TopicName;
+
+use super::bookmark::{Bookmark, Progress};
+use super::{Position, Queue, Queues};
+use crate::log::topic::Topics;
+
+impl Queues {
+    /// Must precede [`topic_deleted`](Self::topic_deleted).
+    pub(crate) fn deactivate(&mut self, id: TopicId, topic: &TopicName) {
+        for name in self.by_topic.get(topic).cloned().iter().flatten() {
+            self.change_known(name, |queue| queue.deactivate(id, topic));
+        }
+    }
+}
+
+impl Queue {
+    /// The first offset that was not delivered, in a partition that can have rows.
+    pub(crate) fn next(&self, on: TopicPartition) -> Option<Offset> {
+        let inactive = || self.bookmarks.get(&on.topic).filter(|bookmark| bookmark.rows_stay)?.progress(on);
+        Some(self.positions.get(&on).copied().or_else(|| inactive().map(Progress::position))?.next)
+    }
+
+    /// The number of kept messages in topics that are not deleted.
+    pub(crate) fn active_kept(&self) -> u64 {
+        let inactive = self.bookmarks.iter().filter(|(_, bookmark)| bookmark.rows_stay);
+        self.kept.messages() - inactive.map(|(id, _)| self.kept.messages_of(*id)).sum::<u64>()
+    }
+
+    fn deactivate(&mut self, id: TopicId, topic: &TopicName) {
+        let progress = |on| Progress::at(on, self.positions[&on]);
+        let partitions = self.partitions_of(id).map(progress).collect();
+        let bookmark = Bookmark { rows_stay: true, ..self.bookmark(id, topic, partitions) };
+        self.add_bookmark(id, Arc::new(bookmark));
+        self.schedule.move_topic(id, &mut self.inactive_schedule);
+        self.topics.insert(topic.clone(), None);
+        self.remove_positions(id);
+        self.reindex_from(id);
+    }
+
+    /// Continues with the rows of a bookmark that was taken. The queue has the partitions again.
+    pub(super) fn activate(&mut self, topics: &Topics, now: Timestamp, id: TopicId, bookmark: &Bookmark) {
+        self.inactive_schedule.move_topic(id, &mut self.schedule);
+        self.reindex_from(id);
+        for on in self.partitions_of(id).collect::<Vec<_>>() {
+            // A restore can add partitions to a deleted topic.
+            let position = bookmark.progress(on).map_or(Position::at(Offset::ZERO), Progress::position);
+            self.positions.insert(on, position);
+            self.refresh(topics, now, on);
+        }
+    }
+
+    /// Removes a bookmark whose topic does not return to the queue, and the rows that have stayed.
+    pub(super) fn drop_bookmark(&mut self, id: TopicId) {
+        let Some(bookmark) = self.take_bookmark(id).filter(|bookmark| bookmark.rows_stay) else { return };
+        self.inactive_schedule.remove_topic(id);
+        for progress in &bookmark.partitions {
+            self.discard(progress.partition, Offset::MAX);
+        }
+    }
+
+    /// Lets the sweep visit the runs of a topic.
+    fn reindex_from(&mut self, topic: TopicId) {
+        let first =
+            self.runs.next_start(TopicPartition { topic, partition: PartitionIndex(0) }, Offset::ZERO);
+        let first = first.filter(|(on, _)| on.topic == topic);
+        self.sweep.cursor = self.sweep.cursor.into_iter().chain(first).min();
+    }
+}
