@@ -176,6 +176,7 @@ step_tests() {
   local result=0
   if is_long; then
     PROPTEST_CASES=256 cargo_test --package carnax-metadata-state --test state || result=$?
+    GENERATOR_ENTRIES=300000 cargo_test --package carnax-metadata-state --test generator || result=$?
     export CDC_SEEDS=30 COLUMN_SEEDS=30 DISK_SEEDS=0..20 QUEUE_SEEDS=300 TABLE_SEEDS=200 TRANSACTION_SEEDS=0..500
   fi
   run_tier && return "$result"

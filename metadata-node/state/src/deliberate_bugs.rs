@@ -67,6 +67,8 @@ pub enum DeliberateBug {
     LeaseTwice,
     /// A message is delivered while an earlier one with its key is unfinished.
     OvertakeKey,
+    /// The reader of a snapshot checks scheduled records before it has stored the last topic.
+    ReadMarksEarly,
     /// Queues that are restored from a snapshot treat all delivered messages as finished.
     SnapshotForgetsRuns,
     /// A dead-letter topic gets messages that the token which chose it may not read.

@@ -21,15 +21,19 @@ use crate::maintenance::job::Jobs;
 use crate::usage::Period;
 
 mod group;
+mod ledger;
 mod mirror;
 mod queue;
 mod registry;
 mod table;
 mod transaction;
 mod watch;
+mod work;
 
+pub use ledger::{Job, Ledger, QueueJobs, Records, Stored};
 pub(crate) use watch::{after, before, merge_reads_inline, merged_twice, round_planned};
 pub use watch::{broken, inconsistent_snapshot, keep_states, last_state, merge_rounds, watch};
+pub use work::{work_of_entries, work_of_expiry};
 
 /// Returns the names of the given predicates that are false for a value.
 macro_rules! violated {

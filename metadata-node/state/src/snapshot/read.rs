@@ -214,8 +214,12 @@ impl StateReader {
 
     #[expect(clippy::too_many_lines, reason = "an exhaustive match of the frames")]
     fn add(&mut self, frame: Frame) -> Checked {
+        let is_overlooked = deliberate_bugs::makes(DeliberateBug::ReadMarksEarly)
+            && matches!(frame, Frame::Jobs(_) | Frame::Marks(_));
         // Any later frame may be the first that refers to the last topic.
-        if !matches!(frame, Frame::Partitions(_) | Frame::Slices(_) | Frame::Tokens(_) | Frame::Pages(_)) {
+        if !is_overlooked
+            && !matches!(frame, Frame::Partitions(_) | Frame::Slices(_) | Frame::Tokens(_) | Frame::Pages(_))
+        {
             self.end_topic()?;
         }
         match frame {

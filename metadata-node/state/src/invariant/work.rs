@@ -1,0 +1,29 @@
+//! For tests: the work that an entry has left to later ones.
+
+use crate::State;
+
+/// Each kind of work that takes one step in every entry, and whether the state has some left.
+pub fn work_of_entries(state: &State) -> [(&'static str, bool); 10] {
+    let (settings, now, queues) = (&state.settings.typed, state.log_time, &state.groups.queues);
+    let sweeps = || queues.by_name.values().map(|queue| &queue.sweep);
+    [
+        ("release slices", !state.backlog.slices.is_empty()),
+        ("follow topics", !state.backlog.topics.is_empty()),
+        ("purge topics", state.topics.expired(settings.undelete_period, now).is_some()),
+        ("reconfigure runs", sweeps().any(|sweep| sweep.cursor.is_some())),
+        ("remove stale runs", sweeps().any(|sweep| !sweep.stale.is_empty())),
+        ("expire marks", queues.marks.blocks.iter().any(|(_, block)| block.latest() <= now)),
+        ("expire producers", state.producers.due(settings.producer_window, now)),
+        ("expire idempotency keys", state.keys.due(settings.idempotency_window, now)),
+        ("expire Kafka producers", state.kafka_producers.due(settings.kafka_producer_window, now)),
+        ("expire transactional ids", state.transactions.due(settings.transactional_id_window, now)),
+    ]
+}
+
+/// The same for the work of [`ExpireSessions`](crate::Command::ExpireSessions).
+pub fn work_of_expiry(state: &State) -> [(&'static str, bool); 2] {
+    [
+        ("expire sessions", state.sessions.due(state.log_time)),
+        ("expire groups", state.groups.due(state.log_time, state.settings.typed.group_retention)),
+    ]
+}

@@ -1,0 +1,179 @@
+//! Appends, with all that a unit can carry.
+
+use std::time::Duration;
+
+use carnax_core::id::{CommitNumber, KafkaProducerId, TopicPartition};
+use carnax_core::name::ProducerId;
+use carnax_core::offset::{ByteRange, Offset};
+use carnax_core::time::Timestamp;
+use carnax_metadata_state::invariant::Records;
+use carnax_metadata_state::{Command, FeatureLevel, answer};
+use carnax_rpc::mirror::{CopiedBatch, UnitCopy};
+use carnax_rpc::schedule::{DeliveryTime, ScheduleBlock};
+use carnax_rpc::{
+    BatchStamp, CommitSegments, Condition, ConditionKind, DescribeProducer, GroupOffset, GroupOffsets,
+    IdempotencyStamp, OpenKafkaProducer, OpenSession, ProducerPair, ProducerStamp, RaiseProducerEpoch,
+    SegmentCommit, SequenceMode, UnitCommit, UnitSettlement, UnitSlice, UnitTransaction, audit_topic_id,
+};
+
+use super::{mirrors, transactions};
+use crate::draw::{Draw, parse};
+use crate::scenario::Feature;
+
+const RECORD_BYTES: u64 = 5;
+
+pub(crate) fn open_session(_: &Draw) -> Option<Command> {
+    Some(Command::OpenSession(OpenSession { frontend: "f".to_owned() }))
+}
+
+pub(crate) fn open_kafka_producer(_: &Draw) -> Option<Command> {
+    Some(Command::OpenKafkaProducer(OpenKafkaProducer {}))
+}
+
+pub(crate) fn raise_producer_epoch(draw: &Draw) -> Option<Command> {
+    let from = draw.maybe(20, || draw.small(0..=1));
+    Some(Command::RaiseProducerEpoch(RaiseProducerEpoch {
+        producer: producer(draw),
+        from,
+        token: draw.token(),
+    }))
+}
+
+pub(crate) fn commit(draw: &Draw) -> Option<Command> {
+    let Some((session, next)) = draw.clients.session else { return open_session(draw) };
+    let number = if draw.chance(2) { CommitNumber(next.0 - 1) } else { next };
+    let segments = (0..draw.one_of(&[1, 1, 1, 2])).map(|_| segment(draw)).collect::<Option<_>>()?;
+    Some(Command::CommitSegments(CommitSegments {
+        incarnation: draw.incarnation(),
+        session,
+        number,
+        segments,
+    }))
+}
+
+pub(crate) fn commit_extended(draw: &Draw) -> Option<Command> {
+    let command = commit(draw)?.stored_at(FeatureLevel::V0_3);
+    matches!(command, Command::CommitExtendedSegments(_)).then_some(command)
+}
+
+fn segment(draw: &Draw) -> Option<SegmentCommit> {
+    let mut units = (0..draw.one_of(&[1, 1, 2])).map(|_| unit(draw)).collect::<Option<Vec<_>>>()?;
+    let mut size = 0;
+    for slice in units.iter_mut().flat_map(|unit| &mut unit.slices) {
+        slice.bytes.start = size;
+        size += slice.bytes.length;
+    }
+    let is_inline = answer::accepts_inline(draw.state) && draw.uses(Feature::Nodes, 60);
+    let content = is_inline.then(|| vec![0_u8; size.try_into().unwrap()].into());
+    Some(SegmentCommit { segment: draw.segment(), size, units, content })
+}
+
+fn unit(draw: &Draw) -> Option<UnitCommit> {
+    let (on, records) = draw.partition()?;
+    let audit = on.topic == audit_topic_id();
+    let mut unit =
+        UnitCommit { slices: vec![slice(draw, on)], audit, token: draw.token(), ..UnitCommit::default() };
+    if draw.level >= FeatureLevel::V0_4 && draw.uses(Feature::Schedules, 45) {
+        unit.scheduled.push((on, scheduled(draw, unit.slices[0].records)));
+    }
+    if draw.uses(Feature::Mirrors, 95) && add_copy(draw, &mut unit, on, records).is_some() {
+        return Some(unit);
+    }
+    if draw.uses(Feature::Transactions, 45)
+        && let Some(known) = transactions::known(draw)
+    {
+        let transaction = Some(UnitTransaction { id: known.id, adds: draw.chance(90) });
+        return Some(UnitCommit { batch: Some(batch(draw, known.pair, on)), transaction, ..unit });
+    }
+    if draw.uses(Feature::Producers, 70) {
+        add_stamp(draw, &mut unit, on, records);
+    }
+    if unit.batch.is_none() && draw.chance(20) {
+        unit.slices
+            .extend(draw.partition().filter(|(other, _)| on < *other).map(|(other, _)| slice(draw, other)));
+    }
+    if draw.uses(Feature::Groups, 10) {
+        let offsets = vec![GroupOffset { on, from: None, to: draw.offset(records) }];
+        unit.group = Some(GroupOffsets { group: draw.group(), member: None, offsets });
+    }
+    if let Some(leased) = draw.pick(&draw.clients.leases).filter(|_| draw.chance(15)) {
+        let acknowledged = vec![(leased.id, draw.part(leased.range))];
+        unit.settlement = Some(UnitSettlement { queue: leased.queue.clone(), acknowledged });
+    }
+    Some(unit)
+}
+
+fn slice(draw: &Draw, on: TopicPartition) -> UnitSlice {
+    let records = draw.small(1..=4);
+    let old = draw.now.saturating_sub(Duration::from_secs(3_600));
+    let times = [draw.now, draw.now, draw.now, old, draw.later(&[60_000]), Timestamp::from_millis(-1)];
+    let bytes = ByteRange { start: 0, length: u64::from(records) * RECORD_BYTES };
+    UnitSlice { topic: on.topic, partition: on.partition, bytes, records, max_timestamp: draw.one_of(&times) }
+}
+
+fn scheduled(draw: &Draw, records: u32) -> ScheduleBlock {
+    let first = draw.within(0..=u64::from(records) - 1);
+    let offsets = (first..records.into()).filter(|offset| *offset == first || draw.chance(70));
+    let time = |offset| DeliveryTime {
+        time: draw.later(&[0, 500, 3_000, 20_000, 600_000]),
+        offset: Offset(offset),
+        key: draw.maybe(70, || offset % 2),
+    };
+    let mut block = ScheduleBlock::new(Offset::ZERO, offsets.map(time).collect(), RECORD_BYTES);
+    if draw.chance(40) {
+        block.keep_times(1);
+    }
+    block
+}
+
+fn producer(draw: &Draw) -> ProducerId {
+    draw.name(&["p1", "p2", "p3", "p4"])
+}
+
+fn batch(draw: &Draw, ProducerPair { producer, epoch }: ProducerPair, on: TopicPartition) -> BatchStamp {
+    let next = draw.clients.sequences.get(&(producer, epoch, on)).filter(|_| draw.chance(92));
+    BatchStamp { producer, epoch, sequence: next.copied().unwrap_or(0) }
+}
+
+fn add_stamp(draw: &Draw, unit: &mut UnitCommit, on: TopicPartition, records: &Records) {
+    let body_hash = [0; 16];
+    match draw.within(0..=6) {
+        0 | 1 => {
+            let producer = producer(draw);
+            let known =
+                answer::describe_producer(draw.state, &DescribeProducer { producer: producer.clone() });
+            let (epoch, last) = known.map_or((0, None), |known| (known.epoch, known.last_sequence));
+            let sequence = last.map_or(0, |last| last + draw.one_of(&[1, 1, 1, 1, 0, 2]));
+            let mode = draw.one_of(&[SequenceMode::Contiguous, SequenceMode::Increasing]);
+            unit.producer = Some(ProducerStamp { producer, epoch, sequence, mode, body_hash });
+        }
+        2 | 3 => {
+            let (principal, key) = (draw.name(&["", "User:u"]), draw.name(&["k1", "k2", "k3", "k4"]));
+            unit.idempotency = Some(IdempotencyStamp { principal, key, body_hash, arrived: Some(draw.now) });
+        }
+        4 | 5 => {
+            let pair = |producer: &KafkaProducerId| ProducerPair { producer: *producer, epoch: 0 };
+            unit.batch = draw.pick(&draw.clients.kafka_producers).map(|id| batch(draw, pair(id), on));
+        }
+        _ => {
+            let kinds =
+                [ConditionKind::ExpectedNextOffset(records.end), ConditionKind::FencingToken(parse("x"))];
+            unit.conditions.push(Condition { on, kind: draw.one_of(&kinds) });
+        }
+    }
+}
+
+/// Makes the unit a copy, if its topic follows a mirror.
+fn add_copy(draw: &Draw, unit: &mut UnitCommit, on: TopicPartition, records: &Records) -> Option<()> {
+    let mut mirrored = mirrors::mirrored_topics(draw).into_iter();
+    let topic = mirrored.find(|topic| topic.id == on.topic && !topic.stored.phase.is_promoted())?;
+    let count = unit.slices[0].records;
+    let stamp =
+        BatchStamp { producer: KafkaProducerId(7), epoch: 0, sequence: records.end.0.try_into().ok()? };
+    let batches =
+        Vec::from_iter(draw.maybe(40, || CopiedBatch { stamp, offset: records.end, records: count }));
+    let source_end = Offset(records.end.0 + u64::from(count) + draw.within(0..=2));
+    unit.conditions.push(Condition { on, kind: ConditionKind::ExpectedNextOffset(records.end) });
+    unit.copy = Some(Box::new(UnitCopy { mirror: topic.stored.mirror, epoch: Some(0), source_end, batches }));
+    Some(())
+}
