@@ -126,8 +126,14 @@ fn has_ended(
     })
     };
     let has_holes = || [change.before, change.after].iter().any(|ledger| ledger.partitions[&on].has_holes);
+    // A page hides the holes between its slices until they return, which they also can while the topic is deleted.
+    let may_pass_hole = || {
+        change.accepted.len() > 1
+            && change.has(|command| matches!(command, Command::PageIn { .. } | Command::UndeleteTopic(_)))
+    };
     let rule = match (was, is) {
-        (Hole, _) | (Finished, Removed) => return Ok(false),
+        (Hole, _) | (New, Hole) | (Finished, Removed) => return Ok(false),
+        (New, Finished) if may_pass_hole() => return Ok(false),
         (Finished | Removed, _) => "a finished job runs again",
         // Between holes, the number of new records is an estimate.
         (New, Removed) if has_holes() => return Ok(false),

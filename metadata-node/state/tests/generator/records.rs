@@ -27,6 +27,8 @@ struct Times {
     appended: Vec<Timestamp>,
     /// When the last record that has ever shared a slice or page with it became readable.
     readable: Vec<Timestamp>,
+    /// Whether a slice has had it while it was readable. A page also covers the holes between its slices.
+    was_in_slice: Vec<bool>,
 }
 
 impl RecordModel {
@@ -43,9 +45,10 @@ impl RecordModel {
             times.follow(change, after);
             if let Some(before) = change.before.partitions.get(on) {
                 check_end(change, *on, before, after)?;
-                check_stored(*on, before, after)?;
+
                 times.check_not_early(change, *on, before, after)?;
             }
+            times.check_stored(*on, after)?;
             times.check_not_late(change, *on, after)?;
         }
         Ok(())
@@ -56,12 +59,29 @@ impl Times {
     fn follow(&mut self, change: &Change, records: &Records) {
         self.appended.resize(index(records.end), change.now());
         self.readable.resize(index(records.readable.end), change.now());
+        self.was_in_slice.resize(index(records.readable.end), false);
         for stored in records.stored.iter().filter(|stored| stored.offsets.end <= records.readable.end) {
-            let times = &mut self.readable[index(stored.offsets.start)..index(stored.offsets.end)];
+            let offsets = index(stored.offsets.start)..index(stored.offsets.end);
+            if stored.segment.is_some() {
+                self.was_in_slice[offsets.clone()].fill(true);
+            }
+            let times = &mut self.readable[offsets];
             let rewritten = change.tolerates(FrozenFault::RewriteRestartsRetention).then_some(stored.written);
             let newest = times.iter().copied().chain(rewritten).max().unwrap();
             times.fill(newest);
         }
+    }
+
+    /// Readable records stay stored until the log start passes them.
+    fn check_stored(&self, on: TopicPartition, records: &Records) -> Checked {
+        let mut stored = records.stored.iter().peekable();
+        let offsets = (records.readable.start.0..records.readable.end.0).map(Offset);
+        for offset in offsets.filter(|offset| self.was_in_slice[index(*offset)]) {
+            while stored.next_if(|stored| stored.offsets.end <= offset).is_some() {}
+            let is_stored = stored.peek().is_some_and(|stored| stored.offsets.contains(&offset));
+            require(is_stored, "a record vanished", || format!("offset {offset} of {on}"))?;
+        }
+        Ok(())
     }
 
     fn check_not_early(
@@ -133,19 +153,6 @@ fn check_end(change: &Change, on: TopicPartition, before: &Records, after: &Reco
     require(end == after.end || may_skip(), "the end of a partition differs from the replies", || {
         format!("{on}: expected {end}, actual {}", after.end)
     })
-}
-
-/// Readable records stay stored until the log start passes them.
-fn check_stored(on: TopicPartition, before: &Records, after: &Records) -> Checked {
-    let mut stored = after.stored.iter().peekable();
-    let offsets =
-        before.stored.iter().flat_map(|stored| stored.offsets.start.0..stored.offsets.end.0).map(Offset);
-    for offset in offsets.filter(|offset| (after.readable.start..before.readable.end).contains(offset)) {
-        while stored.next_if(|stored| stored.offsets.end <= offset).is_some() {}
-        let is_stored = stored.peek().is_some_and(|stored| stored.offsets.contains(&offset));
-        require(is_stored, "a record vanished", || format!("offset {offset} of {on}"))?;
-    }
-    Ok(())
 }
 
 fn index(offset: Offset) -> usize {
