@@ -143,6 +143,12 @@ fn later_examples() -> Vec<Example> {
             queues::undo::golden().1,
             &["deletion", "closed_before", "queue_bookmark"],
         ),
+        example(
+            "-inactive-rows",
+            queues::undo::golden_of_level_14().0,
+            queues::undo::golden_of_level_14().1,
+            &["rows_stay", "pages", "queue_runs", "queue_kept_runs"],
+        ),
         example("-mirrors", mirrors::golden().0, mirrors::golden().1, &["mirrors"]),
         example("-erasures", keys::golden_entry(), keys::golden_cluster(), &["digests"]),
         example("-tables", tables::golden::entry(), tables::golden::cluster(), &["tables"]),

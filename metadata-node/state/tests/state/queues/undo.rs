@@ -6,7 +6,8 @@ use carnax_metadata_state::{Command, Entry, FeatureLevel};
 use carnax_rpc::{SettleAction, Settlement, UnitExtension};
 
 use super::{LEASE, WITH_DEAD_LETTERS, Workers, put, range, settlement};
-use crate::support::{Cluster, code, delete, purge, slice, topic_id, undelete, unit};
+use crate::maintenance::retention::Log;
+use crate::support::{Cluster, START, code, delete, purge, slice, topic_id, undelete, unit};
 
 const RENEW: SettleAction = SettleAction::Renew { lease_ms: None };
 
@@ -144,4 +145,22 @@ pub(crate) fn golden() -> (Entry, Cluster) {
     let commands = vec![delete("dead"), undelete("dead", topic_id(2), "back"), purge("unknown", topic_id(9))];
     workers.writer.cluster.apply_all(commands.clone());
     (Entry { level: FeatureLevel::V0_4, log_time: workers.now(), commands }, workers.writer.cluster)
+}
+
+/// A page and a slice with their append times, and a queue whose rows have stayed in a deleted topic.
+pub(crate) fn golden_of_level_14() -> (Entry, Cluster) {
+    let mut log = Log::new(14, &[]);
+    log.append(&[START, START]);
+    log.writer.wait(5_000);
+    log.merge(0, START);
+    log.page_out(0);
+    log.append(&[START]);
+    log.merge(2, START);
+    let mut workers = Workers::of(log.writer);
+    workers.apply(Command::PutQueue(put(Some(&["t"]), &[]))).unwrap();
+    workers.receive(1, 2);
+    workers.settle(1, 0..1, SettleAction::Reject);
+    workers.apply(delete("t")).unwrap();
+    let entry = Entry { level: FeatureLevel::V0_5, log_time: workers.now(), commands: vec![delete("t")] };
+    (entry, workers.writer.cluster)
 }
