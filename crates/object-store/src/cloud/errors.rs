@@ -26,7 +26,8 @@ impl RequestFailure {
     /// The cause, and whether a write may have been applied.
     fn classify(&self) -> (Cause, bool) {
         match (&self.outcome, self.is_for_credentials) {
-            (Outcome::Refused { status: 400..=407, .. }, true) => (Cause::Denied, false),
+            // Azure's token service answers 404 and 410 while it is updated.
+            (Outcome::Refused { status: 400..=403 | 405..=407, .. }, true) => (Cause::Denied, false),
             (_, true) | (Outcome::NotSent, false) => (Cause::Unavailable, false),
             (Outcome::HierarchicalNamespace, false) => (Cause::Misconfigured(HIERARCHICAL_NAMESPACE), false),
             (Outcome::NoResponse, false) => (Cause::Unavailable, true),
@@ -97,14 +98,9 @@ mod tests {
 
     #[test]
     fn failures_of_a_token_service_say_nothing_about_the_object() {
-        assert_eq!(
-            classified(Outcome::Refused { status: 404, code: String::new() }, true),
-            "(Denied, false)"
-        );
-        assert_eq!(
-            classified(Outcome::Refused { status: 500, code: String::new() }, true),
-            "(Unavailable, false)"
-        );
+        let refused = |status| classified(Outcome::Refused { status, code: String::new() }, true);
+        assert_eq!([400, 401, 403].map(refused), ["(Denied, false)"; 3]);
+        assert_eq!([404, 408, 410, 429, 500].map(refused), ["(Unavailable, false)"; 5]);
         assert_eq!(classified(Outcome::NoResponse, true), "(Unavailable, false)");
     }
 }
