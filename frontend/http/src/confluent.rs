@@ -45,6 +45,15 @@ pub(super) fn is_registry(uri: &Uri) -> bool {
     matches!(first, Some("registry" | "schemas" | "subjects" | "compatibility" | "config" | "mode"))
 }
 
+/// The address of a request for the registry without its doubled and trailing slashes, which Confluent's registry ignores.
+/// `None` if it has none.
+pub(super) fn without_extra_slashes(uri: &Uri) -> Option<Uri> {
+    let parts: Vec<&str> = uri.path().split('/').filter(|part| !part.is_empty()).collect();
+    let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
+    let plain: Uri = format!("/{}{query}", parts.join("/")).parse().ok()?;
+    (is_registry(&plain) && plain.path() != uri.path()).then_some(plain)
+}
+
 /// The second path of a route of the registry, for clients that ignore the path of its URL.
 pub(super) fn root_path(path: &str) -> Option<&str> {
     path.strip_prefix("/registry").filter(|rest| rest.len() > 1)

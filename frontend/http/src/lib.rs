@@ -26,7 +26,10 @@ mod unread_body;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
 use axum::middleware;
+use tower::ServiceExt;
 
 use self::api::ApiState;
 
@@ -37,9 +40,16 @@ pub use routes::{Permission, Route, routes};
 /// The router for the configured roles.
 pub fn router(api: Arc<Api>) -> Router {
     let services = &api.services;
-    let mut router = routes::all(services)
-        .fallback(problem::no_such_route)
-        .method_not_allowed_fallback(problem::no_such_method);
+    let routes = routes::all(services).method_not_allowed_fallback(problem::no_such_method);
+    let exact: Router =
+        routes.clone().fallback(problem::no_such_route).with_state(ApiState(Arc::clone(&api)));
+    let mut router =
+        routes.fallback_service(exact.into_service::<Body>().map_request(|mut request: Request| {
+            if let Some(plain) = confluent::without_extra_slashes(request.uri()) {
+                *request.uri_mut() = plain;
+            }
+            request
+        }));
     // Each layer adds several allocations to every request.
     if !services.settings.cors.cors_origins.is_empty() {
         router = router.layer(middleware::from_fn_with_state(Arc::clone(services), cors::allow_origins));

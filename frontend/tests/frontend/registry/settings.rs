@@ -46,6 +46,23 @@ async fn the_level_of_a_subject_overrides_the_default() {
 }
 
 #[tokio::test]
+async fn doubled_and_trailing_slashes_are_ignored() {
+    let frontend = start().await;
+    frontend.registry("POST /subjects/a%2F%2Fb//versions/", &avro(&[])).await.ok();
+    let schema = frontend.get("/registry/schemas/ids/1").await.ok();
+    for path in ["/registry//schemas/ids/1", "//schemas/ids/1/", "//registry/schemas//ids/1//"] {
+        assert_eq!(frontend.get(path).await.ok(), schema, "{path}");
+    }
+    let steps = [
+        ("GET /subjects/", Ok(json!(["a//b"]))),
+        ("GET /subjects/?subjectPrefix=b", Ok(json!([]))),
+        ("GET //nothing/", Err(404)),
+    ];
+    frontend.expect(&steps).await;
+    frontend.get("/v1//topics").await.problem("route_not_found");
+}
+
+#[tokio::test]
 async fn normalized_spellings_of_a_schema_share_an_id() {
     let frontend = start().await;
     let [first, second] = ["int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"].map(|fields| {
