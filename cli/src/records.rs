@@ -23,7 +23,7 @@ mod utf16;
 
 pub(crate) use csv::CsvOptions;
 pub(crate) use format::{Encoding, LineFormat, LineRecord};
-pub(crate) use key_field::field_text;
+pub(crate) use key_field::{existing_names, field_text};
 pub(crate) use lines::{Chunk, Input, InputOptions, ReadError, Splitting};
 pub(crate) use looks::other_format;
 pub(crate) use text::read_document;

@@ -171,14 +171,12 @@ impl CsvReader {
                 layout.header_line
             ));
         }
-        let parser = RowParser::new(
-            layout.separator,
-            self.options.quotes.unwrap_or_default(),
-            layout.header_line.max(1),
-        );
-        self.sample.drain(
-            ..usize::try_from(layout.header_line.saturating_sub(1)).unwrap_or(0).min(self.sample.len()),
-        );
+        if layout.header_line == 0 && layout.comments > 0 {
+            message(&format!("the comments up to line {} are skipped", layout.comments));
+        }
+        let first_line = layout.header_line.max(layout.comments + 1);
+        let parser = RowParser::new(layout.separator, self.options.quotes.unwrap_or_default(), first_line);
+        self.sample.drain(..usize::try_from(first_line - 1).unwrap_or(0).min(self.sample.len()));
         Ok((layout, parser))
     }
 

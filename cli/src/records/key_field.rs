@@ -10,6 +10,9 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 const DEPTH_MAX: usize = 100;
+/// The names in a message.
+const NAMES_MAX: usize = 50;
+const NAME_CHARACTERS_MAX: usize = 100;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum KeyField {
@@ -39,6 +42,18 @@ pub(crate) fn field_text(object: &[u8], name: &str) -> Option<Vec<u8>> {
         Ok(KeyField::Key(text)) => Some(text),
         Ok(KeyField::Missing | KeyField::Null) | Err(_) => None,
     }
+}
+
+/// Advice for a name that a JSON object lacks: the same name in another letter case, or else the names that it has.
+pub(crate) fn existing_names(object: &[u8], missing: &str) -> String {
+    let fields: BTreeMap<String, IgnoredAny> = serde_json::from_slice(object).unwrap_or_default();
+    if let Some(name) = fields.keys().find(|name| name.to_lowercase() == missing.to_lowercase()) {
+        return format!("names are case-sensitive: use {name:?}");
+    }
+    let shown = |name: &String| format!("{:?}", name.chars().take(NAME_CHARACTERS_MAX).collect::<String>());
+    let names: Vec<String> = fields.keys().take(NAMES_MAX).map(shown).collect();
+    let more = if fields.len() > NAMES_MAX { ", …" } else { "" };
+    format!("names are case-sensitive, and the fields are: [{}{more}]", names.join(", "))
 }
 
 /// A name with dots is a path into nested objects, unless a field has that whole name.
@@ -182,6 +197,13 @@ mod tests {
         ] {
             assert_eq!(KeyField::find(object.as_bytes(), "a.b.c").unwrap(), expected, "{object}");
         }
+    }
+
+    #[test]
+    fn the_advice_for_a_missing_field_has_the_names_that_exist() {
+        let object = br#"{"ID":"1","name":"x"}"#;
+        assert!(existing_names(object, "id").ends_with(r#"use "ID""#));
+        assert!(existing_names(object, "key").ends_with(r#"["ID", "name"]"#));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use carnax::Timestamp;
 use carnax_core::time::iso_8601;
 use clap::{Args, ValueEnum};
 
-use super::key_field::KeyField;
+use super::key_field::{KeyField, existing_names};
 
 const TEXT_BYTES_MAX: usize = 100;
 /// September 2001. From then on, the number of digits tells the unit.
@@ -53,7 +53,7 @@ impl TimeOptions {
     pub(crate) fn read(&self, object: &[u8], now: Timestamp) -> anyhow::Result<Option<FieldTime>> {
         let Some(name) = &self.timestamp_field else { return Ok(None) };
         let text = match KeyField::find(object, name)? {
-            KeyField::Missing => bail!("timestamp field {name:?} missing; names are case-sensitive"),
+            KeyField::Missing => bail!("timestamp field {name:?} missing; {}", existing_names(object, name)),
             KeyField::Null => bail!("timestamp field {name:?} is null"),
             KeyField::Key(text) if text.len() > TEXT_BYTES_MAX => {
                 bail!("timestamp field {name:?} too long: limit {TEXT_BYTES_MAX} bytes")

@@ -11,7 +11,7 @@ use super::confirm::SentLine;
 use super::times::Times;
 use crate::interrupt::Interrupts;
 use crate::output::message;
-use crate::records::{Chunk, Input, LineFormat, LineRecord, ReadError, other_format};
+use crate::records::{Chunk, Input, LineFormat, LineRecord, ReadError, existing_names, other_format};
 
 /// The number of lines of which at least one must have the key field.
 const KEY_FIELD_LINES: usize = 500;
@@ -162,6 +162,7 @@ impl LineSender<'_> {
         let mut chunks = VecDeque::new();
         let LineFormat::KeyField(name) = self.format else { return Ok(chunks) };
         let (mut lines, mut bytes) = (0, 0);
+        let mut advice = None;
         while lines < KEY_FIELD_LINES && bytes < KEY_FIELD_BYTES {
             let Some(chunk) = self.next_chunk(input).await? else { break };
             let Ok(Chunk { lines: new, .. }) = &chunk else {
@@ -175,14 +176,17 @@ impl LineSender<'_> {
                     chunks.push_back(chunk);
                     return Ok(chunks);
                 }
+                advice.get_or_insert_with(|| existing_names(line, name));
                 lines += 1;
                 bytes += line.len();
             }
             chunks.push_back(chunk);
         }
-        match lines {
-            0 => Ok(chunks),
-            _ => Err(SendEnd::Failed(anyhow!("field {name:?} missing in the first {lines} lines"))),
+        match advice {
+            None => Ok(chunks),
+            Some(advice) => {
+                Err(SendEnd::Failed(anyhow!("field {name:?} missing in the first {lines} lines; {advice}")))
+            }
         }
     }
 }

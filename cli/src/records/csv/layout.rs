@@ -14,6 +14,8 @@ pub(super) struct Layout {
     pub(super) separator: u8,
     /// 0 if there is none.
     pub(super) header_line: u64,
+    /// The last line of the comments at the start of the file; 0 if there are none.
+    pub(super) comments: u64,
     /// Whether text before the header was detected as a title.
     pub(super) has_title: bool,
     /// Whether nothing distinguishes the detected header from a row.
@@ -29,7 +31,38 @@ impl Layout {
         // Excel's declaration, as in `sep=;`.
         let declared =
             lines.first().and_then(|line| line.trim_matches('"').strip_prefix("sep=")?.bytes().next());
-        let first_line = options.header_line.unwrap_or(1 + u64::from(declared.is_some()));
+        let first_line = 1 + u64::from(declared.is_some());
+        let from = |first_line| Self::detect_from(lines, options, declared, first_line);
+        let leading = (1..).zip(lines).skip_while(|(number, _)| *number < first_line);
+        let leading = leading.take_while(|(_, line)| is_comment(line) || line.trim().is_empty());
+        let comments = leading.filter(|(_, line)| is_comment(line)).map(|(number, _)| number);
+        let Some(last) = comments.last().filter(|_| options.header_line.is_none()) else {
+            return from(options.header_line.unwrap_or(first_line));
+        };
+        // NumPy writes its header as the last comment, and a column may be called `# of items`.
+        let commented =
+            from(last).ok().filter(|layout| layout.header_line == last && !layout.names[0].contains(':'));
+        match (from(last + 1), commented) {
+            (Ok(below), Some(commented))
+                if below.header_may_be_data && below.names[1..] != commented.names[1..] =>
+            {
+                Err(format!(
+                    "the column names can be in the comment in line {last}, or in line {}: use --header-line",
+                    below.header_line
+                ))
+            }
+            (Ok(below), _) => Ok(Self { has_title: below.header_line > 0, comments: last, ..below }),
+            (Err(_), Some(commented)) => Ok(Self { has_title: last > first_line, ..commented }),
+            (Err(error), None) => Err(error),
+        }
+    }
+
+    fn detect_from(
+        lines: &[String],
+        options: &CsvOptions,
+        declared: Option<u8>,
+        first_line: u64,
+    ) -> Result<Self, String> {
         let rows_with = |separator| rows(lines, separator, options.quotes.unwrap_or_default(), first_line);
         let separator = options.separator.or(declared).unwrap_or_else(|| {
             let fitting = SEPARATORS.map(|separator| (commonest_width(&rows_with(separator)), separator));
@@ -39,6 +72,7 @@ impl Layout {
         let without_header = Self {
             separator,
             header_line: 0,
+            comments: 0,
             has_title: false,
             header_may_be_data: false,
             names: options.columns.clone(),
@@ -58,6 +92,7 @@ impl Layout {
                 Self {
                     separator,
                     header_line: header.line,
+                    comments: 0,
                     has_title: header.line > first.line,
                     header_may_be_data: options.header_line.is_none() && !differs_from_rows(header, &rows),
                     names: header.cells.iter().map(|name| name.trim().to_owned()).collect(),
@@ -109,6 +144,14 @@ impl Layout {
         object.push(b'}');
         Ok(Some(object))
     }
+}
+
+/// Values and names also begin with `#`, as in `#ff0000` and `#id`, so that alone makes no comment.
+fn is_comment(line: &str) -> bool {
+    line.trim_end().strip_prefix('#').is_some_and(|text| {
+        let first_cell = text.split(SEPARATORS.map(char::from)).next().unwrap_or_default();
+        text.is_empty() || text.starts_with([' ', '#']) || first_cell.contains(':')
+    })
 }
 
 /// The rows from a line on that are not blank.

@@ -63,6 +63,34 @@ fn files_as_people_save_them_give_the_records_of_the_clean_file() {
 }
 
 #[test]
+fn comments_at_the_start_are_not_the_header() {
+    let (header, rows) = ("time,distance,angle\n", "0.5,12,90\n1.0,14,91\n");
+    let expected =
+        [r#"{"time":"0.5","distance":"12","angle":"90"}"#, r#"{"time":"1.0","distance":"14","angle":"91"}"#];
+    for comments in [
+        "# Sensor 4\n# Columns: time,distance,angle\n# Units: s,m,deg\n",
+        "#Columns: time,distance,angle\n\n",
+        "# time,distance,angle\n",
+        "## a,\"b\n#\n# c;d\n# e;f\n# g;h\n# i;j\n",
+    ] {
+        assert_eq!(objects(format!("{comments}{header}{rows}").as_bytes(), ""), expected, "{comments}");
+        assert_eq!(
+            objects(format!("{comments}{rows}").as_bytes(), "--columns time,distance,angle"),
+            expected
+        );
+    }
+    assert_eq!(
+        objects(b"# Columns: name,city\nname,city\nada,york\n", ""),
+        [r#"{"name":"ada","city":"york"}"#]
+    );
+    assert_eq!(objects(b"# x\n# of items,name\n3,hat\n", ""), [r##"{"# of items":"3","name":"hat"}"##]);
+    assert_eq!(objects(b"#hex,name\n#ff0000,red\n", ""), [r##"{"#hex":"#ff0000","name":"red"}"##]);
+    for file in [format!("# Columns: {header}{rows}"), "# name,city\nada,york\nbob,rome\n".to_owned()] {
+        assert!(read(file.as_bytes(), "").unwrap_err().contains("--header-line"), "{file}");
+    }
+}
+
+#[test]
 fn rows_have_the_number_of_their_first_line() {
     let read = read(b"Notes,\n\nid,text\n1,\"a\r\n\r\n\"\"b\"\"\"\n\n2,c\n", "").unwrap();
     assert_eq!(
