@@ -131,8 +131,8 @@ pub use self::topic::{
 };
 pub use self::topic_config::table_types::{ColumnType, TABLE_TYPES_BYTES_MAX, TableTypes};
 pub use self::topic_config::{
-    DELETION_PROTECTION, KAFKA_NOTES, REPLICATION_FACTOR, REPLICATION_FACTOR_MAX, TABLE_MODE_CDC,
-    TIMESTAMP_LIMIT_SET, TablePartitioning, TopicConfig,
+    CLEANUP_POLICY, DELETION_PROTECTION, KAFKA_NOTES, REPLICATION_FACTOR, REPLICATION_FACTOR_MAX,
+    TABLE_MODE_CDC, TIMESTAMP_LIMIT_SET, TablePartitioning, TopicConfig,
 };
 pub use self::user::{AlterUsers, RecordLogin};
 pub use self::wakeup::{ListWakeups, PutWakeup, WakeupList, check_wakeup};

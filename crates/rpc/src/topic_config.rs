@@ -99,6 +99,8 @@ impl TablePartitioning {
     }
 }
 
+/// From level 14 on, it may be empty: the topic then keeps all records, as in Kafka 4.2.
+pub const CLEANUP_POLICY: &str = "cleanup.policy";
 /// The value of `table.mode` that level 13 has added.
 pub const TABLE_MODE_CDC: &str = "cdc";
 /// The default of [`TopicConfig::table_purge_delay`] for change data capture, where each update deletes a row.
@@ -235,13 +237,14 @@ impl TopicConfig {
         let later: Vec<_> =
             ENTRIES.iter().filter_map(|entry| Some((entry, released.remove(entry.name)?))).collect();
         released.retain(|name, value| !(name == TABLE_MODE && value == TABLE_MODE_CDC));
+        released.retain(|name, value| !(name == CLEANUP_POLICY && value.is_empty()));
         let released = ReleasedTopicConfig::from_entries(&released).map_err(|error| match error {
             InvalidConfig::InvalidValue { name: TABLE_MODE, value, .. } => {
                 InvalidConfig::InvalidValue { name: TABLE_MODE, expects: "off, raw, columns or cdc", value }
             }
             other => other,
         })?;
-        let mut config = Self::from_released(released).with_cdc(entries);
+        let mut config = Self::from_released(released).with_later_values(entries);
         for (&Entry { name, expects, set, .. }, value) in later {
             if set(&mut config, &value).is_none() {
                 return Err(InvalidConfig::InvalidValue {
@@ -270,7 +273,7 @@ impl TopicConfig {
     /// Applies entries that a cluster has stored to the defaults. Names and values of a later version are skipped.
     pub fn from_known_entries(entries: &ConfigEntries) -> Self {
         let mut config =
-            Self::from_released(ReleasedTopicConfig::from_known_entries(entries)).with_cdc(entries);
+            Self::from_released(ReleasedTopicConfig::from_known_entries(entries)).with_later_values(entries);
         for entry in ENTRIES {
             let _unknown = entries.get(entry.name).and_then(|value| (entry.set)(&mut config, value));
         }
@@ -282,6 +285,9 @@ impl TopicConfig {
         let mut entries = self.clone().into_released().to_entries();
         entries.extend(ENTRIES.iter().map(|entry| (entry.name.to_owned(), (entry.text)(self))));
         entries.extend(self.table_cdc.then(|| (TABLE_MODE.to_owned(), TABLE_MODE_CDC.to_owned())));
+        if !self.cleanup_delete && !self.cleanup_compact {
+            entries.insert(CLEANUP_POLICY.to_owned(), String::new());
+        }
         entries
     }
 
@@ -294,7 +300,11 @@ impl TopicConfig {
         }
     }
 
-    fn with_cdc(mut self, entries: &ConfigEntries) -> Self {
+    /// Applies the values that were added to released entries.
+    fn with_later_values(mut self, entries: &ConfigEntries) -> Self {
+        if entries.get(CLEANUP_POLICY).is_some_and(String::is_empty) {
+            self.cleanup_delete = false;
+        }
         if entries.get(TABLE_MODE).is_some_and(|mode| mode == TABLE_MODE_CDC) {
             (self.table.mode, self.table_cdc) = (TableMode::Columns, true);
         }

@@ -196,9 +196,8 @@ DIFFERENCES: dict[str, list[list[Difference]]] = {
     "Released versions of Carnax accept -1 for timestamps without a limit.": [
         success("configs/values", "message.timestamp.before.max.ms=-1", "message.timestamp.after.max.ms=-1"),
     ],
-    "A topic needs a cleanup policy, because older frontends would read none as `delete`. A ratio is a decimal number.": [
-        error("configs/values", "INVALID_CONFIG", "cleanup.policy=", "min.cleanable.dirty.ratio=NaN", "min.cleanable.dirty.ratio=0.5d"),
-        error("configs/changes", "INVALID_CONFIG", "subtract the last value"),
+    "A ratio is a decimal number.": [
+        error("configs/values", "INVALID_CONFIG", "min.cleanable.dirty.ratio=NaN", "min.cleanable.dirty.ratio=0.5d"),
     ],
     "Each default is described as one, with one synonym. Kafka describes some in other ways.": [
         *[synonym(name, name, "false") for name in ["remote.storage.enable", "remote.log.copy.disable", "remote.log.delete.on.disable"]],

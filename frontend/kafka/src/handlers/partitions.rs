@@ -121,8 +121,9 @@ pub(crate) async fn delete_records(
             Err(problem) => Err(problem.clone()),
         };
         let topic = attempt.as_ref().and(topic.as_ref());
-        let only_compacts =
-            topic.is_ok_and(|topic| !TopicConfig::from_known_entries(&topic.config).cleanup_delete);
+        let only_compacts = topic
+            .map(|topic| TopicConfig::from_known_entries(&topic.config))
+            .is_ok_and(|config| config.cleanup_compact && !config.cleanup_delete);
         let mut results = Vec::with_capacity(partitions.len());
         for (partition_index, offset) in partitions {
             let trimmed = match &topic {

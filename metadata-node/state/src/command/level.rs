@@ -4,7 +4,8 @@ use carnax_core::access::Grant;
 use carnax_core::name::{GroupName, TopicPattern};
 use carnax_core::topic::TABLE_MODE;
 use carnax_rpc::{
-    ClusterSettings, JobKind, QueueConfig, SegmentCommit, Settlement, TABLE_MODE_CDC, TopicConfig, UnitCommit,
+    CLEANUP_POLICY, ClusterSettings, JobKind, QueueConfig, SegmentCommit, Settlement, TABLE_MODE_CDC,
+    TopicConfig, UnitCommit,
 };
 
 use crate::feature_level::FeatureLevel;
@@ -60,6 +61,7 @@ pub(super) fn of_job(kind: JobKind) -> u32 {
 pub(super) fn of_config<'a>(entries: impl Iterator<Item = (&'a String, Option<&'a String>)>) -> u32 {
     let levels = entries.filter_map(|(name, value)| match (name.as_str(), value.map(String::as_str)) {
         (TABLE_MODE, Some(TABLE_MODE_CDC)) => Some(FeatureLevel::V0_4.0),
+        (CLEANUP_POLICY, Some("")) => Some(FeatureLevel::V0_5.0),
         _ => TopicConfig::level_of(name),
     });
     levels.max().unwrap_or(1)

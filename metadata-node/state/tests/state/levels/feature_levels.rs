@@ -99,6 +99,7 @@ fn a_topic_needs_the_level_of_its_newest_configuration_entry() {
     assert_eq!(level(&[("retention.ms", "1")]), FeatureLevel(1));
     assert_eq!(level(&[("quota.fetch.bytes.per.second", "1")]), FeatureLevel(6));
     assert_eq!(level(&[("table.mode", "cdc")]), FeatureLevel(13));
+    assert_eq!(level(&[("cleanup.policy", "")]), FeatureLevel(14));
     for name in TopicConfig::names() {
         let needed = TopicConfig::level_of(name).unwrap();
         assert_eq!(level(&[("retention.ms", "1"), (name, "1")]), FeatureLevel(needed));

@@ -115,6 +115,15 @@ impl Log {
 }
 
 #[test]
+fn a_topic_without_a_cleanup_policy_keeps_its_records() {
+    for (policy, start) in [("", 0), ("delete", 1)] {
+        let mut log = Log::new(14, &[("cleanup.policy", policy), ("retention.ms", "1000")]);
+        log.append(&[START]);
+        assert_eq!(log.start_after(DAY), start, "{policy:?}");
+    }
+}
+
+#[test]
 fn slices_with_an_unset_timestamp_do_not_expire_with_an_old_one_that_they_are_merged_with() {
     for (level, start) in [(11, 3), (12, 0)] {
         let mut log = Log::new(level, &[]);
