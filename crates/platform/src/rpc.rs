@@ -9,6 +9,7 @@
 //!
 //! ```text
 //! path      /carnax.v1/<name of the call>
+//! header    carnax-level: the highest feature level that the caller supports; absent up to version 0.4
 //! message   gRPC frame: compressed flag (1 byte, 0) │ length (4 bytes, big-endian) │ MessagePack with named fields
 //! error     grpc-status + grpc-status-details-bin: the Problem as MessagePack
 //! ```
@@ -26,7 +27,11 @@ pub use carnax_core::metadata::BidirectionalCall;
 pub use client::{CallError, Channel, ChannelSettings, ReplyStream};
 pub use connections::{CONNECTIONS_MAX, Connections};
 pub use encoded::{AnyReply, EncodedCall};
-pub use server::{RequestStream, Router, serve, serve_within};
+pub use server::{Incoming, RequestStream, Router, serve, serve_within};
+
+/// The highest feature level that this build supports. It is sent with each call.
+pub const LEVEL: u32 = 14;
+const LEVEL_HEADER: &str = "carnax-level";
 
 /// The gRPC service name, the first part of all paths.
 const SERVICE: &str = "carnax.v1";

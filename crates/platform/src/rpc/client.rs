@@ -20,7 +20,7 @@ use tonic::transport::Endpoint;
 
 use super::codec::{Frames, decode_all, encode};
 use super::encoded::{AnyReply, EncodedCall};
-use super::{BidirectionalCall, path, status};
+use super::{BidirectionalCall, LEVEL, LEVEL_HEADER, path, status};
 use crate::network::Network;
 use crate::requests::RequestIds;
 use crate::telemetry;
@@ -245,10 +245,11 @@ impl Channel {
     }
 }
 
-/// Creates a request with the request ids and the trace of the current task.
+/// Creates a request with the level of this build, and the request ids and the trace of the current task.
 fn with_context<T>(request: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(request);
     let headers = request.metadata_mut().as_mut();
+    headers.insert(LEVEL_HEADER, LEVEL.into());
     if let Some(requests) = RequestIds::current() {
         requests.add_to_headers(headers);
     }

@@ -1,9 +1,14 @@
 //! Connection limits and timeouts of the RPC server.
 
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use prometheus::{IntCounter, IntGauge};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::server::Connected;
 
@@ -41,7 +46,7 @@ impl Connections {
     }
 
     /// Applies limit and timeouts to a connection; `None` if the limit is reached, which closes the connection.
-    pub(super) fn admit(&self, connection: Connection) -> Option<Connection> {
+    pub(super) fn admit(&self, connection: Connection, address: SocketAddr) -> Option<Admitted> {
         let permit = match connection.peer() {
             Peer::Member(Roles { node: true, .. }) => None,
             Peer::Member(_) | Peer::Anyone => match Arc::clone(&self.slots).try_acquire_owned() {
@@ -56,10 +61,9 @@ impl Connections {
         self.open.inc();
         let peer = connection.peer();
         let slot = ConnectionSlot { open: self.open.clone(), _permit: permit };
-        Some(
-            Connection::of(peer, TimeoutStream::new(connection, OPENING_TIMEOUT, WRITE_TIMEOUT))
-                .with_guard(slot),
-        )
+        let stream = TimeoutStream::new(connection, OPENING_TIMEOUT, WRITE_TIMEOUT);
+        let connection = Connection::of(peer, stream).with_guard(slot);
+        Some(Admitted { connection, origin: Origin { peer, address: Arc::new(address) } })
     }
 }
 
@@ -84,10 +88,59 @@ impl Drop for ConnectionSlot {
     }
 }
 
-impl Connected for Connection {
-    type ConnectInfo = Peer;
+/// The other end of a connection, which each of its requests carries.
+#[derive(Debug, Clone)]
+pub(super) struct Origin {
+    pub(super) peer: Peer,
+    pub(super) address: Arc<SocketAddr>,
+}
 
-    fn connect_info(&self) -> Peer {
-        self.peer()
+/// A connection within the limit.
+pub(super) struct Admitted {
+    connection: Connection,
+    origin: Origin,
+}
+
+impl Connected for Admitted {
+    type ConnectInfo = Origin;
+
+    fn connect_info(&self) -> Origin {
+        self.origin.clone()
+    }
+}
+
+impl AsyncRead for Admitted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.connection).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Admitted {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.connection).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.connection).poll_write_vectored(cx, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.connection.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.connection).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.connection).poll_shutdown(cx)
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -22,8 +23,8 @@ use tonic::{Code, Request, Response, Status};
 use tracing::Instrument;
 
 use super::codec::{Encoded, Frames, decode, decode_all, encode};
-use super::connections::Connections;
-use super::{BidirectionalCall, path, status};
+use super::connections::{Connections, Origin};
+use super::{BidirectionalCall, LEVEL_HEADER, path, status};
 use crate::network::{Listener, Peer};
 use crate::requests::RequestIds;
 use crate::telemetry;
@@ -43,10 +44,24 @@ type Handler = Arc<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Respo
 type UnaryHandler =
     Arc<dyn Fn(&[u8]) -> Result<BoxFuture<'static, Result<Encoded, Problem>>, Status> + Send + Sync>;
 
+type Gate = Arc<dyn Fn(Incoming<'_>) -> Result<(), Problem> + Send + Sync>;
+
+/// A call whose request is not read yet.
+#[derive(Debug, Clone, Copy)]
+pub struct Incoming<'a> {
+    pub name: &'a str,
+    pub callers: Callers,
+    /// The [`LEVEL`](super::LEVEL) of the caller; `None` up to version 0.4.
+    pub level: Option<u32>,
+    /// The caller's end of the connection. A weak reference to it ends with the connection.
+    pub address: &'a Arc<SocketAddr>,
+}
+
 /// Maps calls to handlers and allowed callers.
 #[derive(Clone, Default)]
 pub struct Router {
     handlers: BTreeMap<String, (Callers, Handler)>,
+    gate: Option<Gate>,
 }
 
 impl fmt::Debug for Router {
@@ -122,7 +137,16 @@ impl Router {
         })
     }
 
-    /// Combines two routers.
+    /// Lets a function refuse calls before their handlers start.
+    #[must_use]
+    pub fn with_gate(
+        self,
+        gate: impl Fn(Incoming<'_>) -> Result<(), Problem> + Send + Sync + 'static,
+    ) -> Self {
+        Self { gate: Some(Arc::new(gate)), ..self }
+    }
+
+    /// Adds the handlers of another router, but not its gate.
     ///
     /// # Panics
     /// If both have a handler for the same call.
@@ -137,6 +161,18 @@ impl Router {
     /// The path and the allowed callers of each call.
     pub fn calls(&self) -> impl Iterator<Item = (&str, Callers)> {
         self.handlers.iter().map(|(path, (callers, _))| (path.as_str(), *callers))
+    }
+
+    /// Checks that the caller has an allowed role, and passes the gate. Requests without a known origin are rejected.
+    fn admit(&self, callers: Callers, request: &http::Request<Body>) -> Result<(), Problem> {
+        let origin = request.extensions().get::<Origin>().filter(|origin| match origin.peer {
+            Peer::Anyone => true,
+            Peer::Member(Roles { node, frontend }) => callers.include(node, frontend),
+        });
+        let Origin { address, .. } = origin.ok_or_else(|| forbidden(callers, request))?;
+        let Some(gate) = &self.gate else { return Ok(()) };
+        let level = request.headers().get(LEVEL_HEADER).and_then(|level| level.to_str().ok()?.parse().ok());
+        gate(Incoming { name: call_name(request), callers, level, address })
     }
 
     fn add_unary(self, name: &str, callers: Callers, handler: UnaryHandler) -> Self {
@@ -187,7 +223,7 @@ pub async fn serve_within(
     shutdown: impl Future<Output = ()> + Send,
 ) -> io::Result<()> {
     let accepted = futures::stream::unfold(listener, |mut listener: Box<dyn Listener>| async move {
-        let accepted = listener.accept().await.map(|(connection, _)| connection);
+        let accepted = listener.accept().await;
         if let Err(error) = &accepted {
             // Usually caused by a lack of file descriptors. Waits for connections to close.
             crate::log_repeated!(warn, %error, "failed to accept connection");
@@ -196,7 +232,7 @@ pub async fn serve_within(
         Some((accepted, listener))
     });
     let admitted = accepted.filter_map(|accepted| {
-        let admitted = accepted.ok().and_then(|connection| connections.admit(connection));
+        let admitted = accepted.ok().and_then(|(connection, address)| connections.admit(connection, address));
         futures::future::ready(admitted.map(Ok::<_, Infallible>))
     });
     tonic::transport::Server::builder()
@@ -250,10 +286,10 @@ impl tower::Service<http::Request<Body>> for Service {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         match self.0.handlers.get(request.uri().path()) {
-            Some((callers, _)) if !may_call(*callers, &request) => {
-                Box::pin(std::future::ready(Ok(forbidden(*callers, &request).into_http())))
-            }
-            Some((_, handler)) => Box::pin(handle_call(handler, request).map(Ok)),
+            Some((callers, handler)) => match self.0.admit(*callers, &request) {
+                Ok(()) => Box::pin(handle_call(handler, request).map(Ok)),
+                Err(problem) => Box::pin(std::future::ready(Ok(status::from_problem(&problem).into_http()))),
+            },
             None => {
                 let unknown = Status::unimplemented(format!("no call at {}", request.uri().path()));
                 Box::pin(std::future::ready(Ok(unknown.into_http())))
@@ -268,7 +304,7 @@ fn handle_call(
     call: http::Request<Body>,
 ) -> impl Future<Output = http::Response<Body>> + use<> {
     let requests = RequestIds::from_headers(call.headers());
-    let name = call.uri().path().rsplit('/').next().unwrap_or_default();
+    let name = call_name(&call);
     let span = tracing::info_span!("call", name, requests = requests.as_ref().map(tracing::field::display));
     telemetry::continue_trace(&span, call.headers());
     let reply = handler(call);
@@ -290,19 +326,14 @@ fn handle_call(
     .instrument(span)
 }
 
-/// Whether the caller has an allowed role. Requests without a known peer are rejected.
-fn may_call(callers: Callers, request: &http::Request<Body>) -> bool {
-    match request.extensions().get() {
-        Some(Peer::Anyone) => true,
-        Some(Peer::Member(Roles { node, frontend })) => callers.include(*node, *frontend),
-        None => false,
-    }
+fn call_name(call: &http::Request<Body>) -> &str {
+    call.uri().path().rsplit('/').next().unwrap_or_default()
 }
 
-fn forbidden(callers: Callers, request: &http::Request<Body>) -> Status {
+fn forbidden(callers: Callers, request: &http::Request<Body>) -> Problem {
     let path = request.uri().path();
     let allowed = callers.as_str();
     let detail =
         format!("{path} can only be called by {allowed}, but the caller's certificate has another role");
-    status::from_problem(&Problem::new(ErrorCode::Forbidden, detail))
+    Problem::new(ErrorCode::Forbidden, detail)
 }
