@@ -151,9 +151,12 @@ pub struct ErasureDescription {
     /// The share of the offsets that was searched.
     pub percent: u64,
     pub waits_for: Option<ErasureWait>,
+    /// The key of the object whose rewrite or deletion it waits for, once that is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object: Option<String>,
     /// When the settings let the last copy be deleted at the latest; only between the search and the end.
     pub expected_by: Option<Timestamp>,
-    /// The last failure, until a step succeeds, or else the last damage.
+    /// The last failure, until a step succeeds, or else an overdue `object`, or else the last damage.
     pub error: Option<String>,
 }
 

@@ -21,6 +21,7 @@ macro_rules! calls {
 pub mod acl;
 mod audit;
 mod commit;
+pub mod concern;
 mod erasure;
 mod fetch;
 mod frontend;

@@ -39,7 +39,7 @@ pub struct FindToken {
     /// `None` returns only the other fields of the reply.
     #[serde(default)]
     pub id: Option<TokenId>,
-    /// False for frontends before version 0.4, which must not serve a token to which a deny applies.
+    /// False for frontends before version 0.4, which nodes recognize by it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_acls: bool,
 }

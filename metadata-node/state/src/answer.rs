@@ -19,6 +19,7 @@ use carnax_rpc::{
 mod audit;
 mod compact;
 mod due;
+mod due_object;
 mod flush;
 mod group;
 mod inline;
@@ -30,6 +31,7 @@ mod mirror;
 mod offsets;
 mod page;
 mod partitions;
+mod pending;
 mod producer;
 mod queue;
 mod registry;
@@ -65,6 +67,7 @@ pub use mirror::{
 };
 pub use offsets::fetch_offsets;
 pub use page::{pages_to_erase, pages_to_page_in, plan_page};
+pub use pending::{Pending, Work, failing_wakeup, overdue_after, pending_work};
 pub use producer::{
     describe_fencing_token, describe_producer, describe_settings, find_append, list_kafka_producers,
 };
@@ -76,7 +79,7 @@ pub use queue::{
 };
 pub use registry::{describe_subject, find_schemas, list_schema_versions};
 pub use table::{DueTables, TableHealth, has_tables, list_tables, plan_table, table_health};
-pub use token::principals::{find_rights, has_denies, list_acls, list_users};
+pub use token::principals::{find_rights, list_acls, list_users};
 pub use token::{find_scram_keys, find_token, has_admin, list_tokens, was_configured};
 pub use transaction::{describe_transaction, has_overdue_transaction, list_transactions};
 pub use usage::{describe_usage, has_usage_report};

@@ -37,11 +37,16 @@ pub struct FlushPlan {
 /// half of `inline.bytes`.
 pub fn is_flush_due(state: &State, now: Timestamp) -> bool {
     let inline = state.segments.inline();
-    let Some((oldest, _)) = inline.iter().next() else { return false };
-    let appended = state.segments.get(oldest).map_or(now, |segment| segment.append_time);
+    let Some(deadline) = flush_deadline(state) else { return false };
     let allowed = state.settings.inline_bytes(state.feature_level().unwrap_or(FeatureLevel::CURRENT));
-    now.since(appended) >= limits::INLINE_AGE_MAX.min(state.settings.typed.erase_delay)
-        || inline.bytes() >= limits::INLINE_FLUSH_BYTES.min(allowed / 2)
+    deadline <= now || inline.bytes() >= limits::INLINE_FLUSH_BYTES.min(allowed / 2)
+}
+
+/// When the oldest inline segment is old.
+pub(super) fn flush_deadline(state: &State) -> Option<Timestamp> {
+    let (oldest, _) = state.segments.inline().iter().next()?;
+    let age_max = limits::INLINE_AGE_MAX.min(state.settings.typed.erase_delay);
+    Some(state.segments.get(oldest)?.append_time.saturating_add(age_max))
 }
 
 /// Plans the next object: the runs of adjacent inline slices of all partitions except some, as far as one replacement

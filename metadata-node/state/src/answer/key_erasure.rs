@@ -17,7 +17,9 @@ use carnax_rpc::{
 };
 
 use self::copies::{Copies, expected_by};
+use super::due_object::DueObject;
 use super::merge::first_part;
+use super::pending::{Pending, Work};
 use crate::State;
 use crate::log::topic::Topic;
 use crate::maintenance::key_erasure::{KeyErasure, Remaining, Search};
@@ -92,6 +94,13 @@ pub fn list_erasures(
         state.erasure.keys.of(topic_id).filter(|(id, _)| request.number.is_none_or(|n| n == id.number));
     let erasures = wanted.map(|(id, erasure)| {
         let search = erasure.search.as_ref();
+        let waits_for = waits_for(state, &copies, *id, erasure);
+        let object = copies.due_object(id.topic, waits_for);
+        let overdue =
+            object.as_ref().filter(|object| now.since(object.due) >= state.settings.typed.health_overdue);
+        let overdue = overdue.map(|DueObject { key, .. }| {
+            format!("object {key} is overdue: run `carnax cluster verify`, and see the logs of the workers")
+        });
         ErasureDescription {
             number: id.number,
             dry_run: erasure.dry_run,
@@ -102,18 +111,46 @@ pub fn list_erasures(
             percent: search
                 .filter(|_| erasure.stage == ErasureStage::Log)
                 .map_or(100, |search| percent(search, topic)),
-            waits_for: match need(state, *id, erasure) {
-                Some(Need::Wait(wait)) => Some(wait),
-                _ => copies.remaining(*id, erasure),
-            },
+            waits_for,
+            object: object.map(|object| object.key),
             expected_by: expected_by(state, erasure),
-            error: search.and_then(|search| search.failure.clone()).or_else(|| erasure.damage.clone()),
+            error: search
+                .and_then(|search| search.failure.clone())
+                .or(overdue)
+                .or_else(|| erasure.damage.clone()),
         }
     });
     let queues = state.groups.queues.by_name.values().filter(|queue| queue.topics.contains_key(&topic.name));
     let dead_letters: BTreeSet<_> =
         queues.filter_map(|queue| queue.config.dead_letter_topic.clone()).collect();
     Ok(ErasureList { erasures: erasures.collect(), dead_letter_topics: dead_letters.into_iter().collect() })
+}
+
+/// The erasures that should have advanced by now.
+pub(super) fn pending_erasures(state: &State, now: Timestamp, backup_start: LogIndex) -> Vec<Pending> {
+    let copies = Copies::new(state, now, backup_start);
+    let pending = state.erasure.keys.0.iter().filter_map(|(id, erasure)| {
+        let topic = state.topics.get(id.topic)?;
+        let pending = match &erasure.search {
+            // Its table is searched if the topic returns, and dropped otherwise.
+            Some(_) if erasure.stage == ErasureStage::Table && topic.deletion.is_some() => return None,
+            // Each failed step is a report, so the time of the last one says nothing.
+            Some(Search { failure: Some(_), .. }) => Pending::new(Work::FailedKeySearch),
+            Some(_) => Pending::new(Work::KeySearch).since(erasure.updated),
+            None => Pending::new(Work::KeyCopies).since(expected_by(state, erasure).filter(|by| *by <= now)?),
+        };
+        let object = copies.due_object(id.topic, waits_for(state, &copies, *id, erasure));
+        let object = object.map(|object| format!(", object {}", object.key)).unwrap_or_default();
+        Some(pending.of_topic(&topic.name).part(id.number).because(format!("erasure {}{object}", id.number)))
+    });
+    pending.collect()
+}
+
+fn waits_for(state: &State, copies: &Copies<'_>, id: ErasureId, erasure: &KeyErasure) -> Option<ErasureWait> {
+    match need(state, id, erasure) {
+        Some(Need::Wait(wait)) => Some(wait),
+        _ => copies.remaining(id, erasure),
+    }
 }
 
 /// The erasures that need a worker, with the time since when.

@@ -161,6 +161,11 @@ pub fn queue_announcements(state: &State, now: Timestamp) -> Vec<QueueAnnounceme
     wakeups.filter_map(|(topic, name, wakeup)| announce(state, topic, name, wakeup, now)).collect()
 }
 
+/// No scheduled message that waits for its first delivery is due earlier.
+pub(super) fn first_scheduled(state: &State, queue: &Queue, now: Timestamp) -> Option<Timestamp> {
+    queue.positions.keys().filter_map(|on| schedule::count(state, queue, *on, now).earliest).min()
+}
+
 fn announce(
     state: &State,
     topic_id: TopicId,

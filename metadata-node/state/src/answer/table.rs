@@ -131,6 +131,11 @@ impl DueTables {
         free.into_iter().find_map(|(_, id, table)| self.job(state, id, table, now))
     }
 
+    /// The tables with the times since which they wait for a worker. These may be ahead, during a lease.
+    pub(super) fn waiting(&self) -> &[(Timestamp, TableId)] {
+        &self.waiting
+    }
+
     /// Since when a table has been waiting for a worker.
     pub(super) fn since(&self, now: Timestamp) -> Option<Timestamp> {
         self.waiting.first().map(|(since, _)| *since).filter(|since| *since <= now)

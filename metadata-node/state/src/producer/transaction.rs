@@ -64,7 +64,7 @@ impl Registration {
     }
 
     /// When the open transaction times out.
-    fn deadline(&self) -> Timestamp {
+    pub(crate) fn deadline(&self) -> Timestamp {
         self.last_used.saturating_add(Duration::from_millis(self.timeout_millis))
     }
 }

@@ -68,7 +68,7 @@ pub(crate) struct ErasureResponse {
     skipped_offsets: u64,
     /// A human-readable description of what the erasure waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    waits_for: Option<&'static str>,
+    waits_for: Option<String>,
     /// In the state `copies`: when the last copy is due for deletion at the latest.
     #[serde(skip_serializing_if = "Option::is_none")]
     expected_by: Option<Timestamp>,
@@ -238,7 +238,10 @@ fn response(erasure: ErasureDescription, not_reached: Vec<String>) -> ErasureRes
         records,
         rows,
         skipped_offsets,
-        waits_for: erasure.waits_for.map(explain),
+        waits_for: erasure.waits_for.map(explain).map(|wait| match erasure.object {
+            Some(object) => format!("{wait}, next {object}"),
+            None => wait.to_owned(),
+        }),
         expected_by: erasure.expected_by,
         finished: (erasure.stage == ErasureStage::Done).then_some(erasure.updated),
         error: erasure.error,

@@ -1,13 +1,14 @@
 //! The copies of erased records that may be left. The state does not know which dead bytes had a key, so an erasure waits for
-//! all that are older than it.
+//! all that are older than it, unless their object has only ever had records of another topic.
 
 use std::cell::OnceCell;
 
-use carnax_core::id::LogIndex;
+use carnax_core::id::{LogIndex, TopicId};
 use carnax_core::time::Timestamp;
 use carnax_rpc::{ErasureId, ErasureStage, ErasureWait};
 
 use crate::State;
+use crate::answer::due_object::{DeadBytes, DueObject, next_dead_object};
 use crate::maintenance::key_erasure::KeyErasure;
 
 /// Searches the state at most once for all erasures.
@@ -15,19 +16,13 @@ pub(super) struct Copies<'a> {
     state: &'a State,
     now: Timestamp,
     backup_start: LogIndex,
-    oldest_dead_bytes: OnceCell<Option<Timestamp>>,
+    dead_bytes: OnceCell<DeadBytes<'a>>,
     oldest_dropped_table: OnceCell<Option<Timestamp>>,
 }
 
 impl<'a> Copies<'a> {
     pub(super) fn new(state: &'a State, now: Timestamp, backup_start: LogIndex) -> Self {
-        Self {
-            state,
-            now,
-            backup_start,
-            oldest_dead_bytes: OnceCell::new(),
-            oldest_dropped_table: OnceCell::new(),
-        }
+        Self { state, now, backup_start, dead_bytes: OnceCell::new(), oldest_dropped_table: OnceCell::new() }
     }
 
     /// What keeps an erasure in one of the stages after its search.
@@ -47,7 +42,7 @@ impl<'a> Copies<'a> {
                 (!state.backlog.slices.is_empty(), ErasureWait::Rewrite),
             ],
             ErasureStage::Rewrites => &[
-                (precedes_stage(self.oldest_dead_bytes()), ErasureWait::Rewrite),
+                (precedes_stage(self.dead_bytes().since(id.topic)), ErasureWait::Rewrite),
                 (precedes_stage(state.erasure.logged_since), ErasureWait::LogCut),
             ],
             ErasureStage::Deletions => &[
@@ -60,16 +55,23 @@ impl<'a> Copies<'a> {
         waits.iter().find(|(applies, _)| *applies).map(|(_, wait)| *wait)
     }
 
+    /// The object that an erasure in a topic waits for, if its rewrite or deletion is due.
+    pub(super) fn due_object(&self, topic: TopicId, wait: Option<ErasureWait>) -> Option<DueObject> {
+        let object = match wait? {
+            ErasureWait::Rewrite => self.dead_bytes().next_for(topic),
+            ErasureWait::DeadObjects => next_dead_object(self.state),
+            _ => None,
+        };
+        object.filter(|object| object.due <= self.now)
+    }
+
     fn oldest_inline(&self) -> Option<Timestamp> {
         let (number, _) = self.state.segments.inline().iter().next()?;
         Some(self.state.segments.get(number)?.append_time)
     }
 
-    fn oldest_dead_bytes(&self) -> Option<Timestamp> {
-        *self.oldest_dead_bytes.get_or_init(|| {
-            let segments = self.state.segments.partly_dead().map(|(_, since)| since);
-            segments.chain(self.state.erasure.trimmed_pages.values().copied()).min()
-        })
+    fn dead_bytes(&self) -> &DeadBytes<'a> {
+        self.dead_bytes.get_or_init(|| DeadBytes::find(self.state))
     }
 
     fn oldest_death(&self) -> Option<Timestamp> {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-use carnax_core::access::{Grant, TokenId};
 use carnax_rpc::UsageMonth;
 use carnax_rpc::acl::{AclPage, FindRights, ListAcls, REQUEST_ACLS_MAX, Rights, RightsFound};
 use carnax_rpc::user::{self, ListUsers, REQUEST_USERS_MAX, UserDescription, UserPage};
@@ -40,13 +39,6 @@ pub fn find_rights(state: &State, request: &FindRights) -> RightsFound {
         }
     }
     RightsFound { revision: principals.revision, rights }
-}
-
-/// Whether the grants of a token alone may allow more than it is permitted.
-pub fn has_denies(state: &State, token: &TokenId) -> bool {
-    let permissions = state.tokens.permissions(token, state.log_time);
-    !permissions.grants.iter().any(Grant::is_admin)
-        && permissions.rules.iter().any(|rules| rules.has_denies())
 }
 
 /// Lists the users that have a password or quotas, or have logged in.

@@ -7,8 +7,8 @@ use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
 use carnax_rpc::{
     AfterReport, EraseKeys, ErasureDescription, ErasureId, ErasureProgress, ErasureStage, ErasureWait,
-    FindDead, ForgetDead, JobKind, ListErasures, ReportErasure, ReportJob, TOPIC_ERASURE_SEARCHES_MAX,
-    TOPIC_ERASURES_MAX, TakeJob,
+    FetchFrom, FindDead, ForgetDead, JobKind, ListErasures, ReportErasure, ReportJob,
+    TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX, TakeJob,
 };
 
 use crate::maintenance::retention::{DAY, Log, MINUTE};
@@ -82,6 +82,42 @@ fn an_erasure_waits_for_the_copy_that_an_earlier_merge_has_left_and_for_failed_u
     }));
     let ErasureDescription { stage, counts, .. } = log.erasures().remove(0);
     assert_eq!((stage, counts.records, counts.skipped_offsets), (ErasureStage::Done, 3, 0));
+}
+
+/// An erasure in `t` whose search is over, and whose earlier uploads have ended.
+fn searched(log: &mut Log) {
+    let Ok(Reply::ErasureStarted(id)) = log.writer.cluster.apply(erase("t", 1, false)) else {
+        panic!("refused")
+    };
+    log.run(report(id, 0, SEARCHED));
+    log.erasures();
+    log.writer.wait(16 * MINUTE);
+    log.erasures();
+}
+
+#[test]
+fn an_erasure_names_the_shared_object_that_is_not_rewritten() {
+    let mut log = Log::shared(13, &[-1]);
+    let shared = log.writer.cluster.plan("2", 0, FetchFrom::Earliest).unwrap().slices[0].segment.to_string();
+    log.merge(0, START);
+    searched(&mut log);
+    let waiting = log.erasures().remove(0);
+    assert_eq!((waiting.waits_for, waiting.object, waiting.error), (Some(ErasureWait::Rewrite), None, None));
+    log.writer.wait(DAY);
+    let overdue = log.erasures().remove(0);
+    assert!(overdue.error.unwrap().contains(&shared));
+    assert_eq!(overdue.object, Some(shared));
+}
+
+#[test]
+fn an_erasure_does_not_wait_for_an_object_of_another_topic_alone() {
+    let mut log = Log::shared(13, &[-1]);
+    log.merge(0, START);
+    assert_eq!(log.erase_after(DAY), [1]);
+    // The new object of topic 2 gets dead bytes, and is never rewritten.
+    log.run(trim("2", 0, 5));
+    searched(&mut log);
+    assert_eq!(log.erasures()[0].stage, ErasureStage::Deletions);
 }
 
 #[test]

@@ -1,0 +1,212 @@
+//! What keeps a cluster from being healthy. `docs/operate/monitoring.md` explains each kind.
+
+use std::time::Duration;
+
+use carnax_core::id::LogIndex;
+use serde::{Deserialize, Serialize};
+
+use crate::{ClusterStatus, NodeRole, NodeStatus};
+
+/// The percentage of `slices.max` from which the slices in memory are a concern.
+const SLICES_PERCENT: u64 = 80;
+
+macro_rules! kinds {
+    ($($kind:ident = $name:literal,)*) => {
+        /// The kinds that metadata nodes find. Their names are stable: alerts select them.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Kind {
+            $($kind,)*
+        }
+
+        impl Kind {
+            pub const ALL: &[Self] = &[$(Self::$kind,)*];
+
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $name,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    NoLeader = "no_leader",
+    Voters = "voters",
+    DiskFull = "disk_full",
+    NodeUnreachable = "node_unreachable",
+    ReplicationLag = "replication_lag",
+    Snapshot = "snapshot",
+    Backup = "backup",
+    Slices = "slices",
+    OldFrontend = "old_frontend",
+    Audit = "audit",
+    Flush = "flush",
+    Merge = "merge",
+    Retention = "retention",
+    Compaction = "compaction",
+    KeyErasure = "key_erasure",
+    Erasure = "erasure",
+    DeadObjects = "dead_objects",
+    Orphans = "orphans",
+    Table = "table",
+    Wakeup = "wakeup",
+    DeadLetters = "dead_letters",
+    Schedule = "schedule",
+    Transaction = "transaction",
+    Mirror = "mirror",
+}
+
+/// A resource whose name not every caller may see.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Subject {
+    /// [`TOPIC`](Self::TOPIC), [`QUEUE`](Self::QUEUE) or [`TRANSACTION`](Self::TRANSACTION); a later version may have others.
+    pub noun: String,
+    pub name: String,
+}
+
+impl Subject {
+    pub const TOPIC: &str = "topic";
+    pub const QUEUE: &str = "queue";
+    pub const TRANSACTION: &str = "transactional id";
+
+    pub fn new(noun: &str, name: &str) -> Self {
+        Self { noun: noun.to_owned(), name: name.to_owned() }
+    }
+}
+
+/// A problem that needs an operator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Concern {
+    /// The name of a [`Kind`], which may be one of a later version.
+    pub kind: String,
+    pub subject: Option<Subject>,
+    /// What is wrong, and for how long. Contains no name of a subject.
+    pub problem: String,
+    /// May contain names from the configuration of the subject or, without one, of any resource.
+    pub cause: Option<String>,
+    pub remedy: String,
+}
+
+impl Concern {
+    pub fn new(kind: Kind, problem: String, remedy: &str) -> Self {
+        Self {
+            kind: kind.as_str().to_owned(),
+            subject: None,
+            problem,
+            cause: None,
+            remedy: remedy.to_owned(),
+        }
+    }
+
+    /// The concerns that follow from the status of a node. `overdue` is the setting `health.overdue.ms`.
+    pub fn of_status(status: &ClusterStatus, overdue: Duration) -> Vec<Self> {
+        let mut concerns = Vec::new();
+        let mut add = |kind, problem, remedy| concerns.push(Self::new(kind, problem, remedy));
+        let start_nodes = "start the missing metadata nodes";
+        if status.cluster.is_none() {
+            add(Kind::NoLeader, "metadata cluster not bootstrapped yet".to_owned(), start_nodes);
+        } else if status.leader.is_none() {
+            add(
+                Kind::NoLeader,
+                "no metadata leader: most voters are down or unreachable".to_owned(),
+                start_nodes,
+            );
+        }
+        let voters = status.nodes.iter().filter(|node| node.role == NodeRole::Voter).count() as u64;
+        let wanted = u64::from(status.voters_wanted);
+        if voters < wanted {
+            let problem = format!("too few voting metadata nodes: {voters}, the bootstrap list has {wanted}");
+            add(Kind::Voters, problem, start_nodes);
+        }
+        for NodeStatus { node, address, last_heard_millis, .. } in &status.nodes {
+            let silence = Duration::from_millis(last_heard_millis.unwrap_or_default());
+            if silence > ClusterStatus::SILENCE_MAX {
+                let problem =
+                    format!("metadata node {node} at {address} unreachable for {} s", silence.as_secs());
+                add(Kind::NodeUnreachable, problem, "start it, or replace it");
+            }
+        }
+        let slices = status.slices;
+        if let Some(max) = status.slices_max
+            && slices.saturating_mul(100) >= max.saturating_mul(SLICES_PERCENT)
+        {
+            let problem = format!(
+                "merge backlog: {slices} slices in memory, appends are rejected above {max} (slices.max)"
+            );
+            add(Kind::Slices, problem, "add frontends with the role `maintain`");
+        }
+        if let Some(seconds) = status.backup_waiting_seconds.filter(|seconds| *seconds > overdue.as_secs()) {
+            let problem = format!("the backup is {seconds} s behind, which a restore would lose");
+            add(Kind::Backup, problem, "see the log of the leader");
+        }
+        concerns.extend(Self::of_disk(status));
+        concerns
+    }
+
+    /// The concern about the disk of the node that has answered.
+    pub fn of_disk(status: &ClusterStatus) -> Option<Self> {
+        let node = status.answered_by.filter(|_| status.disk_full)?;
+        let problem = format!("disk of metadata node {node} nearly full: no writes are accepted");
+        Some(Self::new(Kind::DiskFull, problem, "enlarge the volume"))
+    }
+
+    /// The sentence for a caller who may or may not see the name of the subject, and the cause.
+    pub fn sentence(&self, shows_name: bool, shows_cause: bool) -> String {
+        let Self { subject, problem, cause, remedy, .. } = self;
+        let subject = subject.as_ref().map_or_else(String::new, |Subject { noun, name }| {
+            if shows_name {
+                format!("{noun} {name}: ")
+            } else {
+                format!("a {noun} that this token may not describe: ")
+            }
+        });
+        let cause =
+            cause.as_ref().filter(|_| shows_cause).map_or_else(String::new, |cause| format!(" ({cause})"));
+        format!("{subject}{problem}{cause}; {remedy}")
+    }
+}
+
+/// Returns the concerns of the cluster, from the leader. Nodes up to version 0.4 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListConcerns {}
+
+/// A few concerns of each kind, and one with the number of the others.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConcernList {
+    pub concerns: Vec<Concern>,
+}
+
+/// Returns what only the called node knows about itself. Nodes up to version 0.4 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescribeNodeHealth {}
+
+/// The reply to [`DescribeNodeHealth`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeHealth {
+    pub applied: LogIndex,
+    pub concerns: Vec<Concern>,
+}
+
+/// Tells the leader for how long a frontend has failed to store its audit records. Nodes up to version 0.4 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportAuditDelay {
+    pub frontend: String,
+    /// `None` once they are stored.
+    pub delay_ms: Option<u64>,
+}
+
+/// The reply to [`ReportAuditDelay`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditDelayReported {}
+
+calls! {
+    made by Frontends:
+    ListConcerns => ConcernList;
+    ReportAuditDelay => AuditDelayReported;
+}
+
+calls! {
+    made by All:
+    DescribeNodeHealth => NodeHealth;
+}

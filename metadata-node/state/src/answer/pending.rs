@@ -1,0 +1,311 @@
+//! The background work that is due and not done. The leader watches it over time, and reports what is overdue.
+//!
+//! Everything is read from the state, not from the tasks that do the work, so a task that has stopped hides nothing.
+
+use std::time::Duration;
+
+use carnax_core::id::{LogIndex, TopicId};
+use carnax_core::name::{GroupName, WakeupName};
+use carnax_core::time::Timestamp;
+use carnax_core::topic::TopicName;
+use carnax_rpc::concern::Subject;
+use carnax_rpc::{AuditState, JobKind};
+
+use super::audit::audit_state;
+use super::due::{DueWork, describe_job};
+use super::due_object::{DeadBytes, next_dead_object};
+use super::flush::flush_deadline;
+use super::key_erasure::pending_erasures;
+use super::merge::due_retention;
+use super::page::pages_to_page_in;
+use super::queue::first_scheduled;
+use super::table::table_health;
+use crate::State;
+use crate::feature_level::FeatureLevel;
+
+/// Partitions that are watched for retention, or for paging in. Both work in the same order, so one that is stuck stays
+/// among the first.
+const PARTITIONS_MAX: usize = 100;
+
+/// A kind of background work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Work {
+    /// A follower stores and applies the log.
+    Replication,
+    /// A frontend stores its audit records.
+    AuditRecords,
+    /// Auditing is on, but an ordinary topic has the name of the log.
+    AuditTopic,
+    /// Small appends move to the object store.
+    Flush,
+    /// Slices are merged.
+    Merge,
+    /// Slices move to manifest pages.
+    PageOut,
+    /// The log start passes expired records.
+    Retention,
+    /// Key compaction.
+    Compaction,
+    /// Manifest pages return for key compaction.
+    PageIn,
+    /// The search of an erasure, whose last step has failed.
+    FailedKeySearch,
+    /// The search of an erasure.
+    KeySearch,
+    /// The copies of erased records are removed.
+    KeyCopies,
+    /// An object is rewritten without its deleted records.
+    Rewrite,
+    /// Small appends leave the Raft log.
+    LogCut,
+    /// They leave the disk of one node.
+    NodeLogCut,
+    /// They leave the backup.
+    BackupCut,
+    /// A deleted topic is purged.
+    Purge,
+    /// Dead objects are deleted.
+    DeadObjects,
+    /// Orphans are searched.
+    Orphans,
+    /// The job of a table, whose last attempt has failed.
+    FailedTable,
+    /// Records are exported to a table.
+    TableExport,
+    /// Any job of a table gets a worker.
+    TableJob,
+    /// Commits are announced to a wake-up.
+    Wakeup,
+    /// The messages of a queue are announced to a wake-up.
+    QueueWakeup,
+    /// Dead messages are copied to their topic.
+    DeadLetters,
+    /// The last leases of messages end.
+    Leases,
+    /// Scheduled messages are delivered.
+    Schedule,
+    /// A transaction is aborted after its timeout.
+    Transaction,
+    /// A mirror continues with a stopped partition.
+    MirrorStop,
+    /// The workers of a mirror get past their problems.
+    MirrorProblem,
+    /// A mirror copies new records.
+    MirrorLag,
+}
+
+/// Work that is due. Without `since` and `progress`, it is late by the time for which it was seen.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Pending {
+    /// Its kind.
+    pub work: Work,
+    /// The topic, queue or transaction that waits for it.
+    pub subject: Option<Subject>,
+    /// The node, frontend or mirror that it belongs to; may be empty.
+    pub place: String,
+    /// Tells items apart that are otherwise equal.
+    pub part: u64,
+    /// Since when it is due, if that is known.
+    pub since: Option<Timestamp>,
+    /// A number that changes as the work is done, and the value at which all that is due now is done.
+    pub progress: Option<(u64, u64)>,
+    /// As in [`Concern`](carnax_rpc::concern::Concern).
+    pub cause: Option<String>,
+}
+
+impl Pending {
+    /// Work of the whole cluster.
+    pub fn new(work: Work) -> Self {
+        Self { work, subject: None, place: String::new(), part: 0, since: None, progress: None, cause: None }
+    }
+
+    /// Sets a topic as the subject.
+    #[must_use]
+    pub fn of_topic(self, topic: &TopicName) -> Self {
+        Self { subject: Some(Subject::new(Subject::TOPIC, topic.as_str())), ..self }
+    }
+
+    /// Sets the place.
+    #[must_use]
+    pub fn at(self, place: String) -> Self {
+        Self { place, ..self }
+    }
+
+    /// Sets the time since which it is due.
+    #[must_use]
+    pub fn since(self, since: Timestamp) -> Self {
+        Self { since: Some(since), ..self }
+    }
+
+    /// Sets the progress.
+    #[must_use]
+    pub fn reaching(self, done: u64, goal: u64) -> Self {
+        Self { progress: Some((done, goal)), ..self }
+    }
+
+    /// Sets the cause.
+    #[must_use]
+    pub fn because(self, cause: String) -> Self {
+        Self { cause: Some(cause), ..self }
+    }
+
+    pub(super) fn part(self, part: u64) -> Self {
+        Self { part, ..self }
+    }
+
+    fn of_queue(self, queue: &GroupName) -> Self {
+        Self { subject: Some(Subject::new(Subject::QUEUE, queue.as_str())), ..self }
+    }
+
+    /// Any change of the number is progress.
+    fn until_change_of(self, number: u64) -> Self {
+        self.reaching(number, number.saturating_add(1))
+    }
+}
+
+/// All work that the state shows to be due. Visits each partition a few times. The backup has nothing from before the entry
+/// `backup_start`.
+pub fn pending_work(state: &State, due: &DueWork, now: Timestamp, backup_start: LogIndex) -> Vec<Pending> {
+    let mut pending = pending_erasures(state, now, backup_start);
+    pending.extend(jobs(state, due, now));
+    pending.extend(deletions(state, now, backup_start));
+    pending.extend(partitions(state, now));
+    pending.extend(tables(state, due, now));
+    pending.extend(wakeups(state));
+    pending.extend(queues(state, now));
+    pending.extend(flush_deadline(state).map(|deadline| Pending::new(Work::Flush).since(deadline)));
+    pending.extend(state.transactions.overdue(now).next().map(|(id, known)| Pending {
+        subject: Some(Subject::new(Subject::TRANSACTION, id.as_str())),
+        ..Pending::new(Work::Transaction).since(known.deadline())
+    }));
+    let is_wanted =
+        state.feature_level() >= Some(FeatureLevel::V0_4) && state.settings.typed.audit_enabled != 0;
+    if is_wanted && audit_state(state) == AuditState::Unavailable {
+        pending.push(Pending::new(Work::AuditTopic));
+    }
+    pending.retain(|item| item.since.is_none_or(|since| since <= now));
+    pending
+}
+
+/// The work of a wake-up whose queue does not accept the announcements of deliverable messages, which leave no trace in the state.
+pub fn failing_wakeup(state: &State, topic: TopicId, name: &WakeupName) -> Option<Pending> {
+    let (wakeup, topic) = (state.wakeups.get(topic, name)?, state.topics.live(topic)?);
+    Some(
+        Pending::new(Work::QueueWakeup)
+            .of_topic(&topic.name)
+            .part(wakeup.version.0)
+            .because(format!("wake-up {name}")),
+    )
+}
+
+/// The setting `health.overdue.ms`.
+pub fn overdue_after(state: &State) -> Duration {
+    state.settings.typed.health_overdue
+}
+
+/// These jobs become due by amounts of data, at times that the state does not keep.
+fn jobs(state: &State, due: &DueWork, now: Timestamp) -> impl Iterator<Item = Pending> {
+    let kinds = [
+        (JobKind::Merge, Work::Merge),
+        (JobKind::PageOut, Work::PageOut),
+        (JobKind::CompactKeys, Work::Compaction),
+        (JobKind::CollectOrphans, Work::Orphans),
+    ];
+    kinds.into_iter().filter_map(move |(kind, work)| {
+        let job = describe_job(state, due, kind, now);
+        let finished = job.last_success.map_or(0, |time| time.millis().unsigned_abs());
+        let percent = job.progress_percent.map_or(0, u64::from);
+        job.due_since.map(|_| Pending::new(work).until_change_of(finished.saturating_add(percent)))
+    })
+}
+
+fn deletions(state: &State, now: Timestamp, backup_start: LogIndex) -> Vec<Pending> {
+    let settings = &state.settings.typed;
+    let objects =
+        [(Work::Rewrite, DeadBytes::find(state).next()), (Work::DeadObjects, next_dead_object(state))];
+    let objects = objects.into_iter().filter_map(|(work, object)| {
+        object.map(|object| Pending::new(work).since(object.due).because(format!("object {}", object.key)))
+    });
+    let logged = state.erasure.logged_since.map(|since| since.saturating_add(settings.erase_delay));
+    let cut = state.erasure.cut.filter(|cut| backup_start < cut.index);
+    let expired = state.topics.expired(settings.undelete_period, now).and_then(|id| state.topics.get(id));
+    objects
+        .chain(logged.map(|due| Pending::new(Work::LogCut).since(due)))
+        .chain(cut.map(|cut| Pending::new(Work::BackupCut).since(cut.time)))
+        .chain(expired.map(|topic| Pending::new(Work::Purge).of_topic(&topic.name)))
+        .collect()
+}
+
+fn partitions(state: &State, now: Timestamp) -> impl Iterator<Item = Pending> {
+    let expired = due_retention(state, now, PARTITIONS_MAX).into_iter().map(|on| (Work::Retention, on));
+    let paged =
+        pages_to_page_in(state).into_iter().take(PARTITIONS_MAX).map(|page| (Work::PageIn, page.key.on));
+    expired.chain(paged).filter_map(move |(work, on)| {
+        let topic = state.topics.get(on.topic)?;
+        let partition = topic.partition(on.partition).ok()?;
+        let offset = if work == Work::Retention { partition.log_start } else { partition.pages.last()?.end };
+        let pending = Pending::new(work).of_topic(&topic.name).part(on.partition.0.into());
+        Some(pending.until_change_of(offset.0).because(format!("partition {}", on.partition)))
+    })
+}
+
+fn tables(state: &State, due: &DueWork, now: Timestamp) -> Vec<Pending> {
+    let mut pending = Vec::new();
+    for table in table_health(state, now).into_iter().filter(|table| !table.overdue.is_zero()) {
+        pending.push(
+            Pending::new(Work::TableExport)
+                .of_topic(&table.summary.topic)
+                .since(now.saturating_sub(table.overdue)),
+        );
+    }
+    for (since, id) in due.tables.waiting() {
+        let Some(table) = state.tables.by_id.get(id) else { continue };
+        let item = if table.failures > 0 {
+            Pending::new(Work::FailedTable)
+        } else {
+            Pending::new(Work::TableJob).since(*since)
+        };
+        pending.push(match table.topic.and_then(|topic| state.topics.get(topic)) {
+            Some(topic) => item.of_topic(&topic.name),
+            None => item.because("its topic or the table was deleted".to_owned()),
+        });
+    }
+    pending
+}
+
+fn wakeups(state: &State) -> Vec<Pending> {
+    let pending = state.wakeups.iter().filter_map(|(topic, name, wakeup)| {
+        let topic = state.topics.live(topic)?;
+        let queue = wakeup.workers_of.as_ref().and_then(|queue| state.groups.queues.by_name.get(queue));
+        let unannounced =
+            wakeup.pending(topic).map(|range| range.to.since(range.from)).fold(0, u64::saturating_add);
+        if unannounced == 0 || queue.is_some_and(|queue| queue.paused) {
+            return None;
+        }
+        let all =
+            topic.partitions.iter().map(|partition| partition.stable_offset().0).fold(0, u64::saturating_add);
+        let pending = Pending::new(Work::Wakeup).of_topic(&topic.name).part(wakeup.version.0);
+        Some(pending.reaching(all.saturating_sub(unannounced), all).because(format!("wake-up {name}")))
+    });
+    pending.collect()
+}
+
+fn queues(state: &State, now: Timestamp) -> Vec<Pending> {
+    let mut pending = Vec::new();
+    for (name, queue) in &state.groups.queues.by_name {
+        let of_queue = |work| Pending::new(work).of_queue(name);
+        let totals = queue.totals;
+        if let Some((_, run)) = queue.runs.first_dead().filter(|_| queue.config.dead_letter_topic.is_some()) {
+            // Each attempt to copy them is a lease, which moves their time.
+            let copied = totals.dead_lettered.saturating_add(totals.dropped);
+            pending.push(of_queue(Work::DeadLetters).since(run.due.min(now)).until_change_of(copied));
+        }
+        if let Some((_, run)) = queue.runs.first_exhausted() {
+            pending.push(of_queue(Work::Leases).since(run.due));
+        }
+        if let Some(time) = first_scheduled(state, queue, now).filter(|_| !queue.paused) {
+            pending.push(of_queue(Work::Schedule).since(time));
+        }
+    }
+    pending
+}
