@@ -10,6 +10,15 @@ groups:
           summary: No metadata leader
           description: Appends and fetches fail, because no metadata node leads. Most voters are down or unreachable.
 
+      - alert: CarnaxUnhealthy
+        # The leader decides what is overdue, by the cluster setting health.overdue.ms.
+        expr: max by (kind) (carnax_metadata_concerns) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster has a concern of the kind {{ $labels.kind }}"
+          description: "`carnax cluster status` names what is overdue or broken, and the remedy."
+
       - alert: CarnaxServerDown
         expr: up{job=~"carnax.*"} == 0
         for: 1m

@@ -134,3 +134,22 @@ tests:
             exp_annotations:
               summary: Queue work lost dead messages
               description: They can no longer be sent back. Set dead.letter.topic to keep more of them, or for longer.
+  - name: one alert for each kind of concern, also when the leader changes, which ends with the concern
+    interval: 1m
+    input_series:
+      - series: carnax_metadata_concerns{instance="node-1",kind="key_erasure"}
+        values: 0 1 1 stale
+      - series: carnax_metadata_concerns{instance="node-2",kind="key_erasure"}
+        values: _ _ 1 2 0
+      - series: carnax_metadata_concerns{instance="node-1",kind="table"}
+        values: 0 0 0 stale
+    alert_rule_test:
+      - { alertname: CarnaxUnhealthy, eval_time: 1m }
+      - alertname: CarnaxUnhealthy
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: key_erasure }
+            exp_annotations:
+              summary: The cluster has a concern of the kind key_erasure
+              description: "`carnax cluster status` names what is overdue or broken, and the remedy."
+      - { alertname: CarnaxUnhealthy, eval_time: 4m }

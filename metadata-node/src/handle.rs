@@ -4,9 +4,11 @@
 //! everything that was acknowledged before the query arrived. The state machine cannot generate ids, so the handle
 //! does.
 
+mod admission;
 mod classic_groups;
 mod cluster;
 mod commit_feed;
+mod concerns;
 mod groups;
 mod jobs;
 mod kafka;
@@ -39,11 +41,13 @@ use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
 use carnax_rpc::Call;
 
+use crate::local::concerns::Findings;
 use crate::local::disk_space::DiskSpace;
 use crate::local::frontends::Frontends;
 use crate::local::group_sessions::GroupSessions;
 use crate::local::job_scan::JobScan;
 use crate::local::mirror_workers::MirrorWorkers;
+use crate::local::old_frontends::OldFrontends;
 use crate::local::queue_quota::QueueQuota;
 use crate::local::read_activity::ReadActivity;
 use crate::local::usage::StoreUsage;
@@ -80,6 +84,8 @@ struct Inner {
     job_scan: JobScan,
     mirror_workers: Mutex<MirrorWorkers>,
     queue_quota: QueueQuota,
+    findings: Mutex<Findings>,
+    old_frontends: Mutex<OldFrontends>,
     /// Whether this node, as the leader, may still have to create the configured administrator token.
     admin_token_pending: AtomicBool,
 }
@@ -130,6 +136,8 @@ impl Handle {
             job_scan: JobScan::default(),
             mirror_workers: Mutex::default(),
             queue_quota: QueueQuota::default(),
+            findings: Mutex::default(),
+            old_frontends: Mutex::default(),
             admin_token_pending,
         }))
     }

@@ -1,11 +1,13 @@
 //! What a node knows outside the Raft state. It is lost at a restart.
 
+pub(crate) mod concerns;
 pub(crate) mod disk_space;
 pub(crate) mod frontends;
 pub(crate) mod group_sessions;
 pub(crate) mod job_scan;
 pub(crate) mod log_clock;
 pub(crate) mod mirror_workers;
+pub(crate) mod old_frontends;
 pub(crate) mod queue_quota;
 pub(crate) mod read_activity;
 pub(crate) mod usage;

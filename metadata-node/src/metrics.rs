@@ -1,5 +1,6 @@
 //! The metrics of a metadata node. `docs/reference/metrics.md` describes them.
 
+pub(crate) mod concerns;
 pub(crate) mod group_lag;
 pub(crate) mod mirrors;
 pub(crate) mod queues;

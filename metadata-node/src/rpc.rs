@@ -106,6 +106,9 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::ListManifests => list_manifests,
         rpc::FindToken => find_token,
         rpc::DescribeUsage => describe_usage,
+        rpc::concern::ListConcerns => list_concerns,
+        rpc::concern::DescribeNodeHealth => describe_node_health,
+        rpc::concern::ReportAuditDelay => report_audit_delay,
         rpc::AddNode => add_node,
         rpc::RemoveNode => remove_node,
         rpc::TransferLeadership => transfer_leadership,
@@ -117,7 +120,8 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         router.unary(move |_: DescribeCluster| std::future::ready(Ok(status_handle.cluster_status())));
     let queues = handle.clone();
     let router = router.server_stream(move |calls| std::future::ready(queues.serve_workers(calls)));
-    feeds(router.merge(released::router(handle)), handle, shutdown)
+    let gate = handle.clone();
+    feeds(router.merge(released::router(handle)), handle, shutdown).with_gate(move |call| gate.admit(call))
 }
 
 /// Adds the calls that need no handler of their own: plain commands and queries.

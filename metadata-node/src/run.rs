@@ -37,8 +37,8 @@ use crate::tasks::duties::Duties;
 use crate::tasks::flush::Flush;
 use crate::tasks::incarnation_check::IncarnationCheck;
 use crate::tasks::{
-    announce, due_jobs, erasures, expire_leases, expire_members, page_in, queue_losses, queue_wakeups,
-    retention, transactions, usage_reporter,
+    announce, concerns, due_jobs, erasures, expire_leases, expire_members, page_in, queue_losses,
+    queue_wakeups, retention, transactions, usage_reporter,
 };
 use crate::tls;
 
@@ -337,6 +337,7 @@ async fn serve(node: Node, listener: Box<dyn Listener>, shutdown: CancellationTo
         node.maintenance_queue,
         stop.clone(),
     ));
+    tasks.spawn(concerns::run(handle.clone(), Arc::clone(&node.network), stop.clone()));
     tasks.spawn(usage_reporter::run(handle.clone(), node.network, stop.clone()));
     tasks.spawn(erasures::run(handle.clone(), stop.clone()));
     tasks.spawn(retention::run(handle.clone(), stop.clone()));

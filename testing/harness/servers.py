@@ -194,12 +194,16 @@ class Cluster:
             node.start()
         self.wait_until_healthy()
 
-    def carnax(self, *arguments: str) -> str:
-        """Runs the command line as the administrator, and returns its output."""
+    def attempt(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Runs the command line as the administrator."""
         client = {"CARNAX_ENDPOINT": ",".join(f"http://{frontend.http_address}" for frontend in self.frontends)}
         if self.has_tokens:
             client["CARNAX_TOKEN"] = TOKEN
-        result = subprocess.run([self.programs / "carnax", *arguments], env=self.settings | client, capture_output=True, text=True)
+        return subprocess.run([self.programs / "carnax", *arguments], env=self.settings | client, capture_output=True, text=True)
+
+    def carnax(self, *arguments: str) -> str:
+        """The output of an attempt that must succeed."""
+        result = self.attempt(*arguments)
         assert result.returncode == 0, f"carnax {' '.join(arguments)}: {result.stdout}{result.stderr}"
         return result.stdout
 

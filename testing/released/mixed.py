@@ -1,4 +1,4 @@
-"""An old and a new frontend give the same results in each phase of an upgrade: `mixed.py OLD_PROGRAMS NEW_PROGRAMS`.
+"""An old and a new frontend give the same results during an upgrade, and the old one is refused after it: `mixed.py OLD_PROGRAMS NEW_PROGRAMS`.
 
 Each check depends on a value that version 0.3 sends in a call of its own. The old version must be 0.3 or later.
 """
@@ -79,19 +79,33 @@ def check(cluster: Cluster, versions: list[pathlib.Path], phase: str) -> None:
         print(f"The frontend in {programs} works with {phase}.")
 
 
-def check_denies(cluster: Cluster, old: pathlib.Path, knows_acls: bool) -> None:
-    """An old frontend either applies a deny, or refuses the token."""
-    [frontend] = cluster.frontends
-    frontend.call("PUT", "/v1/topics/secret", {"partitions": 1})
-    token = cluster.carnax("token", "create", "--grant", "read:topic/*").strip()
-    cluster.carnax("acl", "add", "User:*", "--deny", "read:topic/secret")
-    replace(frontend, old, cluster)
-    try:
-        raise AssertionError(frontend.call("GET", "/v1/topics/secret/partitions/0/records?at=earliest", headers={"authorization": f"Bearer {token}"}))
-    except urllib.error.HTTPError as refusal:
-        problem = refusal.read()
-        assert (b"too old for the ACLs" in problem) != knows_acls, problem
-        assert not knows_acls or refusal.code == 403, problem
+def check_upgrade_is_refused(frontend: Server, reason: str) -> None:
+    wait_for("refusal of the upgrade", lambda: reason in str(frontend.call("POST", "/v1/cluster/upgrade", {"dry_run": True})["lacking"]))
+
+
+def check_refusal(cluster: Cluster, old: pathlib.Path) -> None:
+    """An old frontend serves nothing and is not ready, says why, and is a concern until it stops."""
+    frontend = cluster.add_frontend(f"old-{len(cluster.servers)}")
+    frontend.program, frontend.timeout = old / frontend.program.name, DEADLINE_SECONDS
+    frontend.start()
+
+    def refusal(method: str, path: str, body: object = None) -> bytes:
+        try:
+            raise AssertionError(f"an old frontend answers {path}: {frontend.call(method, path, body)}")
+        except urllib.error.HTTPError as error:
+            assert error.code == 503, error.read()
+            return error.read()
+
+    wait_for("reason of the refusal", lambda: b"frontend too old" in refusal("PUT", "/v1/topics/refused", {"partitions": 1}))
+    wait_for("reason in the log", lambda: "frontend too old" in frontend.log.read_text())
+    assert b"frontend too old" in refusal("GET", "/readyz")
+    current = cluster.frontends[0]
+    wait_for("concern", lambda: [concern["kind"] for concern in current.call("GET", "/v1/cluster")["concerns"]] == ["old_frontend"])
+    assert "refused" not in cluster.carnax("topic", "list")
+    frontend.kill()
+    cluster.servers.remove(frontend)
+    cluster.wait_until_healthy()
+    print(f"The frontend in {old} is refused at level {current.call('GET', '/v1/cluster')['metadata']['feature_level']}.")
 
 
 def main() -> None:
@@ -110,13 +124,16 @@ def main() -> None:
         check(cluster, [old, new], "a new leader of old nodes")
         for node in others:
             replace(node, new, cluster)
+        replace(frontend, old, cluster)
+        for reason in ["would be refused", *([] if knows_acls else ["ignore ACLs"])]:
+            check_upgrade_is_refused(frontend, reason)
+        replace(frontend, new, cluster)
         if not knows_acls:
-            replace(frontend, old, cluster)
-            wait_for("refusal of the upgrade", lambda: "ignore ACLs" in str(frontend.call("POST", "/v1/cluster/upgrade", {"dry_run": True})))
-            replace(frontend, new, cluster)
+            cluster.carnax("cluster", "upgrade", "--to", str(ACL_LEVEL))
+            check_refusal(cluster, old)
         cluster.carnax("cluster", "upgrade")
-        check(cluster, [old, new], "the new feature level")
-        check_denies(cluster, old, knows_acls)
+        check(cluster, [new], "the new feature level")
+        check_refusal(cluster, old)
 
 
 if __name__ == "__main__":

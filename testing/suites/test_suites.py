@@ -156,6 +156,14 @@ def test_alerts() -> None:
 
 
 @pytest.mark.long
+def test_concerns() -> None:
+    """Stops each kind of background work, which the status, doctor and an alert must name. It needs --long."""
+    need_modules(*KAFKA_CLIENTS)
+    need_programs("prometheus")
+    run("testing/faults/concerns.py", PROGRAMS)
+
+
+@pytest.mark.long
 def test_benchmark() -> None:
     """Checks that the benchmark loses, duplicates and reorders no records. It needs --long."""
     need_modules(*KAFKA_CLIENTS)

@@ -77,11 +77,9 @@ impl Doctor {
         let missing = if has_running_frontend { START_NODES } else { START_FRONTEND };
         let quorum_advice = cluster.as_ref().err().and_then(advice_for).unwrap_or(missing);
         findings.add("metadata quorum", quorum, quorum_advice)?;
-        if let Ok(cluster) = &cluster
-            && cluster.metadata.leader.is_some()
-            && !cluster.reasons.is_empty()
-        {
-            findings.warn("cluster", &cluster.reasons.join("; "), "see docs/troubleshooting.md")?;
+        let with_leader = cluster.iter().filter(|cluster| cluster.metadata.leader.is_some());
+        for reason in with_leader.flat_map(|cluster| &cluster.reasons) {
+            findings.warn("cluster", reason, "see docs/troubleshooting.md")?;
         }
         for notice in cluster.iter().flat_map(|cluster| &cluster.notices) {
             let (detail, advice) =

@@ -3,17 +3,18 @@
 //! The function writes one line in CloudWatch's embedded metric format. Lambda sends it to CloudWatch Logs, which extracts
 //! the metrics. A function in a private network therefore needs no endpoint for CloudWatch, and no agent on the machines.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::{Mutex, PoisonError};
 
 use axum::body::Body;
-use carnax_core::http::ClusterResponse;
 use carnax_core::id::NodeId;
 use carnax_core::metadata::{ClusterStatus, DiskUsage};
 use carnax_core::problem::ProblemDocument;
 use carnax_core::time::Timestamp;
 use http_body_util::BodyExt;
 use lambda_http::Error;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tower::ServiceExt;
@@ -22,6 +23,20 @@ use crate::environment::{Environment, Invocation};
 
 /// Maximum size of the description of the cluster.
 const DESCRIPTION_BYTES_MAX: usize = 1024 * 1024;
+
+/// The response of `GET /v1/cluster`.
+#[derive(Debug, Deserialize)]
+struct Described {
+    healthy: bool,
+    reasons: Vec<String>,
+    concerns: Vec<Concern>,
+    metadata: ClusterStatus,
+}
+
+#[derive(Debug, Deserialize)]
+struct Concern {
+    kind: String,
+}
 
 /// The counter of refused appends at the previous event, with its node.
 #[derive(Debug, Default)]
@@ -58,7 +73,7 @@ pub(crate) async fn handle(
     Ok(document)
 }
 
-async fn describe_cluster(frontend: &Invocation) -> Result<ClusterResponse, String> {
+async fn describe_cluster(frontend: &Invocation) -> Result<Described, String> {
     let request = http::Request::get("/v1/cluster").body(Body::empty()).map_err(|error| error.to_string())?;
     let response = match frontend.router().oneshot(request).await {
         Ok(response) => response,
@@ -78,12 +93,15 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 fn metrics(
     cluster: &str,
     now: Timestamp,
-    described: Result<ClusterResponse, String>,
+    described: Result<Described, String>,
     appends_refused: Option<u64>,
 ) -> Value {
-    let (healthy, reasons, status) = match described {
-        Ok(ClusterResponse { healthy, reasons, metadata, .. }) => (healthy, reasons, Some(metadata)),
-        Err(reason) => (false, vec![reason], None),
+    let (healthy, reasons, kinds, status) = match described {
+        Ok(Described { healthy, reasons, concerns, metadata }) => {
+            let kinds: BTreeSet<_> = concerns.into_iter().map(|concern| concern.kind).collect();
+            (healthy, reasons, kinds, Some(metadata))
+        }
+        Err(reason) => (false, vec![reason], BTreeSet::from(["unknown".to_owned()]), None),
     };
     let status = status.as_ref();
     let has_leader = status.is_some_and(|status| status.leader.is_some());
@@ -105,6 +123,7 @@ fn metrics(
         },
         "Cluster": cluster,
         "reasons": reasons,
+        "concerns": kinds,
     });
     for (name, _, value) in known() {
         document[name] = value.into();
@@ -135,6 +154,22 @@ mod tests {
         let reports = [(1, 5), (1, 5), (1, 8), (2, 7), (2, 9), (2, 1)];
         assert_eq!(reports.map(|(node, count)| since_last(node, Some(count))), [0, 0, 3, 0, 2, 1].map(Some));
         assert_eq!(since_last(1, None), None);
+    }
+
+    #[test]
+    fn overdue_work_fails_the_metric_of_the_alarm_and_is_named() {
+        let described = json!({
+            "healthy": false, "reasons": ["late"], "concerns": [{"kind": "key_erasure", "detail": "late"}],
+            "metadata": {
+                "leader": 1, "term": 1, "applied": 1, "log_time": 1, "voters_wanted": 3, "nodes": [], "topics": 0,
+                "partitions": 0, "slices": 0, "segments": 0,
+            },
+        });
+        let line = metrics("c", Timestamp::EPOCH, parse(described.to_string().as_bytes()), None);
+        assert_eq!(
+            [&line["Healthy"], &line["Leader"], &line["concerns"]],
+            [&json!(0), &json!(1), &json!(["key_erasure"])]
+        );
     }
 
     #[test]

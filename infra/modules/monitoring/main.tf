@@ -10,7 +10,7 @@ locals {
     }
     unhealthy = {
       metric = "Healthy", below = 1, minutes = 10, missing = "notBreaching"
-      text   = "The cluster needs attention. The log of the function `monitor` has the reasons."
+      text   = "A server is down, or background work such as an erasure is overdue. The log of the function `monitor` has the concerns and their remedies."
     }
     backup-late = {
       metric = "BackupWaiting", above = 300, minutes = 1, missing = "notBreaching"

@@ -6,8 +6,8 @@ use carnax_core::id::TopicId;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{State, answer};
 use carnax_rpc::mirror::{
-    Assignments, FindDirectWrites, ListMirroredTopics, ListMirrors, MirrorList, MirroredTopicPage,
-    ReportMirrors,
+    Assignments, FindDirectWrites, ListMirroredTopics, ListMirrors, MirrorList, MirrorStatus,
+    MirroredTopicPage, ReportMirrors, TopicStatus,
 };
 use prometheus::proto::MetricFamily;
 
@@ -44,8 +44,14 @@ impl Handle {
     }
 
     pub(super) fn mirror_metrics(&self, state: &State) -> Vec<MetricFamily> {
-        let MirrorList { mirrors, log_time } = self.mirror_list(state);
-        let with_topics = mirrors.into_iter().map(|status| {
+        metrics::mirrors::families(self.mirrors_with_topics(state), self.log_time())
+    }
+
+    pub(super) fn mirrors_with_topics(
+        &self,
+        state: &State,
+    ) -> impl Iterator<Item = (MirrorStatus, Vec<TopicStatus>)> {
+        self.mirror_list(state).mirrors.into_iter().map(move |status| {
             let mut request = ListMirroredTopics { mirror: status.mirror.id, after: None };
             let pages = std::iter::from_fn(|| {
                 let topics = self.mirrored_topics(state, &request).topics;
@@ -53,8 +59,7 @@ impl Handle {
                 Some(topics)
             });
             (status, pages.flatten().collect())
-        });
-        metrics::mirrors::families(with_topics, log_time)
+        })
     }
 
     fn mirror_list(&self, state: &State) -> MirrorList {

@@ -16,6 +16,7 @@ impl Handle {
         let mut families = self.metrics().registry.gather();
         // A leader without a quorum may have a successor, and the lag would be counted twice.
         if status.leads_with_quorum() {
+            families.extend(metrics::concerns::families(&self.concerns()));
             families.extend(self.group_lag().await);
             families.extend(self.queue_metrics().await);
             let handle = self.clone();

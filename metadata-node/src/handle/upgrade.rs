@@ -82,7 +82,10 @@ impl Handle {
         let outdated = outdated.into_iter().map(|address| {
             format!("the frontend at {address} serves Kafka clients with an older version: restart it with the new version")
         });
-        status.members.iter().filter_map(lacks).chain(outdated).collect()
+        let refused = self.frontends_below(to).into_iter().map(|machine| {
+            format!("a frontend on {machine} does not support level {to}, and would be refused: restart it with the new version")
+        });
+        status.members.iter().filter_map(lacks).chain(outdated).chain(refused).collect()
     }
 }
 

@@ -46,7 +46,8 @@ enum Outcome {
 /// The expected outcome, independent of the rules in the code.
 fn expected(path: &str, caller: &str) -> Outcome {
     let name = path.rsplit('/').next().unwrap();
-    let of_nodes = name.starts_with("Raft") || ["AddNode", "DescribeCluster", "ReportUsage"].contains(&name);
+    let of_nodes = name.starts_with("Raft")
+        || ["AddNode", "DescribeCluster", "DescribeNodeHealth", "ReportUsage"].contains(&name);
     let of_frontends = !name.starts_with("Raft");
     match caller {
         "node" if of_nodes => Outcome::Handled,

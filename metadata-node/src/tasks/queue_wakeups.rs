@@ -56,6 +56,8 @@ pub(crate) async fn run(handle: Handle, queues: Arc<dyn Queues>, shutdown: Cance
         } else {
             announcer = Announcer::default();
         }
+        let failing = announcer.wakeups.iter().filter(|(_, announced)| announced.failures > 0);
+        handle.findings().failing_wakeups = failing.map(|(wakeup, _)| wakeup.clone()).collect();
     }
 }
 

@@ -1,5 +1,6 @@
 //! `/v1/cluster`: status, membership and settings of the metadata cluster.
 
+mod health;
 mod states;
 
 use std::collections::BTreeMap;
@@ -11,8 +12,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{
-    AddNodeRequest, AlterSettingsRequest, ClusterResponse, SettingsResponse, TransferLeadershipRequest,
-    UpgradeClusterRequest,
+    AddNodeRequest, AlterSettingsRequest, SettingsResponse, TransferLeadershipRequest, UpgradeClusterRequest,
 };
 use carnax_core::id::NodeId;
 use carnax_core::limits;
@@ -25,6 +25,7 @@ use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_frontend_services::Services;
 use carnax_platform::rpc::CallError;
 use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::concern::Kind;
 use carnax_rpc::{
     AddNode, AlterSettings, AuditState, ClusterSettings, ClusterStatus, ClusterUpgraded, DescribeCluster,
     DescribeMaintenance, DescribeSettings, ExchangeNotices, FrontendList, ListFrontends,
@@ -35,6 +36,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use http::{HeaderMap, Uri};
 use serde::Deserialize;
 
+use self::health::{ClusterConcern, ClusterResponse};
 use super::transactions;
 use crate::Api;
 use crate::body::read_document;
@@ -46,8 +48,6 @@ use crate::{parameters, units};
 const SLOW_STATUS: Duration = Duration::from_millis(500);
 /// The time for checking the objects that were missing at a restore.
 const MISSING_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
-/// Sixty times the default interval of the backup.
-const BACKUP_WAITING_SECONDS_MAX: u64 = 600;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -63,6 +63,7 @@ struct ClusterQuery {
 )]
 pub(crate) async fn describe(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     uri: Uri,
 ) -> Result<Json<ClusterResponse>, Failure> {
     let services = &api.services;
@@ -72,33 +73,31 @@ pub(crate) async fn describe(
     }
     let ClusterView { metadata, findings } = view(&services.client).await?;
     let mut notices = metadata.notices();
-    if findings.is_empty() && metadata.leader.is_some() {
+    let reaches_leader = findings.is_empty() && metadata.leader.is_some();
+    if reaches_leader {
         let of_transactions = tokio::time::timeout(SLOW_STATUS, transactions::notice(&services.client));
         let (of_frontends, of_transactions) =
             tokio::join!(frontend_notices(&services.client), of_transactions);
         notices.extend(of_transactions.unwrap_or_default());
         notices.extend(of_frontends.unwrap_or_default());
     }
-    let mut reasons = metadata.concerns();
+    let mut concerns = Box::pin(health::concerns(&services.client, &caller, &metadata, reaches_leader)).await;
     let store_lost = services.health.get(Status::store_lost);
-    if findings.is_empty() && metadata.leader.is_some() && store_lost.is_none() {
-        reasons.extend(Box::pin(missing_object(&api, &metadata)).await);
+    if reaches_leader && store_lost.is_none() {
+        let missing = Box::pin(missing_object(&api, &metadata)).await;
+        concerns.extend(missing.map(|detail| ClusterConcern::own("missing_objects", detail)));
     }
-    reasons.extend(findings);
-    if let Some(seconds) =
-        metadata.backup_waiting_seconds.filter(|seconds| *seconds > BACKUP_WAITING_SECONDS_MAX)
-    {
-        reasons.push(format!(
-            "the backup is {seconds} s behind, which a restore would lose: see the log of the leader"
-        ));
-    }
-    reasons.extend(store_lost.map(|problem| format!("from this frontend, {}", problem.detail)));
+    concerns.extend(findings.into_iter().map(|detail| ClusterConcern::own(Kind::NoLeader.as_str(), detail)));
+    let store_lost = store_lost.map(|problem| format!("from this frontend, {}", problem.detail));
+    concerns.extend(store_lost.map(|detail| ClusterConcern::own("object_store", detail)));
     let states =
         if checksums { Some(states::compare(&services.client, &metadata.nodes).await?) } else { None };
-    reasons.extend(states.as_ref().and_then(StateComparison::concern));
+    let difference = states.as_ref().and_then(StateComparison::concern);
+    concerns.extend(difference.map(|detail| ClusterConcern::own("states_differ", detail)));
     Ok(Json(ClusterResponse {
-        healthy: reasons.is_empty(),
-        reasons,
+        healthy: concerns.is_empty(),
+        reasons: concerns.iter().map(|concern| concern.detail.clone()).collect(),
+        concerns,
         notices,
         states,
         metadata,

@@ -11,6 +11,7 @@ use carnax_frontend_base::access::{CACHE_TTL, Caller};
 use carnax_frontend_base::audit::{Attempt, AuditLog, Change, Event, Origin, Record, Witness};
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_frontend_log::append::AppendContext;
+use carnax_rpc::concern::ReportAuditDelay;
 use carnax_rpc::{AuditState, DescribeAudit, OpenAudit};
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
@@ -44,6 +45,8 @@ pub struct Auditing {
     /// The last answer, and when it was last asked for, by the monotonic clock.
     state: Mutex<Option<(AuditState, Duration)>>,
     has_topic: AtomicBool,
+    /// Since when writes of the buffer have failed, by the monotonic clock.
+    failing_since: Mutex<Option<Duration>>,
     /// Locked by the task that writes the buffer.
     period_start: tokio::sync::Mutex<Duration>,
     memory: Arc<Semaphore>,
@@ -57,6 +60,7 @@ impl Auditing {
             log: Arc::new(log),
             state: Mutex::default(),
             has_topic: false.into(),
+            failing_since: Mutex::default(),
             period_start: clock.monotonic().into(),
             memory,
         }
@@ -170,16 +174,36 @@ impl Services {
             let _ = timeout(LINGER, log.has_outcomes.notified()).await;
             while let Err(problem) = self.write_audit_buffer().await {
                 tracing::debug!(%problem, "failed to write the audit log, retrying");
+                self.report_audit_delay(false).await;
                 sleep(LINGER).await;
             }
+            self.report_audit_delay(true).await;
         }
     }
 
     /// Writes the buffer before a suspension, unless that takes long.
     pub async fn flush_audit(&self) {
-        if !matches!(timeout(SHORT_TIMEOUT, self.write_audit_buffer()).await, Ok(Ok(()))) {
+        let is_written = matches!(timeout(SHORT_TIMEOUT, self.write_audit_buffer()).await, Ok(Ok(())));
+        if !is_written {
             tracing::warn!("failed to write the audit log");
         }
+        self.report_audit_delay(is_written).await;
+    }
+
+    /// Tells the leader about a failed write of the buffer, and about the first success after it. A report may be lost: the next
+    /// failure repeats it, and the leader forgets old ones.
+    async fn report_audit_delay(&self, is_written: bool) {
+        let now = self.clock.monotonic();
+        let delay = {
+            let mut since = self.audit.failing_since.lock().unwrap_or_else(PoisonError::into_inner);
+            if is_written && since.take().is_none() {
+                return;
+            }
+            (!is_written).then(|| now.saturating_sub(*since.get_or_insert(now)))
+        };
+        let delay_ms = delay.map(|delay| u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
+        let report = ReportAuditDelay { frontend: self.accept.context.name.clone(), delay_ms };
+        let _ = timeout(STATE_TIMEOUT, self.client.idempotent_command(report)).await;
     }
 
     /// Writes the buffered audit events and the counts of the current period.

@@ -1,0 +1,100 @@
+//! The health of the cluster: the concerns of the metadata leader, followed by those of this frontend.
+
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
+use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::concern::{Concern, ListConcerns, Subject};
+use carnax_rpc::{ClusterSettings, ClusterStatus, StateComparison};
+use serde::Serialize;
+
+/// The leader answers from memory.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// `GET /v1/cluster`.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct ClusterResponse {
+    /// Whether the cluster is healthy; otherwise `reasons` lists the problems.
+    #[serde(default)]
+    pub(super) healthy: bool,
+    /// The problems found.
+    #[serde(default)]
+    pub(super) reasons: Vec<String>,
+    /// The same problems with their kinds.
+    #[serde(default)]
+    pub(super) concerns: Vec<ClusterConcern>,
+    /// Recommended actions that are not related to a problem.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) notices: Vec<String>,
+    /// Comparison of the states of the metadata nodes, if requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) states: Option<StateComparison>,
+    /// The status of the metadata cluster, as reported by one node.
+    pub(super) metadata: ClusterStatus,
+    /// The version of the responding frontend.
+    pub(super) frontend_version: String,
+    /// The location of the segments, without credentials.
+    pub(super) object_store: String,
+}
+
+/// A problem that needs an operator.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct ClusterConcern {
+    /// A stable name, such as `table` or `key_erasure`. Later versions may add kinds.
+    kind: String,
+    /// What is wrong, for how long, and what to do; for people.
+    pub(super) detail: String,
+}
+
+impl ClusterConcern {
+    /// A concern that only this frontend can find.
+    pub(super) fn own(kind: &str, detail: String) -> Self {
+        Self { kind: kind.to_owned(), detail }
+    }
+
+    fn shown_to(caller: &Caller, concern: &Concern) -> Self {
+        let may = |operation| match &concern.subject {
+            Some(Subject { noun, name }) => match noun.as_str() {
+                Subject::TOPIC => caller.may(operation, Resource::Topic(name)),
+                Subject::QUEUE => caller.may(operation, Resource::Group(name)),
+                Subject::TRANSACTION => caller.may(operation, Resource::TransactionalId(name)),
+                _ => caller.may(Operation::Admin, Resource::Cluster),
+            },
+            None => caller.may(Operation::Admin, Resource::Cluster),
+        };
+        let shows_name = may(Operation::Describe);
+        let detail = concern.sentence(shows_name, shows_name && may(Operation::DescribeConfigs));
+        Self { kind: concern.kind.clone(), detail }
+    }
+}
+
+/// The concerns of the leader. Without a leader that has the list, only those that follow from the status.
+pub(super) async fn concerns(
+    client: &MetadataClient,
+    caller: &Caller,
+    status: &ClusterStatus,
+    reaches_leader: bool,
+) -> Vec<ClusterConcern> {
+    let listed = if reaches_leader { list(client).await } else { Ok(None) };
+    let failure = listed.as_ref().err().map(|reason| {
+        ClusterConcern::own(
+            "unknown",
+            format!("failed to get the concerns of the leader: {reason}; ask again"),
+        )
+    });
+    let of_status = || Concern::of_status(status, ClusterSettings::default().health_overdue);
+    let concerns = listed.ok().flatten().unwrap_or_else(of_status);
+    concerns.iter().map(|concern| ClusterConcern::shown_to(caller, concern)).chain(failure).collect()
+}
+
+/// `None` if the leader has an earlier version.
+async fn list(client: &MetadataClient) -> Result<Option<Vec<Concern>>, String> {
+    let answer = tokio::time::timeout(LIST_TIMEOUT, client.idempotent_command(ListConcerns {})).await;
+    match answer.map_err(|_| format!("timeout after {LIST_TIMEOUT:?}"))?.map_err(CommandError::into_problem) {
+        Ok(list) => Ok(Some(list.concerns)),
+        Err(problem) if problem.code == ErrorCode::RouteNotFound => Ok(None),
+        Err(problem) => Err(problem.detail),
+    }
+}

@@ -1,0 +1,55 @@
+//! Refuses frontends that do not support the feature level of the cluster: they would break its guarantees.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::{MutexGuard, PoisonError};
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use carnax_metadata_state::FeatureLevel;
+use carnax_platform::log_repeated;
+use carnax_platform::rpc::{self, Incoming};
+
+use super::Handle;
+use crate::local::old_frontends::OldFrontends;
+
+const _: () = assert!(rpc::LEVEL == FeatureLevel::CURRENT.0, "calls carry the level of this build");
+
+impl Handle {
+    /// Decides each call before its request is read.
+    pub(crate) fn admit(&self, call: Incoming<'_>) -> Result<(), Problem> {
+        if call.level >= Some(rpc::LEVEL) {
+            return Ok(());
+        }
+        let cluster = self.feature_level();
+        let level = self.old_frontends().level_of(call, cluster);
+        level.map_or(Ok(()), |level| self.check_frontend(level))
+    }
+
+    /// The code is that of an outage, so that the frontend becomes unready and its clients retry at another one.
+    pub(super) fn check_frontend(&self, level: FeatureLevel) -> Result<(), Problem> {
+        let cluster = self.feature_level();
+        if level >= cluster {
+            return Ok(());
+        }
+        log_repeated!(warn, %level, %cluster, "refused a frontend below the feature level: upgrade it");
+        let detail = format!(
+            "frontend too old: it supports feature levels up to {level}, but the cluster is at level {cluster}; \
+             upgrade the frontend"
+        );
+        self.counted(Err(Problem::new(ErrorCode::Unavailable, detail)))
+    }
+
+    /// The machines of the frontends that are connected to this node and do not support a level.
+    pub(super) fn frontends_below(&self, level: FeatureLevel) -> BTreeSet<IpAddr> {
+        self.old_frontends().below(level)
+    }
+
+    pub(super) fn feature_level(&self) -> FeatureLevel {
+        self.raft().state().state.feature_level().unwrap_or(FeatureLevel::UNRECORDED)
+    }
+
+    fn old_frontends(&self) -> MutexGuard<'_, OldFrontends> {
+        self.0.old_frontends.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,99 @@
+//! The list of concerns, from which every view of the cluster's health is made.
+
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+
+use carnax_core::problem::Problem;
+use carnax_metadata_state::answer::{self, Pending, Work};
+use carnax_rpc::concern::{
+    AuditDelayReported, Concern, ConcernList, DescribeNodeHealth, Kind, ListConcerns, NodeHealth,
+    ReportAuditDelay,
+};
+
+use super::Handle;
+use super::jobs::WORKER_SCAN_AGE_MAX;
+use crate::local::concerns::{Findings, SnapshotFailures, overdue, pending_copies};
+
+impl Handle {
+    pub(crate) async fn list_concerns(&self, _: ListConcerns) -> Result<ConcernList, Problem> {
+        self.counted(self.live_term())?;
+        Ok(ConcernList { concerns: self.concerns() })
+    }
+
+    pub(crate) async fn describe_node_health(&self, _: DescribeNodeHealth) -> Result<NodeHealth, Problem> {
+        let concerns =
+            Concern::of_disk(&self.cluster_status()).into_iter().chain(self.own_concerns()).collect();
+        Ok(NodeHealth { applied: self.raft().state().applied, concerns })
+    }
+
+    pub(crate) async fn report_audit_delay(
+        &self,
+        report: ReportAuditDelay,
+    ) -> Result<AuditDelayReported, Problem> {
+        self.counted(self.live_term())?;
+        let now = self.log_time();
+        self.findings().note_audit_delay(report, now);
+        Ok(AuditDelayReported {})
+    }
+
+    /// The concerns of the cluster, while this node leads. Those about overdue work and followers are from the last check.
+    pub(super) fn concerns(&self) -> Vec<Concern> {
+        let status = self.cluster_status();
+        let mut concerns = Concern::of_status(&status, self.overdue_after());
+        concerns.extend(self.own_concerns());
+        let refused = self.frontends_below(self.feature_level());
+        concerns.extend(refused.first().map(|first| {
+            let others = if refused.len() > 1 {
+                format!(" and {} more machines", refused.len() - 1)
+            } else {
+                String::new()
+            };
+            let problem =
+                format!("a frontend on {first}{others} is refused: it does not support the feature level");
+            Concern::new(Kind::OldFrontend, problem, "upgrade or stop it")
+        }));
+        let (term, checked) = &self.findings().checked;
+        concerns.extend(checked.iter().filter(|_| *term == status.term).cloned());
+        concerns
+    }
+
+    /// The setting `health.overdue.ms`.
+    pub(crate) fn overdue_after(&self) -> Duration {
+        answer::overdue_after(&self.raft().state().state)
+    }
+
+    /// All work that is due, except replication.
+    pub(crate) async fn pending_work(&self) -> Vec<Pending> {
+        let due = self.due_work(WORKER_SCAN_AGE_MAX).await;
+        let (handle, now, backup_start) = (self.clone(), self.log_time(), self.backup_start());
+        let failing_wakeups = self.findings().failing_wakeups.clone();
+        let searching = self.search(move |state| {
+            let mut pending = answer::pending_work(state, &due, now, backup_start);
+            pending.extend(
+                failing_wakeups
+                    .iter()
+                    .filter_map(|(topic, name)| answer::failing_wakeup(state, *topic, name)),
+            );
+            for (status, topics) in handle.mirrors_with_topics(state) {
+                pending.extend(pending_copies(&status, &topics));
+            }
+            pending
+        });
+        let mut pending = searching.await;
+        pending.extend(self.findings().pending_audit(now));
+        pending
+    }
+
+    pub(crate) fn findings(&self) -> MutexGuard<'_, Findings> {
+        self.0.findings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What only this node knows, and its status lacks.
+    fn own_concerns(&self) -> Vec<Concern> {
+        let (node, erasing) = (self.raft().id(), self.raft().erasing_for());
+        let log_cut = Pending::new(Work::NodeLogCut).at(node.to_string());
+        let log_cut = (erasing >= self.overdue_after()).then(|| overdue(log_cut, erasing));
+        let snapshots = SnapshotFailures { on_disk: None, in_backup: None };
+        snapshots.concerns(node).chain(log_cut).collect()
+    }
+}

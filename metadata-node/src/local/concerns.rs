@@ -1,0 +1,126 @@
+//! The concerns of the cluster: which pending work is overdue, and what an operator is told about it.
+//!
+//! ```text
+//!  state, followers, frontends ─▶ pending work ─▶ watch ─▶ wording ─▶ list ─▶ status, doctor, console, metrics
+//! ```
+//!
+//! All of it is pure: time is passed as an argument.
+
+#[cfg(test)]
+mod tests;
+mod watch;
+mod wording;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use carnax_core::id::{LogIndex, NodeId, TopicId};
+use carnax_core::limits;
+use carnax_core::name::WakeupName;
+use carnax_core::time::Timestamp;
+use carnax_metadata_state::answer::{Pending, Work};
+use carnax_rpc::concern::{Concern, Kind, NodeHealth, ReportAuditDelay};
+use carnax_rpc::mirror::{Fence, MirrorStatus, TopicStatus};
+use carnax_rpc::{ClusterStatus, NodeStatus};
+
+pub(crate) use self::watch::Watch;
+pub(crate) use self::wording::overdue;
+
+/// A frontend that cannot store its audit records reports this at each attempt.
+const AUDIT_REPORT_EXPIRY: Duration = Duration::from_secs(60);
+
+/// What the tasks of the leader and frontends have found.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// The result of the last check, with its term.
+    pub(crate) checked: (u64, Vec<Concern>),
+    /// The wake-ups of queues whose last event was not accepted.
+    pub(crate) failing_wakeups: Vec<(TopicId, WakeupName)>,
+    /// By frontend: when it has last reported, and since when its records wait.
+    audit_delays: BTreeMap<String, (Timestamp, Timestamp)>,
+}
+
+/// Why the last snapshot could not be read back.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotFailures {
+    pub(crate) on_disk: Option<String>,
+    pub(crate) in_backup: Option<String>,
+}
+
+impl Findings {
+    /// Beyond the limit of frontends, further ones are ignored.
+    pub(crate) fn note_audit_delay(
+        &mut self,
+        ReportAuditDelay { frontend, delay_ms }: ReportAuditDelay,
+        now: Timestamp,
+    ) {
+        let frontend: String = frontend.chars().take(limits::ADDRESS_BYTES_MAX).collect();
+        self.audit_delays
+            .retain(|name, (reported, _)| *name != frontend && now.since(*reported) < AUDIT_REPORT_EXPIRY);
+        if let Some(delay) = delay_ms.filter(|_| self.audit_delays.len() < limits::FRONTENDS_MAX) {
+            self.audit_delays.insert(frontend, (now, now.saturating_sub(Duration::from_millis(delay))));
+        }
+    }
+
+    pub(crate) fn pending_audit(&self, now: Timestamp) -> impl Iterator<Item = Pending> {
+        let recent =
+            self.audit_delays.iter().filter(move |(_, (at, _))| now.since(*at) < AUDIT_REPORT_EXPIRY);
+        recent
+            .map(|(frontend, (_, since))| Pending::new(Work::AuditRecords).at(frontend.clone()).since(*since))
+    }
+}
+
+impl SnapshotFailures {
+    pub(crate) fn concerns(self, node: NodeId) -> impl Iterator<Item = Concern> {
+        let places = [
+            (format!("on the disk of metadata node {node}"), self.on_disk),
+            ("in the backup".to_owned(), self.in_backup),
+        ];
+        places.into_iter().filter(|(_, cause)| cause.is_some()).map(|(place, cause)| {
+            let problem =
+                format!("a snapshot {place} cannot be read back, so the log before it is kept and grows");
+            let remedy = "keep the disks and the backup, and follow docs/troubleshooting.md";
+            Concern { cause, ..Concern::new(Kind::Snapshot, problem, remedy) }
+        })
+    }
+}
+
+/// The followers that answer, but lack entries that the leader has applied.
+pub(crate) fn pending_replication(
+    status: &ClusterStatus,
+    followers: &BTreeMap<NodeId, NodeHealth>,
+) -> Vec<Pending> {
+    let is_heard = |node: &&NodeStatus| {
+        status.answered_by != Some(node.node)
+            && Duration::from_millis(node.last_heard_millis.unwrap_or_default()) <= ClusterStatus::SILENCE_MAX
+    };
+    let behind =
+        status.nodes.iter().filter(is_heard).filter_map(|NodeStatus { node, address, matched, .. }| {
+            // A node that starts from an older copy of its folder has less than it has acknowledged.
+            let applied = followers.get(node).map_or(LogIndex(u64::MAX), |health| health.applied);
+            let (has, wanted) = (applied.min(matched.unwrap_or(LogIndex(0))).0, status.applied.0);
+            let pending =
+                Pending::new(Work::Replication).at(format!("{node} at {address}")).reaching(has, wanted);
+            (has < wanted).then(|| pending.because(format!("entry {has} of {wanted}")))
+        });
+    behind.collect()
+}
+
+/// What a mirror has not copied, unless an operator has paused or closed it.
+pub(crate) fn pending_copies(status: &MirrorStatus, topics: &[TopicStatus]) -> Vec<Pending> {
+    if status.mirror.is_paused || status.mirror.is_closed {
+        return Vec::new();
+    }
+    let of_mirror = |work| Pending::new(work).at(status.mirror.name.clone());
+    let following = topics
+        .iter()
+        .filter(|topic| topic.stored.fence != Fence::Obsolete && !topic.stored.phase.is_promoted());
+    let of_topics = following.map(|topic| {
+        let pending = match topic.stops().next() {
+            Some(_) => of_mirror(Work::MirrorStop),
+            None => of_mirror(Work::MirrorLag).since(topic.complete_at.unwrap_or(topic.stored.since)),
+        };
+        pending.of_topic(&topic.stored.name)
+    });
+    of_topics.chain((!status.problems.is_empty()).then(|| of_mirror(Work::MirrorProblem))).collect()
+}

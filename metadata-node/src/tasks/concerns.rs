@@ -1,0 +1,92 @@
+//! The leader checks for overdue work, and asks its followers what only they know. It never uses the object store or the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carnax_core::id::NodeId;
+use carnax_platform::network::Network;
+use carnax_platform::rpc::{Channel, ChannelSettings};
+use carnax_rpc::ClusterStatus;
+use carnax_rpc::concern::{DescribeNodeHealth, NodeHealth};
+use futures::future::join_all;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::handle::Handle;
+use crate::local::concerns::{Watch, pending_replication};
+
+/// The time between two checks, unless `health.overdue.ms` is shorter.
+const PERIOD: Duration = Duration::from_secs(10);
+/// How often the leadership and that setting are read.
+const TICK: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The checks of one uninterrupted leadership.
+struct Checks {
+    term: u64,
+    last: Option<Instant>,
+    watch: Watch,
+    /// By address.
+    channels: BTreeMap<String, Channel>,
+}
+
+/// Checks while this node leads, until `shutdown`.
+pub(crate) async fn run(handle: Handle, network: Arc<dyn Network>, shutdown: CancellationToken) {
+    let work = async {
+        let mut current: Option<Checks> = None;
+        loop {
+            tokio::time::sleep(TICK).await;
+            let status = handle.raft().status();
+            let term = status.leadership.term;
+            current.take_if(|checks| checks.term != term || !status.leads_with_quorum());
+            if !status.leads_with_quorum() {
+                continue;
+            }
+            let checks = current.get_or_insert_with(|| Checks {
+                term,
+                last: None,
+                watch: Watch::default(),
+                channels: BTreeMap::new(),
+            });
+            if checks.last.is_none_or(|last| last.elapsed() >= PERIOD.min(handle.overdue_after() / 2)) {
+                checks.last = Some(Instant::now());
+                checks.check(&handle, &network).await;
+            }
+        }
+    };
+    shutdown.run_until_cancelled(work).await;
+}
+
+impl Checks {
+    async fn check(&mut self, handle: &Handle, network: &Arc<dyn Network>) {
+        let status = handle.cluster_status();
+        let followers = self.ask_followers(&status, network).await;
+        let mut pending = handle.pending_work().await;
+        pending.extend(pending_replication(&status, &followers));
+        let mut concerns: Vec<_> = followers.into_values().flat_map(|health| health.concerns).collect();
+        concerns.extend(self.watch.check(pending, handle.log_time(), handle.overdue_after()));
+        handle.findings().checked = (self.term, concerns);
+    }
+
+    /// Omits the nodes that do not answer, which Raft notices too, and those that lack the call.
+    async fn ask_followers(
+        &mut self,
+        status: &ClusterStatus,
+        network: &Arc<dyn Network>,
+    ) -> BTreeMap<NodeId, NodeHealth> {
+        let mut before = std::mem::take(&mut self.channels);
+        let mut calls = Vec::new();
+        for node in status.nodes.iter().filter(|node| status.answered_by != Some(node.node)) {
+            let connect =
+                || Channel::new(Arc::clone(network), &node.address, &ChannelSettings::default()).ok();
+            let Some(channel) = before.remove(&node.address).or_else(connect) else { continue };
+            self.channels.insert(node.address.clone(), channel.clone());
+            let id = node.node;
+            calls.push(
+                async move { Some((id, channel.call(DescribeNodeHealth {}, QUERY_TIMEOUT).await.ok()?)) },
+            );
+        }
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+}
