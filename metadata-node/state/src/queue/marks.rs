@@ -53,6 +53,11 @@ impl Marks {
         }
     }
 
+    /// The time by which all records of the first past range that reaches beyond an offset were due.
+    pub(crate) fn first_past_after(&self, on: TopicPartition, offset: Offset) -> Option<Timestamp> {
+        self.past.get(&on)?.iter().find(|range| range.offsets.end > offset).map(|range| range.latest)
+    }
+
     /// Replaces some blocks whose records are all due by past ranges.
     pub(crate) fn expire(&mut self, now: Timestamp) {
         for _ in 0..Threshold::ExpiredBlocks.of(EXPIRED_BLOCKS_MAX) {
