@@ -17,7 +17,6 @@ pub(crate) mod membership;
 mod mirrors;
 mod queues;
 mod scrape;
-mod snapshots;
 mod tables;
 mod tokens;
 mod topics;

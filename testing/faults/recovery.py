@@ -62,6 +62,10 @@ def applied(cluster: Cluster) -> int:
     return int(cluster.frontends[0].call("GET", "/v1/cluster")["metadata"]["applied"])
 
 
+def snapshot_concerns(frontend: Server) -> list[str]:
+    return [concern["detail"] for concern in frontend.call("GET", "/v1/cluster")["concerns"] if concern["kind"] == "snapshot"]
+
+
 def failed_start(node: Server) -> str:
     """The output of a start that fails."""
     before = len(log(node))
@@ -163,6 +167,8 @@ def check_bad_snapshots(programs: pathlib.Path) -> None:
         on_disk, in_backup = (f"{FAILED}.*{place}.*queue poison.*state is inconsistent" for place in ["disk", "backup"])
         wait_for("failed read-backs", lambda: all(re.search(on_disk, log(node)) for node in cluster.nodes))
         wait_for("failed read-back of the backup", lambda: any(re.search(in_backup, log(node)) for node in cluster.nodes))
+        reasons = wait_for("concerns", lambda: len(found := snapshot_concerns(frontend)) > len(cluster.nodes) and found)
+        assert all("queue poison" in reason and "state is inconsistent" in reason for reason in reasons), reasons
         for _ in range(20):
             records.append()
         wait_for_backup(cluster)

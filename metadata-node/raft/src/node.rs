@@ -87,8 +87,7 @@ impl RaftNode {
         let config = Arc::new(settings.config(&components.storage)?);
         let Opened { log, store, machine, watches, files } =
             storage::open(components.storage, settings.clone(), flushes.clone()).await?;
-        let envelopes = Envelopes::new(&settings, components.clock)
-            .reporting(watches.read_backs.clone(), watches.skips.clone());
+        let envelopes = Envelopes::new(&settings, components.clock).with_skips(watches.skips.clone());
         let connections = Connections::new(envelopes.clone(), components.network, settings.election_max);
         let log_size = log.size();
         let raft = Raft::new(settings.node.0, config, connections.clone(), log, machine);
@@ -180,16 +179,9 @@ impl RaftNode {
         self.0.erasing_since.borrow().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// The members whose last snapshot has failed its read-back, so that their logs grow. A leader knows this of all members, a
-    /// follower only of itself and its leader.
-    pub fn unreadable_snapshots(&self) -> Vec<(NodeId, UnreadableSnapshot)> {
-        let RaftStatus { members, leadership, .. } = self.status();
-        let leader = leadership.leader.map(|(leader, _)| leader);
-        let peers =
-            members.iter().map(|member| member.node).filter(|node| leadership.leads || Some(*node) == leader);
-        let of_peers = peers.filter_map(|node| Some((node, self.0.envelopes.unreadable_snapshot(node)?)));
-        let own = self.0.watches.read_backs.failure().map(|own| (self.0.node, own));
-        own.into_iter().chain(of_peers).collect()
+    /// Why the last snapshot of this node has failed its read-back, so that its log grows.
+    pub fn unreadable_snapshot(&self) -> Option<UnreadableSnapshot> {
+        self.0.watches.read_backs.failure()
     }
 
     /// Waits until this node reads no snapshot of its disk, and keeps it from doing so until the result is dropped. A read-back

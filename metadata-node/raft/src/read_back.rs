@@ -11,18 +11,17 @@ use std::time::Duration;
 use carnax_core::time::Backoff;
 use carnax_metadata_state::snapshot::{self, Dropped, Limits, ReadError, Tolerance};
 use carnax_metadata_state::{State, invariant};
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 const STATE_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 const RETRY: Backoff = Backoff { first: Duration::from_secs(5), max: Duration::from_secs(300) };
-/// The cause is a part of each message to a peer.
+/// The cause is a part of the status of the cluster.
 const CAUSE_CHARS_MAX: usize = 500;
 /// The number of kinds of dropped rows that are logged for one snapshot.
 const LOGGED_MAX: usize = 10;
 
 /// Why a snapshot cannot be read.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{cause}")]
 pub struct UnreadableSnapshot {
     /// Whether the storage has returned other bytes than were written. Otherwise the state is inconsistent.

@@ -4,6 +4,7 @@ use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::problem::Problem;
+use carnax_metadata_raft::ReadBacks;
 use carnax_metadata_state::answer::{self, Pending, Work};
 use carnax_rpc::concern::{
     AuditDelayReported, Concern, ConcernList, DescribeNodeHealth, Kind, ListConcerns, NodeHealth,
@@ -88,12 +89,17 @@ impl Handle {
         self.0.findings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn backup_read_backs(&self) -> &ReadBacks {
+        &self.0.backup_read_backs
+    }
+
     /// What only this node knows, and its status lacks.
     fn own_concerns(&self) -> Vec<Concern> {
         let (node, erasing) = (self.raft().id(), self.raft().erasing_for());
         let log_cut = Pending::new(Work::NodeLogCut).at(node.to_string());
         let log_cut = (erasing >= self.overdue_after()).then(|| overdue(log_cut, erasing));
-        let snapshots = SnapshotFailures { on_disk: None, in_backup: None };
+        let (on_disk, in_backup) = (self.raft().unreadable_snapshot(), self.backup_read_backs().failure());
+        let snapshots = SnapshotFailures { on_disk, in_backup };
         snapshots.concerns(node).chain(log_cut).collect()
     }
 }

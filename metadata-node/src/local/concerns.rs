@@ -18,6 +18,7 @@ use carnax_core::id::{LogIndex, NodeId, TopicId};
 use carnax_core::limits;
 use carnax_core::name::WakeupName;
 use carnax_core::time::Timestamp;
+use carnax_metadata_raft::UnreadableSnapshot;
 use carnax_metadata_state::answer::{Pending, Work};
 use carnax_rpc::concern::{Concern, Kind, NodeHealth, ReportAuditDelay};
 use carnax_rpc::mirror::{Fence, MirrorStatus, TopicStatus};
@@ -43,8 +44,8 @@ pub(crate) struct Findings {
 /// Why the last snapshot could not be read back.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotFailures {
-    pub(crate) on_disk: Option<String>,
-    pub(crate) in_backup: Option<String>,
+    pub(crate) on_disk: Option<UnreadableSnapshot>,
+    pub(crate) in_backup: Option<UnreadableSnapshot>,
 }
 
 impl Findings {
@@ -76,11 +77,11 @@ impl SnapshotFailures {
             (format!("on the disk of metadata node {node}"), self.on_disk),
             ("in the backup".to_owned(), self.in_backup),
         ];
-        places.into_iter().filter(|(_, cause)| cause.is_some()).map(|(place, cause)| {
+        places.into_iter().filter_map(|(place, unreadable)| {
             let problem =
                 format!("a snapshot {place} cannot be read back, so the log before it is kept and grows");
-            let remedy = "keep the disks and the backup, and follow docs/troubleshooting.md";
-            Concern { cause, ..Concern::new(Kind::Snapshot, problem, remedy) }
+            let concern = Concern::new(Kind::Snapshot, problem, unreadable.as_ref()?.remedy());
+            Some(Concern { cause: Some(unreadable?.cause), ..concern })
         })
     }
 }

@@ -15,7 +15,6 @@ use carnax_rpc::DiskUsage;
 use serde::{Deserialize, Serialize};
 
 use crate::panics::Skips;
-use crate::read_back::{ReadBacks, UnreadableSnapshot};
 use crate::settings::RaftSettings;
 
 /// The protocol version. Only incompatible changes increase it, not additions.
@@ -39,9 +38,6 @@ pub(super) struct Envelope<T> {
     /// Whether the sender leads, but most voters do not answer it; never set by older versions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     lacks_quorum: bool,
-    /// Why the last snapshot of the sender has failed its read-back; never set by older versions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    unreadable: Option<Box<UnreadableSnapshot>>,
     /// The last entry that the process of the sender has skipped; never set by older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     skipped: Option<LogIndex>,
@@ -63,13 +59,12 @@ pub struct PeerClock {
 }
 
 /// The last messages of a peer, with times of this node's monotonic clock.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy)]
 struct Heard {
     clock: PeerClock,
     at: Duration,
     lacks_quorum: bool,
     led_at: Option<Duration>,
-    unreadable: Option<Box<UnreadableSnapshot>>,
 }
 
 /// Creates and validates the envelopes of one node, and records when peers were heard. Clones share these records.
@@ -82,7 +77,6 @@ pub(crate) struct Envelopes {
     peers: Arc<Mutex<BTreeMap<NodeId, Heard>>>,
     disk: Arc<Mutex<Option<DiskUsage>>>,
     lacks_quorum: Arc<AtomicBool>,
-    read_backs: ReadBacks,
     skips: Skips,
 }
 
@@ -97,14 +91,13 @@ impl Envelopes {
             peers: Arc::default(),
             disk: Arc::default(),
             lacks_quorum: Arc::default(),
-            read_backs: ReadBacks::default(),
             skips: Skips::default(),
         }
     }
 
-    /// Also reports the failures of a state machine.
-    pub(crate) fn reporting(self, read_backs: ReadBacks, skips: Skips) -> Self {
-        Self { read_backs, skips, ..self }
+    /// Adds the entries that the state machine skips, which peers must agree on.
+    pub(crate) fn with_skips(self, skips: Skips) -> Self {
+        Self { skips, ..self }
     }
 
     pub(super) fn seal<T>(&self, to: NodeId, body: T) -> Envelope<T> {
@@ -121,7 +114,6 @@ impl Envelopes {
             level_max,
             disk: self.disk(),
             lacks_quorum,
-            unreadable: self.read_backs.failure().map(Box::new),
             skipped: self.skips.last_skipped(),
             body,
         }
@@ -174,8 +166,7 @@ impl Envelopes {
         let at = self.clock.monotonic();
         let mut peers = self.peers();
         let led_at = peers.get(&envelope.from).and_then(|before| before.led_at);
-        let (lacks_quorum, unreadable) = (envelope.lacks_quorum, envelope.unreadable);
-        peers.insert(envelope.from, Heard { clock, at, lacks_quorum, led_at, unreadable });
+        peers.insert(envelope.from, Heard { clock, at, lacks_quorum: envelope.lacks_quorum, led_at });
         drop(peers);
         Ok((envelope.from, envelope.body))
     }
@@ -190,11 +181,6 @@ impl Envelopes {
     /// The clocks of all peers that have sent a message.
     pub(crate) fn clocks(&self) -> BTreeMap<NodeId, PeerClock> {
         self.peers().iter().map(|(node, heard)| (*node, heard.clock)).collect()
-    }
-
-    /// The failed read-back of a peer, according to its last message.
-    pub(crate) fn unreadable_snapshot(&self, peer: NodeId) -> Option<UnreadableSnapshot> {
-        self.peers().get(&peer)?.unreadable.as_deref().cloned()
     }
 
     /// The time since the last message of each peer as the leader of this node, with a quorum. A removed node still
@@ -238,20 +224,5 @@ mod tests {
         assert_eq!([5, 6, 7, 8].map(|skipped| accepts(&receiver, skipped)), [true, false, false, true]);
         receiver.skips.skip(LogIndex(7), &entry);
         assert!(accepts(&receiver, 7));
-    }
-
-    #[test]
-    fn a_peer_learns_of_a_failed_read_back_and_of_its_end() {
-        let (follower, leader) = (node(1, 5), node(2, 5));
-        let reported = || {
-            let bytes = rmp_serde::to_vec_named(&follower.seal(NodeId(2), 0_u8)).unwrap();
-            leader.open::<u8>(carnax_msgpack::decode(&bytes).unwrap()).unwrap();
-            leader.unreadable_snapshot(NodeId(1))
-        };
-        let unreadable = UnreadableSnapshot::damage("checksum mismatch");
-        follower.read_backs.fail("disk", unreadable.clone());
-        assert_eq!(reported(), Some(unreadable));
-        follower.read_backs.succeed("disk");
-        assert_eq!(reported(), None);
     }
 }

@@ -152,8 +152,11 @@ fn a_follower_that_answers_lags_by_what_it_has_and_not_by_what_it_once_acknowled
 #[test]
 fn a_snapshot_that_cannot_be_read_back_is_named_with_its_place_and_cause() {
     assert_eq!(SnapshotFailures::default().concerns(NodeId(2)).count(), 0);
-    let failures =
-        SnapshotFailures { on_disk: Some("checksum".to_owned()), in_backup: Some("queue q".to_owned()) };
+    let inconsistent = UnreadableSnapshot { damaged: false, cause: "queue q".to_owned() };
+    let failures = SnapshotFailures {
+        on_disk: Some(UnreadableSnapshot::damage("checksum")),
+        in_backup: Some(inconsistent),
+    };
     let sentences: Vec<_> =
         failures.concerns(NodeId(2)).map(|concern| concern.sentence(true, true)).collect();
     assert!(
@@ -161,6 +164,10 @@ fn a_snapshot_that_cannot_be_read_back_is_named_with_its_place_and_cause() {
         "{sentences:?}"
     );
     assert!(sentences[1].contains("in the backup") && sentences[1].contains("(queue q)"), "{sentences:?}");
+    assert!(
+        sentences[0].contains("replace a disk") && sentences[1].contains("storage is intact"),
+        "{sentences:?}"
+    );
 }
 
 #[test]

@@ -15,6 +15,7 @@ use super::audit::audit_state;
 use super::due::{DueWork, describe_job};
 use super::due_object::{DeadBytes, next_dead_object};
 use super::flush::flush_deadline;
+use super::job::deletable_from;
 use super::key_erasure::pending_erasures;
 use super::merge::due_retention;
 use super::page::pages_to_page_in;
@@ -231,7 +232,7 @@ fn deletions(state: &State, now: Timestamp, backup_start: LogIndex) -> Vec<Pendi
     let expired = state.topics.expired(settings.undelete_period, now).and_then(|id| state.topics.get(id));
     objects
         .chain(logged.map(|due| Pending::new(Work::LogCut).since(due)))
-        .chain(cut.map(|cut| Pending::new(Work::BackupCut).since(cut.time)))
+        .chain(cut.map(|cut| Pending::new(Work::BackupCut).since(deletable_from(state, cut.time))))
         .chain(expired.map(|topic| Pending::new(Work::Purge).of_topic(&topic.name)))
         .collect()
 }
