@@ -33,7 +33,8 @@ class Records:
         self.values += values
 
     def check(self) -> None:
-        self.cluster.wait_until_healthy()
+        for server in self.cluster.servers:
+            server.wait_until_ready()
         self.append()
         assert self.cluster.carnax("consume", "events", "--output", "text").split() == self.values
         self.cluster.carnax("cluster", "status", "--checksums")
@@ -185,6 +186,7 @@ def check_bad_snapshots(programs: pathlib.Path) -> None:
         wait_for("snapshot in the backup", lambda: int(backup_snapshots(cluster)[-1].stem) > poisoned)
         restart(cluster)
         records.check()
+        cluster.wait_until_healthy()
     print(f"Unreadable snapshots replaced nothing, and all {len(records.values)} records survived two restarts.")
 
 
