@@ -193,7 +193,7 @@ pub(super) struct TopicHead {
 pub(super) type PartitionRow = (u64, u64, Vec<SliceRow>);
 
 /// Base offset, segment number, largest timestamp, first byte, bytes, records, append time.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct SliceRow(
     u64,
     u64,

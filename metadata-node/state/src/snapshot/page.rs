@@ -13,7 +13,7 @@ use crate::log::topic::Topic;
 
 /// Id, incarnation, first offset, one past the last offset, bytes of its slices, number of slices, bytes of its object,
 /// largest timestamp, smallest and largest id of its segments, append time.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct PageRow(
     PageId,
     Incarnation,
