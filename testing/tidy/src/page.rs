@@ -1,5 +1,6 @@
 //! Generated pages in `docs/`.
 
+use std::fs::File;
 use std::path::Path;
 
 /// Checks the content of a generated file. With `UPDATE_DOCS=1`, writes it instead.
@@ -12,6 +13,8 @@ pub fn check_file(path: &str, content: &str) {
 #[track_caller]
 pub(crate) fn check(path: &str, update: impl FnOnce(&str) -> String) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
+    // Several tests update sections of the same page.
+    let _lock = File::open(&file).and_then(|lock| lock.lock().map(|()| lock));
     let page =
         std::fs::read_to_string(&file).unwrap_or_else(|error| panic!("failed to read {path}: {error}"));
     let expected = update(&page);
