@@ -191,7 +191,11 @@ impl<'a> Run<'a> {
         let new =
             NewCluster { cluster, incarnation, voters_wanted: 1, address: "node-1:1".to_owned(), disk: 1 };
         let nodes = [&mut self.state, &mut self.twin].map(|state| restore::begin(state, &new));
-        require(nodes[0].is_ok() && nodes[0] == nodes[1], "a restore failed", || format!("{nodes:?}"))
+        require(nodes[0].is_ok() && nodes[0] == nodes[1], "a restore failed", || format!("{nodes:?}"))?;
+        let dropped = restore::repair::repair(&mut self.twin);
+        require(dropped.as_ref().is_ok_and(Vec::is_empty), "a restore drops sound rows", || {
+            format!("{dropped:?}")
+        })
     }
 
     fn conserve(&mut self, level: FeatureLevel, applied: Option<(&Entry, &[Outcome])>) -> Checked {
