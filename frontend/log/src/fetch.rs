@@ -170,6 +170,9 @@ pub struct FetchedBatch {
     pub append_time: Option<Timestamp>,
 }
 
+/// The records of each partition, and the memory that they hold.
+pub type FetchedPartitions = (Vec<Fetched>, Option<MemoryPermit>);
+
 /// The result of each partition with its topic, and the memory of all.
 pub(crate) type Results = (Vec<Result<(Fetched, Arc<Topic>), Problem>>, Option<MemoryPermit>);
 
@@ -206,7 +209,7 @@ impl Fetch {
         topic: &'a Arc<Topic>,
         requests: Vec<FetchRequest>,
         size: ResponseSize,
-    ) -> BoxFuture<'a, Result<(Vec<Fetched>, Option<MemoryPermit>), Problem>> {
+    ) -> BoxFuture<'a, Result<FetchedPartitions, Problem>> {
         Box::pin(async move {
             let found = vec![Ok(()); requests.len()];
             let mut targets: Vec<_> =
