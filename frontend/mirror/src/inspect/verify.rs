@@ -30,6 +30,9 @@ const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 /// The offset and metadata of a group, by topic and partition.
 type Positions = BTreeMap<(String, u32), (Offset, String)>;
 
+/// The differences, and the ranges whose records remain to be compared.
+type Verified = (Vec<MirrorFinding>, Vec<MirrorRange>);
+
 struct Comparison<'a> {
     mirrors: &'a Mirrors,
     source: &'a Source,
@@ -43,7 +46,7 @@ pub fn verify<'a>(
     fetch: &'a Fetch,
     name: &'a str,
     only: &'a BTreeSet<TopicName>,
-) -> BoxFuture<'a, Result<(Vec<MirrorFinding>, Vec<MirrorRange>), Problem>> {
+) -> BoxFuture<'a, Result<Verified, Problem>> {
     Box::pin(async move {
         let mirror = mirrors.find(name).await?.0.mirror;
         let source = mirrors.sources.get(name).await?;
