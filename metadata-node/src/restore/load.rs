@@ -40,7 +40,7 @@ pub(super) struct Loaded {
 
 /// Reads the newest valid snapshot and the entries that follow it without a gap; none if there is no backup.
 pub(super) async fn load(vault: &Vault) -> Result<Option<Loaded>, RestoreError> {
-    load_until(vault, None).await
+    Box::pin(load_until(vault, None)).await
 }
 
 /// As [`load`], without the entries after a log time. An older snapshot and its archive give the exact state, so an
