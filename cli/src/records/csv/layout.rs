@@ -150,7 +150,7 @@ impl Layout {
 fn is_comment(line: &str) -> bool {
     line.trim_end().strip_prefix('#').is_some_and(|text| {
         let first_cell = text.split(SEPARATORS.map(char::from)).next().unwrap_or_default();
-        text.is_empty() || text.starts_with([' ', '#']) || first_cell.contains(':')
+        text.is_empty() || text.starts_with([' ', '#']) || first_cell.trim_end().contains([':', ' '])
     })
 }
 
