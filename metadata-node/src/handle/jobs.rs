@@ -129,11 +129,7 @@ impl Handle {
 
     /// The backup has nothing from before this entry.
     pub(crate) fn backup_start(&self) -> LogIndex {
-        LogIndex(if self.0.parts.is_archived {
-            self.0.backup_start.load(Ordering::Acquire)
-        } else {
-            u64::MAX
-        })
+        LogIndex(self.0.backup_start.load(Ordering::Acquire))
     }
 
     pub(crate) fn set_backup_start(&self, start: LogIndex) {

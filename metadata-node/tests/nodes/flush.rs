@@ -322,3 +322,27 @@ async fn a_cut_of_the_log_erases_the_backup_only_after_the_grace() {
         pause().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cut_of_the_log_also_erases_a_backup_that_was_turned_off() {
+    let mut cluster = start().await;
+    InlineWriter::open(&cluster).await.append(&cluster, "secret").await;
+    wait_archived(&cluster, Incarnation(1)).await;
+    cluster.backup = carnax_metadata_node::BackupSettings::off();
+    for node in 0..3 {
+        cluster.stop_node(node).await;
+        cluster.start_node(node);
+        cluster.wait_for_voters(3).await;
+    }
+    let archive = ArchiveKey::folder(Incarnation(1));
+    assert!(!keys(&cluster, &archive).await.is_empty());
+
+    let entries =
+        ["erase.delay.ms", "delete.grace.ms"].map(|name| (name.to_owned(), Some("1000".to_owned())));
+    cluster.call(AlterSettings { entries: entries.into() }).await.unwrap();
+    let started = Instant::now();
+    while !keys(&cluster, &archive).await.is_empty() {
+        assert!(started.elapsed() < 2 * TIMEOUT, "the archive stays");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
