@@ -25,8 +25,8 @@ pub(crate) fn describe(before: &State, index: LogIndex, entry: &Entry) -> String
     });
     match entry.commands[..count].last() {
         Some(command) => format!(
-            "log entry {index} panics in its command {} ({count} of {}); keep all folders, start all nodes with \
-             --skip-entry {index}, and see docs/operate/recovery.md#a-command-panics",
+            "log entry {index} panics in its command {} ({count} of {}); keep all folders. Only if no node has \
+             applied it, start all nodes with --skip-entry {index}; see docs/operate/recovery.md#a-command-panics",
             name(command),
             entry.commands.len()
         ),

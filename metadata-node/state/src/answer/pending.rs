@@ -9,7 +9,7 @@ use carnax_core::name::{GroupName, WakeupName};
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_rpc::concern::Subject;
-use carnax_rpc::{AuditState, JobKind};
+use carnax_rpc::{AuditState, JobKind, QueueOrder};
 
 use super::audit::audit_state;
 use super::due::{DueWork, describe_job};
@@ -304,7 +304,9 @@ fn queues(state: &State, now: Timestamp) -> Vec<Pending> {
         if let Some((_, run)) = queue.runs.first_exhausted() {
             pending.push(of_queue(Work::Leases).since(run.due));
         }
-        if let Some(time) = first_scheduled(state, queue, now).filter(|_| !queue.paused) {
+        // In an ordered queue, a due message may rightly wait for an earlier one.
+        let delivers_when_due = !queue.paused && queue.config.order == QueueOrder::None;
+        if let Some(time) = first_scheduled(state, queue, now).filter(|_| delivers_when_due) {
             pending.push(of_queue(Work::Schedule).since(time));
         }
     }
