@@ -365,7 +365,6 @@ fn seeds_with_features_keep_all_promises_and_pauses_repeat_byte_for_byte() {
 }
 
 #[test]
-#[expect(clippy::explicit_write, reason = "unlike `eprintln!`, it also prints if the test passes")]
 #[ignore = "slow"]
 fn slow_all_deliberate_bugs_are_found() {
     for_each(&BUGS, |Bug { name, expected, first_seed, feature }| {
