@@ -168,8 +168,8 @@ def check_bad_snapshots(programs: pathlib.Path) -> None:
         on_disk, in_backup = (f"{FAILED}.*{place}.*queue poison.*state is inconsistent" for place in ["disk", "backup"])
         wait_for("failed read-backs", lambda: all(re.search(on_disk, log(node)) for node in cluster.nodes))
         wait_for("failed read-back of the backup", lambda: any(re.search(in_backup, log(node)) for node in cluster.nodes))
-        reasons = wait_for("concerns", lambda: len(found := snapshot_concerns(frontend)) > len(cluster.nodes) and found)
-        assert all("queue poison" in reason and "state is inconsistent" in reason for reason in reasons), reasons
+        wait_for("concerns of each disk and the backup", lambda: len(snapshot_concerns(frontend)) > len(cluster.nodes))
+        assert all(re.search("queue poison.*state is inconsistent", detail) for detail in snapshot_concerns(frontend))
         for _ in range(20):
             records.append()
         wait_for_backup(cluster)
