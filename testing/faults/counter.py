@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 INPUT, OUTPUT, GROUP = "flights", "counts", "counter"
 SESSION_SECONDS, TRANSACTION_SECONDS = 6, 10
@@ -21,6 +21,8 @@ PRODUCER = {"transaction.timeout.ms": TRANSACTION_SECONDS * 1_000}
 BATCH_RECORDS_MAX, BATCH_SECONDS = 500, 0.1
 # The worker aborts one of this many transactions after its records are stored.
 ABORT_INTERVAL = 7
+# Longer than a pause, so that a paused worker goes on and is fenced.
+OFFSETS_SECONDS = 2 * TRANSACTION_SECONDS
 
 
 class Counter:
@@ -78,12 +80,23 @@ class Counter:
             ends[message.partition()] = message.offset() + 1
             self.produce(key, counts[key])
         offsets = [TopicPartition(INPUT, partition, end, json.dumps(self.counts[partition])) for partition, end in ends.items()]
-        retry(lambda: self.producer.send_offsets_to_transaction(offsets, self.membership))
+        retry(lambda: self.send_offsets(offsets))
         if commits:
             retry(self.producer.commit_transaction)
         else:
             self.producer.flush()
         return commits
+
+    def send_offsets(self, offsets: list[TopicPartition]) -> None:
+        """Ends the program if librdkafka waits for a coordinator that has left the broker list: it would not ask for another."""
+        try:
+            self.producer.send_offsets_to_transaction(offsets, self.membership, OFFSETS_SECONDS)
+        except KafkaException as exception:
+            if exception.args[0].code() == KafkaError._TIMED_OUT:
+                print(f"ending: {exception}", flush=True)
+                # Without the destructor of the producer, which waits for its broker threads.
+                os._exit(1)
+            raise
 
     def produce(self, key: str, count: int) -> None:
         try:
