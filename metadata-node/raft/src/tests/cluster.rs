@@ -283,13 +283,16 @@ impl TestNetwork {
     }
 
     fn reconnect(&self) {
-        self.connected.send_replace(true);
+        self.connected.send_if_modified(|connected| !std::mem::replace(connected, true));
     }
 
     /// Wraps a connection so that it is closed by [`disconnect`](Self::disconnect), and by `close`.
     fn wrap(&self, outside: Connection, close: CancellationToken) -> Connection {
         let (inside, ours) = tokio::io::duplex(1024 * 1024);
         let mut connected = self.connected.subscribe();
+        if !*connected.borrow_and_update() {
+            connected.mark_changed();
+        }
         let link = Arc::clone(&self.link);
         tokio::spawn(async move {
             let (from_inside, to_inside) = tokio::io::split(inside);
@@ -298,8 +301,10 @@ impl TestNetwork {
                 copy(from_inside, to_outside, &link),
                 copy(from_outside, to_inside, &link),
             );
+            // Nothing is copied after a disconnection, even if this task first runs after its end.
             tokio::select! {
-                _ = connected.wait_for(|connected| !connected) => {}
+                biased;
+                _ = connected.changed() => {}
                 () = close.cancelled() => {}
                 _ = copied => {}
             }
