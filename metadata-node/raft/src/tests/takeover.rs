@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::cluster::{DEADLINE, TestBed, TestNode, leader, propose_to_any, retry};
+use super::cluster::{DEADLINE, TestBed, TestNode, leader, propose_to_any, retry, wait_until};
 
 /// Three voters, the leader first.
 async fn cluster_without_timeouts(testbed: &mut TestBed) -> Vec<TestNode> {
@@ -11,6 +11,9 @@ async fn cluster_without_timeouts(testbed: &mut TestBed) -> Vec<TestNode> {
     };
     let nodes = testbed.cluster().await;
     assert_eq!(leader(&nodes).await.raft.id(), nodes[0].raft.id());
+    // A promotion needs only a majority, so the last node may not know yet that it votes.
+    let last = nodes[0].propose("start").await.unwrap().index;
+    wait_until("all nodes have the log", || nodes.iter().all(|node| node.raft.state().applied >= last)).await;
     nodes
 }
 
