@@ -4,6 +4,7 @@ For each record of the input, it writes the number of records with that key so f
 """
 
 import collections
+import faulthandler
 import itertools
 import json
 import os
@@ -12,7 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
 
 INPUT, OUTPUT, GROUP = "flights", "counts", "counter"
 SESSION_SECONDS, TRANSACTION_SECONDS = 6, 10
@@ -88,15 +89,12 @@ class Counter:
         return commits
 
     def send_offsets(self, offsets: list[TopicPartition]) -> None:
-        """Ends the program if librdkafka waits for a coordinator that has left the broker list: it would not ask for another."""
+        """Ends the program if librdkafka waits for a coordinator that has left the broker list. It would ignore a timeout."""
+        faulthandler.dump_traceback_later(OFFSETS_SECONDS, exit=True)
         try:
-            self.producer.send_offsets_to_transaction(offsets, self.membership, OFFSETS_SECONDS)
-        except KafkaException as exception:
-            if exception.args[0].code() == KafkaError._TIMED_OUT:
-                print(f"ending: {exception}", flush=True)
-                # Without the destructor of the producer, which waits for its broker threads.
-                os._exit(1)
-            raise
+            self.producer.send_offsets_to_transaction(offsets, self.membership)
+        finally:
+            faulthandler.cancel_dump_traceback_later()
 
     def produce(self, key: str, count: int) -> None:
         try:
