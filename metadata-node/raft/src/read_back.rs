@@ -71,7 +71,7 @@ impl From<ReadError> for UnreadableSnapshot {
 /// Reads the state of a snapshot, and logs the rows that it drops. Blocks.
 ///
 /// # Errors
-/// Also if the reader panics.
+/// Fails if the snapshot cannot be read, or if the reader panics.
 pub fn read_state(
     mut from: &mut dyn Read,
     tolerance: Tolerance,

@@ -16,8 +16,8 @@ pub enum Tolerance {
     Strict,
     /// Rows that decide nothing: error texts, usage, and the owners of rows that do not exist.
     Informative,
-    /// Also the progress of clients and of maintenance. Never topics, records, transactions, tables, schemas, mirrors,
-    /// erasures or permissions.
+    /// Informative rows, and the progress of clients and of maintenance. This never includes topics, records,
+    /// transactions, tables, schemas, mirrors, erasures or permissions.
     Progress,
 }
 

@@ -1,4 +1,4 @@
-//! Snapshots with inconsistent rows: what a node drops, what a restore drops, and what nobody drops.
+//! Snapshots with inconsistent rows: which rows a node drops, which a restore drops, and which are never dropped.
 
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::time::Timestamp;

@@ -97,7 +97,7 @@ fn the_messages_of_a_deleted_topic_are_inactive_until_its_purge() {
     workers.apply(reorder()).unwrap();
 }
 
-/// Of 11,000 messages, the odd ones are finished, the even ones get this settlement, and the topic is deleted.
+/// Appends 11,000 messages, finishes the odd ones, settles the even ones with `action`, and deletes the topic.
 fn many_runs(level: FeatureLevel, action: SettleAction) -> Workers {
     let mut workers = Workers::of_level(level, 1, &[]);
     workers.checks_entries = false;
