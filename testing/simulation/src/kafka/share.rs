@@ -115,6 +115,15 @@ impl<'a> Session<'a> {
                 // Unlike over HTTP, a release also succeeds if another worker has finished the message.
                 let outcome = if action == RELEASE { Settled::Unknown } else { settlement.outcome };
                 lease.settlements.push(Settlement { outcome, ..settlement });
+                // A refused message stays in the session, whose end releases it. That has an effect if the lease has
+                // returned with a deleted topic.
+                if settlement.outcome == Settled::LeaseLost {
+                    lease.settlements.push(Settlement {
+                        action: RELEASE,
+                        outcome: Settled::Unknown,
+                        ..settlement
+                    });
+                }
             }
             // The frontend releases the messages when it loses the connection, which it may notice first.
             if !is_connected {
