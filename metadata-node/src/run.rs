@@ -392,7 +392,7 @@ fn router(handle: &Handle, stop: &CancellationToken) -> rpc::Router {
     crate::rpc::router(handle, stop).merge(handle.raft().router(stop))
 }
 
-/// Resolves when a task finds in the bucket that a restore has replaced the cluster.
+/// Resolves when a task finds in the bucket that this cluster is outdated, as after a restore.
 async fn superseded(task: Option<JoinHandle<Option<BootstrapError>>>) -> BootstrapError {
     match task {
         Some(task) => match task.await {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carnax_core::cluster_document::{self, FORMAT_VERSION, IncarnationDocument};
-use carnax_core::id::{ClusterId, Incarnation};
+use carnax_core::id::{ClusterId, Incarnation, LogIndex};
 use carnax_core::object_key;
 use carnax_core::time::Timestamp;
 use carnax_object_store::{
@@ -72,6 +72,17 @@ pub enum BootstrapError {
         found: Incarnation,
         /// The incarnation of this disk.
         own: Incarnation,
+    },
+    /// The leader lacks entries that the backup has.
+    #[error(
+        "the backup has log entries up to {archived}, this cluster only up to {applied}: its nodes run on older \
+         copies of their folders and would assign offsets twice; stop all nodes, and restore from the backup"
+    )]
+    OlderThanBackup {
+        /// The last entry in the backup.
+        archived: LogIndex,
+        /// The last entry of the cluster.
+        applied: LogIndex,
     },
 }
 

@@ -14,8 +14,8 @@
 //! After a write, the leader notes in the log what the archive contains, which allows further inline appends.
 //!
 //! The incarnation is checked before and after each write. If a restore has replaced it, the write does not count, and
-//! the node stops permanently, because its cluster no longer exists. While there are no new entries, the bucket
-//! receives no requests.
+//! the node stops permanently, because its cluster no longer exists. A leader also stops if the backup is ahead of its log.
+//! While there are no new entries, the bucket receives no requests.
 
 mod history;
 mod off;
@@ -102,7 +102,7 @@ enum WriteError {
     #[error(transparent)]
     Vault(#[from] VaultError),
     #[error(transparent)]
-    Incarnation(#[from] BootstrapError),
+    Bootstrap(#[from] BootstrapError),
     #[error("leadership not confirmed: {0}")]
     Unconfirmed(Problem),
     #[error("this node no longer leads")]
@@ -131,7 +131,7 @@ impl Backup {
         }
     }
 
-    /// Runs until `shutdown`, or until a restore has replaced the cluster, which it returns.
+    /// Runs until `shutdown`, or until the bucket shows that this cluster is outdated, which it returns.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) -> Option<BootstrapError> {
         tokio::select! {
             () = shutdown.cancelled() => None,
@@ -147,9 +147,10 @@ impl Backup {
                         self.last_success = Some(Instant::now());
                         self.next_write = Instant::now() + self.settings.interval();
                     }
-                    Err(WriteError::Incarnation(superseded @ BootstrapError::OtherIncarnation { .. })) => {
-                        return superseded;
-                    }
+                    Err(WriteError::Bootstrap(
+                        superseded @ (BootstrapError::OtherIncarnation { .. }
+                        | BootstrapError::OlderThanBackup { .. }),
+                    )) => return superseded,
                     Err(error) => {
                         self.handle.metrics().backup.failures.inc();
                         let pause = self.settings.interval().max(RETRY_PAUSE_MIN);
@@ -220,6 +221,7 @@ impl Backup {
             Some(stored) => stored,
             None => {
                 let (mut stored, marks) = self.list_stored().await?;
+                self.check_log_includes(stored.end).await?;
                 snapshot_written = self.close_gaps(&mut stored, progress.term, marks).await?;
                 stored
             }
@@ -295,6 +297,21 @@ impl Backup {
             snapshot_bytes: 0,
         };
         Ok((stored, inventory.marks))
+    }
+
+    /// Only applied entries are archived, so a cluster that lacks some has lost acknowledged entries on a majority of its
+    /// nodes. It must not continue the archive with another history.
+    async fn check_log_includes(&self, archived: LogIndex) -> Result<(), WriteError> {
+        if archived <= self.handle.raft().state().applied {
+            return Ok(());
+        }
+        // This node may just be behind. After the confirmation, it has all entries that any leader had at the listing.
+        let applied = self.handle.linearizable().await.map_err(WriteError::Unconfirmed)?.applied;
+        if applied < archived {
+            Err(BootstrapError::OlderThanBackup { archived, applied }.into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Archives all new entries. Writes a snapshot instead, and returns true, if this node no longer has all of them.

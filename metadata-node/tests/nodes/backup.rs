@@ -269,6 +269,42 @@ async fn the_leaders_of_a_former_cluster_stop_when_they_write_to_the_archive() {
     assert!(refused.to_string().contains("wipe the disk to join"), "{refused}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_on_an_older_copy_of_its_folder_stops_and_leaves_the_backup_whole() {
+    let mut cluster = start(1, frequent_backup()).await;
+    let mut writer = Writer::open(&cluster, "t").await;
+    cluster.stop_node(0).await;
+    let older = tempfile::tempdir().unwrap();
+    let mut copy = std::process::Command::new("cp");
+    assert!(
+        copy.arg("-R")
+            .arg(cluster.nodes[0].dir.path().join("."))
+            .arg(older.path())
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.start_node(0);
+    for _ in 0..10 {
+        writer.commit(&cluster).await;
+    }
+    wait_archived(&cluster, Incarnation(1)).await;
+    cluster.stop_node(0).await;
+    let backup = keys(&cluster, "1/").await;
+
+    cluster.nodes[0].dir = older;
+    cluster.start_node(0);
+    let stopped = cluster.ended(0).await;
+    assert!(stopped.to_string().contains("older copies of their folders"), "{stopped}");
+    assert_eq!(keys(&cluster, "1/").await, backup);
+
+    cluster.wipe_disk(0);
+    cluster.restore(0, |settings| settings.voters = Some(1)).await.unwrap();
+    cluster.start_node(0);
+    cluster.wait_for_voters(1).await;
+    assert_eq!(Writer::open(&cluster, "t").await.commit(&cluster).await, Offset(200));
+}
+
 /// The leader does not write to the archive, so only the check of the incarnation can detect the restore.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_nodes_of_a_former_cluster_stop_even_if_they_only_answer_reads() {
