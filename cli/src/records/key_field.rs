@@ -46,11 +46,28 @@ pub(crate) fn field_text(object: &[u8], name: &str) -> Option<Vec<u8>> {
 
 /// Advice for a name that a JSON object lacks: the same name in another letter case, or else the names that it has.
 pub(crate) fn existing_names(object: &[u8], missing: &str) -> String {
-    let fields: BTreeMap<String, IgnoredAny> = serde_json::from_slice(object).unwrap_or_default();
-    if let Some(name) = fields.keys().find(|name| name.to_lowercase() == missing.to_lowercase()) {
-        return format!("names are case-sensitive: use {name:?}");
+    names_below("", object, missing)
+}
+
+/// Follows the path `missing` as far as it leads. `prefix` is the path to `object`.
+fn names_below(prefix: &str, object: &[u8], missing: &str) -> String {
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(object).unwrap_or_default();
+    let find = |wanted: &str| {
+        fields
+            .get_key_value(wanted)
+            .or_else(|| fields.iter().find(|(name, _)| name.to_lowercase() == wanted.to_lowercase()))
+    };
+    if let Some((name, _)) = find(missing) {
+        return format!("names are case-sensitive: use {:?}", format!("{prefix}{name}"));
     }
-    let shown = |name: &String| format!("{:?}", name.chars().take(NAME_CHARACTERS_MAX).collect::<String>());
+    if let Some((outer, rest)) = missing.split_once('.')
+        && let Some((name, inner)) = find(outer).filter(|(_, inner)| inner.get().starts_with('{'))
+    {
+        return names_below(&format!("{prefix}{name}."), inner.get().as_bytes(), rest);
+    }
+    let shown = |name: &String| {
+        format!("{:?}", prefix.chars().chain(name.chars().take(NAME_CHARACTERS_MAX)).collect::<String>())
+    };
     let names: Vec<String> = fields.keys().take(NAMES_MAX).map(shown).collect();
     let more = if fields.len() > NAMES_MAX { ", …" } else { "" };
     format!("names are case-sensitive, and the fields are: [{}{more}]", names.join(", "))
@@ -204,6 +221,9 @@ mod tests {
         let object = br#"{"ID":"1","name":"x"}"#;
         assert!(existing_names(object, "id").ends_with(r#"use "ID""#));
         assert!(existing_names(object, "key").ends_with(r#"["ID", "name"]"#));
+        let nested = br#"{"User":{"ID":1,"name":"a"},"n":2}"#;
+        assert!(existing_names(nested, "user.id").ends_with(r#"use "User.ID""#));
+        assert!(existing_names(nested, "User.key").ends_with(r#"["User.ID", "User.name"]"#));
     }
 
     #[test]

@@ -52,7 +52,12 @@ impl Layout {
                 ))
             }
             (Ok(below), _) => Ok(Self { has_title: below.header_line > 0, comments: last, ..below }),
-            (Err(_), Some(commented)) => Ok(Self { has_title: last > first_line, ..commented }),
+            (Err(_), Some(mut commented)) => {
+                if let Some(word) = commented.names[0].strip_prefix("# ").filter(|name| !name.contains(' ')) {
+                    commented.names[0] = word.to_owned();
+                }
+                Ok(Self { has_title: last > first_line, comments: last, ..commented })
+            }
             (Err(error), None) => Err(error),
         }
     }

@@ -84,6 +84,7 @@ fn comments_at_the_start_are_not_the_header() {
         objects(b"# Columns: name,city\nname,city\nada,york\n", ""),
         [r#"{"name":"ada","city":"york"}"#]
     );
+    assert_eq!(objects(format!("# {header}{rows}").as_bytes(), ""), expected, "as NumPy writes it");
     assert_eq!(objects(b"# x\n# of items,name\n3,hat\n", ""), [r##"{"# of items":"3","name":"hat"}"##]);
     assert_eq!(objects(b"#hex,name\n#ff0000,red\n", ""), [r##"{"#hex":"#ff0000","name":"red"}"##]);
     for file in [format!("# Columns: {header}{rows}"), "# name,city\nada,york\nbob,rome\n".to_owned()] {
