@@ -118,6 +118,7 @@ def check_workers(operator: Operator, worker: Server, queue_url: str) -> None:
         "schedule": f"queue {SECRET}-queue: a scheduled message",
     }.items():
         operator.expect(kind, text)
+    assert "FAIL  cluster: " in operator.cluster.attempt("doctor", "--read-only", "--production").stdout
     token = operator.cluster.carnax("token", "create", "--grant", "describe:cluster", "--grant", f"describe:topic/{SECRET}-table").strip()
     seen = json.dumps(call("GET", "/v1/cluster", headers={"authorization": f"Bearer {token}"}))
     assert f"topic {SECRET}-table" in seen and "a queue that this token may not describe" in seen, seen

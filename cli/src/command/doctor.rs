@@ -6,7 +6,7 @@ mod production;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
 use carnax::{Client, ClusterResponse, Record, RequestError, Start, Timestamp};
 use carnax_core::cluster_document;
@@ -79,7 +79,12 @@ impl Doctor {
         findings.add("metadata quorum", quorum, quorum_advice)?;
         let with_leader = cluster.iter().filter(|cluster| cluster.metadata.leader.is_some());
         for reason in with_leader.flat_map(|cluster| &cluster.reasons) {
-            findings.warn("cluster", reason, "see docs/troubleshooting.md")?;
+            let advice = "see docs/troubleshooting.md";
+            if self.production {
+                findings.add("cluster", Err(anyhow!("{reason}")), advice)?;
+            } else {
+                findings.warn("cluster", reason, advice)?;
+            }
         }
         for notice in cluster.iter().flat_map(|cluster| &cluster.notices) {
             let (detail, advice) =
