@@ -32,7 +32,7 @@ pub(crate) struct Embedded {
     node: Server,
 }
 
-/// Where the frontend listens and which requests it accepts.
+/// Where the frontend listens, which requests it accepts, and the few settings of its metadata node.
 pub(crate) struct FrontendOptions {
     pub(crate) listen: String,
     pub(crate) kafka: KafkaSettings,
@@ -42,6 +42,7 @@ pub(crate) struct FrontendOptions {
     pub(crate) https: HttpsSettings,
     pub(crate) mirrors: MirrorSettings,
     pub(crate) plaintext_between_machines: bool,
+    pub(crate) skip_entry: Vec<u64>,
     pub(crate) admin_token: Option<String>,
 }
 
@@ -57,6 +58,7 @@ impl FrontendOptions {
             https: HttpsSettings::default(),
             mirrors: MirrorSettings::default(),
             plaintext_between_machines: false,
+            skip_entry: Vec::new(),
             admin_token: None,
         }
     }
@@ -79,6 +81,7 @@ impl Embedded {
         let url = ObjectStoreUrl::Folder(objects.canonicalize()?);
         let store = carnax_object_store::open(&url, &ObjectStoreSettings::default()).await?;
         let mut settings = node_settings(dir, &url);
+        settings.skip_entry.clone_from(&options.skip_entry);
         settings.read_admin_token(options.admin_token.clone())?;
         ensure!(
             is_loopback(&options.listen) || options.access.is_some() || settings.admin_token.is_some(),

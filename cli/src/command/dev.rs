@@ -48,6 +48,10 @@ pub(crate) struct Dev {
     #[arg(long, env = "CARNAX_PLAINTEXT_BETWEEN_MACHINES")]
     plaintext_between_machines: bool,
 
+    /// Skip these log entries if they panic; use it only when the server stops with this advice
+    #[arg(long, env = "CARNAX_SKIP_ENTRY", value_delimiter = ',', value_name = "INDEX,…")]
+    skip_entry: Vec<u64>,
+
     #[command(flatten)]
     pub(super) log: LogSettings,
 
@@ -79,6 +83,7 @@ impl Dev {
             https: self.https,
             mirrors: self.mirrors,
             plaintext_between_machines: self.plaintext_between_machines,
+            skip_entry: self.skip_entry,
             admin_token: std::env::var(ADMIN_TOKEN_VARIABLE).ok(),
         };
         let mut embedded = Embedded::start(&self.dir, options).await?;
