@@ -15,6 +15,11 @@ use crate::quantity::{in_larger_unit, with_commas};
 use crate::tables::{cells, code_spans, is_header, is_rule};
 use crate::tree::{TextFile, file};
 
+/// The allowed values of many topic entries, which their page explains once.
+const LIMIT_VALUES: &str = "a number of at least 0, or -1 for no limit";
+/// The range of most times among the cluster settings, which their page states once.
+const USUAL_RANGE: &str = "1 s to 366 days";
+
 /// The generated cells of a row.
 struct GeneratedRow {
     name: String,
@@ -97,8 +102,8 @@ fn parse_error_code(line: &str) -> Option<GeneratedRow> {
     let mut properties = properties.split(", ");
     let status = properties.next()?.to_owned();
     let retryable = if properties.next()? == "true" { "yes" } else { "no" };
-    let side_effects = properties.next()?.to_lowercase();
-    Some(GeneratedRow::new(code, vec![status, retryable.to_owned(), side_effects]))
+    let side_effects = if properties.next()? == "None" { "" } else { ", **side effects possible**" };
+    Some(GeneratedRow::new(code, vec![status, format!("{retryable}{side_effects}")]))
 }
 
 /// The topic configuration, with its defaults for new topics and the allowed values.
@@ -112,7 +117,8 @@ fn topic_configuration() -> Vec<GeneratedRow> {
         let Err(InvalidConfig::InvalidValue { expects, .. }) = error else {
             panic!("an invalid value of {name} is not rejected: {error:?}")
         };
-        GeneratedRow::new(name, vec![format_default(name, default), expects.to_owned()])
+        let values = if expects == LIMIT_VALUES { "a limit" } else { expects };
+        GeneratedRow::new(name, vec![format_default(name, default), values.to_owned()])
     };
     defaults.iter().map(row).collect()
 }
@@ -131,7 +137,8 @@ fn cluster_settings() -> Vec<GeneratedRow> {
         let unit = if name.ends_with("bytes") { " bytes" } else { "" };
         let format_bound = |bound| in_larger_unit(name, bound).unwrap_or(with_commas(bound) + unit);
         let [min, max] = [min, max].map(format_bound);
-        GeneratedRow::new(name, vec![format_default(name, default), format!("{min} to {max}")])
+        let range = Some(format!("{min} to {max}")).filter(|range| range != USUAL_RANGE);
+        GeneratedRow::new(name, vec![format_default(name, default), range.unwrap_or_default()])
     };
     ClusterSettings::default_entries().iter().map(row).collect()
 }
@@ -151,36 +158,30 @@ fn format_default(name: &str, value: &str) -> String {
 #[test]
 fn rows_are_updated_added_and_removed() {
     let source = "    /// One.\n    One = \"one\", 400, false, None;\n    /// Two\n    /// lines.\n    Two = \"two\", 503, true, Possible;\n";
-    let page = "| code | status | retryable | side effects | meaning | what to do |\n|---|---|---|---|---|---|\n\
-                | `gone` | 404 | no | none | x | y |\n| `one` | 401 | no | none | x | wait |\n\ntext\n";
-    let expected = "| code | status | retryable | side effects | meaning | what to do |\n|---|---|---|---|---|---|\n\
-                    | `one` | 400 | no | none | One | wait |\n| `two` | 503 | yes | possible | Two lines | |\n\ntext\n";
+    let page = "| code | status | retryable | meaning | what to do |\n|---|---|---|---|---|\n\
+                | `gone` | 404 | no | x | y |\n| `one` | 401 | no | x | wait |\n\ntext\n";
+    let expected = "| code | status | retryable | meaning | what to do |\n|---|---|---|---|---|\n\
+                    | `one` | 400 | no | One | wait |\n| `two` | 503 | yes, **side effects possible** | Two lines | |\n\ntext\n";
     let rows = rows_of(&TextFile::new("a.rs", source), parse_error_code);
-    assert_eq!(update(page, &["code", "status", "retryable", "side effects", "meaning"], &rows), expected);
+    assert_eq!(update(page, &["code", "status", "retryable", "meaning"], &rows), expected);
 }
 
 #[test]
 fn error_codes_are_current() {
     let rows = rows_of(&file("crates/core/src/error_code.rs"), parse_error_code);
     assert!(rows.len() > 30, "only {} error codes were recognized", rows.len());
-    let header = ["code", "status", "retryable", "side effects", "meaning"];
+    let header = ["code", "status", "retryable", "meaning"];
     page::check("docs/reference/errors.md", |page| update(page, &header, &rows));
 }
 
 #[test]
 fn reasons_are_current() {
     let row = |reason: &Reason| {
-        let retryable = if reason.retryable() { "yes" } else { "no" };
         let meaning = reason.meaning().trim_end_matches('.');
-        GeneratedRow::new(
-            reason.as_str(),
-            vec![format!("`{}`", reason.code()), retryable.to_owned(), meaning.to_owned()],
-        )
+        GeneratedRow::new(reason.as_str(), vec![format!("`{}`", reason.code()), meaning.to_owned()])
     };
     let rows: Vec<_> = Reason::ALL.iter().map(row).collect();
-    page::check("docs/reference/errors.md", |page| {
-        update(page, &["reason", "code", "retryable", "meaning"], &rows)
-    });
+    page::check("docs/reference/errors.md", |page| update(page, &["reason", "code", "meaning"], &rows));
 }
 
 #[test]
@@ -204,5 +205,8 @@ fn the_topic_configuration_is_current() {
 #[test]
 fn cluster_settings_are_current() {
     let header = ["cluster setting", "default", "range"];
-    page::check("docs/reference/cluster-settings.md", |page| update(page, &header, &cluster_settings()));
+    page::check("docs/reference/cluster-settings.md", |page| {
+        assert!(page.contains(USUAL_RANGE), "the page must explain an empty range");
+        update(page, &header, &cluster_settings())
+    });
 }

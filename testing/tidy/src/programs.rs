@@ -3,16 +3,28 @@
 use std::collections::BTreeMap;
 
 use clap::builder::PossibleValue;
-use clap::{Arg, Command};
+use clap::{Arg, ArgAction, Command};
 
 use crate::page::{check, replace_section};
 use crate::quantity::in_larger_unit;
 
 /// The program in whose section the [`SHARED_SETTINGS`] are described.
 const FIRST_SERVER: &str = "carnax-metadata-node";
-/// Options that all servers take from `carnax-platform`.
-const SHARED_SETTINGS: [&str; 6] =
-    ["tls-cert", "tls-key", "tls-ca", "tls-cluster", "plaintext-between-machines", "log-json"];
+/// Options that all servers have.
+const SHARED_SETTINGS: [&str; 7] = [
+    "tls-cert",
+    "tls-key",
+    "tls-ca",
+    "tls-cluster",
+    "plaintext-between-machines",
+    "log-json",
+    "s3-path-style",
+];
+/// Further options of servers that commands have too.
+const SERVER_OPTIONS: [&str; 6] =
+    ["access", "cors-origins", "https-cert", "https-key", "kafka-advertise", "mirror-sources"];
+/// The end of a purpose that the option `--yes` of the command repeats.
+const CONFIRMATION: &str = "; asks for confirmation on a terminal";
 
 /// The first command whose table has each row.
 type FirstCommands = BTreeMap<[String; 4], String>;
@@ -61,10 +73,11 @@ fn settings(program: &Command) -> String {
         }
         text.push_str(&table(&group));
     }
-    text
+    // The page states the unit once.
+    text.replace(", in milliseconds", "")
 }
 
-/// A list of the commands, the global options, and a section for each command.
+/// Links to the commands, the global options, and a section for each command.
 fn commands(program: &mut Command) -> String {
     let name = program.get_name().to_owned();
     let global: Vec<&Arg> = program.get_arguments().filter(|option| option.is_global_set()).collect();
@@ -72,26 +85,23 @@ fn commands(program: &mut Command) -> String {
     let after_help = program.get_after_help().map(ToString::to_string).unwrap_or_default();
     let notes: Vec<&str> = after_help.lines().filter(|line| !line.starts_with("Example: ")).collect();
     let notes = sentence(notes.join("\n").trim());
-    let mut list = String::from("| command | purpose |\n|---|---|\n");
+    let mut links = Vec::new();
     let mut sections = String::new();
     let mut first_commands = FirstCommands::new();
     for command in program.get_subcommands_mut().filter(|command| command.get_name() != "help") {
         let command_name = command.get_name();
-        list.push_str(&format!("| [`{command_name}`](#{name}-{command_name}) | {} |\n", about(command)));
+        links.push(format!("[`{command_name}`](#{name}-{command_name})"));
         sections.push_str(&section(command, "##", &mut first_commands));
     }
-    format!("{list}\n{notes}\n\n## Global options\n\n{global_options}{sections}")
+    format!("Commands: {}.\n\n{notes}\n\n## Global options\n\n{global_options}{sections}", links.join(", "))
 }
 
 /// A command with its purpose and details, then its subcommands.
 fn section(command: &mut Command, heading: &str, first_commands: &mut FirstCommands) -> String {
     let name = command.get_bin_name().unwrap_or_default().to_owned();
-    let mut text = format!("{heading} `{name}`\n\n");
+    let purpose = sentence(about(command).trim_end_matches(CONFIRMATION));
+    let mut text = format!("{heading} `{name}`\n\n{purpose}\n\n");
     let is_group = command.has_subcommands() && own_arguments(command).is_empty();
-    // The list of commands already has the purpose of a top-level group.
-    if !is_group || heading != "##" {
-        text.push_str(&format!("{}\n\n", sentence(&about(command))));
-    }
     if !is_group {
         text.push_str(&details(command, &name, first_commands));
     }
@@ -101,53 +111,72 @@ fn section(command: &mut Command, heading: &str, first_commands: &mut FirstComma
     text
 }
 
-/// The usage, arguments and example of a command, except for those that only repeat its heading or usage. An option
-/// that an earlier command has too is a link to that command.
+/// The arguments, options and example of a command, except for those that only repeat its heading. An argument that a
+/// server or an earlier command has too is a link to its description.
 fn details(command: &mut Command, name: &str, first_commands: &mut FirstCommands) -> String {
     let mut text = String::new();
     let usage = command.render_usage().to_string();
     // A second line is the usage with a subcommand.
     let usage = usage.lines().next().unwrap_or_default().trim_start_matches("Usage: ");
-    if usage.trim_end_matches(" [OPTIONS]") != name {
-        text.push_str(&format!("Usage: `{usage}`\n\n"));
+    let arguments = usage.trim_start_matches(name).trim_start_matches(" [OPTIONS]").trim();
+    if !arguments.is_empty() {
+        text.push_str(&format!("Arguments: `{arguments}`\n\n"));
     }
 
     let mut described: Vec<&Arg> = Vec::new();
     let mut linked: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for argument in own_arguments(command).into_iter().filter(|argument| !is_plain_name(argument)) {
-        let first = first_commands.entry(row(argument)).or_insert_with(|| name.to_owned());
-        match argument.get_long() {
-            Some(long) if first.as_str() != name => {
-                linked.entry(first.clone()).or_default().push(format!("`--{long}`"));
+        match link_to_description(argument, name, first_commands) {
+            Some(link) => {
+                let label =
+                    argument.get_long().map_or_else(|| argument.to_string(), |long| format!("--{long}"));
+                linked.entry(link).or_default().push(format!("`{label}`"));
             }
-            _ => described.push(argument),
+            None => described.push(argument),
         }
     }
     text.push_str(&table(&described));
-    for (first, options) in &linked {
-        let anchor = first.replace(' ', "-");
-        text.push_str(&format!("As in [`{first}`](#{anchor}): {}.\n\n", options.join(", ")));
+    for (link, labels) in &linked {
+        text.push_str(&format!("As in {link}: {}.\n\n", labels.join(", ")));
     }
 
-    let has_choices = !described.is_empty() || !linked.is_empty();
     let example = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    if let Some(example) = example.strip_prefix("Example: ").filter(|_| has_choices) {
+    // The description of a single option already says how to use it.
+    let is_needed = |example: &&str| described.len() + linked.len() > 1 && !has_only_names(example);
+    if let Some(example) = example.strip_prefix("Example: ").filter(is_needed) {
         text.push_str(&format!("```sh\n{example}\n```\n\n"));
     }
     text
 }
 
-/// Whether the help only repeats the placeholder, as "Name of the topic" does for `<TOPIC>`.
+/// The place that describes an argument of the command `name`, unless it is that command.
+fn link_to_description(argument: &Arg, name: &str, first_commands: &mut FirstCommands) -> Option<String> {
+    let long = argument.get_long().unwrap_or_default();
+    if SHARED_SETTINGS.contains(&long) || SERVER_OPTIONS.contains(&long) {
+        return Some("the [servers](settings.md)".to_owned());
+    }
+    let first = first_commands.entry(row(argument)).or_insert_with(|| name.to_owned());
+    (first.as_str() != name).then(|| format!("[`{first}`](#{})", first.replace(' ', "-")))
+}
+
+/// Whether an example shows no option and no syntax of a value, as in `carnax queue pause work`.
+fn has_only_names(example: &str) -> bool {
+    let is_name =
+        |word: &str| !word.starts_with('-') && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    example.split(' ').all(is_name)
+}
+
+/// Whether the help only repeats the placeholder or the command, as "Name of the topic" does for `<TOPIC>`.
 fn is_plain_name(argument: &Arg) -> bool {
-    let [placeholder, _, default, meaning] = row(argument);
-    let noun = placeholder.replace(['`', '<', '>'], "").to_lowercase();
-    default.is_empty() && meaning == format!("Name of the {noun}")
+    let [_, _, default, meaning] = row(argument);
+    let is_one_noun = meaning.strip_prefix("Name of the ").is_some_and(|noun| !noun.contains(' '));
+    argument.is_positional() && default.is_empty() && is_one_noun
 }
 
 /// The visible arguments of a command, without the global ones.
 fn own_arguments(command: &Command) -> Vec<&Arg> {
     let is_own = |argument: &&Arg| {
-        let is_standard = argument.get_id() == "help" || argument.get_id() == "version";
+        let is_standard = matches!(argument.get_action(), ArgAction::Help | ArgAction::Version);
         !argument.is_global_set() && !argument.is_hide_set() && !is_standard
     };
     command.get_arguments().filter(is_own).collect()
@@ -258,8 +287,6 @@ fn formatted_word(word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::ArgAction;
-
     use super::*;
 
     #[test]
@@ -292,25 +319,26 @@ mod tests {
             .about("Create a topic")
             .arg(Arg::new("topic").required(true).help("Name of the topic"))
             .arg(Arg::new("kind").long("kind").value_parser(["a", "b"]).help("Kind"))
-            .after_help("Example: tool topic create a");
+            .arg(Arg::new("size").long("size").help("Size"))
+            .after_help("Example: tool topic create t --kind a");
         let global = Arg::new("url").long("url").global(true).help("Connect to this URL");
         let topic = Command::new("topic").about("Manage topics").subcommand(create);
         let mut program = Command::new("tool").arg(global).subcommand(topic).after_help("Exit codes: 0, 1");
         program.build();
         let expected = "\
-            | command | purpose |\n|---|---|\n| [`topic`](#tool-topic) | Manage topics |\n\nExit codes: 0, 1.\n\n\
+            Commands: [`topic`](#tool-topic).\n\nExit codes: 0, 1.\n\n\
             ## Global options\n\n| option | meaning |\n|---|---|\n| `--url <url>` | Connect to this URL |\n\n\
-            ## `tool topic`\n\n\
-            ### `tool topic create`\n\nCreate a topic.\n\nUsage: `tool topic create [OPTIONS] <topic>`\n\n\
-            | option | meaning |\n|---|---|\n| `--kind <kind>` | Kind: `a`, `b` |\n\n\
-            ```sh\ntool topic create a\n```\n\n";
+            ## `tool topic`\n\nManage topics.\n\n\
+            ### `tool topic create`\n\nCreate a topic.\n\nArguments: `<topic>`\n\n\
+            | option | meaning |\n|---|---|\n| `--kind <kind>` | Kind: `a`, `b` |\n| `--size <size>` | Size |\n\n\
+            ```sh\ntool topic create t --kind a\n```\n\n";
         assert_eq!(commands(&mut program), expected);
     }
 
     #[test]
     fn a_command_with_subcommands_keeps_its_options_and_a_repeated_option_is_a_link() {
         let yes = Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Do not ask");
-        let delete = Command::new("delete").about("Delete").arg(yes.clone());
+        let delete = Command::new("delete").about(format!("Delete{CONFIRMATION}")).arg(yes.clone());
         let mirror = Command::new("mirror").about("Copy").arg(yes).subcommand(delete);
         let mut program = Command::new("tool").subcommand(mirror);
         program.build();
@@ -318,6 +346,21 @@ mod tests {
         let expected = "\
             | option | meaning |\n|---|---|\n| `--yes` | Do not ask |\n\n\
             ### `tool mirror delete`\n\nDelete.\n\nAs in [`tool mirror`](#tool-mirror): `--yes`.\n\n";
+        assert!(page.ends_with(expected), "{page}");
+    }
+
+    #[test]
+    fn options_of_servers_are_links_and_an_own_option_named_version_is_described() {
+        let get = Command::new("get")
+            .about("Get")
+            .arg(Arg::new("version").long("version").help("Print this version"))
+            .arg(Arg::new("ca").long("tls-ca").help("CA"))
+            .after_help("Example: tool get");
+        let mut program = Command::new("tool").subcommand(get);
+        program.build();
+        let page = commands(&mut program);
+        let expected = "\
+            | `--version <version>` | Print this version |\n\nAs in the [servers](settings.md): `--tls-ca`.\n\n";
         assert!(page.ends_with(expected), "{page}");
     }
 
