@@ -135,14 +135,15 @@ fn details(command: &mut Command, name: &str, first_commands: &mut FirstCommands
             None => described.push(argument),
         }
     }
-    text.push_str(&table(&described));
+    text.push_str(&list(&described));
     for (link, labels) in &linked {
         text.push_str(&format!("As in {link}: {}.\n\n", labels.join(", ")));
     }
 
     let example = command.get_after_help().map(ToString::to_string).unwrap_or_default();
     // The description of a single option already says how to use it.
-    let is_needed = |example: &&str| described.len() + linked.len() > 1 && !has_only_names(example);
+    let count = described.len() + linked.values().map(Vec::len).sum::<usize>();
+    let is_needed = |example: &&str| count > 1 && !has_only_names(example);
     if let Some(example) = example.strip_prefix("Example: ").filter(is_needed) {
         text.push_str(&format!("```sh\n{example}\n```\n\n"));
     }
@@ -182,7 +183,24 @@ fn own_arguments(command: &Command) -> Vec<&Arg> {
     command.get_arguments().filter(is_own).collect()
 }
 
-/// A table of arguments, without columns that would be empty.
+/// The arguments of a command. Most have one or two, for which a table would consist mainly of its header.
+fn list(arguments: &[&Arg]) -> String {
+    let mut text = String::new();
+    for argument in arguments {
+        let [name, variable, default, meaning] = row(argument);
+        let default = match default.as_str() {
+            "" | "required" => default,
+            _ => format!("default: {default}"),
+        };
+        let notes: Vec<String> = [variable, default].into_iter().filter(|note| !note.is_empty()).collect();
+        let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join("; ")) };
+        // Only tables need escaped bars.
+        text.push_str(&format!("- {name}{notes}: {meaning}\n").replace("\\|", "|"));
+    }
+    if text.is_empty() { text } else { text + "\n" }
+}
+
+/// A table of options, without columns that would be empty.
 fn table(arguments: &[&Arg]) -> String {
     if arguments.is_empty() {
         return String::new();
@@ -193,9 +211,7 @@ fn table(arguments: &[&Arg]) -> String {
         let cells: Vec<String> = used.map(|column| format!(" {} |", row[column])).collect();
         format!("|{}\n", cells.concat().replace("  |", " |"))
     };
-    let has_positional = arguments.iter().any(|argument| argument.is_positional());
-    let first = if has_positional { "argument" } else { "option" };
-    let header = line(&[first, "variable", "default", "meaning"].map(str::to_owned));
+    let header = line(&["option", "variable", "default", "meaning"].map(str::to_owned));
     let rule = "|---".repeat(header.matches('|').count() - 1);
     let body: String = rows.iter().map(line).collect();
     format!("{header}{rule}|\n{body}\n")
@@ -319,7 +335,7 @@ mod tests {
             .about("Create a topic")
             .arg(Arg::new("topic").required(true).help("Name of the topic"))
             .arg(Arg::new("kind").long("kind").value_parser(["a", "b"]).help("Kind"))
-            .arg(Arg::new("size").long("size").help("Size"))
+            .arg(Arg::new("size").long("size").env("SIZE").default_value("1").help("Size"))
             .after_help("Example: tool topic create t --kind a");
         let global = Arg::new("url").long("url").global(true).help("Connect to this URL");
         let topic = Command::new("topic").about("Manage topics").subcommand(create);
@@ -330,7 +346,7 @@ mod tests {
             ## Global options\n\n| option | meaning |\n|---|---|\n| `--url <url>` | Connect to this URL |\n\n\
             ## `tool topic`\n\nManage topics.\n\n\
             ### `tool topic create`\n\nCreate a topic.\n\nArguments: `<topic>`\n\n\
-            | option | meaning |\n|---|---|\n| `--kind <kind>` | Kind: `a`, `b` |\n| `--size <size>` | Size |\n\n\
+            - `--kind <kind>`: Kind: `a`, `b`\n- `--size <size>` (`SIZE`; default: `1`): Size\n\n\
             ```sh\ntool topic create t --kind a\n```\n\n";
         assert_eq!(commands(&mut program), expected);
     }
@@ -344,7 +360,7 @@ mod tests {
         program.build();
         let page = commands(&mut program);
         let expected = "\
-            | option | meaning |\n|---|---|\n| `--yes` | Do not ask |\n\n\
+            - `--yes`: Do not ask\n\n\
             ### `tool mirror delete`\n\nDelete.\n\nAs in [`tool mirror`](#tool-mirror): `--yes`.\n\n";
         assert!(page.ends_with(expected), "{page}");
     }
@@ -360,7 +376,7 @@ mod tests {
         program.build();
         let page = commands(&mut program);
         let expected = "\
-            | `--version <version>` | Print this version |\n\nAs in the [servers](settings.md): `--tls-ca`.\n\n";
+            - `--version <version>`: Print this version\n\nAs in the [servers](settings.md): `--tls-ca`.\n\n";
         assert!(page.ends_with(expected), "{page}");
     }
 
