@@ -145,5 +145,7 @@ pub const DELIBERATE_BUGS: bool = cfg!(feature = "deliberate-bugs");
 pub const LEVEL_0_4: u32 = 13;
 /// The fact `expected` of a refusal that keeps room in a limit of the cluster for others. The fact `actual` names the limit.
 pub const SHARE: &str = "share";
+/// The token id in the units of all SQS queues, which gives them one share of the cluster's limits. It grants no access.
+pub const INGEST_TOKEN: &str = "sqsingest";
 /// Bytes of metadata in the committed and pending offsets of all groups, from feature level 13 on.
 pub const ALL_OFFSET_METADATA_BYTES_MAX: u64 = 256 * 1024 * 1024;

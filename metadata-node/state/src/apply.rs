@@ -12,6 +12,7 @@ mod group;
 mod inline;
 mod key_erasure;
 mod limit_share;
+mod message_group;
 mod mirror;
 mod page;
 mod page_in;
@@ -78,7 +79,7 @@ impl State {
         let time_was_known = is_time_known(self.log_time);
         self.log_time = self.log_time.max(entry.log_time);
         let at = self.moment(entry);
-        self.forget_expired(Budget::of(at.level));
+        self.forget_expired(at.level);
         if is_time_known(at.time) && !time_was_known {
             self.jobs.time_became_known(at);
         }

@@ -18,6 +18,7 @@ use crate::log::inline::{InlineSegment, InlineSegments, InlineWindow};
 use crate::log::partition::{Partition, Slice};
 use crate::log::segment::SegmentNumber;
 use crate::maintenance::job::Jobs;
+use crate::producer::message_group::is_message_group;
 use crate::usage::Period;
 
 mod group;
@@ -424,8 +425,10 @@ fn producers_are_valid(state: &State) -> bool {
     let seen: BTreeMap<_, _> = producers.iter().map(|(id, producer)| (id, producer.last_seen)).collect();
     let window = state.settings.typed.producer_window;
     let slices: u64 = producers.iter().map(|(_, producer)| producer.slices()).sum();
-    producers.watch().len() == seen.len()
-        && producers.watch().iter().all(|(at, id)| seen.get(id) == Some(at))
+    let watch = producers.watch();
+    watch.all.len() == seen.len()
+        && watch.all.iter().all(|(at, id)| seen.get(id) == Some(at))
+        && watch.groups.iter().eq(watch.all.iter().filter(|(_, id)| is_message_group(id)))
         && seen.values().all(|seen| state.may_keep(*seen, window))
         && producers.iter().all(|(_, producer)| producer.is_valid())
         && slices == producers.slices()

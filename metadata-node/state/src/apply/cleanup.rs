@@ -8,6 +8,7 @@ use carnax_core::offset::Offset;
 use carnax_core::topic::TopicName;
 
 use crate::budget::Budget;
+use crate::feature_level::FeatureLevel;
 use crate::group::TopicChange;
 use crate::limit_share::Holding;
 use crate::log::partition::Slices;
@@ -16,11 +17,15 @@ use crate::state::State;
 
 impl State {
     /// Drops expired producers, transactional ids and idempotency keys.
-    pub(super) fn forget_expired(&mut self, budget: Budget) {
+    pub(super) fn forget_expired(&mut self, level: FeatureLevel) {
         // All four kinds can be due at once.
-        let budget = budget.halved();
+        let budget = Budget::of(level).halved();
+        let group_idle_min = self.group_idle_min(level);
         let (settings, now) = (&self.settings.typed, self.log_time);
-        let producers = std::iter::from_fn(|| self.producers.expire_next(settings.producer_window, now));
+        let producers = std::iter::from_fn(|| {
+            let expired = self.producers.expire_next(settings.producer_window, now);
+            expired.or_else(|| self.producers.expire_next_group(settings.producers_max, group_idle_min?, now))
+        });
         self.shares.changed.extend(producers.take(budget.left()).map(Holding::Producer));
         let principals = std::iter::from_fn(|| self.keys.expire_next(settings.idempotency_window, now));
         self.shares.changed.extend(principals.take(budget.left()).map(Holding::Keys));

@@ -4,7 +4,6 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::AlterSettings;
 
-use crate::budget::Budget;
 use crate::cluster::node::{Cluster, Node};
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::feature_level::FeatureLevel;
@@ -81,7 +80,7 @@ impl Apply for AlterSettings {
         if state.settings.typed.commit_deadline != deadline {
             state.segments.close_before(at.time.saturating_sub(deadline));
         }
-        state.forget_expired(Budget::of(at.level));
+        state.forget_expired(at.level);
         state.begin_slice_limit(at.level);
         Ok(Reply::SettingsAltered(altered))
     }

@@ -11,6 +11,7 @@
 //! 6. group: member, ownership, committed offsets
 //! 7. queue: the leases of the acknowledged messages, and room for scheduled records
 //! 8. the shares of the token
+//! 9. no earlier message of its SQS message group was refused in the segment
 //!
 //! Nothing changes before all checks have passed; only accepted units are recorded.
 //!
@@ -29,6 +30,7 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::{AppendedSlice, BatchStamp, Condition, ConditionKind, UnitCommit, UnitOutcome, UnitSlice};
 
 use super::State;
+use super::message_group::RefusedGroups;
 use super::topic::{as_text, condition_failed};
 use super::transaction::TransactionalBatch;
 use crate::deliberate_bugs::{self, DeliberateBug};
@@ -48,6 +50,7 @@ pub(super) struct PendingSegment {
     pub(super) live: u32,
     /// Byte ranges of accepted units: start → one past the end; never overlapping.
     claimed: BTreeMap<u64, u64>,
+    refused_groups: RefusedGroups,
 }
 
 /// The decision on a unit that passed all checks.
@@ -62,9 +65,18 @@ impl State {
         &mut self,
         at: Moment,
         pending: &mut PendingSegment,
-        unit: &UnitCommit,
+        sent: &UnitCommit,
     ) -> UnitOutcome {
-        match self.check_unit(at, pending, unit) {
+        let keyed = self.keyed_message(at.level, sent, Some(pending.time));
+        let unit = keyed.as_ref().unwrap_or(sent);
+        let decision = self.check_unit(at, pending, unit).and_then(|decision| match decision {
+            Decision::Accept(_) => pending.refused_groups.check(sent).map(|()| decision),
+            Decision::Duplicate(_) => Ok(decision),
+        });
+        if decision.is_err() {
+            pending.refused_groups.add(at.level, sent);
+        }
+        match decision {
             Ok(Decision::Accept(batch)) => {
                 if let Some(settlement) = &unit.settlement {
                     self.groups.queues.settle_unit(&self.topics, at, settlement);
@@ -81,10 +93,11 @@ impl State {
     /// The first answer to a unit that would be decided as a duplicate.
     pub(crate) fn stored_outcome(&self, unit: &UnitCommit) -> Option<UnitOutcome> {
         self.check_transactional(unit, unit.transaction.as_ref()).ok()?;
-        self.recall(unit).ok()?
+        let keyed = self.feature_level().and_then(|level| self.keyed_message(level, unit, None));
+        self.recall(keyed.as_ref().unwrap_or(unit)).ok()?
     }
 
-    /// Runs all checks in the order of the module documentation; changes nothing.
+    /// Runs checks 1 to 8 of the module documentation; changes nothing.
     fn check_unit<'a>(
         &self,
         at: Moment,
@@ -308,7 +321,14 @@ impl State {
 
 impl PendingSegment {
     pub(super) fn new(number: SegmentNumber, time: Timestamp, size: u32) -> Self {
-        Self { number, time, size, live: 0, claimed: BTreeMap::new() }
+        Self {
+            number,
+            time,
+            size,
+            live: 0,
+            claimed: BTreeMap::new(),
+            refused_groups: RefusedGroups::default(),
+        }
     }
 
     /// Checks that the bytes of a unit lie in the object and overlap neither each other nor those of accepted units.

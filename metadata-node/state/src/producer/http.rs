@@ -10,7 +10,8 @@
 //!   last 9  ── raise ──▶ epoch 5, last none, before: epoch 4 ── unit accepted ──▶ epoch 5, last 0
 //! ```
 //!
-//! A producer expires one window of log time after its last change.
+//! A producer expires one window of log time after its last change. A message group of SQS may expire earlier: see
+//! `apply/message_group.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,8 @@ use carnax_rpc::{
 use imbl::{OrdMap, OrdSet};
 
 use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::limit_share;
+use crate::producer::message_group::is_message_group;
 use crate::producer::remembered::{Remembered, full};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,10 +53,17 @@ pub(crate) struct Epoch {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Producers {
     by_id: OrdMap<ProducerId, Arc<Producer>>,
-    /// The producers in the order of their `last_seen`.
-    watch: OrdSet<(Timestamp, ProducerId)>,
+    watch: Watch,
     /// Number of slices in all stored replies.
     slices: u64,
+}
+
+/// The producers in the order of their `last_seen`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Watch {
+    pub(crate) all: OrdSet<(Timestamp, ProducerId)>,
+    /// Those that are message groups.
+    pub(crate) groups: OrdSet<(Timestamp, ProducerId)>,
 }
 
 impl Producers {
@@ -69,7 +79,7 @@ impl Producers {
         self.by_id.iter().map(|(id, producer)| (id, &**producer))
     }
 
-    pub(crate) fn watch(&self) -> &OrdSet<(Timestamp, ProducerId)> {
+    pub(crate) fn watch(&self) -> &Watch {
         &self.watch
     }
 
@@ -199,14 +209,30 @@ impl Producers {
         if !self.due(window, now) {
             return None;
         }
-        let (_, id) = self.watch.remove_min()?;
-        self.slices = self.slices.saturating_sub(self.by_id.remove(&id)?.slices());
-        Some(id)
+        self.remove(self.watch.all.get_min()?.clone())
+    }
+
+    /// Removes the oldest message group if it is idle, and the groups have more producers than are free.
+    pub(crate) fn expire_next_group(
+        &mut self,
+        max: u64,
+        idle_min: Duration,
+        now: Timestamp,
+    ) -> Option<ProducerId> {
+        if self.watch.groups.len() as u64 <= max.saturating_sub(self.by_id.len() as u64) {
+            return None;
+        }
+        self.remove(self.watch.groups.get_min().filter(|(seen, _)| now.since(*seen) >= idle_min)?.clone())
+    }
+
+    /// Whether one more message group fits into the share of all groups.
+    pub(crate) fn has_room_for_group(&self, max: u64) -> bool {
+        limit_share::fits(self.watch.groups.len() as u64 + 1, self.by_id.len() as u64 + 1, max)
     }
 
     /// Whether a producer has expired.
     pub(crate) fn due(&self, window: Duration, now: Timestamp) -> bool {
-        self.watch.get_min().is_some_and(|(seen, _)| now.since(*seen) >= window)
+        self.watch.all.get_min().is_some_and(|(seen, _)| now.since(*seen) >= window)
     }
 
     /// Adds the next producer from a snapshot; returns whether it is in order.
@@ -220,12 +246,35 @@ impl Producers {
         true
     }
 
+    fn remove(&mut self, entry: (Timestamp, ProducerId)) -> Option<ProducerId> {
+        self.watch.remove(&entry);
+        let (_, id) = entry;
+        self.slices = self.slices.saturating_sub(self.by_id.remove(&id)?.slices());
+        Some(id)
+    }
+
     fn check_room(&self, settings: &ClusterSettings) -> Result<(), Problem> {
         if (self.by_id.len() as u64) < settings.producers_max {
             return Ok(());
         }
         let wait = Some(settings.producer_window);
         Err(full("as many producers are remembered as may be", settings.producers_max, wait))
+    }
+}
+
+impl Watch {
+    fn insert(&mut self, entry: (Timestamp, ProducerId)) {
+        if is_message_group(&entry.1) {
+            self.groups.insert(entry.clone());
+        }
+        self.all.insert(entry);
+    }
+
+    fn remove(&mut self, entry: &(Timestamp, ProducerId)) {
+        if is_message_group(&entry.1) {
+            self.groups.remove(entry);
+        }
+        self.all.remove(entry);
     }
 }
 

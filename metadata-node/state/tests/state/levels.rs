@@ -10,6 +10,7 @@ pub(crate) mod feature_level_7;
 pub(crate) mod feature_level_8;
 pub(crate) mod feature_level_9;
 pub(crate) mod feature_levels;
+mod message_groups;
 mod producer_ids;
 pub(crate) mod released_limits;
 pub(crate) mod shares;

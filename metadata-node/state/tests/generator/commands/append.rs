@@ -86,7 +86,11 @@ fn unit(draw: &Draw) -> Option<UnitCommit> {
         return Some(UnitCommit { batch: Some(batch(draw, known.pair, on)), transaction, ..unit });
     }
     if draw.uses(Feature::Producers, 70) {
-        add_stamp(draw, &mut unit, on, records);
+        if draw.level >= FeatureLevel::V0_5 && draw.chance(30) {
+            add_group_message(draw, &mut unit);
+        } else {
+            add_stamp(draw, &mut unit, on, records);
+        }
     }
     if unit.batch.is_none() && draw.chance(20) {
         unit.slices
@@ -133,6 +137,14 @@ fn producer(draw: &Draw) -> ProducerId {
 fn batch(draw: &Draw, ProducerPair { producer, epoch }: ProducerPair, on: TopicPartition) -> BatchStamp {
     let next = draw.clients.sequences.get(&(producer, epoch, on)).filter(|_| draw.chance(92));
     BatchStamp { producer, epoch, sequence: next.copied().unwrap_or(0) }
+}
+
+/// A message of an SQS FIFO queue, which has more groups than a small `producer.max` allows.
+fn add_group_message(draw: &Draw, unit: &mut UnitCommit) {
+    let producer = parse(&format!("arn:aws:sqs:eu:1:q.fifo/{}", draw.within(0..=23)));
+    let (sequence, mode) = (draw.within(0..=5).into(), SequenceMode::Increasing);
+    unit.producer = Some(ProducerStamp { producer, epoch: 0, sequence, mode, body_hash: [0; 16] });
+    unit.token = draw.maybe(90, || parse(carnax_rpc::INGEST_TOKEN));
 }
 
 fn add_stamp(draw: &Draw, unit: &mut UnitCommit, on: TopicPartition, records: &Records) {
