@@ -26,6 +26,7 @@ pub(super) const WORKER_SCAN_AGE_MAX: Duration = Duration::from_secs(10);
 impl Handle {
     /// If no job is due, the answer comes from the leader's state, so that idle workers write nothing to the log.
     pub(crate) async fn take_job(&self, mut request: TakeJob) -> Result<JobTaken, Problem> {
+        self.0.job_scan.count_request();
         if self.raft().leadership().leads {
             // Only the first request after a change of leadership may have to wait for a scan.
             let due = self.due_work(WORKER_SCAN_AGE_MAX).await;
@@ -43,6 +44,11 @@ impl Handle {
             }
         }
         self.propose_request(request).await
+    }
+
+    /// How often workers have asked this node for work of any kind.
+    pub(crate) fn work_requests(&self) -> u64 {
+        self.0.job_scan.requests()
     }
 
     /// The due work according to a scan that is younger than `age`.

@@ -169,6 +169,7 @@ impl Handle {
         &self,
         request: TakeDeadLetters,
     ) -> Result<DeadLettersTaken, Problem> {
+        self.0.job_scan.count_request();
         self.counted(self.check_leadership())?;
         let view = self.raft().state();
         let Some(queue) = answer::next_dead_letters(&view.state, self.log_time(), request.lease) else {

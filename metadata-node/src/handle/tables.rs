@@ -28,6 +28,7 @@ impl Handle {
 
     /// The job may come from an outdated state: an export starts with its own plan, and a sweep stays safe.
     pub(crate) async fn take_table(&self, TakeTable { worker }: TakeTable) -> Result<TableTaken, Problem> {
+        self.0.job_scan.count_request();
         self.counted(self.check_leadership())?;
         if !answer::has_tables(&self.raft().state().state) {
             return Ok(TableTaken { job: None, ask_again_ms: IDLE_POLL_MS });

@@ -1,5 +1,6 @@
 //! The last scan for due maintenance jobs and the planner of merges, shared by all workers.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ pub(crate) struct JobScan {
     pub(crate) scanning: tokio::sync::Mutex<()>,
     /// Shared with the thread that searches a large state.
     pub(crate) merges: Arc<Mutex<MergePlanner>>,
+    /// How often workers have asked for a job, a table or dead letters.
+    requests: AtomicU64,
 }
 
 impl JobScan {
@@ -37,6 +40,14 @@ impl JobScan {
         };
         *found = Some((Instant::now(), due.clone()));
         due
+    }
+
+    pub(crate) fn count_request(&self) {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn requests(&self) -> u64 {
+        self.requests.load(Ordering::Relaxed)
     }
 
     /// Notes that a worker has received a job.

@@ -3,27 +3,25 @@
 //!
 //! A message only says that there is work. The worker and the work are decided when a worker [takes the
 //! job](carnax_rpc::TakeJob), so lost, duplicated and late messages do no harm: the leader sends another one
-//! while a job is due and needs a worker.
+//! while a job is due and needs a worker, at the times that [`schedule`] decides.
 
-use std::collections::BTreeMap;
+mod schedule;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_metadata_state::answer::{self, DueJob, DueWork};
 use carnax_platform::log_repeated;
 use carnax_queue::{OutgoingMessage, Queues, send_one};
-use carnax_rpc::{JobAnnouncement, JobKind};
+use carnax_rpc::JobAnnouncement;
 use prometheus::IntGaugeVec;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
 use crate::metrics;
+use schedule::{Moment, Schedule};
 
-/// When a job that is still due, and needs a worker, is announced again.
-const REPEAT_AFTER: Duration = Duration::from_secs(120);
-/// When a failed announcement is repeated.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Scans and announces jobs while this node leads, until `shutdown`.
@@ -33,7 +31,7 @@ pub(crate) async fn run(
     queue: Option<String>,
     shutdown: CancellationToken,
 ) {
-    let mut next_announcements: BTreeMap<JobKind, Instant> = BTreeMap::new();
+    let mut schedule = Schedule::default();
     loop {
         let due = if handle.raft().leadership().leads {
             scan(&handle).await
@@ -43,14 +41,11 @@ pub(crate) async fn run(
             [&metrics.age, &metrics.due, &metrics.backlog].into_iter().for_each(IntGaugeVec::reset);
             Vec::new()
         };
-        // A job that is no longer due, or has enough workers, is announced immediately the next time it is due.
-        next_announcements.retain(|kind, _| due.iter().any(|job| job.kind == *kind));
         if let Some(url) = &queue {
-            for job in due {
-                if next_announcements.get(&job.kind).is_none_or(|next| *next <= Instant::now()) {
-                    let pause = announce(&handle, &*queues, url, job).await;
-                    next_announcements.insert(job.kind, Instant::now() + pause);
-                }
+            let requests = handle.work_requests();
+            for job in schedule.select(due, Moment { time: Instant::now(), requests }) {
+                let is_accepted = announce(&handle, &*queues, url, job).await;
+                schedule.record(job, Moment { time: Instant::now(), requests }, is_accepted);
             }
         }
         tokio::select! {
@@ -75,8 +70,8 @@ async fn scan(handle: &Handle) -> Vec<DueJob> {
     answer::due_jobs(&view.state, &due, now)
 }
 
-/// Sends a message to the queue and returns how long to wait before the next one.
-async fn announce(handle: &Handle, queues: &dyn Queues, url: &str, job: DueJob) -> Duration {
+/// Sends a message to the queue and returns whether it was accepted.
+async fn announce(handle: &Handle, queues: &dyn Queues, url: &str, job: DueJob) -> bool {
     let sending = async {
         let queue = queues.open(url).await.map_err(|error| error.to_string())?;
         let body = serde_json::to_string(&JobAnnouncement { job: job.kind, due_since: job.since })
@@ -95,7 +90,7 @@ async fn announce(handle: &Handle, queues: &dyn Queues, url: &str, job: DueJob) 
     let sent = sent.unwrap_or_else(|_| Err(format!("timeout after {SEND_TIMEOUT:?}")));
     let result = if sent.is_ok() { "sent" } else { "failed" };
     handle.metrics().jobs.announcements.with_label_values(&[result]).inc();
-    let Err(error) = sent else { return REPEAT_AFTER };
+    let Err(error) = sent else { return true };
     log_repeated!(warn, error, queue = url, job = job.kind.as_str(), "failed to announce job, retrying");
-    RETRY_AFTER
+    false
 }

@@ -129,6 +129,30 @@ async fn the_leader_announces_messages_whose_leases_end_and_then_their_dead_lett
     assert_eq!((dead.messages.range, dead.reason), (last.messages.range, DeadReason::LeaseExpired));
 }
 
+/// Each scan finds a dead message, because the next one dies before the worker has finished.
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_letters_that_are_due_again_after_a_worker_are_announced_again() {
+    let cluster = TestCluster::start(1).await;
+    let receive = fill(&cluster, &[("lease.ms", "3600000"), ("dead.letter.topic", "dead")]).await;
+    let reject_next = async |id: u64| {
+        let receive = ReceiveMessages { lease: LeaseId(id), max_messages: 1, ..receive.clone() };
+        let range = cluster.call(receive).await.unwrap().leased[0].messages.range;
+        let (lease, action) = (LeaseRef::Id(LeaseId(id)), SettleAction::Reject);
+        let settlements = vec![Settlement { range, lease, action, error: None }];
+        cluster.call(SettleMessages { queue: name(), settlements, release: None }).await.unwrap();
+    };
+    let announcements = cluster.queues.get(MAINTENANCE_QUEUE);
+    reject_next(1).await;
+    announcements.next_body().await;
+    for id in [2, 3] {
+        reject_next(id).await;
+        let take = TakeDeadLetters { lease: LeaseId(100 + id), max_messages: 1, max_bytes: u64::MAX };
+        assert!(cluster.call(take).await.unwrap().letters.is_some());
+        let announced: JobAnnouncement = serde_json::from_str(&announcements.next_body().await).unwrap();
+        assert_eq!(announced.job, JobKind::CollectDead);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn beyond_the_quota_a_receive_only_settles() {
     let cluster = TestCluster::start(1).await;
