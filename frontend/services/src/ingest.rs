@@ -9,8 +9,8 @@
 //! Messages of FIFO queues are appended exactly once: the producer id consists of the queue and the message group, and
 //! the sequence is the SQS sequence number, so that every redelivery is recognized. After a failure, later messages of
 //! the group are returned too; if they were appended, the failed message would look like a duplicate when it is
-//! redelivered. Messages of standard queues are appended once within the window for idempotency keys, by their message
-//! id.
+//! redelivered. The state machine limits the number of these producers (`apply/message_group.rs`). Messages of standard
+//! queues are appended once within the window for idempotency keys, by their message id.
 //!
 //! Invalid messages are sent to the dead-letter queue here, not by the redrive policy of SQS. They would block their
 //! group until SQS redrives them, and SQS would then also redrive the later messages of the group, which were received

@@ -1,12 +1,15 @@
-//! Appends many small requests at once, such as the messages of a queue. They share segments, but each is its own unit.
+//! Appends the messages of SQS queues. They share segments, but each is its own unit. All queues together have the share of
+//! one token in the producers and idempotency keys of the cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
+use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
+use carnax_rpc::INGEST_TOKEN;
 use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -53,8 +56,8 @@ impl Accept {
     /// - They are not submitted, in this round or a later one.
     /// - The requests of one segment are submitted together, and the next segment only after all of them have a result.
     ///   An order key therefore never has undecided requests in two segments.
-    /// - Within a segment, the requests of an order key are adjacent. Each is decided on the state that its predecessor
-    ///   left: if a quota or limit rejects one, it also rejects the next.
+    /// - Within a segment, the requests of an order key are adjacent. If the state machine refuses one, it refuses the
+    ///   next: by rule from feature level 14 on, and before that because both meet the same limits.
     pub fn append_all<'a>(
         &'a self,
         appends: Vec<BulkAppend>,
@@ -62,6 +65,7 @@ impl Accept {
     ) -> BoxFuture<'a, Vec<Result<Appended, Problem>>> {
         Box::pin(async move {
             let _in_progress = self.context.in_progress.token();
+            let token: TokenId = INGEST_TOKEN.parse().expect("the constant is a token id");
             let mut order_keys = Vec::with_capacity(appends.len());
             let mut requests = Vec::with_capacity(appends.len());
             for BulkAppend { records, deduplication, order_key } in appends {
@@ -71,7 +75,7 @@ impl Accept {
                     records,
                     deduplication,
                     memory: Arc::clone(memory),
-                    token: None,
+                    token: Some(token.clone()),
                 });
             }
             let mut results = Results { results: requests.iter().map(|_| None).collect(), order_keys };
