@@ -11,6 +11,7 @@
 //! must tolerate duplicates. There is no background work, so an idle queue causes no cost. Calls are not retried
 //! internally; the error states whether the caller should retry.
 
+mod attribute;
 mod error;
 mod limits;
 mod memory;
@@ -19,6 +20,7 @@ mod open;
 mod queue;
 mod sqs;
 
+pub use attribute::{Attribute, AttributeValue};
 pub use error::{Call, Failure, QueueError};
 pub use limits::{
     BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, MESSAGE_ATTRIBUTES_MAX, RECEIVE_WAIT_MAX, VISIBILITY_MAX,

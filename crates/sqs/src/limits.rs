@@ -113,9 +113,16 @@ fn check_message(message: &OutgoingMessage, is_fifo: bool) -> Result<(), Failure
     or_invalid(count <= MESSAGE_ATTRIBUTES_MAX, || {
         format!("too many attributes in message {id:?}: {count}, limit {MESSAGE_ATTRIBUTES_MAX}")
     })?;
-    for (name, value) in &message.attributes {
+    for (name, attribute) in &message.attributes {
         or_invalid(is_attribute_name(name), || format!("invalid attribute name {name:?} in message {id:?}"))?;
-        check_text("attribute", id, value)?;
+        or_invalid(attribute.has_valid_type(), || {
+            format!(
+                "invalid type {:?} for the value of attribute {name:?} in message {id:?}",
+                attribute.data_type
+            )
+        })?;
+        or_invalid(!attribute.as_bytes().is_empty(), || format!("empty attribute in message {id:?}"))?;
+        attribute.text().map_or(Ok(()), |text| check_text("attribute", id, text))?;
     }
     Ok(())
 }

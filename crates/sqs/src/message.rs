@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use carnax_core::time::Timestamp;
 
-/// The type of all sent attributes.
-pub(crate) const STRING_TYPE: &str = "String";
+use crate::attribute::Attribute;
 
 /// A message to send.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,15 +22,16 @@ pub struct OutgoingMessage {
     /// Required for FIFO queues and not allowed for others. Content-based deduplication is not used, because two events
     /// can have equal bodies.
     pub deduplication: Option<String>,
-    pub attributes: BTreeMap<String, String>,
+    pub attributes: BTreeMap<String, Attribute>,
+    /// The system attribute `AWSTraceHeader`, the only one that a sender can set. It counts towards no limit.
+    pub trace_header: Option<String>,
 }
 
 impl OutgoingMessage {
     /// The size that counts towards [`BATCH_BYTES_MAX`](crate::BATCH_BYTES_MAX).
     pub fn bytes(&self) -> usize {
         let attributes = self.attributes.iter();
-        self.body.len()
-            + attributes.map(|(name, value)| name.len() + STRING_TYPE.len() + value.len()).sum::<usize>()
+        self.body.len() + attributes.map(|(name, attribute)| name.len() + attribute.size()).sum::<usize>()
     }
 }
 
@@ -84,10 +84,9 @@ pub struct ReceivedMessage {
     /// The receipt of this delivery.
     pub receipt: Receipt,
     pub body: String,
-    /// Attributes with a text value: of the types `String` and `Number`, with or without a custom label. Binary
-    /// attributes are ignored. Lambda events contain the same text, so that a message becomes the same record whichever
-    /// way it is received.
-    pub attributes: BTreeMap<String, String>,
+    pub attributes: BTreeMap<String, Attribute>,
+    /// The system attribute `AWSTraceHeader`.
+    pub trace_header: Option<String>,
     pub group: Option<String>,
     /// The position in the order of the group, which can exceed 2⁶⁴; only for FIFO queues.
     pub sequence: Option<u128>,

@@ -1,9 +1,12 @@
 //! Role `sqs-ingest`: appends the messages of SQS queues to topics, and reports the failed ones to the event source
 //! mapping.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use carnax_frontend::ingest::{FailedMessage, IngestMessage, IngestRules};
+use carnax_queue::Attribute;
 use lambda_runtime::LambdaEvent;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -34,8 +37,11 @@ struct SqsMessage {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct MessageAttribute {
-    /// `None` for binary attributes, which are ignored.
+    /// SQS always sends it; events that were written by hand may not.
+    data_type: Option<String>,
     string_value: Option<String>,
+    /// In Base64.
+    binary_value: Option<String>,
 }
 
 /// The response to an event source mapping with `ReportBatchItemFailures`. All other messages are deleted.
@@ -62,13 +68,20 @@ pub(crate) async fn handle(
         event.payload.messages.iter().map(|message| message.message_id.clone()).collect();
     let mut messages = Vec::with_capacity(all_ids.len());
     let mut failed_ids = Vec::new();
+    // If a later message of its group were stored, a failed one would look like a duplicate when it returns.
+    let mut failed_groups = BTreeSet::new();
     for message in event.payload.messages {
-        let id = message.message_id.clone();
+        let (id, group) = (message.message_id.clone(), message.fifo_group());
+        if group.as_ref().is_some_and(|group| failed_groups.contains(group)) {
+            failed_ids.push(id);
+            continue;
+        }
         match message.parse() {
             Ok(message) => messages.push(message),
             Err(error) => {
                 tracing::error!(error, "received invalid message, returning it to its queue");
                 failed_ids.push(id);
+                failed_groups.extend(group);
             }
         }
     }
@@ -105,11 +118,25 @@ async fn append(
 }
 
 impl SqsMessage {
+    fn fifo_group(&self) -> Option<(String, String)> {
+        let group = self.system_attributes.get("MessageGroupId").filter(|_| self.queue.ends_with(".fifo"))?;
+        Some((self.queue.clone(), group.clone()))
+    }
+
     /// # Errors
-    /// Describes a missing or invalid system attribute. SQS never sends such messages.
+    /// Describes a missing or invalid attribute. SQS never sends such messages.
     fn parse(self) -> Result<IngestMessage, String> {
-        let string = |(name, attribute): (String, MessageAttribute)| Some((name, attribute.string_value?));
-        let attributes = self.message_attributes.into_iter().filter_map(string).collect();
+        let mut attributes = BTreeMap::new();
+        for (name, MessageAttribute { data_type, string_value, binary_value }) in self.message_attributes {
+            let binary = binary_value.map(|encoded| STANDARD.decode(encoded)).transpose();
+            let binary = binary
+                .map_err(|_| format!("message {:?}: attribute {name:?} is not Base64", self.message_id))?;
+            let data_type = data_type
+                .unwrap_or_else(|| if string_value.is_some() { "String" } else { "Binary" }.to_owned());
+            attributes.extend(
+                Attribute::from_fields(data_type, string_value, binary).map(|attribute| (name, attribute)),
+            );
+        }
         IngestMessage::new(self.message_id, self.queue, self.body, attributes, &self.system_attributes)
             .map_err(|error| error.to_string())
     }

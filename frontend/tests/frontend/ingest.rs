@@ -3,6 +3,9 @@
 //! group.
 //! Method: an embedded frontend ingests batches, and a serving frontend on the same cluster reads the records.
 
+mod attributes;
+mod shares;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +17,7 @@ use carnax_object_store::{Fault, FaultStore, MemoryStore, ObjectStore, Verb};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
-use carnax_queue::{MemoryQueue, MemoryQueues, MessageQueue, Receive};
+use carnax_queue::{Attribute, MemoryQueue, MemoryQueues, MessageQueue, Receive};
 
 use super::fake_metadata::{CommitFault, FakeMetadata};
 use super::registry::json_schema;
@@ -96,7 +99,7 @@ fn standard_message(number: usize, body: &str) -> IngestMessage {
 
 fn message(queue: &str, number: usize, body: &str, system: &[(&str, String)]) -> IngestMessage {
     let system = system.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-    let attributes = BTreeMap::from([("source".to_owned(), "tower".to_owned())]);
+    let attributes = BTreeMap::from([("source".to_owned(), Attribute::string("tower"))]);
     IngestMessage::new(format!("m-{number}"), queue.to_owned(), body.to_owned(), attributes, &system).unwrap()
 }
 
@@ -271,9 +274,10 @@ async fn an_invalid_message_moves_to_the_dead_letter_queue_and_its_group_continu
 
     let request = Receive { messages_max: 10, wait: Duration::ZERO, visibility: Duration::from_secs(60) };
     let letters = ingester.dead_letters.receive(request).await.unwrap();
-    let codes: Vec<_> = letters.iter().map(|letter| letter.attributes["carnax-code"].as_str()).collect();
+    let codes: Vec<_> =
+        letters.iter().map(|letter| letter.attributes["carnax-code"].text().unwrap()).collect();
     assert_eq!(codes, ["too_large", "invalid_value"], "one dead letter per message, despite two deliveries");
-    let detail = &letters[1].attributes["carnax-detail"];
+    let detail = letters[1].attributes["carnax-detail"].text().unwrap();
     assert!(detail.contains("message.timestamp.after.max.ms"), "{detail}");
     assert!(letters.iter().all(|letter| letter.group.as_deref() == Some(GROUPS[1])));
 

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_queue::{MessageQueue, QueueError, Receipt, Receive, ReceivedMessage};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use carnax_queue::{Attribute, AttributeValue, MessageQueue, QueueError, Receipt, Receive, ReceivedMessage};
 use serde_json::{Map, Value, json};
 
 use crate::function::{Function, InvokeError};
@@ -110,8 +112,17 @@ impl EventSource {
         if let Some(group) = &message.group {
             add("MessageGroupId", group.clone());
         }
-        let attribute = |(name, value): (&String, &String)| {
-            (name.clone(), json!({ "stringValue": value, "dataType": "String" }))
+        if let Some(header) = &message.trace_header {
+            add("AWSTraceHeader", header.clone());
+        }
+        let attribute = |(name, Attribute { data_type, value }): (&String, &Attribute)| {
+            let fields = match value {
+                AttributeValue::Text(text) => json!({ "stringValue": text, "dataType": data_type }),
+                AttributeValue::Binary(bytes) => {
+                    json!({ "binaryValue": STANDARD.encode(bytes), "dataType": data_type })
+                }
+            };
+            (name.clone(), fields)
         };
         let message_attributes: Map<String, Value> = message.attributes.iter().map(attribute).collect();
         json!({
@@ -161,6 +172,7 @@ mod tests {
             receipt: Receipt::new("r"),
             body: String::new(),
             attributes: BTreeMap::new(),
+            trace_header: None,
             group: None,
             sequence: None,
             sent: Timestamp::EPOCH,

@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use carnax_queue::{
-    Failure, MemoryQueue, MessageQueue, OutgoingMessage, QueueError, Receipt, Receive, ReceivedMessage, Sent,
+    Attribute, AttributeValue, Failure, MemoryQueue, MessageQueue, OutgoingMessage, QueueError, Receipt,
+    Receive, ReceivedMessage, Sent,
 };
 use serde_json::{Map, Value, json};
 
@@ -173,10 +176,7 @@ fn outgoing(id: &str, entry: &Value) -> Result<OutgoingMessage, ErrorResponse> {
     let optional = |key: &str| entry.get(key).and_then(Value::as_str).map(str::to_owned);
     let mut attributes = BTreeMap::new();
     for (name, value) in entry.get("MessageAttributes").and_then(Value::as_object).into_iter().flatten() {
-        if text(value, "DataType")? != "String" {
-            return Err(malformed("DataType"));
-        }
-        attributes.insert(name.clone(), text(value, "StringValue")?.to_owned());
+        attributes.insert(name.clone(), attribute(value)?);
     }
     Ok(OutgoingMessage {
         id: id.to_owned(),
@@ -184,7 +184,27 @@ fn outgoing(id: &str, entry: &Value) -> Result<OutgoingMessage, ErrorResponse> {
         group: optional("MessageGroupId"),
         deduplication: optional("MessageDeduplicationId"),
         attributes,
+        trace_header: entry["MessageSystemAttributes"]["AWSTraceHeader"]["StringValue"]
+            .as_str()
+            .map(str::to_owned),
     })
+}
+
+fn attribute(fields: &Value) -> Result<Attribute, ErrorResponse> {
+    let binary = fields["BinaryValue"].as_str().map(|encoded| STANDARD.decode(encoded)).transpose();
+    let binary = binary.map_err(|_| malformed("BinaryValue"))?;
+    let string = fields["StringValue"].as_str().map(str::to_owned);
+    Attribute::from_fields(text(fields, "DataType")?.to_owned(), string, binary)
+        .ok_or_else(|| malformed("StringValue"))
+}
+
+fn describe_attribute(Attribute { data_type, value }: &Attribute) -> Value {
+    match value {
+        AttributeValue::Text(text) => json!({ "DataType": data_type, "StringValue": text }),
+        AttributeValue::Binary(bytes) => {
+            json!({ "DataType": data_type, "BinaryValue": STANDARD.encode(bytes) })
+        }
+    }
 }
 
 fn describe_sent(sent: &Sent) -> Map<String, Value> {
@@ -200,6 +220,7 @@ fn describe_received(message: &ReceivedMessage, input: &Value) -> Value {
     let system_attributes = [
         ("SentTimestamp", Some(message.sent.to_string())),
         ("ApproximateReceiveCount", Some(message.receive_count.to_string())),
+        ("AWSTraceHeader", message.trace_header.clone()),
         ("MessageGroupId", message.group.clone()),
         ("SequenceNumber", message.sequence.map(|sequence| sequence.to_string())),
     ];
@@ -210,9 +231,8 @@ fn describe_received(message: &ReceivedMessage, input: &Value) -> Value {
         system_attributes.filter_map(|(name, value)| value.map(|value| (name, value))).collect();
     let attributes = message.attributes.iter();
     let attributes = attributes.filter(|(name, _)| is_requested(input, "MessageAttributeNames", name));
-    let attributes: BTreeMap<&String, Value> = attributes
-        .map(|(name, value)| (name, json!({ "DataType": "String", "StringValue": value })))
-        .collect();
+    let attributes: BTreeMap<&String, Value> =
+        attributes.map(|(name, attribute)| (name, describe_attribute(attribute))).collect();
     json!({
         "MessageId": message.id,
         "ReceiptHandle": message.receipt.as_str(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use carnax_core::time::Timestamp;
 
 use super::Depth;
+use crate::attribute::Attribute;
 use crate::error::Failure;
 use crate::limits;
 use crate::message::{OutgoingMessage, Receipt, ReceivedMessage, Sent};
@@ -31,7 +32,8 @@ pub(super) struct State {
 pub(super) struct Stored {
     id: String,
     body: String,
-    attributes: BTreeMap<String, String>,
+    attributes: BTreeMap<String, Attribute>,
+    trace_header: Option<String>,
     group: Option<String>,
     sequence: Option<u128>,
     sent: Timestamp,
@@ -72,6 +74,7 @@ impl State {
             id: sent.message_id.clone(),
             body: message.body.clone(),
             attributes: message.attributes.clone(),
+            trace_header: message.trace_header.clone(),
             group: message.group.clone(),
             sequence: sent.sequence,
             sent: wall,
@@ -185,6 +188,7 @@ impl Stored {
             receipt,
             body: self.body.clone(),
             attributes: self.attributes.clone(),
+            trace_header: self.trace_header.clone(),
             group: self.group.clone(),
             sequence: self.sequence,
             sent: self.sent,

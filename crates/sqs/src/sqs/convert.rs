@@ -3,24 +3,34 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aws_sdk_sqs::primitives::Blob;
 use aws_sdk_sqs::types::{
     BatchResultErrorEntry, ChangeMessageVisibilityBatchRequestEntry, DeleteMessageBatchRequestEntry, Message,
-    MessageAttributeValue, MessageSystemAttributeName, SendMessageBatchRequestEntry,
-    SendMessageBatchResultEntry,
+    MessageAttributeValue, MessageSystemAttributeName, MessageSystemAttributeNameForSends,
+    MessageSystemAttributeValue, SendMessageBatchRequestEntry, SendMessageBatchResultEntry,
 };
 use carnax_core::time::Timestamp;
 
 use super::classify;
+use crate::attribute::{Attribute, AttributeValue};
 use crate::error::Failure;
 use crate::limits::whole_seconds;
-use crate::message::{OutgoingMessage, Receipt, ReceivedMessage, STRING_TYPE, Sent};
+use crate::message::{OutgoingMessage, Receipt, ReceivedMessage, Sent};
 
 const FIELDS_GIVEN: &str = "all required fields are set";
 
 pub(super) fn outgoing(message: &OutgoingMessage) -> SendMessageBatchRequestEntry {
-    let attributes = message.attributes.iter().map(|(name, value)| {
-        let value = MessageAttributeValue::builder().data_type(STRING_TYPE).string_value(value).build();
-        (name.clone(), value.expect(FIELDS_GIVEN))
+    let attributes = message.attributes.iter().map(|(name, attribute)| {
+        let typed = MessageAttributeValue::builder().data_type(&attribute.data_type);
+        let value = match &attribute.value {
+            AttributeValue::Text(text) => typed.string_value(text),
+            AttributeValue::Binary(bytes) => typed.binary_value(Blob::new(bytes.clone())),
+        };
+        (name.clone(), value.build().expect(FIELDS_GIVEN))
+    });
+    let system_attributes = message.trace_header.as_ref().map(|header| {
+        let value = MessageSystemAttributeValue::builder().data_type("String").string_value(header).build();
+        [(MessageSystemAttributeNameForSends::AwsTraceHeader, value.expect(FIELDS_GIVEN))].into()
     });
     SendMessageBatchRequestEntry::builder()
         .id(&message.id)
@@ -28,6 +38,7 @@ pub(super) fn outgoing(message: &OutgoingMessage) -> SendMessageBatchRequestEntr
         .set_message_group_id(message.group.clone())
         .set_message_deduplication_id(message.deduplication.clone())
         .set_message_attributes((!message.attributes.is_empty()).then(|| attributes.collect()))
+        .set_message_system_attributes(system_attributes)
         .build()
         .expect(FIELDS_GIVEN)
 }
@@ -79,12 +90,16 @@ pub(super) fn received(message: Message) -> Result<ReceivedMessage, Failure> {
         fact(MessageSystemAttributeName::ApproximateReceiveCount).and_then(|text| text.parse().ok());
     let sequence = fact(MessageSystemAttributeName::SequenceNumber).map(str::parse).transpose();
     let attributes = message.message_attributes.unwrap_or_default().into_iter();
-    let texts = attributes.filter_map(|(name, value)| value.string_value.map(|value| (name, value)));
+    let attributes = attributes.filter_map(|(name, value)| {
+        let binary = value.binary_value.map(Blob::into_inner);
+        Some((name, Attribute::from_fields(value.data_type, value.string_value, binary)?))
+    });
     Ok(ReceivedMessage {
         id: message.message_id.ok_or_else(|| missing("an id"))?,
         receipt: Receipt::new(message.receipt_handle.ok_or_else(|| missing("a receipt"))?),
         body: message.body.ok_or_else(|| missing("a body"))?,
-        attributes: texts.collect(),
+        attributes: attributes.collect(),
+        trace_header: fact(MessageSystemAttributeName::AwsTraceHeader).map(str::to_owned),
         group: fact(MessageSystemAttributeName::MessageGroupId).map(str::to_owned),
         sequence: sequence.map_err(|_| missing("a valid sequence number"))?,
         sent: Timestamp::from_millis(sent.ok_or_else(|| missing("a timestamp"))?),
@@ -100,40 +115,4 @@ pub(super) fn seconds(duration: Duration) -> i32 {
 /// The value fits, because limits are checked before.
 pub(super) fn count(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use aws_sdk_sqs::primitives::Blob;
-
-    use super::*;
-
-    #[test]
-    fn attributes_with_a_text_value_are_received_whatever_their_type() {
-        let attribute = |data_type: &str, text: Option<&str>| {
-            let value = MessageAttributeValue::builder().data_type(data_type);
-            let value = match text {
-                Some(text) => value.string_value(text),
-                None => value.binary_value(Blob::new("bytes")),
-            };
-            value.build().expect(FIELDS_GIVEN)
-        };
-        let message = Message::builder()
-            .message_id("m")
-            .receipt_handle("r")
-            .body("x")
-            .attributes(MessageSystemAttributeName::SentTimestamp, "1")
-            .attributes(MessageSystemAttributeName::ApproximateReceiveCount, "1")
-            .message_attributes("text", attribute("String", Some("a")))
-            .message_attributes("labelled", attribute("String.id", Some("b")))
-            .message_attributes("number", attribute("Number", Some("1.50")))
-            .message_attributes("binary", attribute("Binary", None))
-            .build();
-        let received = received(message).expect("a valid message");
-        let expected = [("labelled", "b"), ("number", "1.50"), ("text", "a")];
-        assert_eq!(
-            received.attributes,
-            expected.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
-        );
-    }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use carnax_platform::clock::Clock;
 use carnax_queue::{
-    BATCH_BYTES_MAX, Call, Failure, MessageQueue, OutgoingMessage, QueueError, Receipt, Receive, Sent,
+    Attribute, AttributeValue, BATCH_BYTES_MAX, Call, Failure, MessageQueue, OutgoingMessage, QueueError,
+    Receipt, Receive, Sent,
 };
 
 use crate::world::{DELIVERIES_MAX, World, bodies, in_group, plain, take};
@@ -37,8 +38,13 @@ pub(crate) async fn messages_are_delivered_until_they_are_deleted(world: &World)
     let begin = world.clock.wall();
     let text = "tab\t, line\r\n, quote\", \u{e9}, \u{1f980} and \u{fffd}";
     let mut rich = plain("b_2-", text);
-    rich.attributes =
-        BTreeMap::from([("kind".to_owned(), "a \"kind\"".to_owned()), ("x.y".to_owned(), "1".to_owned())]);
+    let typed = |data_type: &str, value| Attribute { data_type: data_type.to_owned(), value };
+    rich.attributes = BTreeMap::from([
+        ("kind".to_owned(), Attribute::string("a \"kind\"")),
+        ("x.y".to_owned(), typed("Number.float", AttributeValue::Text("1.5".to_owned()))),
+        ("image".to_owned(), typed("Binary.gif", AttributeValue::Binary(vec![0, 255, 128]))),
+    ]);
+    rich.trace_header = Some("Root=1-5759e988-bd862e3fe1be46a994272793".to_owned());
     let sent = send(queue, &[plain("a", "one"), rich.clone(), plain("c", "three")]).await;
     assert!(sent.iter().all(|sent| sent.sequence.is_none()), "a standard queue has no order: {sent:?}");
 
@@ -49,7 +55,7 @@ pub(crate) async fn messages_are_delivered_until_they_are_deleted(world: &World)
         assert_eq!((&message.id, message.receive_count, message.sent), (&sent.message_id, 1, begin));
         assert_eq!((&message.group, message.sequence), (&None, None));
     }
-    assert_eq!(taken[1].attributes, rich.attributes);
+    assert_eq!((&taken[1].attributes, &taken[1].trace_header), (&rich.attributes, &rich.trace_header));
     assert_eq!(taken[0].attributes, BTreeMap::new());
     assert_eq!(take(queue, MINUTE).await, [], "all messages are in flight");
 
@@ -184,14 +190,21 @@ pub(crate) async fn requests_beyond_a_limit_are_rejected_with_the_reason(world: 
     let eleven: Vec<_> = (0..11).map(|index| plain(&format!("m{index}"), "x")).collect();
     let half = "x".repeat(BATCH_BYTES_MAX / 2);
     let mut over = plain("b", &half);
-    over.attributes.insert("n".to_owned(), "v".to_owned());
+    over.attributes.insert("n".to_owned(), Attribute::string("v"));
     let mut named_as_aws = plain("a", "x");
-    named_as_aws.attributes.insert("AWS.trace".to_owned(), "v".to_owned());
+    named_as_aws.attributes.insert("AWS.trace".to_owned(), Attribute::string("v"));
+    let with_binary = |data_type: &str, bytes: &[u8]| {
+        let attribute =
+            Attribute { data_type: data_type.to_owned(), value: AttributeValue::Binary(bytes.to_vec()) };
+        OutgoingMessage { attributes: [("n".to_owned(), attribute)].into(), ..plain("a", "x") }
+    };
     let ungrouped = OutgoingMessage { deduplication: Some("d".to_owned()), ..plain("a", "x") };
     let undeduplicated = OutgoingMessage { group: Some("g".to_owned()), ..plain("a", "x") };
     let standard = &*world.standard;
     let fifo = &*world.fifo;
-    let cases: [(&dyn MessageQueue, &[OutgoingMessage], &str); 11] = [
+    let cases: [(&dyn MessageQueue, &[OutgoingMessage], &str); 13] = [
+        (standard, &[with_binary("Number", b"1")], "invalid type"),
+        (standard, &[with_binary("Binary", b"")], "empty attribute"),
         (standard, &[], "batch entries"),
         (standard, &eleven, "batch entries"),
         (standard, &[plain("a", &half), over], "1048584 bytes"),

@@ -34,7 +34,7 @@ pub enum KeySource {
     Group,
     /// No key: `none`, the default for standard queues.
     None,
-    /// A string attribute of the message: `attribute:NAME`.
+    /// An attribute of the message: `attribute:NAME`.
     Attribute(String),
     /// A string, number or boolean in the JSON body, given as a JSON pointer (RFC 6901): `json:/customer/id`.
     Json(String),

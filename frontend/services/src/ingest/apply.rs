@@ -8,7 +8,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::config::ingest_rules::IngestRules;
 use carnax_frontend_log::append::accept::bulk::predecessor_failed;
-use carnax_queue::{Queues, send_one};
+use carnax_queue::{Failure, QueueError, Queues, send_one};
 use futures::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -149,13 +149,8 @@ impl Ingest {
         let rule = self.rules.of(&message.queue).ok().filter(|_| is_permanent);
         let Some(url) = rule.and_then(|rule| rule.dead_letters.as_deref()) else { return false };
         let IngestMessage { id, queue, .. } = message;
-        let dead_letter = message.to_dead_letter(url, problem);
-        let sent = match self.queues.open(url).await {
-            Ok(dead_letters) => send_one(&*dead_letters, &dead_letter).await,
-            Err(error) => Err(error),
-        };
-        match sent {
-            Ok(_) => {
+        match self.send_dead_letter(url, message, problem).await {
+            Ok(()) => {
                 tracing::warn!(
                     message_id = id,
                     queue,
@@ -168,6 +163,29 @@ impl Ingest {
             Err(error) => {
                 tracing::warn!(message_id = id, queue, to = url, %error, "failed to send invalid message to dead-letter queue");
                 false
+            }
+        }
+    }
+
+    /// Sends a message with as much of the reason as the queue accepts. The message may already have the maximum number of
+    /// attributes, or the maximum size, which only the queue knows.
+    async fn send_dead_letter(
+        &self,
+        url: &str,
+        message: &IngestMessage,
+        problem: &Problem,
+    ) -> Result<(), QueueError> {
+        let queue = self.queues.open(url).await?;
+        let reason = [("carnax-code", problem.code.as_str()), ("carnax-detail", problem.detail.as_str())];
+        let mut added = &reason[..];
+        loop {
+            let Err(error) = send_one(&*queue, &message.to_dead_letter(url, added)).await else {
+                return Ok(());
+            };
+            let is_refused = matches!(error.failure, Failure::Invalid { .. } | Failure::Misconfigured { .. });
+            match added.split_last() {
+                Some((_, fewer)) if is_refused => added = fewer,
+                _ => return Err(error),
             }
         }
     }

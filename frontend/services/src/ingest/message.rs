@@ -15,12 +15,14 @@ use carnax_frontend_log::append::accept::atomic::AtomicAppend;
 use carnax_frontend_log::append::accept::bulk::BulkAppend;
 use carnax_frontend_log::append::accept::deduplication::Deduplication;
 use carnax_frontend_log::append::json_body::atomic::AtomicRecord;
-use carnax_queue::{BATCH_BYTES_MAX, MESSAGE_ATTRIBUTES_MAX, OutgoingMessage};
+use carnax_queue::{Attribute, OutgoingMessage};
 use carnax_rpc::{IdempotencyStamp, ProducerStamp, SequenceMode};
 use serde_json::Value;
 
 /// Estimated memory of a message besides its strings.
 const OVERHEAD_BYTES: usize = 512;
+/// Precedes the name of an attribute in the header with its type. The names of attributes cannot contain a colon.
+const TYPE_HEADER_PREFIX: &str = "carnax-type:";
 
 /// A received message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +32,9 @@ pub struct IngestMessage {
     /// The ARN of the queue.
     pub queue: String,
     pub body: String,
-    pub attributes: BTreeMap<String, String>,
+    pub attributes: BTreeMap<String, Attribute>,
+    /// The X-Ray trace header, which a dead letter keeps.
+    pub trace_header: Option<String>,
     /// The message group id (FIFO queues only).
     pub group: Option<String>,
     /// The sequence number within the group (FIFO queues only); may exceed 64 bits.
@@ -49,7 +53,8 @@ pub struct InvalidMessage {
 }
 
 impl IngestMessage {
-    /// Creates a message from the SQS system attributes `MessageGroupId`, `SequenceNumber` and `SentTimestamp`.
+    /// Creates a message from the SQS system attributes `MessageGroupId`, `SequenceNumber`, `SentTimestamp` and
+    /// `AWSTraceHeader`.
     ///
     /// # Errors
     /// If a system attribute is missing or invalid.
@@ -57,7 +62,7 @@ impl IngestMessage {
         id: String,
         queue: String,
         body: String,
-        attributes: BTreeMap<String, String>,
+        attributes: BTreeMap<String, Attribute>,
         system: &BTreeMap<String, String>,
     ) -> Result<Self, InvalidMessage> {
         let invalid = |reason| InvalidMessage { id: id.clone(), queue: queue.clone(), reason };
@@ -70,12 +75,13 @@ impl IngestMessage {
         if is_fifo(&queue) && (group.is_none() || sequence.is_none()) {
             return Err(invalid("MessageGroupId or SequenceNumber missing in a message of a FIFO queue"));
         }
-        Ok(Self { id, queue, body, attributes, group, sequence, sent })
+        let trace_header = text("AWSTraceHeader").map(str::to_owned);
+        Ok(Self { id, queue, body, attributes, trace_header, group, sequence, sent })
     }
 
     /// The approximate size in memory.
     pub(super) fn bytes(&self) -> usize {
-        let attributes = self.attributes.iter().map(|(name, value)| name.len() + value.len());
+        let attributes = self.attributes.iter().map(|(name, attribute)| name.len() + attribute.size());
         OVERHEAD_BYTES + self.body.len() + attributes.sum::<usize>()
     }
 
@@ -93,45 +99,60 @@ impl IngestMessage {
     ) -> Result<BulkAppend, Problem> {
         let deduplication = self.deduplication(arrived)?;
         let key = self.key(&rule.key)?;
-        let header = |(name, value): (&String, &String)| Header {
-            key: Bytes::from(name.clone()),
-            value: Some(Bytes::from(value.clone())),
-        };
-        let headers = self.attributes.iter().map(header);
         let record = ParsedRecord {
             partition: None,
             timestamp: Some(self.sent),
             key,
             value: Some(Bytes::from(self.body.clone())),
-            headers: headers.collect(),
+            headers: self.headers(),
         };
         let records = vec![AtomicRecord { topic: rule.topic.clone(), topic_id: None, record: record.into() }];
         let records = AtomicAppend::of_records(records, Vec::new(), None)?;
         Ok(BulkAppend { records, deduplication, order_key: self.order_key() })
     }
 
-    /// Converts the message to one for the dead-letter queue. The error is added if the limits of SQS allow two more
-    /// attributes.
-    pub(super) fn to_dead_letter(&self, queue: &str, problem: &Problem) -> OutgoingMessage {
+    /// Converts the message to one for the dead-letter queue, with further string attributes.
+    pub(super) fn to_dead_letter(&self, queue: &str, added: &[(&str, &str)]) -> OutgoingMessage {
         let fifo = is_fifo(queue);
-        let plain = OutgoingMessage {
+        let mut attributes = self.attributes.clone();
+        attributes.extend(added.iter().map(|(name, text)| ((*name).to_owned(), Attribute::string(*text))));
+        // SQS would refuse the whole message.
+        attributes.retain(|_, attribute| !attribute.as_bytes().is_empty());
+        OutgoingMessage {
             id: "dead-letter".to_owned(),
             body: self.body.clone(),
             group: self.group.clone().filter(|_| fifo),
             // Avoids a duplicate if the response is lost and the message is sent again.
             deduplication: fifo.then(|| self.id.clone()),
-            attributes: self.attributes.clone(),
+            attributes,
+            trace_header: self.trace_header.clone(),
+        }
+    }
+
+    /// The values of all attributes, and then the types other than `String`.
+    fn headers(&self) -> Vec<Header> {
+        let header = |key: String, value: &[u8]| Header {
+            key: key.into(),
+            value: Some(Bytes::copy_from_slice(value)),
         };
-        let mut explained = plain.clone();
-        explained.attributes.insert("carnax-code".to_owned(), problem.code.as_str().to_owned());
-        explained.attributes.insert("carnax-detail".to_owned(), problem.detail.clone());
-        let fits =
-            explained.attributes.len() <= MESSAGE_ATTRIBUTES_MAX && explained.bytes() <= BATCH_BYTES_MAX;
-        if fits { explained } else { plain }
+        let values =
+            self.attributes.iter().map(|(name, attribute)| header(name.clone(), attribute.as_bytes()));
+        let typed = self.attributes.iter().filter(|(_, attribute)| !attribute.is_plain_string());
+        let types = typed.map(|(name, attribute)| {
+            header(format!("{TYPE_HEADER_PREFIX}{name}"), attribute.data_type.as_bytes())
+        });
+        values.chain(types).collect()
+    }
+
+    /// Omits types and binary attributes, as version 0.4 does: either version may get a message that the other has stored.
+    fn hash(&self) -> [u8; 16] {
+        let texts = self.attributes.iter();
+        let texts = texts.filter_map(|(name, attribute)| Some((name.clone(), attribute.text()?.to_owned())));
+        message_hash(&self.body, &texts.collect())
     }
 
     fn deduplication(&self, arrived: Option<Timestamp>) -> Result<Deduplication, Problem> {
-        let body_hash = message_hash(&self.body, &self.attributes);
+        let body_hash = self.hash();
         let Some(order_key) = self.order_key() else {
             let key = self.id.parse().map_err(|_| self.invalid("id is not a valid idempotency key"))?;
             return Ok(Deduplication::Key(IdempotencyStamp {
@@ -155,8 +176,10 @@ impl IngestMessage {
                 self.group.clone().ok_or_else(|| self.invalid("no message group for the key"))?
             }
             KeySource::Attribute(name) => {
-                let value = self.attributes.get(name).cloned();
-                value.ok_or_else(|| self.invalid(&format!("no string attribute {name:?} for the key")))?
+                let attribute = self.attributes.get(name);
+                let attribute =
+                    attribute.ok_or_else(|| self.invalid(&format!("no attribute {name:?} for the key")))?;
+                return Ok(Some(Bytes::copy_from_slice(attribute.as_bytes())));
             }
             KeySource::Json(pointer) => {
                 let body: Value = serde_json::from_str(&self.body)
@@ -189,7 +212,7 @@ mod tests {
     }
 
     fn message(queue: &str, body: &str, entries: &[(&str, &str)]) -> Result<IngestMessage, InvalidMessage> {
-        let attributes = BTreeMap::from([("customer".to_owned(), "7".to_owned())]);
+        let attributes = BTreeMap::from([("customer".to_owned(), Attribute::string("7"))]);
         IngestMessage::new("id".to_owned(), queue.to_owned(), body.to_owned(), attributes, &system(entries))
     }
 
@@ -207,15 +230,13 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_letter_contains_the_reason_only_if_it_fits() {
-        let problem = Problem::new(ErrorCode::TooLarge, "record too large");
-        let codes = [10, BATCH_BYTES_MAX - 50].map(|length| {
-            let message = message("arn:q", &"x".repeat(length), &[("SentTimestamp", "1")]).unwrap();
-            let letter = message.to_dead_letter("https://sqs/1/dead", &problem);
-            assert!(letter.bytes() <= BATCH_BYTES_MAX && letter.attributes["customer"] == "7");
-            letter.attributes.get("carnax-code").cloned()
-        });
-        assert_eq!(codes, [Some("too_large".to_owned()), None]);
+    fn a_binary_attribute_can_be_the_key_and_changes_no_hash() {
+        let mut message = message("arn:q", "x", &[("SentTimestamp", "1")]).unwrap();
+        let number = Attribute::from_fields("Number".to_owned(), Some("7".to_owned()), None).unwrap();
+        let binary = Attribute::from_fields("Binary".to_owned(), None, Some(vec![0, 255])).unwrap();
+        message.attributes = [("customer".to_owned(), number), ("id".to_owned(), binary)].into();
+        assert_eq!(message.hash(), message_hash("x", &system(&[("customer", "7")])));
+        assert_eq!(message.key(&"attribute:id".parse().unwrap()).unwrap().unwrap(), [0, 255][..]);
     }
 
     #[test]

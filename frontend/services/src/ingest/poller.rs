@@ -186,8 +186,8 @@ impl Ingest {
 }
 
 fn from_received(arn: &str, message: ReceivedMessage) -> IngestMessage {
-    let ReceivedMessage { id, body, attributes, group, sequence, sent, .. } = message;
-    IngestMessage { id, queue: arn.to_owned(), body, attributes, group, sequence, sent }
+    let ReceivedMessage { id, body, attributes, trace_header, group, sequence, sent, .. } = message;
+    IngestMessage { id, queue: arn.to_owned(), body, attributes, trace_header, group, sequence, sent }
 }
 
 /// Logs the first error of a batch call.

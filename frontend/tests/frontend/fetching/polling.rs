@@ -94,7 +94,7 @@ async fn send(queue: &CountingQueue, numbers: std::ops::Range<usize>) {
             body: number.to_string(),
             group: Some(GROUPS[number % 3].to_owned()),
             deduplication: Some(number.to_string()),
-            attributes: BTreeMap::new(),
+            ..OutgoingMessage::default()
         };
         carnax_queue::send_one(queue, &message).await.unwrap();
     }

@@ -264,6 +264,7 @@ impl MessageQueue for RemoteQueue {
                 receipt: Receipt::new(delivery.receipt),
                 body: delivery.body,
                 attributes: BTreeMap::new(),
+                trace_header: None,
                 group: delivery.group,
                 sequence: delivery.sequence,
                 sent: Timestamp::from_millis(delivery.sent),
