@@ -25,6 +25,7 @@
 mod console;
 mod run;
 
+pub use carnax_frontend_base::iam::{IamAdmins, IamCaller, InvalidArn};
 pub use carnax_frontend_http::{Permission, Route, routes};
 pub use carnax_frontend_kafka::InvalidAddress;
 pub use carnax_frontend_log::fetch::respond::ResponseLimit;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_frontend_base::access::admission::RequestLimiter;
-use carnax_frontend_base::config::{AppendSettings, Role, Settings, TokenRequirement};
+use carnax_frontend_base::config::{AccessRule, AppendSettings, Role, Settings, TokenRequirement};
 use carnax_frontend_base::health::{Health, ObservedStore};
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_frontend_base::metadata_client::feed::CommitFeed;
@@ -169,6 +169,9 @@ fn validate(settings: &Settings) -> Result<TokenRequirement, RunError> {
     if bytes < minimum {
         return Err(RunError::AppendMemory { bytes, minimum });
     }
+    if settings.access == Some(AccessRule::Iam) && settings.iam_admins.is_none() {
+        return Err(RunError::IamAccess);
+    }
     for arn in settings.ingest.iter().flat_map(IngestRules::queues) {
         queue_url(arn).map_err(|reason| RunError::Queue { queue: arn.to_owned(), reason })?;
     }
@@ -214,7 +217,7 @@ impl Frontend {
     /// frontend in the metadata cluster.
     ///
     /// # Errors
-    /// `AppendMemory`, `OpenAccess`, `Tls`, `Metadata`, `Identity`.
+    /// `AppendMemory`, `OpenAccess`, `IamAccess`, `Tls`, `Metadata`, `Identity`.
     pub fn new(settings: &Settings, components: Components, name: &str) -> Result<Self, RunError> {
         let token_requirement = validate(settings)?;
         let Components { clock, entropy, network, object_store, queues } = components;

@@ -5,7 +5,7 @@
 //! is therefore rejected everywhere within ten seconds, also by open streams. If a token cannot be verified, the
 //! request is rejected, unless it asks for the [metrics or the status](Access::authenticate_for_diagnosis) of an outage.
 //!
-//! JWTs and client certificates are verified by [`identity`].
+//! JWTs and client certificates are verified by [`identity`]. In Lambda, AWS verifies [IAM callers](crate::iam).
 //!
 //! The route table of the HTTP API contains the permission for each route. Handlers check the permissions
 //! for resources in the body with the [`Caller`].
@@ -14,6 +14,7 @@ pub mod admission;
 mod caller;
 mod credentials;
 mod evidence;
+mod iam_callers;
 pub mod identity;
 pub mod memory;
 mod presented;
@@ -36,6 +37,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::config::TokenRequirement;
 use crate::health::{Health, Status};
+use crate::iam::IamAdmins;
 use crate::metadata_client::MetadataClient;
 use crate::metrics::Metrics;
 use crate::quota::QuotaLimiter;
@@ -61,6 +63,8 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Access {
     requirement: TokenRequirement,
     pub providers: Option<Arc<Providers>>,
+    /// `None` unless IAM callers are principals.
+    iam_admins: Option<IamAdmins>,
     client: Arc<MetadataClient>,
     clock: Arc<dyn Clock>,
     tokens: TokenCache,
@@ -73,6 +77,7 @@ impl Access {
     pub fn new(
         requirement: TokenRequirement,
         providers: Option<Arc<Providers>>,
+        iam_admins: Option<IamAdmins>,
         client: Arc<MetadataClient>,
         clock: Arc<dyn Clock>,
         quotas: Arc<QuotaLimiter>,
@@ -80,7 +85,7 @@ impl Access {
     ) -> Self {
         let tokens = TokenCache::new(Arc::clone(&client), Arc::clone(&clock), Arc::clone(&metrics));
         let rights = RightsCache::new(Arc::clone(&client), Arc::clone(&clock));
-        Self { requirement, providers, client, clock, tokens, rights, quotas, metrics }
+        Self { requirement, providers, iam_admins, client, clock, tokens, rights, quotas, metrics }
     }
 
     /// Authenticates a request.
@@ -94,6 +99,7 @@ impl Access {
             Presented::Invalid(reason) => Err(unauthenticated(reason)),
             Presented::Token(token) => self.verify(Credentials::Token(token)).await,
             Presented::Evidence(evidence) => self.verify_evidence(evidence).await,
+            Presented::Iam(caller) => self.admit_iam(caller).await,
             Presented::Password { user, password } => {
                 return self.authenticate_password(&user, &password).await;
             }
@@ -106,7 +112,7 @@ impl Access {
     /// # Errors
     /// As [`authenticate`](Self::authenticate).
     pub async fn authenticate_leniently(&self, presented: Presented) -> Result<Caller, Problem> {
-        let is_ignored = !matches!(presented, Presented::Token(_) | Presented::Nothing)
+        let is_ignored = !matches!(presented, Presented::Token(_) | Presented::Iam(_) | Presented::Nothing)
             && self.anonymous(self.requirement).await.is_ok();
         self.authenticate(if is_ignored { Presented::Nothing } else { presented }).await
     }
@@ -144,6 +150,7 @@ impl Access {
                 let cached = self.tokens.last_known(token.id()).ok_or(problem)?;
                 self.verify_with(Credentials::Token(token), &cached).await
             }
+            Presented::Iam(caller) => self.iam_admin(caller).ok_or(problem),
             _ => Err(problem),
         }
     }
@@ -194,7 +201,7 @@ impl Access {
             }
             None => self.anonymous(self.requirement).await,
         };
-        Ok(Caller { witness: caller.witness.clone(), ..current? })
+        Ok(Caller { witness: caller.witness.clone(), iam: caller.iam.clone(), ..current? })
     }
 
     /// Authenticates the caller of a long poll again. If its JWT has expired since, the client can retry with the next one.
@@ -222,8 +229,13 @@ impl Access {
         if is_open {
             return Ok(Caller::new(Identity::Anonymous));
         }
-        let detail = "access token required: send `Authorization: Bearer carnax_<id>_<secret>`";
-        Err(unauthenticated(detail))
+        Err(unauthenticated(match self.iam_admins {
+            Some(_) => {
+                "IAM caller or access token required: sign the request for an endpoint with IAM authorization, or send \
+                 `Authorization: Bearer carnax_<id>_<secret>`"
+            }
+            None => "access token required: send `Authorization: Bearer carnax_<id>_<secret>`",
+        }))
     }
 
     fn verify_evidence(&self, evidence: Arc<Evidence>) -> BoxFuture<'_, Result<Caller, Problem>> {

@@ -1,5 +1,6 @@
 //! The settings of a frontend: command-line flags and environment variables, parsed into typed values.
 
+mod access_rule;
 mod cors;
 pub mod ingest_rules;
 pub mod memory;
@@ -17,6 +18,8 @@ use carnax_platform::tls::{ClusterTlsSettings, IncompleteTls, TlsError, TlsFiles
 use clap::{Args, Command, FromArgMatches, Parser, ValueEnum};
 
 use crate::deliberate_bugs::DeliberateBugs;
+use crate::iam::IamAdmins;
+pub use access_rule::{AccessRule, TokenRequirement};
 pub use cors::CorsSettings;
 use ingest_rules::IngestRules;
 pub use memory::MemorySettings;
@@ -57,26 +60,6 @@ pub enum Role {
     Serve,
     /// Run maintenance jobs.
     Maintain,
-}
-
-/// Which requests require an access token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum AccessRule {
-    /// All requests require a token.
-    Tokens,
-    /// No request requires a token; allowed only on loopback addresses.
-    Open,
-    /// No request requires a token: every client that can reach the frontend has full access.
-    OpenToTheNetwork,
-}
-
-/// Whether requests need an access token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TokenRequirement {
-    Always,
-    /// If the cluster has at least one token.
-    IfAnyExist,
-    Never,
 }
 
 /// Settings of one frontend.
@@ -149,6 +132,9 @@ pub struct Settings {
     /// requests, such as Lambda.
     #[arg(skip)]
     pub watch_commits_on_demand: bool,
+    /// The administrators with the access rule `iam`; `None` in programs whose requests have no IAM callers.
+    #[arg(skip)]
+    pub iam_admins: Option<IamAdmins>,
     /// Whether the role `maintain` polls for the jobs of tables. Simulations without tables turn it off.
     #[arg(skip = true)]
     pub table_worker: bool,
@@ -355,7 +341,7 @@ impl Settings {
     pub fn token_requirement_on(&self, listen: &str) -> Option<TokenRequirement> {
         match (self.access, is_loopback(listen)) {
             _ if self.identity.is_some() => Some(TokenRequirement::Always),
-            (Some(AccessRule::Tokens), _) | (None, false) => Some(TokenRequirement::Always),
+            (Some(AccessRule::Tokens | AccessRule::Iam), _) | (None, false) => Some(TokenRequirement::Always),
             (None, true) => Some(TokenRequirement::IfAnyExist),
             (Some(AccessRule::Open), true) | (Some(AccessRule::OpenToTheNetwork), _) => {
                 Some(TokenRequirement::Never)

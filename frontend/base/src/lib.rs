@@ -6,6 +6,7 @@ pub mod config;
 pub mod cpu_bound;
 pub mod deliberate_bugs;
 pub mod health;
+pub mod iam;
 pub mod metadata_client;
 pub mod metrics;
 pub mod quota;

@@ -20,6 +20,7 @@ use tower::ServiceExt;
 
 use crate::environment::{Environment, Invocation};
 use crate::gateway::Gateway;
+use crate::iam;
 
 /// Returns a complete response. An event stream contains the events until the deadline, or as many as fit.
 pub(crate) async fn respond_buffered(
@@ -132,7 +133,7 @@ async fn handle(
     };
     let deadlines = environment.deadlines(end);
     let method = request.method().clone();
-    let mut request = without_stage(request, deadlines.work);
+    let mut request = for_router(request, deadlines.work);
     if let Some(limit) = limit {
         request.extensions_mut().insert(limit);
     }
@@ -149,9 +150,10 @@ async fn handle(
     (Some(invocation), response)
 }
 
-/// Converts a request for the router: removes the stage of an API Gateway from the path, and sets the deadline for long
-/// polls.
-fn without_stage(request: Request, deadline: Instant) -> http::Request<Body> {
+/// Converts a request for the router: removes the stage of an API Gateway from the path, and sets the IAM caller and the
+/// deadline for long polls.
+fn for_router(mut request: Request, deadline: Instant) -> http::Request<Body> {
+    iam::identify(&mut request);
     let raw_path = request.raw_http_path().to_owned();
     let stage = request.request_context_ref().and_then(stage_of);
     let path =
@@ -159,7 +161,8 @@ fn without_stage(request: Request, deadline: Instant) -> http::Request<Body> {
     let path = path.filter(|path| path.starts_with('/')).unwrap_or(raw_path);
     let peer = request.request_context_ref().and_then(peer_of);
     let (mut parts, body) = request.into_parts();
-    let query = parts.uri.query().map_or(String::new(), |query| format!("?{query}"));
+    let query =
+        parts.uri.query().map_or(String::new(), |query| format!("?{}", iam::without_signature(query)));
     if let Ok(target) = PathAndQuery::try_from(format!("{path}{query}")) {
         parts.uri = target.into();
     }

@@ -17,6 +17,7 @@
 mod environment;
 mod gateway;
 mod http;
+mod iam;
 mod ingest;
 mod maintenance;
 mod monitor;
@@ -28,6 +29,7 @@ mod documentation;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use carnax_frontend::AccessRule;
 use lambda_http::{Error, Request, RequestExt, service_fn};
 use lambda_runtime::LambdaEvent;
 use tokio::time::Instant;
@@ -41,6 +43,12 @@ async fn main() -> Result<(), Error> {
     let options =
         options.with_lambda_defaults(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
     options.log.start("info")?;
+    if options.role == Role::Http
+        && options.frontend.access != Some(AccessRule::Iam)
+        && options.iam_admins.as_ref().is_some_and(|admins| !admins.is_empty())
+    {
+        tracing::warn!("CARNAX_IAM_ADMINS ignored: it needs CARNAX_ACCESS=iam");
+    }
     let role = options.role;
     let response_mode = options.response_mode;
     let ingest_rules = options.ingest.clone();

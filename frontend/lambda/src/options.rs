@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use carnax_frontend::ingest::IngestRules;
-use carnax_frontend::{AccessRule, Settings};
+use carnax_frontend::{AccessRule, IamAdmins, Settings};
 use carnax_platform::quantity;
 use carnax_platform::telemetry::LogSettings;
 use clap::{Parser, ValueEnum};
@@ -47,6 +47,9 @@ pub(crate) struct Options {
     /// Maximum time between two events, in milliseconds; above it, the connections and caches are replaced.
     #[arg(long = "stale-ms", env = "CARNAX_LAMBDA_STALE_MS", value_name = "MS", default_value = "30000", value_parser = quantity::millis)]
     pub(crate) idle_max: Duration,
+    /// ARNs of the IAM roles and users that may do everything with --access iam, comma-separated; at most 100.
+    #[arg(long, env = "CARNAX_IAM_ADMINS", value_name = "ARN,…")]
+    pub(crate) iam_admins: Option<IamAdmins>,
     /// SQS queues and their topics: a JSON list of {"queue": ARN, "topic": name, "key": source, "dead_letters": URL}.
     #[arg(long, env = "CARNAX_INGEST", value_name = "JSON", required_if_eq("role", "sqs-ingest"))]
     pub(crate) ingest: Option<IngestRules>,
@@ -66,6 +69,7 @@ impl Options {
     pub(crate) fn with_lambda_defaults(mut self, variable: impl Fn(&str) -> Option<String>) -> Self {
         let is_unset = |name: &str| variable(name).is_none();
         self.frontend.watch_commits_on_demand = true;
+        self.frontend.iam_admins = Some(self.iam_admins.clone().unwrap_or_default());
         if variable("AWS_LAMBDA_LOG_FORMAT").is_some_and(|format| format == "JSON") {
             self.log.json = true;
         }

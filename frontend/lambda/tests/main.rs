@@ -9,6 +9,7 @@ mod lambda {
 
     mod audit;
     mod http;
+    mod iam;
     mod ingest;
     mod maintenance;
     mod monitor;

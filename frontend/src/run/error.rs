@@ -35,6 +35,12 @@ pub enum RunError {
         /// The listen address.
         listen: String,
     },
+    /// The access rule `iam` is set in a program whose requests have no IAM callers.
+    #[error(
+        "--access iam outside Lambda: only Lambda reports the IAM caller of a request; use --access tokens in a frontend \
+         process"
+    )]
+    IamAccess,
     /// The addresses of the metadata nodes are missing or invalid.
     #[error("invalid addresses of metadata nodes")]
     Metadata(#[source] io::Error),

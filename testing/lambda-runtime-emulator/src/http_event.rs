@@ -49,3 +49,33 @@ pub fn load_balancer(method: &str, path: &str, query: &[(&str, &str)]) -> Value 
         "headers": {"host": "lb.example"}, "body": "", "isBase64Encoded": false,
     })
 }
+
+/// Adds the headers of a request that was signed with Signature Version 4. The signature is not valid.
+pub fn signed(mut event: Value) -> Value {
+    let authorization = "AWS4-HMAC-SHA256 Credential=test/20200312/us-east-1/lambda/aws4_request, \
+                         SignedHeaders=host;x-amz-date, Signature=00";
+    for (name, value) in [("authorization", authorization), ("x-amz-date", "20200312T190358Z")] {
+        event["headers"][name] = value.into();
+        if let Some(headers) = event.get_mut("multiValueHeaders") {
+            headers[name] = json!([value]);
+        }
+    }
+    event
+}
+
+/// The event of a signed request after IAM has authenticated its caller, such as
+/// `arn:aws:sts::123456789012:assumed-role/NAME/SESSION`. Load balancers have no IAM authorization.
+pub fn from_iam_caller(event: Value, arn: &str) -> Value {
+    let mut event = signed(event);
+    let account = arn.split(':').nth(4);
+    if event["version"] == "2.0" {
+        event["requestContext"]["authorizer"] = json!({"iam": {
+            "accessKey": "test", "accountId": account, "callerId": "id", "cognitoIdentity": null,
+            "principalOrgId": null, "userArn": arn, "userId": "id",
+        }});
+    } else if let Some(identity) = event.pointer_mut("/requestContext/identity") {
+        identity["accountId"] = account.into();
+        identity["userArn"] = arn.into();
+    }
+    event
+}

@@ -19,6 +19,7 @@ use super::credentials::Credentials;
 use super::evidence::Evidence;
 use super::unauthenticated;
 use crate::audit::{Event, Witness};
+use crate::iam::{self, IamCaller};
 
 /// The result of a login.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub struct Principal {
     pub name: String,
     /// Each `Group:NAME`, sorted.
     pub groups: Vec<String>,
-    /// The source of the identity: `token`, `signed-url`, `password`, or a provider of the identity file.
+    /// The source of the identity: `token`, `signed-url`, `password`, `iam`, or a provider of the identity file.
     pub provider: String,
     pub expires: Option<Timestamp>,
     account: TokenId,
@@ -38,6 +39,7 @@ pub struct Principal {
 pub struct Caller {
     pub(super) identity: Identity,
     pub(super) witness: Option<Witness>,
+    pub(super) iam: Option<IamCaller>,
 }
 
 #[derive(Clone)]
@@ -61,13 +63,15 @@ pub(super) enum Proof {
     Password(Mechanism),
     /// A provider of the identity file accepts this.
     Provider(Arc<Evidence>),
+    /// AWS has authenticated the request.
+    Iam,
 }
 
 impl Principal {
     /// A user that is not an access token. The names are without `User:` and `Group:`.
     ///
     /// # Errors
-    /// `unauthenticated` if a name is invalid, or there are too many groups.
+    /// `unauthenticated` if a name is invalid or reserved, or there are too many groups.
     pub(crate) fn new(
         user: &str,
         groups: impl IntoIterator<Item = String>,
@@ -90,7 +94,17 @@ impl Principal {
                  {PRINCIPAL_BYTES_MAX} bytes as a principal"
             )));
         }
+        if iam::is_reserved(&name) {
+            return Err(unauthenticated(&format!(
+                "{name} is reserved for an IAM caller: give the identity provider a prefix"
+            )));
+        }
         Ok(Self { account: user::account(&name), name, groups, provider: provider.to_owned(), expires })
+    }
+
+    pub(super) fn of_iam(caller: &IamCaller) -> Self {
+        let (name, provider) = (caller.principal().to_owned(), iam::PROVIDER.to_owned());
+        Self { account: user::account(&name), name, groups: Vec::new(), provider, expires: None }
     }
 
     pub(super) fn of_token(credentials: &Credentials, expires: Option<Timestamp>) -> Self {
@@ -107,7 +121,7 @@ impl Principal {
 
 impl Caller {
     pub(super) fn new(identity: Identity) -> Self {
-        Self { identity, witness: None }
+        Self { identity, witness: None, iam: None }
     }
 
     pub(super) fn of(principal: Arc<Principal>, proof: Proof, permissions: Permissions) -> Self {
@@ -141,6 +155,11 @@ impl Caller {
     /// `None` if the caller is anonymous.
     pub fn principal(&self) -> Option<&Principal> {
         self.known().map(|known| &*known.principal)
+    }
+
+    /// The IAM caller of a request without other credentials, also if it counts as anonymous.
+    pub fn iam(&self) -> Option<&IamCaller> {
+        self.iam.as_ref()
     }
 
     /// The owner of the caller's quotas, usage, shares and idempotency keys: the id of its token, or the
@@ -240,6 +259,10 @@ impl Caller {
             (Decision::NoMatch, Proof::Token(_), Some(grant)) => {
                 format!("access token {} does not allow {grant} on {shown}", principal.account)
             }
+            (Decision::NoMatch, Proof::Iam, _) => format!(
+                "the ACLs of {name} do not allow {operation} on {shown}; an administrator can run: {}",
+                granting_command(name, operation, resource)
+            ),
             _ => format!("the ACLs of {name} do not allow {operation} on {shown}"),
         };
         self.note(operation.as_str(), resource, Some(&detail));
@@ -264,6 +287,22 @@ impl Caller {
             Identity::Known(known) => Some(known),
         }
     }
+}
+
+/// The shell command that allows an operation. A pattern becomes its prefix; `NAME` is left for the reader to choose.
+fn granting_command(principal: &str, operation: Operation, resource: Resource<'_>) -> String {
+    let resource = match resource {
+        Resource::Topic(pattern) => match pattern.split_once(['*', '?', '[']) {
+            None => format!("topic/{pattern}"),
+            Some(("", _)) => "topic/NAME".to_owned(),
+            Some((prefix, _)) => format!("topic/{prefix}*"),
+        },
+        Resource::Group(name) => format!("group/{name}"),
+        Resource::TransactionalId(name) => format!("transactional-id/{name}"),
+        Resource::Cluster => "cluster".to_owned(),
+    };
+    let [principal, resource] = [principal, &resource].map(|word| word.replace('\'', r"'\''"));
+    format!("carnax acl add '{principal}' --operation {operation} --resource '{resource}'")
 }
 
 impl fmt::Debug for Caller {

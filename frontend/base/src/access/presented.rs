@@ -9,6 +9,7 @@ use http::Request;
 use http::header::AUTHORIZATION;
 
 use super::evidence::Evidence;
+use crate::iam::IamCaller;
 
 #[derive(Clone)]
 #[expect(missing_debug_implementations, reason = "contains secrets, which must not be logged")]
@@ -18,10 +19,11 @@ pub enum Presented {
     Token(Token),
     Evidence(Arc<Evidence>),
     Password { user: String, password: String },
+    Iam(IamCaller),
 }
 
 impl Presented {
-    /// The `Authorization` header, or else the certificate of the connection.
+    /// The `Authorization` header, or else the IAM caller or the certificate of the connection.
     pub fn of<B>(request: &Request<B>) -> Self {
         let mut values = request.headers().get_all(AUTHORIZATION).iter();
         match (values.next(), values.next()) {
@@ -30,6 +32,9 @@ impl Presented {
                 "invalid Authorization header: expected `Bearer carnax_<id>_<secret>`, a JWT, or Basic",
             )),
             (None, _) => {
+                if let Some(caller) = request.extensions().get::<IamCaller>() {
+                    return Self::Iam(caller.clone());
+                }
                 // Browsers also present their certificate for requests that a foreign page makes.
                 let site = request.headers().get("sec-fetch-site");
                 let is_own = site.is_none_or(|site| site == "same-origin" || site == "none");

@@ -42,7 +42,8 @@ impl Access {
             let rules = self.rights.rules(name, &principal.groups, cluster.revision).await?;
             self.quotas.set_user_quotas(principal.account(), name, &own.quotas);
             self.record_login(&principal, &own, cluster.log_time).await;
-            Ok(Caller::of(principal, proof, Permissions { grants: Vec::new(), rules }))
+            let grants = Vec::from_iter(self.configured_grant(name));
+            Ok(Caller::of(principal, proof, Permissions { grants, rules }))
         })
     }
 

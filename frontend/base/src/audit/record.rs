@@ -24,6 +24,9 @@ pub struct Origin {
     /// `None` without valid credentials.
     pub principal: Option<String>,
     pub provider: Option<String>,
+    /// The role session of an IAM caller.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session: Option<String>,
     pub address: Option<IpAddr>,
     pub client: String,
     pub protocol: &'static str,

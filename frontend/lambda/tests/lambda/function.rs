@@ -38,6 +38,9 @@ impl Function {
         let mut settings = FunctionSettings::new(env!("CARGO_BIN_EXE_carnax-lambda"))
             .variable("CARNAX_LAMBDA_ROLE", "http")
             .variable("CARNAX_METADATA", &metadata.address)
+            .variable("AWS_EC2_METADATA_DISABLED", "true")
+            .variable("AWS_ACCESS_KEY_ID", "test")
+            .variable("AWS_SECRET_ACCESS_KEY", "test")
             .variable("CARNAX_ACCESS", "open-to-the-network")
             .variable("CARNAX_OBJECT_STORE", &metadata.object_store);
         for (name, value) in variables {
@@ -50,6 +53,13 @@ impl Function {
     /// Invokes the function and returns its response.
     pub async fn invoke(&self, payload: &Value) -> Value {
         self.0.invoke(payload).await.unwrap()
+    }
+
+    /// Invokes the function with an HTTP event, and returns the status and the JSON body, which is null if there is none.
+    pub async fn call(&self, event: &Value) -> (u64, Value) {
+        let response = self.invoke(event).await;
+        let body = response["body"].as_str().and_then(|body| serde_json::from_str(body).ok());
+        (response["statusCode"].as_u64().unwrap(), body.unwrap_or_default())
     }
 
     /// Creates a topic through a function with the role `http`. Retries until the metadata node has become leader.

@@ -8,7 +8,8 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::memory::reserve;
 use carnax_frontend_base::access::{CACHE_TTL, Caller};
-use carnax_frontend_base::audit::{Attempt, AuditLog, Change, Event, Origin, Record, Witness};
+use carnax_frontend_base::audit::{Attempt, AuditLog, Change, Event, Origin, Record, Witness, cut};
+use carnax_frontend_base::iam::{self, IamCaller};
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_frontend_log::append::AppendContext;
 use carnax_rpc::concern::ReportAuditDelay;
@@ -145,6 +146,10 @@ impl Services {
             }
             Err(_) => return authenticated,
         };
+        let iam = authenticated.as_ref().ok().and_then(Caller::iam);
+        let principal = principal.map(|principal| (principal.name.as_str(), principal.provider.as_str()));
+        // Where access is open, an IAM caller has no principal for its permissions.
+        let principal = principal.or(iam.map(|caller| (caller.principal(), iam::PROVIDER)));
         let state = match principal.is_some() || refusal.is_some() {
             true => self.recent_audit_state().await,
             false => AuditState::Unused,
@@ -152,8 +157,9 @@ impl Services {
         let has_logins = principal.is_some() || self.settings.identity.is_some();
         let is_recorded = state == AuditState::On || state == AuditState::Unused && has_logins;
         let origin = Origin {
-            principal: principal.map(|principal| principal.name.clone()),
-            provider: principal.map(|principal| principal.provider.clone()),
+            principal: principal.map(|(name, _)| name.to_owned()),
+            provider: principal.map(|(_, provider)| provider.to_owned()),
+            session: iam.and_then(IamCaller::session).map(cut),
             ..origin
         };
         let witness = Witness {

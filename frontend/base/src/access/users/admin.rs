@@ -4,11 +4,12 @@ use carnax_core::access::TokenId;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::acl::{self, ChangeAcls, FindRights, Permissions, REQUEST_ACLS_MAX, USER_PREFIX};
-use carnax_rpc::user::{AlterUsers, REQUEST_USERS_MAX, UserRefusal};
+use carnax_rpc::user::{AlterUsers, REQUEST_USERS_MAX, UserChange, UserRefusal};
 use carnax_rpc::{FindToken, LEVEL_0_4};
 use futures::future::BoxFuture;
 
 use crate::access::Access;
+use crate::iam;
 use crate::metadata_client::CommandError;
 
 impl Access {
@@ -19,6 +20,7 @@ impl Access {
             check_count("ACLs", command.add.len() + command.remove.len(), REQUEST_ACLS_MAX)?;
             let checked = command.add.iter().chain(&command.remove).try_for_each(acl::Acl::check);
             checked.map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
+            command.add.iter().try_for_each(|acl| check_iam_name(&acl.principal))?;
             self.client.check_level(LEVEL_0_4, "an ACL").await?;
             let changed =
                 self.client.idempotent_command(command).await.map_err(CommandError::into_problem)?;
@@ -28,13 +30,14 @@ impl Access {
     }
 
     /// # Errors
-    /// `too_large`, `feature_level_too_low`, and those of a command.
+    /// `invalid_value`, `too_large`, `feature_level_too_low`, and those of a command.
     pub fn alter_users(
         &self,
         command: AlterUsers,
     ) -> BoxFuture<'_, Result<Vec<Option<UserRefusal>>, Problem>> {
         Box::pin(async move {
             check_count("users", command.changes.len(), REQUEST_USERS_MAX)?;
+            command.changes.iter().try_for_each(|(principal, change)| check_change(principal, change))?;
             self.client.check_level(LEVEL_0_4, "a user").await?;
             let altered = self.client.command(command).await.map_err(CommandError::into_problem)?;
             self.rights.note_change(altered.revision);
@@ -45,8 +48,9 @@ impl Access {
     /// The current permissions of any principal, and the groups of its last login, which they include.
     ///
     /// # Errors
-    /// `feature_level_too_low`, `no_quorum`.
+    /// `invalid_value`, `feature_level_too_low`, `no_quorum`.
     pub async fn permissions_of(&self, principal: &str) -> Result<(Permissions, Vec<String>), Problem> {
+        check_iam_name(principal)?;
         self.client.check_level(LEVEL_0_4, "an ACL").await?;
         let mut found = self.client.query(FindRights { principals: vec![principal.to_owned()] }).await?;
         let groups =
@@ -54,11 +58,26 @@ impl Access {
         let rules = self.rights.rules(principal, &groups, found.revision).await?;
         let id = principal.strip_prefix(USER_PREFIX).and_then(|name| name.parse::<TokenId>().ok());
         let token = self.client.query(FindToken::new(id)).await?.token;
-        Ok((
-            Permissions { grants: token.map_or_else(Vec::new, |token| token.description.grants), rules },
-            groups,
-        ))
+        let mut grants = token.map_or_else(Vec::new, |token| token.description.grants);
+        grants.extend(self.configured_grant(principal));
+        Ok((Permissions { grants, rules }, groups))
     }
+}
+
+/// Deletions are always allowed.
+fn check_change(principal: &str, change: &UserChange) -> Result<(), Problem> {
+    match change {
+        UserChange::SetCredential(_) if iam::is_reserved(principal) => Err(Problem::new(
+            ErrorCode::InvalidValue,
+            format!("invalid user for a password: {principal:.300} is reserved for an IAM caller"),
+        )),
+        UserChange::SetQuotas(quotas) if !quotas.is_unlimited() => check_iam_name(principal),
+        _ => Ok(()),
+    }
+}
+
+fn check_iam_name(principal: &str) -> Result<(), Problem> {
+    iam::check_principal(principal).map_err(|reason| Problem::new(ErrorCode::InvalidValue, reason))
 }
 
 fn check_count(name: &str, count: usize, max: usize) -> Result<(), Problem> {

@@ -40,7 +40,7 @@ pub(crate) struct WhoamiResponse {
     #[serde(skip_serializing_if = "Option::is_none")]
     principal: Option<String>,
     groups: Vec<String>,
-    /// The source of the identity: `token`, `password`, `certificate`, or the issuer of a JWT.
+    /// The source of the identity: `token`, `password`, `certificate`, `iam`, or the issuer of a JWT.
     #[serde(skip_serializing_if = "Option::is_none")]
     provider: Option<String>,
     /// The end of the login, in milliseconds since 1970.
