@@ -259,6 +259,9 @@ impl Frontend {
             in_progress: appends.clone(),
             draining: draining.clone(),
         });
+        if settings.watch_commits_on_demand {
+            context.quotas.enable_sharing();
+        }
         let access = access(settings, token_requirement, &context, &tls, &closing)?;
         let feed = Arc::new(CommitFeed::new(settings.deliberate_bugs));
         let fetch = Arc::new(fetch(settings, &context, Arc::clone(&topics), Arc::clone(&feed), cache));
@@ -355,6 +358,7 @@ impl Frontend {
             self.uploads.wait().await;
             self.services.queues.wait_until_idle().await;
             self.commits.closed().await;
+            self.services.fetch.quotas.share(&self.services.client).await;
             self.services.usage.report_if_due().await;
         })
     }

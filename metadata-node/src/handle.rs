@@ -49,6 +49,7 @@ use crate::local::mirror_workers::MirrorWorkers;
 use crate::local::old_frontends::OldFrontends;
 use crate::local::queue_quota::QueueQuota;
 use crate::local::read_activity::ReadActivity;
+use crate::local::shared_quotas::SharedQuotas;
 use crate::local::usage::StoreUsage;
 use crate::metrics::Metrics;
 use crate::stamper::Stamper;
@@ -83,6 +84,7 @@ struct Inner {
     job_scan: JobScan,
     mirror_workers: Mutex<MirrorWorkers>,
     queue_quota: QueueQuota,
+    shared_quotas: SharedQuotas,
     findings: Mutex<Findings>,
     old_frontends: Mutex<OldFrontends>,
     /// Whether this node, as the leader, may still have to create the configured administrator token.
@@ -135,6 +137,7 @@ impl Handle {
             job_scan: JobScan::default(),
             mirror_workers: Mutex::default(),
             queue_quota: QueueQuota::default(),
+            shared_quotas: SharedQuotas::default(),
             findings: Mutex::default(),
             old_frontends: Mutex::default(),
             admin_token_pending,

@@ -10,4 +10,5 @@ pub(crate) mod mirror_workers;
 pub(crate) mod old_frontends;
 pub(crate) mod queue_quota;
 pub(crate) mod read_activity;
+pub(crate) mod shared_quotas;
 pub(crate) mod usage;

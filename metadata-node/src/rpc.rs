@@ -106,6 +106,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::ListManifests => list_manifests,
         rpc::FindToken => find_token,
         rpc::DescribeUsage => describe_usage,
+        rpc::quota::ShareQuotas => share_quotas,
         rpc::concern::ListConcerns => list_concerns,
         rpc::concern::DescribeNodeHealth => describe_node_health,
         rpc::concern::ReportAuditDelay => report_audit_delay,

@@ -32,6 +32,7 @@ mod missing;
 mod offsets;
 mod producer;
 mod queue;
+pub mod quota;
 mod registry;
 pub mod released;
 pub mod schedule;

@@ -1,9 +1,9 @@
 //! Enforces the quotas of tokens, users and topics, per second and per frontend (like a Kafka broker, KIP-13).
 //!
 //! A request may exceed the remaining quota. The following ones are then rejected until the excess has been made up
-//! for; the error contains the time to wait.
+//! for; the error contains the time to wait. The environments of Lambda functions share their quotas (`sharing`).
 
-mod bucket;
+mod sharing;
 pub mod usage;
 
 use std::collections::HashMap;
@@ -16,10 +16,11 @@ use carnax_core::name::TokenId;
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::quota::{Direction, Measure, Quotas};
 use carnax_platform::clock::Clock;
+use carnax_rpc::quota::Bucket;
 
 use crate::metadata_client::topics::Topic;
 use crate::metrics::Metrics;
-use bucket::Bucket;
+use sharing::Unshared;
 
 /// Number of buckets above which full ones are removed. A full bucket is equivalent to a new one.
 const BUCKETS_MAX: usize = 10_000;
@@ -35,10 +36,14 @@ pub struct QuotaLimiter {
 struct State {
     /// The tokens and users that had quotas at their last lookup, each with its name for error messages.
     tokens: HashMap<TokenId, (Quotas, String)>,
-    buckets: HashMap<(Subject, Direction, Measure), Bucket>,
+    buckets: HashMap<Key, Bucket>,
+    /// What the leader has not been told; `None` unless quotas are shared.
+    unshared: Option<HashMap<Key, Unshared>>,
     /// The number of buckets at which full ones are removed next.
     sweep_at: usize,
 }
+
+type Key = (Subject, Direction, Measure);
 
 /// The owner of a quota.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -161,7 +166,7 @@ impl QuotaLimiter {
         let now = self.clock.monotonic();
         let mut state = self.state();
         for charge in state.fetched_charges(token, topic, bytes) {
-            state.bucket(&charge, now).charge(charge.amount, now);
+            state.count(&charge, now);
         }
     }
 
@@ -180,7 +185,7 @@ impl QuotaLimiter {
             return Err(quota_exceeded(charge, wait));
         }
         for charge in charges {
-            state.bucket(charge, now).charge(charge.amount, now);
+            state.count(charge, now);
         }
         Ok(())
     }
@@ -228,6 +233,14 @@ impl State {
         let topic_charge = topic_charge(topic, Direction::Fetch, Measure::Bytes, bytes);
         let token_charge = self.token_charge(token, Direction::Fetch, Measure::Bytes, bytes);
         topic_charge.into_iter().chain(token_charge).collect()
+    }
+
+    fn count(&mut self, charge: &Charge, now: Duration) {
+        self.bucket(charge, now).charge(charge.amount, now);
+        if let Some(unshared) = self.unshared.as_mut().filter(|_| charge.amount > 0) {
+            let key = (charge.subject.clone(), charge.direction, charge.measure);
+            unshared.entry(key).or_insert_with(|| Unshared::new(now)).add(charge);
+        }
     }
 
     fn bucket(&mut self, charge: &Charge, now: Duration) -> &mut Bucket {

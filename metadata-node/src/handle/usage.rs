@@ -1,7 +1,9 @@
 //! The usage of the cluster: requests, records and bytes.
 
 use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 use carnax_metadata_state::answer;
+use carnax_rpc::quota::{QuotasShared, ShareQuotas};
 use carnax_rpc::{DescribeUsage, UsageDescription, UsageMonth};
 
 use super::Handle;
@@ -16,5 +18,10 @@ impl Handle {
             usage.requests = usage.requests.plus(self.store_usage().unreported(&view.state));
         }
         Ok(usage)
+    }
+
+    pub(crate) async fn share_quotas(&self, request: ShareQuotas) -> Result<QuotasShared, Problem> {
+        self.counted(self.live_term())?;
+        Ok(self.0.shared_quotas.share(request, self.log_time().since(Timestamp::EPOCH)))
     }
 }

@@ -11,7 +11,7 @@ const REFILL_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// The state of one quota. A new bucket is full.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Bucket {
+pub struct Bucket {
     /// When the bucket is full again, by the monotonic clock.
     full_at: Duration,
     per_second: u64,
@@ -19,7 +19,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     /// Changes the rate. The used amount stays the same and is refilled at the new rate.
-    pub(super) fn set_rate(&mut self, per_second: u64, now: Duration) {
+    pub fn set_rate(&mut self, per_second: u64, now: Duration) {
         if self.per_second == per_second {
             return;
         }
@@ -29,7 +29,7 @@ impl Bucket {
     }
 
     /// The time until one unit is available; zero if one is available now.
-    pub(super) fn wait(&self, now: Duration) -> Duration {
+    pub fn wait(&self, now: Duration) -> Duration {
         if self.per_second == 0 {
             return WAIT_MAX;
         }
@@ -39,7 +39,7 @@ impl Bucket {
     }
 
     /// Uses an amount, which may exceed the available one.
-    pub(super) fn charge(&mut self, amount: u64, now: Duration) {
+    pub fn charge(&mut self, amount: u64, now: Duration) {
         let Some(time) = (u128::from(amount) * 1_000_000_000).checked_div(u128::from(self.per_second)) else {
             return;
         };
@@ -47,8 +47,18 @@ impl Bucket {
         self.full_at = full_at.min(now.saturating_add(REFILL_MAX));
     }
 
+    /// The time until the bucket is full again.
+    pub fn refill(&self, now: Duration) -> Duration {
+        self.full_at.saturating_sub(now)
+    }
+
+    /// Takes over the [`refill`](Self::refill) of another bucket with this rate, if that is longer.
+    pub fn adopt(&mut self, refill: Duration, now: Duration) {
+        self.full_at = self.full_at.max(now.saturating_add(refill.min(REFILL_MAX)));
+    }
+
     /// Whether the bucket is full and thus equivalent to a new one.
-    pub(super) fn is_full(&self, now: Duration) -> bool {
+    pub fn is_full(&self, now: Duration) -> bool {
         self.full_at <= now
     }
 }
