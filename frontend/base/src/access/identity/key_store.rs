@@ -20,6 +20,9 @@ use super::remote;
 use crate::access::unauthenticated;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// Without an attempt to fetch the keys for this long, the process was suspended. A login then waits for an attempt, because
+/// a key may have been withdrawn.
+const ATTEMPT_AGE_MAX: Duration = Duration::from_secs(6 * 60);
 /// How long keys are used while their provider does not answer.
 const KEYS_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Any client can cause a fetch, with the id of an unknown key.
@@ -40,6 +43,8 @@ pub(super) struct KeyStore {
     pub(super) location: Location,
     pub(super) client: SimpleClient,
     published: Mutex<Option<Arc<Published>>>,
+    /// When the last fetch with a result has started.
+    attempted: Mutex<Duration>,
     /// Locked during a fetch.
     last_fetch: tokio::sync::Mutex<Option<Fetch>>,
     waiters: Semaphore,
@@ -82,9 +87,19 @@ impl KeyStore {
         client: SimpleClient,
         mut previous: impl Iterator<Item = &'a Self>,
     ) -> Self {
-        let published = Mutex::new(previous.find(|store| store.location == location).and_then(Self::latest));
+        let previous = previous.find(|store| store.location == location);
+        let published = Mutex::new(previous.and_then(Self::latest));
+        let attempted = Mutex::new(previous.map_or(Duration::ZERO, Self::attempted));
         let waiters = Semaphore::new(KEY_WAITERS_MAX);
-        Self { location, client, published, last_fetch: None.into(), waiters, failures: LogRate::default() }
+        Self {
+            location,
+            client,
+            published,
+            attempted,
+            last_fetch: None.into(),
+            waiters,
+            failures: LogRate::default(),
+        }
     }
 
     /// Kafka clients give up after a refusal. An unknown key is therefore refused only if the provider does not have it
@@ -97,23 +112,29 @@ impl KeyStore {
             let is_known = keys.iter().any(|key| key.kid.is_some() && key.kid == jwt.header.kid);
             is_known.then(|| Err(unauthenticated("invalid signature of the JWT")))
         };
-        if let Some(decided) = self.younger_than(KEYS_AGE_MAX, clock).as_deref().and_then(decide) {
+        if let Some(decided) = self.checked(clock).as_deref().and_then(decide) {
             return decided;
         }
-        decide(&*self.refresh(clock).await?)
+        let deciding = || self.checked(clock).filter(|published| decide(published).is_some());
+        let published = self.refresh(clock, deciding).await.or_else(|problem| {
+            self.younger_than(KEYS_AGE_MAX, clock)
+                .filter(|published| decide(published).is_some())
+                .ok_or(problem)
+        })?;
+        decide(&published)
             .unwrap_or_else(|| Err(unauthenticated("JWT is not signed with a key of its issuer")))
     }
 
     pub(super) async fn published(&self, clock: &dyn Clock) -> Result<Arc<Published>, Problem> {
         match self.younger_than(KEYS_AGE_MAX, clock) {
             Some(published) => Ok(published),
-            None => self.refresh(clock).await,
+            None => self.refresh(clock, || self.younger_than(KEYS_AGE_MAX, clock)).await,
         }
     }
 
     pub(super) async fn refresh_if_old(&self, clock: &dyn Clock) -> Result<(), Problem> {
         if self.younger_than(REFRESH_INTERVAL, clock).is_none() {
-            self.refresh(clock).await?;
+            self.refresh(clock, || self.younger_than(REFRESH_INTERVAL, clock)).await?;
         }
         Ok(())
     }
@@ -126,11 +147,19 @@ impl KeyStore {
         unavailable()
     }
 
-    /// The result of a fetch that starts after this call. Concurrent calls share one.
-    async fn refresh(&self, clock: &dyn Clock) -> Result<Arc<Published>, Problem> {
+    /// The result of a fetch that starts after this call. Concurrent calls share one. If a fetch is in progress, `sufficient`
+    /// can accept the keys that are known after it.
+    async fn refresh(
+        &self,
+        clock: &dyn Clock,
+        sufficient: impl FnOnce() -> Option<Arc<Published>>,
+    ) -> Result<Arc<Published>, Problem> {
         let called = clock.monotonic();
         let _waiting = self.waiters.try_acquire().map_err(|_| unavailable())?;
         let mut last_fetch = self.last_fetch.lock().await;
+        if let Some(published) = sufficient() {
+            return Ok(published);
+        }
         if let Some(last) = &*last_fetch {
             if let Some(result) = last.result.clone().filter(|_| last.started > called) {
                 return result;
@@ -142,6 +171,7 @@ impl KeyStore {
         if let Ok(published) = &result {
             *self.published.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(published));
         }
+        *self.attempted.lock().unwrap_or_else(PoisonError::into_inner) = fetch.started;
         fetch.result.insert(result).clone()
     }
 
@@ -166,6 +196,16 @@ impl KeyStore {
         // Keys of other types are ignored (RFC 7517, section 5).
         let keys = keys.into_iter().filter_map(|key| serde_json::from_value(key).ok()).collect();
         Ok(Published { keys, discovery, fetched })
+    }
+
+    /// The keys, if they may be used without an attempt to fetch them.
+    fn checked(&self, clock: &dyn Clock) -> Option<Arc<Published>> {
+        self.younger_than(KEYS_AGE_MAX, clock)
+            .filter(|_| clock.monotonic() < self.attempted() + ATTEMPT_AGE_MAX)
+    }
+
+    fn attempted(&self) -> Duration {
+        *self.attempted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn younger_than(&self, age: Duration, clock: &dyn Clock) -> Option<Arc<Published>> {
