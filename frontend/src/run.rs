@@ -227,8 +227,13 @@ impl Frontend {
         let tls = tls::open(settings, &clock)?;
         let client = metadata_client(settings, tls.network(Arc::clone(&network)), health.clone())?;
         let metrics = Arc::new(Metrics::new());
-        let usage =
-            Usage::new(Arc::clone(&client), Arc::clone(&object_store), Arc::clone(&metrics), &*entropy);
+        let usage = Usage::new(
+            Arc::clone(&client),
+            Arc::clone(&object_store),
+            Arc::clone(&metrics),
+            Arc::clone(&clock),
+            &*entropy,
+        );
         let usage = Arc::new(usage);
         let [draining, closing, abort] = std::array::from_fn(|_| CancellationToken::new());
         let cache = ReadCache::new(Arc::clone(&object_store), &settings.fetch, Arc::clone(&metrics));
@@ -259,9 +264,6 @@ impl Frontend {
             in_progress: appends.clone(),
             draining: draining.clone(),
         });
-        if settings.watch_commits_on_demand {
-            context.quotas.enable_sharing();
-        }
         let access = access(settings, token_requirement, &context, &tls, &closing)?;
         let feed = Arc::new(CommitFeed::new(settings.deliberate_bugs));
         let fetch = Arc::new(fetch(settings, &context, Arc::clone(&topics), Arc::clone(&feed), cache));
@@ -347,6 +349,20 @@ impl Frontend {
         self.wait_until_idle_boxed().await;
     }
 
+    /// With [`watch_commits_on_demand`](Settings::watch_commits_on_demand): adds the use of quotas since the last call to
+    /// that of the other frontends with this setting, and adopts their debt.
+    pub fn share_quotas(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.services.fetch.quotas.share(&self.services.client))
+    }
+
+    /// Replaces the connections to the metadata nodes after a suspension, in which they may have been dropped silently.
+    /// Also takes the request counts of the object store, so that its client can be replaced.
+    pub fn reconnect(&self) {
+        self.services.client.reconnect();
+        self.services.accept.context.log_clock.reset();
+        self.services.usage.update_metrics();
+    }
+
     /// The body of an `async fn` would be compiled again in each program that awaits it.
     fn wait_until_idle_boxed(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
@@ -358,7 +374,6 @@ impl Frontend {
             self.uploads.wait().await;
             self.services.queues.wait_until_idle().await;
             self.commits.closed().await;
-            self.services.fetch.quotas.share(&self.services.client).await;
             self.services.usage.report_if_due().await;
         })
     }

@@ -96,6 +96,18 @@ impl MetadataClient {
         Ok(Self { network, settings, health, nodes: Mutex::new(nodes), level_seen: AtomicU32::new(0) })
     }
 
+    /// Makes later calls use new connections.
+    pub fn reconnect(&self) {
+        let mut nodes = self.nodes();
+        for node in &mut nodes.configured {
+            *node = channel(&self.network, node.address()).expect("the address was valid before");
+        }
+        nodes.discovered.clear();
+        nodes.responsive = None;
+        let leader = nodes.leader.take();
+        nodes.leader = leader.and_then(|leader| self.channel_to(&mut nodes, leader.address()));
+    }
+
     /// The time for a call, including its retries.
     pub fn deadline(&self) -> Duration {
         self.settings.deadline

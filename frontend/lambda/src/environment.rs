@@ -2,11 +2,10 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 
 use carnax_core::time::Timestamp;
 use carnax_frontend::{Components, Frontend};
-use carnax_object_store::ObjectStoreSettings;
+use carnax_object_store::{ObjectStore, ObjectStoreSettings};
 use carnax_platform::clock::{Clock, SystemClock};
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
@@ -14,13 +13,15 @@ use carnax_queue::{Queues, SqsQueues};
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
+use crate::clock::ResumingClock;
 use crate::options::Options;
+use crate::store::ReplaceableStore;
 
-/// Creates frontends and replaces them after a long suspension.
+/// Creates a frontend, and replaces its connections after a long suspension.
 #[derive(Debug)]
 pub(crate) struct Environment {
     options: Options,
-    clock: Arc<dyn Clock>,
+    clock: Arc<ResumingClock<SystemClock>>,
     queues: Arc<dyn Queues>,
     cached: Mutex<Option<CachedFrontend>>,
     /// The number of events in progress; more than one only if the function is configured for concurrent events.
@@ -30,6 +31,7 @@ pub(crate) struct Environment {
 #[derive(Debug)]
 struct CachedFrontend {
     frontend: Arc<Frontend>,
+    store: Arc<ReplaceableStore>,
     /// The time of the last event, by the wall clock: the monotonic clock may stop during a suspension.
     last_used: Timestamp,
 }
@@ -56,14 +58,15 @@ impl Environment {
     pub(crate) fn new(options: Options) -> Self {
         Self {
             options,
-            clock: Arc::new(SystemClock::new()),
+            clock: Arc::new(ResumingClock::new(SystemClock::new())),
             queues: Arc::new(SqsQueues::default()),
             cached: Mutex::new(None),
             in_progress: watch::Sender::new(0),
         }
     }
 
-    /// Starts an invocation. Creates a frontend if there is none, or if the last event was too long ago.
+    /// Starts an invocation. Creates a frontend if there is none, and replaces its connections if the last event was too
+    /// long ago.
     ///
     /// # Errors
     /// The frontend cannot be created.
@@ -79,6 +82,8 @@ impl Environment {
     /// If the frontend is not idle by `end`, it is discarded.
     pub(crate) async fn finish(&self, invocation: Invocation, end: Instant) {
         let frontend = Arc::clone(&invocation.frontend);
+        // Also while other events are in progress, which may be always.
+        let _ = tokio::time::timeout_at(end, frontend.share_quotas()).await;
         // Dropped first, so that the counter contains only other invocations.
         drop(invocation);
         let mut in_progress = self.in_progress.subscribe();
@@ -128,31 +133,37 @@ impl Environment {
 
     async fn frontend(&self) -> anyhow::Result<Arc<Frontend>> {
         let mut cached = self.cached.lock().await;
+        self.clock.catch_up();
         let now = self.clock.wall();
-        if let Some(cached) = cached.as_mut() {
-            if !is_stale(cached.last_used, now, self.options.idle_max) {
-                cached.last_used = now;
-                return Ok(Arc::clone(&cached.frontend));
+        // If the clock was set back, the age of the caches is unknown.
+        if let Some(cached) = cached.as_mut().filter(|cached| cached.last_used <= now) {
+            if now.since(cached.last_used) > self.options.idle_max {
+                tracing::info!(last_used = %cached.last_used, "replacing connections after a long suspension");
+                let store = self.open_store().await?;
+                cached.frontend.reconnect();
+                cached.store.replace(store);
             }
-            tracing::info!(last_used = %cached.last_used, "replacing frontend after a long suspension");
+            cached.last_used = now;
+            return Ok(Arc::clone(&cached.frontend));
         }
-        let frontend = Arc::new(self.create_frontend().await?);
-        *cached = Some(CachedFrontend { frontend: Arc::clone(&frontend), last_used: now });
-        Ok(frontend)
-    }
-
-    async fn create_frontend(&self) -> anyhow::Result<Frontend> {
-        let settings = &self.options.frontend;
-        let store_settings = ObjectStoreSettings { s3_path_style: settings.s3_path_style, s3_hedging: true };
+        let store = Arc::new(ReplaceableStore::new(self.open_store().await?));
         let components = Components {
-            clock: Arc::clone(&self.clock),
+            clock: Arc::<ResumingClock<_>>::clone(&self.clock),
             entropy: Arc::new(SystemEntropy),
             network: Arc::new(TcpNetwork),
-            object_store: carnax_object_store::open(&settings.object_store, &store_settings).await?,
+            object_store: Arc::<ReplaceableStore>::clone(&store),
             queues: Arc::clone(&self.queues),
         };
         let name = std::env::var("AWS_LAMBDA_LOG_STREAM_NAME").unwrap_or_else(|_| "lambda".to_owned());
-        Ok(Frontend::new(settings, components, &name)?)
+        let frontend = Arc::new(Frontend::new(&self.options.frontend, components, &name)?);
+        *cached = Some(CachedFrontend { frontend: Arc::clone(&frontend), store, last_used: now });
+        Ok(frontend)
+    }
+
+    async fn open_store(&self) -> anyhow::Result<Arc<dyn ObjectStore>> {
+        let settings = &self.options.frontend;
+        let store_settings = ObjectStoreSettings { s3_path_style: settings.s3_path_style, s3_hedging: true };
+        Ok(carnax_object_store::open(&settings.object_store, &store_settings).await?)
     }
 }
 
@@ -167,24 +178,5 @@ impl Deref for Invocation {
 impl Drop for Invocation {
     fn drop(&mut self) {
         self.in_progress.send_modify(|count| *count = count.saturating_sub(1));
-    }
-}
-
-/// Whether the last use was too long ago, or its age is unknown because the clock was set back.
-fn is_stale(last_used: Timestamp, now: Timestamp, idle_max: Duration) -> bool {
-    now < last_used || now.since(last_used) > idle_max
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_frontend_is_stale_after_the_limit_or_if_the_clock_was_set_back() {
-        let at = Timestamp::from_millis;
-        let idle_max = Duration::from_secs(30);
-        assert!(!is_stale(at(0), at(30_000), idle_max));
-        assert!(is_stale(at(0), at(30_001), idle_max));
-        assert!(is_stale(at(1), at(0), idle_max));
     }
 }

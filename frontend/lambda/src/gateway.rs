@@ -59,7 +59,8 @@ impl Gateway {
 
     /// Whether the function can return a body with these headers.
     pub(crate) fn accepts(&self, headers: &HeaderMap, body: &[u8]) -> bool {
-        let bytes = if is_text(headers) { escaped_bytes(body) } else { body.len().div_ceil(3) * 4 };
+        let bytes =
+            if is_text(headers) { ResponseLimit::escaped_bytes(body) } else { body.len().div_ceil(3) * 4 };
         bytes + HEADER_BYTES <= self.payload_bytes
     }
 }
@@ -73,16 +74,6 @@ fn is_text(headers: &HeaderMap) -> bool {
         || media_type.ends_with("+json")
         || matches!(media_type, "application/json" | "application/javascript");
     is_text && !headers.contains_key(CONTENT_ENCODING)
-}
-
-/// The size of a text in a JSON string.
-fn escaped_bytes(text: &[u8]) -> usize {
-    let escaped = |byte: &u8| match byte {
-        b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
-        0..0x20 => 6,
-        _ => 1,
-    };
-    text.iter().map(escaped).sum()
 }
 
 #[cfg(test)]
@@ -125,6 +116,9 @@ mod tests {
             assert!(!gateway.accepts(&batches, &vec![0; batch_bytes * 5 / 4]), "{gateway:?}");
         }
         let text = "\"a\\b\"\n\u{1}\u{e9}";
-        assert_eq!(escaped_bytes(text.as_bytes()), serde_json::json!(text).to_string().len() - 2);
+        assert_eq!(
+            ResponseLimit::escaped_bytes(text.as_bytes()),
+            serde_json::json!(text).to_string().len() - 2
+        );
     }
 }

@@ -19,10 +19,11 @@ use tokio::time::Instant;
 use tower::ServiceExt;
 
 use crate::environment::{Environment, Invocation};
+use crate::event_stream;
 use crate::gateway::Gateway;
 use crate::iam;
 
-/// Returns a complete response. An event stream contains the events until the deadline, or as many as fit.
+/// Returns a complete response. An event stream ends when it has records, or at the deadline.
 pub(crate) async fn respond_buffered(
     environment: &Environment,
     request: Request,
@@ -35,7 +36,7 @@ pub(crate) async fn respond_buffered(
     let (parts, body) = response.into_parts();
     let deadlines = environment.deadlines(end);
     let complete = if is_stream(&parts) {
-        Ok(read_stream(body, deadlines.work, gateway.records.text_bytes).await)
+        Ok(event_stream::collect(body, deadlines.work, gateway.records).await)
     } else {
         read_body(body, deadlines.response).await
     };
@@ -55,33 +56,6 @@ pub(crate) async fn respond_buffered(
             problem_response(&timed_out(&method)).map(Full::new)
         }
     }
-}
-
-/// Reads the events of an endless stream until `end`, or up to `bytes_max`, but at least one. The client resumes after
-/// the last one.
-async fn read_stream(body: Body, end: Instant, bytes_max: usize) -> Vec<u8> {
-    let mut chunks = std::pin::pin!(body.into_data_stream().take_until(tokio::time::sleep_until(end)));
-    let mut bytes = Vec::new();
-    while let Some(Ok(chunk)) = chunks.next().await {
-        for event in complete_events(&chunk) {
-            if !bytes.is_empty() && bytes.len() + event.len() > bytes_max {
-                return bytes;
-            }
-            bytes.extend_from_slice(event);
-        }
-    }
-    bytes
-}
-
-/// Splits a chunk of an event stream, which has only complete events, after each empty line.
-fn complete_events(chunk: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = chunk;
-    std::iter::from_fn(move || {
-        let length = rest.windows(2).position(|pair| pair == b"\n\n").map_or(rest.len(), |end| end + 2);
-        let (event, after) = rest.split_at(length);
-        rest = after;
-        (!event.is_empty()).then_some(event)
-    })
 }
 
 /// Reads a complete body. Data that is already available is returned even if `end` has passed, for example during a
@@ -236,7 +210,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_available_body_is_read_after_the_deadline_and_a_stream_ends_at_the_deadline() {
+    async fn an_available_body_is_read_after_the_deadline() {
         let now = Instant::now();
         tokio::time::advance(Duration::from_secs(1)).await;
         for _ in 0..100 {
@@ -245,20 +219,6 @@ mod tests {
         let chunk = || Ok::<_, std::io::Error>(Bytes::from("x"));
         let incomplete = Body::from_stream(stream::iter([chunk()]).chain(stream::pending()));
         assert!(read_body(incomplete, now + Duration::from_secs(2)).await.is_err());
-
-        assert!(read_stream(Body::from_stream(stream::repeat_with(chunk)), now, 9).await.is_empty());
-        let idle = Body::from_stream(stream::iter([chunk()]).chain(stream::pending()));
-        assert_eq!(read_stream(idle, Instant::now() + Duration::from_secs(2), 9).await, b"x");
-    }
-
-    #[tokio::test]
-    async fn a_stream_ends_with_the_last_event_that_fits() {
-        let chunk = || Ok::<_, std::io::Error>(Bytes::from("id: 1\n\nid: 2\n\n"));
-        let end = Instant::now() + Duration::from_secs(60);
-        for (bytes_max, events) in [(1, 1), (13, 1), (14, 2), (21, 3)] {
-            let endless = Body::from_stream(stream::repeat_with(chunk));
-            assert_eq!(read_stream(endless, end, bytes_max).await.len(), events * 7, "{bytes_max}");
-        }
     }
 
     #[test]

@@ -11,10 +11,12 @@
 //! - Requests are handled by the same router as in the frontend process.
 //! - The function sends no requests before its first event.
 //! - No work is in progress between two events, because Lambda suspends the process for milliseconds or hours. After a
-//!   long suspension, the frontend is replaced, including its connections.
+//!   long suspension, the connections are replaced. Caches stay, and their entries age during a suspension.
 //! - An append without a result at the deadline gets `outcome_unknown`.
 
+mod clock;
 mod environment;
+mod event_stream;
 mod gateway;
 mod http;
 mod iam;
@@ -22,6 +24,7 @@ mod ingest;
 mod maintenance;
 mod monitor;
 mod options;
+mod store;
 
 #[cfg(test)]
 mod documentation;

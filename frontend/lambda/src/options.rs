@@ -24,7 +24,7 @@ pub(crate) enum Role {
 /// How HTTP responses are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ResponseMode {
-    /// As a whole. An event stream contains the events until the end of the invocation.
+    /// As a whole. An event stream ends as soon as it has records.
     Buffered,
     /// While they are generated; requires a function URL with invoke mode `RESPONSE_STREAM`.
     Streamed,
@@ -44,7 +44,7 @@ pub(crate) struct Options {
     /// when three quarters of this margin have passed.
     #[arg(long = "margin-ms", env = "CARNAX_LAMBDA_MARGIN_MS", value_name = "MS", default_value = "500", value_parser = quantity::millis)]
     pub(crate) margin: Duration,
-    /// Maximum time between two events, in milliseconds; above it, the connections and caches are replaced.
+    /// Maximum time between two events, in milliseconds; above it, the connections are replaced.
     #[arg(long = "stale-ms", env = "CARNAX_LAMBDA_STALE_MS", value_name = "MS", default_value = "30000", value_parser = quantity::millis)]
     pub(crate) idle_max: Duration,
     /// ARNs of the IAM roles and users that may do everything with --access iam, comma-separated; at most 100.

@@ -10,10 +10,14 @@ mod lambda {
     mod audit;
     mod http;
     mod iam;
+    mod identity;
     mod ingest;
+    mod large_records;
     mod maintenance;
     mod monitor;
     mod queues;
+    mod quotas;
     mod registry;
+    mod streams;
     mod tables;
 }

@@ -38,6 +38,9 @@ pub(super) fn access(
     stop: &CancellationToken,
 ) -> Result<Access, RunError> {
     let AppendContext { client, clock, quotas, metrics, .. } = context;
+    if settings.watch_commits_on_demand {
+        quotas.enable_sharing();
+    }
     let open = |file| Providers::open(file, Arc::clone(clock), tls.server.clone()).map(Arc::new);
     let providers = settings.identity.as_deref().map(open).transpose().map_err(RunError::Identity)?;
     if let Some(providers) = providers.clone() {

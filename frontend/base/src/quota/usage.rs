@@ -15,11 +15,11 @@ use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
 use carnax_core::usage::{StoreRequests, Traffic};
 use carnax_object_store::ObjectStore;
+use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
 use carnax_rpc::ReportUsage;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::metadata_client::{CommandError, MetadataClient};
@@ -31,6 +31,7 @@ pub struct Usage {
     client: Arc<MetadataClient>,
     object_store: Arc<dyn ObjectStore>,
     metrics: Arc<Metrics>,
+    clock: Arc<dyn Clock>,
     reporter: u128,
     counts: Mutex<Counts>,
     /// Held while a report is sent, because only one may be in flight.
@@ -45,14 +46,15 @@ struct Counts {
     unconfirmed: Option<UnconfirmedReport>,
     /// The number of the last report.
     number: u64,
-    reported: Instant,
+    /// By the monotonic clock.
+    reported: Duration,
 }
 
 /// A report without a response.
 #[derive(Debug)]
 struct UnconfirmedReport {
     report: ReportUsage,
-    created: Instant,
+    created: Duration,
 }
 
 impl fmt::Debug for Usage {
@@ -66,6 +68,7 @@ impl Usage {
         client: Arc<MetadataClient>,
         object_store: Arc<dyn ObjectStore>,
         metrics: Arc<Metrics>,
+        clock: Arc<dyn Clock>,
         entropy: &dyn Entropy,
     ) -> Self {
         let counts = Counts {
@@ -74,12 +77,13 @@ impl Usage {
             tokens: BTreeMap::new(),
             unconfirmed: None,
             number: 0,
-            reported: Instant::now(),
+            reported: clock.monotonic(),
         };
         Self {
             client,
             object_store,
             metrics,
+            clock,
             reporter: entropy.next_u128(),
             counts: Mutex::new(counts),
             sending: Semaphore::new(1),
@@ -118,7 +122,7 @@ impl Usage {
 
     /// Reports if the interval has passed, for processes that may be suspended between requests.
     pub async fn report_if_due(&self) {
-        if self.counts().reported.elapsed() >= REPORT_INTERVAL {
+        if self.clock.monotonic() >= self.counts().reported + REPORT_INTERVAL {
             self.try_report().await;
         }
     }
@@ -143,7 +147,7 @@ impl Usage {
                     Err(error) => return Err(CommandError::into_problem(error)),
                 }
             }
-            self.counts().reported = Instant::now();
+            self.counts().reported = self.clock.monotonic();
             Ok(())
         })
     }
@@ -151,7 +155,8 @@ impl Usage {
     /// The unconfirmed report, or a new one if there are counts.
     fn next_report(&self) -> Option<ReportUsage> {
         let mut counts = self.counts();
-        if counts.unconfirmed.as_ref().is_some_and(|sent| sent.created.elapsed() >= USAGE_REPEAT_MAX) {
+        let now = self.clock.monotonic();
+        if counts.unconfirmed.as_ref().is_some_and(|sent| now >= sent.created + USAGE_REPEAT_MAX) {
             tracing::warn!("usage report dropped: no response within the retry window");
             counts.unconfirmed = None;
         }
@@ -167,7 +172,7 @@ impl Usage {
                 topics: take_rows(&mut counts.topics),
                 tokens: take_rows(&mut counts.tokens),
             };
-            counts.unconfirmed = Some(UnconfirmedReport { report, created: Instant::now() });
+            counts.unconfirmed = Some(UnconfirmedReport { report, created: now });
         }
         counts.unconfirmed.as_ref().map(|sent| sent.report.clone())
     }

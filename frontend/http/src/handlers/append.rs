@@ -141,7 +141,8 @@ async fn append(
     let records = AppendRecords::Topic(TopicAppend { topic, topic_id, partition, partition_count, body });
     let token = caller.account().cloned();
     let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };
-    let (appended, topics) = services.accept.append(request).await?;
+    let (appended, topics) =
+        services.accept.append_readable(request, parts.extensions.get().copied()).await?;
     let header = timing.finish(services, caller, &topics, appended.budget_wait);
     Ok((header, Json(response(appended, &topics)?)))
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
@@ -26,7 +25,7 @@ use carnax_frontend_log::append::{Appended, draining};
 use carnax_frontend_log::queue::named;
 use carnax_frontend_log::queue::receipt::unit_settlement;
 use carnax_frontend_services::Services;
-use http::{HeaderMap, Uri};
+use http::request::Parts;
 
 use super::append::{AppendQuery, COPIES_OF_JSON};
 use super::deduplication;
@@ -56,10 +55,10 @@ pub(crate) async fn append(
     caller: Caller,
     Extension(arrived): Extension<ArrivalTime>,
     timing: AppendTiming,
-    uri: Uri,
-    headers: HeaderMap,
-    body: Body,
+    request: Request,
 ) -> Result<(TimingHeader, Json<AtomicAppendResponse>), Failure> {
+    let (Parts { uri, headers, extensions, .. }, body) = request.into_parts();
+    let limit = extensions.get().copied();
     if services.draining.is_cancelled() {
         return Err(draining().into());
     }
@@ -105,7 +104,7 @@ pub(crate) async fn append(
     let records = AppendRecords::Atomic(Box::new(records));
     let token = caller.account().cloned();
     let request = AppendRequest { records, deduplication, memory: Arc::new(memory), token };
-    let appended = services.accept.append(request).await;
+    let appended = services.accept.append_readable(request, limit).await;
     let (appended, topics) = appended.map_err(|problem| described(problem, queue.as_ref()))?;
     let header = timing.finish(&services, &caller, &topics, appended.budget_wait);
     Ok((header, Json(response(appended, &topics))))

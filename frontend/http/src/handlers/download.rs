@@ -20,7 +20,7 @@ use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
 use carnax_frontend_log::fetch::FetchRequest;
-use carnax_frontend_log::fetch::respond::Written;
+use carnax_frontend_log::fetch::respond::{JsonSpace, Written};
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{FetchFrom, TopicDescription};
@@ -83,17 +83,17 @@ impl Download {
     }
 
     /// For Lambda functions, which cannot report an error in the middle of a response.
-    pub(super) async fn collect(mut self, bytes_max: usize) -> Result<Response, Problem> {
-        let mut body = Vec::new();
+    pub(super) async fn collect(mut self, space: JsonSpace) -> Result<Response, Problem> {
+        let (mut body, bytes_max) = (Vec::new(), space.bytes);
         while let Some(chunk) = self.next_chunk().await? {
-            if body.len() + chunk.len() > bytes_max {
+            body.extend_from_slice(&chunk);
+            if body.len() > bytes_max && !space.fits_escaped(&body) {
                 let detail = format!(
                     "download too large for a Lambda function: limit {bytes_max} bytes; use a frontend process, or a shorter range"
                 );
                 return Err(Problem::new(ErrorCode::TooLarge, detail)
                     .with(|facts| facts.limit = Some(bytes_max as u64)));
             }
-            body.extend_from_slice(&chunk);
         }
         Ok(response(body.into(), self.topic_id))
     }

@@ -18,7 +18,7 @@ use carnax_frontend_log::fetch::follow::{
     Cursor, FOLLOWED_PARTITIONS_MAX, PartitionFollower, TopicFollower, check_routing, too_many_partitions,
 };
 use carnax_frontend_log::fetch::keyed::{END_EVENT_ID, KeyPosition, WARNING_HEADER};
-use carnax_frontend_log::fetch::respond::ResponseLimit;
+use carnax_frontend_log::fetch::respond::{JsonSpace, ResponseLimit};
 use carnax_frontend_log::fetch::{FetchRequest, Visibility};
 use carnax_frontend_services::{Deadline, Services};
 use carnax_rpc::{DescribeTopic, FetchFrom, TopicRef};
@@ -102,7 +102,8 @@ pub(crate) async fn follow_topic(
         let download = Box::pin(Download::plan(services, caller, topic, range, query.encoding)).await?;
         return Ok(match deadline {
             Some(_) => {
-                Box::pin(download.collect(limit.map_or(LAMBDA_DOWNLOAD_BYTES_MAX, |limit| limit.text_bytes)))
+                let unlimited = JsonSpace { bytes: LAMBDA_DOWNLOAD_BYTES_MAX, ..JsonSpace::of(None) };
+                Box::pin(download.collect(limit.map_or(unlimited, |limit| JsonSpace::of(Some(limit)))))
                     .await?
             }
             None => download.stream()?,
@@ -137,7 +138,14 @@ pub(crate) async fn follow_topic(
     let cursor = Cursor { topic_id: topic.topic_id, next: next.collect() };
     let fetch = Arc::clone(&services.fetch);
     let token = caller.account().cloned();
-    let follower = TopicFollower { fetch, topic: name, cursor, encoding: query.encoding, token };
+    let follower = TopicFollower {
+        fetch,
+        topic: name,
+        cursor,
+        encoding: query.encoding,
+        token,
+        is_buffered: limit.is_some(),
+    };
     Ok(event_response(follower.into_stream(), topic.topic_id))
 }
 
@@ -204,7 +212,13 @@ async fn read_key(
     if is_stream {
         let (fetch, topic_id) = (Arc::clone(&services.fetch), fetched.topic_id);
         let is_routed_by_key = query.partition.is_none();
-        let follower = PartitionFollower { fetch, request, encoding: query.encoding, is_routed_by_key };
+        let follower = PartitionFollower {
+            fetch,
+            request,
+            encoding: query.encoding,
+            is_routed_by_key,
+            is_buffered: limit.is_some(),
+        };
         return Ok((warning, event_response(follower.into_stream(fetched), topic_id)).into_response());
     }
     Ok((warning, json_response(&services.fetch, &accept, query.encoding, max_records, fetched, limit).await?)

@@ -138,7 +138,7 @@ async fn a_streamed_response_starts_with_its_status_and_headers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stale_frontend_is_replaced() {
+async fn appends_continue_when_the_connections_are_replaced() {
     let (_metadata, function) = start_with_topic(&[("CARNAX_LAMBDA_STALE_MS", "0")]).await;
     for round in 0..5 {
         assert_eq!(append(&function, &format!("{round}")).await["statusCode"], 200);

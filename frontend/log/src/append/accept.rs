@@ -12,6 +12,7 @@ pub mod copy;
 pub mod deduplication;
 pub(crate) mod delivery_times;
 pub mod partitions;
+mod readable;
 pub mod route;
 pub(crate) mod split_keys;
 mod timestamp;
@@ -37,6 +38,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use super::acknowledge::Appended;
 use super::context::{AppendContext, draining};
 use super::submission::{Content, Submission, SubmissionGroup};
+use crate::fetch::respond::ResponseLimit;
 use atomic::AtomicAppend;
 use deduplication::Deduplication;
 use route::{AppendBody, TopicAppend};
@@ -85,6 +87,15 @@ impl Accept {
     ///
     /// Cancellation: the records may still be committed after the future is dropped.
     pub fn append(&self, request: AppendRequest) -> BoxFuture<'_, Result<(Appended, TopicsByName), Problem>> {
+        self.append_readable(request, None)
+    }
+
+    /// As [`append`](Self::append), and refuses records that do not fit into a response with this limit.
+    pub fn append_readable(
+        &self,
+        request: AppendRequest,
+        limit: Option<ResponseLimit>,
+    ) -> BoxFuture<'_, Result<(Appended, TopicsByName), Problem>> {
         Box::pin(async move {
             let started = tokio::time::Instant::now();
             let _in_progress = self.context.in_progress.token();
@@ -95,7 +106,10 @@ impl Accept {
             self.context.quotas.charge_append(request.token.as_ref(), by_topic)?;
             let mut fresh = false;
             for _ in 0..ROUTINGS_MAX {
-                let submitted = match self.route(&request, &topics).await {
+                let routed = self.route(&request, &topics).await.and_then(|content| {
+                    limit.map_or(Ok(()), |limit| readable::check(&content, limit)).map(|()| content)
+                });
+                let submitted = match routed {
                     Ok(content) => self.submit_one(content, &request).await,
                     Err(problem) => {
                         match request.deduplication.stored_or(&self.context.client, problem).await {

@@ -36,7 +36,7 @@ impl LogClock {
     }
 
     /// Discards the log time, so that a metadata node is called before the next upload.
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         *self.lock() = None;
     }
 

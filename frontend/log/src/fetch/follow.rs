@@ -88,6 +88,9 @@ pub struct TopicFollower {
     pub cursor: Cursor,
     pub encoding: RecordEncoding,
     pub token: Option<TokenId>,
+    /// Whether the client gets nothing before the stream ends. Once the stream has records, it then only finishes the
+    /// pending partitions, so that a busy one cannot starve the others.
+    pub is_buffered: bool,
 }
 
 impl TopicFollower {
@@ -97,8 +100,9 @@ impl TopicFollower {
             let heartbeat_interval = self.fetch.settings.stream_heartbeat;
             let mut check_at = Instant::now() + heartbeat_interval;
             let mut pending = self.all_partitions();
+            let mut is_ending = false;
             yield Ok(start_event(&self.cursor.to_string()));
-            loop {
+            while !(is_ending && pending.is_empty()) {
                 // Read the feed between chunks, so that a backlog in one partition does not delay the others.
                 let wait_until = if pending.is_empty() { check_at } else { Instant::now() };
                 let changed = self.changed_until(&registration, wait_until).await;
@@ -106,6 +110,7 @@ impl TopicFollower {
                     return;
                 }
                 let with_new_records = match changed {
+                    _ if is_ending => Ok(Vec::new()),
                     Changed::Nothing if Instant::now() < check_at => Ok(Vec::new()),
                     Changed::Partitions(partitions) if self.has_cursors_for(&partitions) => {
                         Ok(partitions.into_iter().collect())
@@ -134,8 +139,12 @@ impl TopicFollower {
                     }
                 };
                 match read {
-                    Ok(Some(chunk)) => yield Ok(chunk),
+                    Ok(Some(chunk)) => {
+                        is_ending = self.is_buffered;
+                        yield Ok(chunk);
+                    }
                     Ok(None) => {}
+                    Err(problem) if is_ending && is_retryable(problem.code) => return,
                     Err(problem) if is_retryable(problem.code) => yield Ok(retry_delay(&self.fetch).await),
                     Err(problem) => {
                         yield Ok(problem_event(&problem));

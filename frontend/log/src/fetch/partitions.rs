@@ -150,6 +150,7 @@ impl FetchedPartitions {
             left.first_may_exceed &= records == 0 || written.is_err();
             texts[index] = written.unwrap_or_else(|problem| partition.write_error(&problem));
             left.bytes = left.bytes.saturating_sub(texts[index].len());
+            left.escaped_bytes = left.escaped_bytes.saturating_sub(2 * texts[index].len());
         }
         texts
     }

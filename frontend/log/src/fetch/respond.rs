@@ -23,6 +23,8 @@ use crate::read_cache::SHARED_BYTES_MIN;
 const JSON_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The same limit for a chunk of an event stream or a download.
 const EVENTS_BYTES_MAX: usize = 1024 * 1024;
+/// Room for the fields of a response around its only record.
+const OTHER_FIELDS_BYTES: usize = 8 * 1024;
 
 /// A response body.
 #[derive(Debug)]
@@ -50,7 +52,7 @@ pub enum Layout {
 pub struct ResponseLimit {
     /// Bytes of record batches.
     pub batch_bytes: u64,
-    /// Bytes of JSON.
+    /// Bytes of JSON. The response has room for twice as many, because it carries the JSON in a string.
     pub text_bytes: usize,
 }
 
@@ -60,15 +62,48 @@ pub struct JsonSpace {
     pub bytes: usize,
     /// Whether the first record is written even if it is larger.
     pub first_may_exceed: bool,
+    /// A larger first record is also written if it has at most this size with the escape sequences of a JSON string.
+    pub escaped_bytes: usize,
+}
+
+impl ResponseLimit {
+    /// The size of a text in a JSON string.
+    pub fn escaped_bytes(text: &[u8]) -> usize {
+        let escaped = |byte: &u8| match byte {
+            b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
+            0..0x20 => 6,
+            _ => 1,
+        };
+        text.iter().map(escaped).sum()
+    }
+
+    /// Whether a response with only this JSON fits.
+    pub fn fits(self, text: &[u8]) -> bool {
+        text.len() <= self.text_bytes || JsonSpace::of(Some(self)).fits_escaped(text)
+    }
 }
 
 impl JsonSpace {
     /// The space in a response with this limit.
     pub fn of(limit: Option<ResponseLimit>) -> Self {
         match limit {
-            Some(ResponseLimit { text_bytes, .. }) => Self { bytes: text_bytes, first_may_exceed: false },
-            None => Self { bytes: JSON_BYTES_MAX, first_may_exceed: true },
+            Some(ResponseLimit { text_bytes, .. }) => Self {
+                bytes: text_bytes,
+                first_may_exceed: false,
+                escaped_bytes: text_bytes.saturating_mul(2).saturating_sub(OTHER_FIELDS_BYTES),
+            },
+            None => Self { bytes: JSON_BYTES_MAX, first_may_exceed: true, escaped_bytes: 0 },
         }
+    }
+
+    /// Whether a first record with this text is written although it exceeds [`bytes`](Self::bytes).
+    pub fn admits_first(&self, text: &[u8]) -> bool {
+        self.first_may_exceed || self.fits_escaped(text)
+    }
+
+    /// Whether a text is within [`escaped_bytes`](Self::escaped_bytes).
+    pub fn fits_escaped(&self, text: &[u8]) -> bool {
+        text.len() <= self.escaped_bytes && ResponseLimit::escaped_bytes(text) <= self.escaped_bytes
     }
 }
 
@@ -214,7 +249,7 @@ impl Fetched {
                 return false;
             }
             write(out, &record);
-            if out.len() - start > space.bytes && !(is_first && space.first_may_exceed) {
+            if out.len() - start > space.bytes && !(is_first && space.admits_first(&out[start..])) {
                 removed = Some((offset, out.len() - before, is_first));
                 out.truncate(before);
             }
@@ -382,7 +417,7 @@ impl Fetched {
 fn too_large(offset: Offset, bytes: u64, limit: u64) -> Problem {
     let detail = format!(
         "records at offset {offset} too large for the response of a Lambda function: {bytes} bytes, limit {limit}; read \
-         them through a frontend process"
+         them as JSON with encoding=base64, or through a frontend process"
     );
     Problem::new(ErrorCode::TooLarge, detail).with(|facts| facts.limit = Some(limit))
 }

@@ -47,15 +47,21 @@ class Tail {
     this.show("Searching the start position…");
     this.cursor = await Cursor.find(this.name, this.criteria, signal);
     let failures = 0;
+    let continues = false;
     while (!signal.aborted) {
       try {
-        this.show(failures > 0 ? "Reconnecting…" : "Connecting…");
+        if (!continues) this.show(failures > 0 ? "Reconnecting…" : "Connecting…");
+        continues = false;
+        const readBefore = this.read;
         for await (const records of this.cursor.read(signal)) {
           failures = 0;
           this.#add(records);
           await nextFrame(signal);
           if (this.isPaused) await this.#resumed();
         }
+        // A Lambda function ends a stream as soon as it has records.
+        continues = this.read > readBefore;
+        if (continues) continue;
       } catch (error) {
         // A stream ends with its token, which the next request renews.
         if (signal.aborted || (error instanceof Problem && !error.retryable && error.code !== "unauthenticated")) throw error;

@@ -224,7 +224,7 @@ fn write_message(
         out
     };
     let whole = write(&stored, &status);
-    if whole.len() <= space.bytes || space.first_may_exceed {
+    if whole.len() <= space.bytes || space.admits_first(&whole) {
         return whole;
     }
     status.omitted = Some("too_large".to_owned());

@@ -189,7 +189,8 @@ impl<'a> Messages<'a> {
         let before = self.out.len();
         let bytes_max =
             if self.count == 0 && self.space.first_may_exceed { usize::MAX } else { self.space.bytes };
-        if before + record.bytes() > bytes_max {
+        let escaped_max = if self.count == 0 { self.space.escaped_bytes } else { 0 };
+        if before + record.bytes() > bytes_max.max(escaped_max) {
             return false;
         }
         let separator = if self.count == 0 { "" } else { "," };
@@ -200,7 +201,7 @@ impl<'a> Messages<'a> {
         let brace = self.out.len();
         self.writer.write(&mut self.out, record);
         self.out[brace] = b',';
-        if self.out.len() > bytes_max {
+        if self.out.len() > bytes_max && !(self.count == 0 && self.space.fits_escaped(&self.out)) {
             self.out.truncate(before);
             return false;
         }
@@ -213,7 +214,7 @@ impl<'a> Messages<'a> {
         let limit = self.space.bytes as u64;
         let detail = format!(
             "message at offset {offset} too large for the response of a Lambda function: limit {limit} bytes; receive it \
-             through a frontend process"
+             with encoding=base64, or through a frontend process"
         );
         Problem::new(ErrorCode::TooLarge, detail).with(|facts| {
             facts.topic = Some(records.topic.name.to_string());

@@ -29,6 +29,8 @@ pub struct PartitionFollower {
     pub encoding: RecordEncoding,
     /// Whether the partition was chosen by the key. The stream then ends when added partitions move the key.
     pub is_routed_by_key: bool,
+    /// Whether the client gets nothing before the stream ends. It then ends with its first records.
+    pub is_buffered: bool,
 }
 
 /// How far a stream has read, and what its client knows of that.
@@ -62,6 +64,7 @@ impl PartitionFollower {
                 // This releases the memory of the fetch before waiting for the client.
                 match self.write(fetched, &mut progress).await {
                     Ok(Written { body, is_end, .. }) => {
+                        let is_end = is_end || self.is_buffered && !body.is_empty();
                         let chunk = if body.is_empty() { self.idle_event(&progress) } else { Some(body) };
                         if let Some(chunk) = chunk {
                             yield Ok(chunk);
