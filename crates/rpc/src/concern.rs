@@ -124,7 +124,11 @@ impl Concern {
             if silence > ClusterStatus::SILENCE_MAX {
                 let problem =
                     format!("metadata node {node} at {address} unreachable for {} s", silence.as_secs());
-                add(Kind::NodeUnreachable, problem, "start it, or replace it");
+                add(
+                    Kind::NodeUnreachable,
+                    problem,
+                    "start or replace it; if it runs, see the log of the leader",
+                );
             }
         }
         let slices = status.slices;

@@ -26,7 +26,7 @@ impl FeatureLevel {
     /// | 9 | Kafka clients: consumer protocol for groups; one counter for the epochs of a group; larger subscriptions |
     /// | 10 | small appends that the metadata nodes store until they are in the object store |
     /// | 11 | Kafka clients: the first batch of a producer is stored first, also in a topic that is newer than the producer; lookups by timestamp find records in manifest pages whose timestamps are ahead of their append |
-    /// | 12 | all changes of version 0.3 (`docs/operate/upgrades.md`) |
+    /// | 12 | all changes of version 0.3 (`CHANGELOG.md`) |
     /// | 13 | all changes of version 0.4 |
     /// | 14 | all changes of version 0.5 |
     ///

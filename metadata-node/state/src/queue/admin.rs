@@ -188,7 +188,7 @@ impl Queue {
         let config = QueueConfig::from_entries(&entries).map_err(invalid_config)?;
         if config.order != self.config.order && self.runs.messages() > 0 {
             return Err(Problem::of(ErrorCode::Conflict).with(|facts| {
-                facts.expected = Some("no unfinished deliveries for a change of order".to_owned());
+                facts.expected = Some("no unfinished deliveries for a change of order, also in deleted topics until their purge".to_owned());
                 facts.actual = Some(self.runs.messages().to_string());
             }));
         }
