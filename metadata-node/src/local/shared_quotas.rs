@@ -40,8 +40,9 @@ impl Buckets {
             return Duration::ZERO;
         }
         let bucket = self.by_name.entry(name).or_default();
-        bucket.set_rate(per_second, now);
-        bucket.charge(amount, now.saturating_sub(Duration::from_millis(age_ms)));
+        let began = now.saturating_sub(Duration::from_millis(age_ms));
+        bucket.set_rate(per_second, began);
+        bucket.charge(amount, began);
         bucket.refill(now)
     }
 }
