@@ -8,6 +8,7 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
 from carnax._client import AsyncCarnax
 from carnax._queue import AsyncQueue
+from carnax._signer import Sign
 from carnax._topic import AsyncTopic
 from carnax._transport import BlockingTransport, Token
 
@@ -73,6 +74,7 @@ class Queue:
     settle = forward(AsyncQueue.settle, complete)
     # A worker opens an asynchronous transport of its own.
     work = forward(AsyncQueue.work, asyncio.run)
+    handler = forward(AsyncQueue.handler, lambda handler: handler)
 
 
 class BlockingCarnax(AsyncCarnax):
@@ -83,10 +85,20 @@ class Carnax:
     """A client of a Carnax cluster, which threads can share. It opens no connection before the first request."""
 
     def __init__(
-        self, endpoint: str | Sequence[str] | None = None, *, token: Token | None = None, timeout: float = 30, tls: ssl.SSLContext | None = None
+        self,
+        endpoint: str | Sequence[str] | None = None,
+        *,
+        token: Token | None = None,
+        timeout: float = 30,
+        tls: ssl.SSLContext | None = None,
+        sign: Sign | None = None,
     ) -> None:
-        """Defaults: CARNAX_ENDPOINT, and CARNAX_TOKEN or CARNAX_TOKEN_FILE. `timeout` is in seconds, for a request with all its retries."""
-        self._inner = BlockingCarnax(endpoint, token=token, timeout=timeout, tls=tls)
+        """Defaults: CARNAX_ENDPOINT, CARNAX_TOKEN or CARNAX_TOKEN_FILE, and CARNAX_SIGN. `timeout` is in seconds, for a request with all its retries.
+
+        Without a token, requests to Lambda function URLs are signed with the AWS credentials of the process. `sign` extends this to all
+        endpoints, or turns it off.
+        """
+        self._inner = BlockingCarnax(endpoint, token=token, timeout=timeout, tls=tls, sign=sign)
 
     def __enter__(self) -> Self:
         return self

@@ -8,6 +8,7 @@ from carnax._append import AppendResult, Condition, append
 from carnax._leases import Message
 from carnax._queue import AsyncQueue
 from carnax._record import Record
+from carnax._signer import Sign
 from carnax._topic import AsyncTopic
 from carnax._transport import AsyncTransport, Settings, Token, Transport
 
@@ -18,10 +19,20 @@ class AsyncCarnax:
     _transport_type: ClassVar[type[Transport]] = AsyncTransport
 
     def __init__(
-        self, endpoint: str | Sequence[str] | None = None, *, token: Token | None = None, timeout: float = 30, tls: ssl.SSLContext | None = None
+        self,
+        endpoint: str | Sequence[str] | None = None,
+        *,
+        token: Token | None = None,
+        timeout: float = 30,
+        tls: ssl.SSLContext | None = None,
+        sign: Sign | None = None,
     ) -> None:
-        """Defaults: CARNAX_ENDPOINT, and CARNAX_TOKEN or CARNAX_TOKEN_FILE. `timeout` is in seconds, for a request with all its retries."""
-        self._transport = self._transport_type(Settings(endpoint, token, timeout, tls))
+        """Defaults: CARNAX_ENDPOINT, CARNAX_TOKEN or CARNAX_TOKEN_FILE, and CARNAX_SIGN. `timeout` is in seconds, for a request with all its retries.
+
+        Without a token, requests to Lambda function URLs are signed with the AWS credentials of the process. `sign` extends this to all
+        endpoints, or turns it off.
+        """
+        self._transport = self._transport_type(Settings(endpoint, token, timeout, tls, sign))
 
     async def __aenter__(self) -> Self:
         return self

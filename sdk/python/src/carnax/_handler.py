@@ -3,22 +3,25 @@
 import asyncio
 import concurrent.futures
 import inspect
+import math
 import queue
 import threading
+import time
 from collections.abc import Callable
 
-from carnax._leases import Message
+from carnax._leases import LOG, Message, Postpone, delivery
 
 Handler = Callable[[Message], object]
+DEADLINE_ADVICE = "if this repeats, raise the timeout of the function or set a time limit"
 
 
 class HandlerRunner:
     """Unlike those of a ThreadPoolExecutor, a thread that hangs is replaced, and does not keep the program from ending."""
 
-    def __init__(self, handler: Handler, time_limit: float | None) -> None:
-        if time_limit is not None and not time_limit > 0:
-            raise ValueError(f"invalid time_limit: {time_limit}")
-        self._handler, self._time_limit = handler, time_limit
+    def __init__(self, handler: Handler, time_limit: float | None, deadline: float = math.inf) -> None:
+        """At the deadline, a time of the monotonic clock, handlers are cancelled and their messages postponed."""
+        self._handler, self._time_limit, self._deadline = handler, time_limit or math.inf, deadline
+        self._threads: list[threading.Thread] = []
         self._calls: queue.SimpleQueue[tuple[Message, concurrent.futures.Future[object]] | None] = queue.SimpleQueue()
         self._idle_threads = threading.Semaphore(0)
         # By receipt: the calls that `run` waits for, and those of them that are in a coroutine of the handler.
@@ -29,12 +32,21 @@ class HandlerRunner:
 
     async def run(self, message: Message) -> BaseException | None:
         """Returns what the handler has raised."""
+        remaining = self._deadline - time.monotonic()
+        if remaining <= 0:
+            return Postpone(0)
         task = self._current[message.receipt] = asyncio.create_task(self._call(message))
         self.tasks.add(task)
         task.add_done_callback(self.tasks.discard)
         try:
-            await asyncio.wait([task], timeout=self._time_limit)
-            return task.result() if task.done() else TimeoutError(f"handler exceeded its time limit of {self._time_limit:g} s")
+            seconds = min(self._time_limit, remaining)
+            await asyncio.wait([task], timeout=None if seconds == math.inf else seconds)
+            if task.done():
+                return task.result()
+            if self._time_limit <= remaining:
+                return TimeoutError(f"handler exceeded its time limit of {self._time_limit:g} s")
+            LOG.warning("%s is unfinished after %.1f s, giving it back; %s", delivery(message), remaining, DEADLINE_ADVICE)
+            return Postpone(0)
         finally:
             del self._current[message.receipt]
             if not task.done():
@@ -54,6 +66,11 @@ class HandlerRunner:
 
     def close(self) -> None:
         self._calls.put(None)
+
+    def join(self) -> None:
+        """Waits for the threads of a runner that is closed."""
+        for thread in self._threads:
+            thread.join()
 
     async def _call(self, message: Message) -> BaseException | None:
         # A cancellation of this wait does not end the thread, so it is not a result of the handler.
@@ -75,7 +92,8 @@ class HandlerRunner:
 
     def _in_thread(self, message: Message) -> asyncio.Future[object]:
         if not self._idle_threads.acquire(blocking=False):
-            threading.Thread(target=self._serve, name="carnax-handler", daemon=True).start()
+            self._threads.append(threading.Thread(target=self._serve, name="carnax-handler", daemon=True))
+            self._threads[-1].start()
         future: concurrent.futures.Future[object] = concurrent.futures.Future()
         future.set_running_or_notify_cancel()
         self._calls.put((message, future))

@@ -162,6 +162,10 @@ def warn_of_repeats(lost_acks: set[str]) -> None:
         LOG.warning("%d leases ended before the acknowledgement, messages may be repeated", len(lost_acks))
 
 
+def delivery(message: Message) -> str:
+    return f"delivery {message.deliveries} of {message.topic}/{message.partition}/{message.offset}"
+
+
 def default_delay_ms(deliveries: int) -> int:
     """Up to a quarter more at random, so that messages that failed together do not return together."""
     return round(DEFAULT_DELAYS_MS[min(deliveries, len(DEFAULT_DELAYS_MS)) - 1] * random.uniform(1, 1.25))

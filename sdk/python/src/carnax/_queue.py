@@ -1,5 +1,6 @@
 """Queues."""
 
+import asyncio
 import contextlib
 import dataclasses
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
@@ -7,6 +8,7 @@ from typing import Any, Literal
 
 from carnax._declare import declare_queue
 from carnax._handler import Handler, HandlerRunner
+from carnax._invocation import Context, Invocation, LambdaHandler, invocation_response
 from carnax._leases import Leases, Message, Settlement, settling
 from carnax._record import StoredRecord, decode
 from carnax._sigterm import SIGTERM
@@ -128,21 +130,43 @@ class AsyncQueue:
         and raises errors that a retry cannot solve. If it is cancelled, it cancels its handlers and gives their messages back.
         A handler is also cancelled when its lease is lost.
         """
-        if not 1 <= concurrency <= CONCURRENCY_MAX:
-            raise ValueError(f"invalid concurrency: {concurrency}, expected 1 to {CONCURRENCY_MAX}")
-        if lease is not None and not LEASE_SECONDS_MIN <= lease <= LEASE_SECONDS_MAX:
-            raise ValueError(f"invalid lease: {lease} s, expected 1 s to 12 hours")
+        check_options(concurrency, time_limit, lease)
+        await self._work(HandlerRunner(handler, time_limit), concurrency, lease, stop, until_empty=False)
+
+    def handler(self, function: Handler, *, concurrency: int = 1, time_limit: float | None = None, lease: float | None = None) -> LambdaHandler:
+        """Returns the handler of a Lambda function, which calls `function` for each message as `work` does.
+
+        An invocation ends when the queue has nothing to deliver, and takes no messages in the last quarter of its time. Shortly before its
+        timeout, it cancels the unfinished calls and gives their messages back; these deliveries do not count. If messages may remain, it
+        returns a wake-up to SQS.
+        """
+        check_options(concurrency, time_limit, lease)
+
+        def invoke(event: object, context: Context) -> dict[str, Any]:
+            invocation = Invocation(context)
+            runner = HandlerRunner(function, time_limit, invocation.deadline)
+            try:
+                is_empty = asyncio.run(self._work(runner, concurrency, lease, invocation, until_empty=True))
+            finally:
+                # A thread would be frozen, and continue in a later invocation. If it does not end, the timeout ends the process.
+                runner.join()
+            return invocation_response(event, is_empty)
+
+        return invoke
+
+    async def _work(self, runner: HandlerRunner, concurrency: int, lease: float | None, stop: Event | None, *, until_empty: bool) -> bool:
         config = (await self.describe()).config
         lease = lease or int(config["lease.ms"]) / 1_000
         # A larger lease would contain messages that must wait for its first one.
         receive_max = 1 if config["order"] == "partition" else concurrency
         async with contextlib.AsyncExitStack() as cleanup:
-            runner = cleanup.enter_context(contextlib.closing(HandlerRunner(handler, time_limit)))
+            cleanup.callback(runner.close)
             # Renewals must not wait for connections that handlers use.
             transport = AsyncTransport(self._transport.settings)
             cleanup.push_async_callback(transport.close)
-            worker = Worker(Leases(transport, self._path), runner, concurrency=concurrency, receive_max=receive_max, lease=lease)
-            await worker.run(stop or cleanup.enter_context(SIGTERM.event()))
+            leases = Leases(transport, self._path)
+            worker = Worker(leases, runner, concurrency=concurrency, receive_max=receive_max, lease=lease, until_empty=until_empty)
+            return await worker.run(stop or cleanup.enter_context(SIGTERM.event()))
 
     async def receive(self, count: int = 1, *, wait: float = 0, lease: float | None = None) -> list[Message]:
         """Leases at most `count` messages, and waits up to 30 s for the first. For functions that run briefly; others use `work`."""
@@ -157,3 +181,12 @@ class AsyncQueue:
         with settling(message.receipt for message in messages):
             lost = await self._leases.settle(settlement, None) if messages else set()
         return [message for message in messages if message.receipt in lost]
+
+
+def check_options(concurrency: int, time_limit: float | None, lease: float | None) -> None:
+    if not 1 <= concurrency <= CONCURRENCY_MAX:
+        raise ValueError(f"invalid concurrency: {concurrency}, expected 1 to {CONCURRENCY_MAX}")
+    if time_limit is not None and not time_limit > 0:
+        raise ValueError(f"invalid time_limit: {time_limit}")
+    if lease is not None and not LEASE_SECONDS_MIN <= lease <= LEASE_SECONDS_MAX:
+        raise ValueError(f"invalid lease: {lease} s, expected 1 s to 12 hours")

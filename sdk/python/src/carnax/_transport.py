@@ -13,11 +13,13 @@ import ssl
 import time
 import urllib.parse
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeVar
 
 import httpx
 
 from carnax._error import CarnaxError
+from carnax._loopback import is_local, needs_loopback, send_to_loopback
+from carnax._signer import Sign, Signer, sign_setting
 
 # Another endpoint may respond where one hangs.
 ATTEMPT_SECONDS = 10.0
@@ -26,6 +28,7 @@ BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.05, 2.0
 GATEWAY_FAILURES = (502, 503, 504)
 
 Token = str | Callable[[], str]
+Result = TypeVar("Result")
 
 
 class TokenFile:
@@ -47,7 +50,9 @@ class Settings:
     test_endpoint: ClassVar[str | None] = None
     """The server of a running test. It replaces the default, which a client of a module has read before the test."""
 
-    def __init__(self, endpoint: str | Sequence[str] | None, token: Token | None, timeout: float, tls: ssl.SSLContext | None) -> None:
+    def __init__(
+        self, endpoint: str | Sequence[str] | None, token: Token | None, timeout: float, tls: ssl.SSLContext | None, sign: Sign | None = None
+    ) -> None:
         self._is_default = endpoint is None
         if endpoint is None:
             endpoint = os.environ.get("CARNAX_ENDPOINT") or "http://127.0.0.1:8080"
@@ -60,7 +65,10 @@ class Settings:
             token = os.environ.get("CARNAX_TOKEN") or None
         if token is None and (path := os.environ.get("CARNAX_TOKEN_FILE")):
             token = TokenFile(path)
-        self._token = token
+        self._token, self._sign = token, sign_setting(sign)
+        self._signers: dict[str, Signer] = {}
+        # By name of a local function URL: whether its requests go to the loopback address.
+        self.loopback: dict[str, bool] = {}
         self.timeout = timeout
         # Loading the authorities is slow.
         has_https = any(url.startswith("https:") for url in self._endpoints)
@@ -69,6 +77,11 @@ class Settings:
     @property
     def endpoints(self) -> list[str]:
         return [self.test_endpoint] if self._is_default and self.test_endpoint else self._endpoints
+
+    def signer(self, endpoint: str) -> Signer:
+        if endpoint not in self._signers:
+            self._signers[endpoint] = Signer(endpoint, "off" if endpoint == self.test_endpoint else self._sign, self._token is not None)
+        return self._signers[endpoint]
 
     def token(self) -> str | None:
         if self._token is None or (self._is_default and self.test_endpoint):
@@ -136,14 +149,38 @@ class Transport(abc.ABC):
         url = f"{endpoint}/v1{request.path}"
         content = None if request.body is None else to_json(request.body)
         timeout = {"timeout": httpx.Timeout(seconds).as_dict()}
-        try:
-            response = await self.exchange(httpx.Request(request.method, url, headers=headers, content=content, extensions=timeout))
-        except httpx.RequestError as error:
-            raise connection_error(endpoint, error) from error
+        signer = self.settings.signer(endpoint)
+
+        async def exchange() -> tuple[httpx.Response, str | None]:
+            outgoing = httpx.Request(request.method, url, headers=headers, content=content, extensions=timeout)
+            unsigned = await self.call_blocking(lambda: signer.sign(outgoing)) if signer.may_block else signer.sign(outgoing)
+            if await self._needs_loopback(outgoing.url.host):
+                send_to_loopback(outgoing)
+            try:
+                return await self.exchange(outgoing), unsigned
+            except httpx.RequestError as error:
+                raise connection_error(endpoint, error) from error
+
+        response, unsigned = await exchange()
+        if response.status_code == 401 and not unsigned and signer.suspend():
+            second, reason = await exchange()
+            response = response if signer.refusal(second, reason) else second
+        elif cause := signer.refusal(response, unsigned):
+            detail = f"unexpected response from {endpoint}, status 403: {cause}"
+            raise CarnaxError({"code": "invalid_response", "detail": detail, "status": 403, "side_effects": "none"})
         body = read_response(endpoint, response)
         if request.check:
             request.check(body)
         return body
+
+    async def _needs_loopback(self, host: str) -> bool:
+        known = self.settings.loopback
+        if is_local(host) and host not in known:
+            known[host] = await self.call_blocking(lambda: needs_loopback(host))
+        return known.get(host, False)
+
+    @abc.abstractmethod
+    async def call_blocking(self, function: Callable[[], Result]) -> Result: ...
 
     @abc.abstractmethod
     async def exchange(self, request: httpx.Request) -> httpx.Response: ...
@@ -170,6 +207,9 @@ class AsyncTransport(Transport):
             lifetime = open_pool(self.settings.tls)
             self._pools[owner] = (await anext(lifetime), lifetime)
         return await self._pools[owner][0].send(request)
+
+    async def call_blocking(self, function: Callable[[], Result]) -> Result:
+        return await asyncio.to_thread(function)
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -200,6 +240,9 @@ class BlockingTransport(Transport):
         if self._process != os.getpid() or self._http.is_closed:
             self._http, self._process = httpx.Client(verify=self.settings.tls), os.getpid()
         return self._http.send(request)
+
+    async def call_blocking(self, function: Callable[[], Result]) -> Result:
+        return function()
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)

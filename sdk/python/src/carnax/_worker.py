@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 from carnax._error import CarnaxError
 from carnax._handler import HandlerRunner
-from carnax._leases import HELD, LOG, Lease, Leases, Message, Postpone, Settlement, verdict, warn_of_repeats
+from carnax._leases import HELD, LOG, Lease, Leases, Message, Postpone, Settlement, delivery, verdict, warn_of_repeats
 
 # Short, because a worker that stops completes its last receive: a cancelled one could lease messages for no handler.
 RECEIVE_WAIT_SECONDS = 2.0
@@ -32,9 +32,12 @@ class Event(Protocol):
 
 
 class Worker:
-    def __init__(self, leases: Leases, handler: HandlerRunner, *, concurrency: int, receive_max: int, lease: float) -> None:
+    def __init__(self, leases: Leases, handler: HandlerRunner, *, concurrency: int, receive_max: int, lease: float, until_empty: bool) -> None:
         self._leases, self._handler = leases, handler
         self._concurrency, self._receive_max, self._lease = concurrency, receive_max, lease
+        self._until_empty = until_empty
+        # Whether the latest receive has found nothing so far, and no settlement has ended since its start.
+        self._seems_empty = False
         self._running: dict[asyncio.Task[BaseException | None], Lease] = {}
         self._unsent = Settlement()
         # Whether it has the acknowledgements of a receive that has failed.
@@ -47,7 +50,8 @@ class Worker:
         self._stopped: float | None = None
         self._error: Exception | None = None
 
-    async def run(self, stop: Event) -> None:
+    async def run(self, stop: Event) -> bool:
+        """Returns whether it has ended because the queue had nothing to deliver."""
         try:
             while True:
                 if stop.is_set():
@@ -61,7 +65,7 @@ class Worker:
                     self._receiving = self._next_receive()
                 elif self._stopped and time.monotonic() - self._stopped > LAST_RECEIVE_SECONDS:
                     self._receiving.cancel()
-                # Only a worker that stops leaves its places free.
+                # Only a worker that stops, or ends at an empty queue, leaves its places free.
                 if not self._tasks():
                     break
                 await asyncio.wait(self._tasks(), timeout=TICK_SECONDS, return_when=asyncio.FIRST_COMPLETED)
@@ -76,6 +80,7 @@ class Worker:
                 HELD.pop(lease.message.receipt, None)
         if self._error:
             raise self._error
+        return not self._stopped
 
     async def _give_back(self) -> None:
         """Ends a cancelled worker. The messages of handlers that do not end in time stay leased."""
@@ -123,6 +128,7 @@ class Worker:
 
     async def _receive_with_acks(self, count: int, receipts: list[str]) -> None:
         """Does not wait for messages, so that a failure shows in time."""
+        self._seems_empty = True
         try:
             receive = self._leases.receive(count, 0, self._lease, receipts)
             self._start(await asyncio.wait_for(receive, min(self._attempt_seconds, LAST_RECEIVE_SECONDS)))
@@ -136,16 +142,21 @@ class Worker:
 
     def _start(self, messages: list[Message]) -> None:
         for message in messages:
+            self._seems_empty = False
             self._running[asyncio.create_task(self._handler.run(message))] = HELD[message.receipt] = Lease(message)
 
     def _next_receive(self) -> asyncio.Task[None] | None:
+        if self._until_empty and self._seems_empty:
+            return None
         free = min(self._concurrency - len(self._running) - len(self._unsent), self._receive_max)
         return asyncio.create_task(self._receive(free)) if free and not self._stopped else None
 
     async def _receive(self, count: int) -> None:
+        self._seems_empty = True
         try:
-            self._start(await self._leases.receive(count, RECEIVE_WAIT_SECONDS, self._lease))
+            self._start(await self._leases.receive(count, 0 if self._until_empty else RECEIVE_WAIT_SECONDS, self._lease))
         except Exception as error:
+            self._seems_empty = False
             self._fail(error)
             # The transport does not wait after its last attempt, which can be the only one.
             await asyncio.sleep(0 if self._stopped else RECEIVE_WAIT_SECONDS)
@@ -174,6 +185,8 @@ class Worker:
                     LOG.warning("%s has lost its lease, cancelling its handler; %s", delivery(lease.message), LEASE_ADVICE)
                     lease.is_lost = True
                     self._handler.cancel(lease.message)
+        # An outcome can make a message deliverable.
+        self._seems_empty = False
 
     def _fail(self, error: Exception) -> None:
         """Stops the worker unless the failure is temporary. Messages that were not settled are delivered again."""
@@ -190,7 +203,3 @@ class Worker:
 async def wait_for_cleanup(tasks: Collection[asyncio.Task[Any]]) -> None:
     if tasks:
         await asyncio.wait(tasks, timeout=CLEANUP_SECONDS)
-
-
-def delivery(message: Message) -> str:
-    return f"delivery {message.deliveries} of {message.topic}/{message.partition}/{message.offset}"
