@@ -6,9 +6,11 @@ import {
   type InTopic,
 } from './append.js';
 import { Group } from './group.js';
+import { defaultFetch } from './loopback.js';
 import { checkNames } from './options.js';
 import { Queue } from './queue.js';
 import type { NewRecord, ValueFormat } from './record.js';
+import type { Sign } from './signer.js';
 import { Stream } from './stream.js';
 import { beginStreamId, parseStreamId } from './stream/id.js';
 import { Topic } from './topic.js';
@@ -25,6 +27,11 @@ export interface CarnaxOptions {
    * `CARNAX_TOKEN`, or the current content of the file in `CARNAX_TOKEN_FILE`.
    */
   token?: string | (() => string | Promise<string>) | undefined;
+  /**
+   * Without a token, requests to Lambda function URLs are signed with the AWS credentials of the process. `aws` extends this
+   * to all endpoints, and `off` turns it off. Default: the environment variable `CARNAX_SIGN`.
+   */
+  sign?: Sign | undefined;
   /** The time for one request with all its retries, in milliseconds. Default: 30,000. */
   timeoutMs?: number | undefined;
   /** Replaces the global `fetch`. */
@@ -36,7 +43,7 @@ export class Carnax {
   readonly #transport: Transport;
 
   constructor(options: CarnaxOptions = {}) {
-    checkNames('the options of Carnax', options, ['endpoint', 'token', 'timeoutMs', 'fetch']);
+    checkNames('the options of Carnax', options, ['endpoint', 'token', 'sign', 'timeoutMs', 'fetch']);
     const { timeoutMs = 30_000 } = options;
     if (!(timeoutMs > 0 && timeoutMs < 2 ** 31)) throw new RangeError(`invalid timeoutMs: ${timeoutMs}`);
     const endpoint = options.endpoint ?? (environment('CARNAX_ENDPOINT')?.split(',') || 'http://127.0.0.1:8080');
@@ -45,9 +52,9 @@ export class Carnax {
     this.#transport = new Transport({
       endpoints,
       token: options.token ?? environment('CARNAX_TOKEN') ?? tokenFile(environment('CARNAX_TOKEN_FILE')),
+      sign: validSign(options.sign ?? environment('CARNAX_SIGN')),
       timeoutMs,
-      // Looked up for each request, so that tools that replace the global function later also see these requests.
-      fetch: options.fetch ?? ((input, init) => globalThis.fetch(input, init)),
+      fetch: options.fetch ?? defaultFetch,
     });
   }
 
@@ -128,6 +135,11 @@ function tokenFile(path: string | undefined): (() => string) | undefined {
     }
     return token;
   };
+}
+
+function validSign(text: string | undefined): Sign | undefined {
+  if (text === undefined || text === 'aws' || text === 'off') return text;
+  throw new TypeError(`invalid sign or CARNAX_SIGN: ${text}, expected aws or off`);
 }
 
 function validEndpoint(text: string): string {

@@ -8,6 +8,7 @@ export type { DeletedRecords } from './fetch.js';
 export type { Group } from './group.js';
 export type { GroupRecord } from './group/batch.js';
 export type { ListedMessage, Queue, QueueDescription, QueueDetails, Redriven } from './queue.js';
+export type { LambdaHandler } from './queue/invocation.js';
 export type { Message } from './queue/requests.js';
 export type { Job, WorkedMessage } from './queue/work.js';
 export type { ReadRecord } from './reader.js';

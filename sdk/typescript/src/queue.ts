@@ -1,6 +1,7 @@
 import { settling } from './held.js';
 import { checkNames } from './options.js';
 import { declareQueue, type QueueOptions } from './queue/declare.js';
+import { type LambdaHandler, lambdaHandler } from './queue/invocation.js';
 import {
   type Message,
   QueueRequests,
@@ -9,7 +10,7 @@ import {
   type Settlement,
   type SettleResult,
 } from './queue/requests.js';
-import { type MessageHandler, work, type WorkOptions } from './queue/work.js';
+import { checkWorkOptions, type Invocation, type MessageHandler, work, type WorkOptions } from './queue/work.js';
 import { type ApiRecord, decodeRecord, type StoredRecord } from './record.js';
 import type { Transport } from './transport.js';
 
@@ -151,12 +152,30 @@ export class Queue<T> {
   async work(handler: MessageHandler<T>, options: WorkOptions<T> = {}): Promise<void> {
     const known = ['concurrency', 'leaseMs', 'timeLimitMs', 'retryDelayMs', 'onError', 'signal'] as const;
     checkNames('the options of work', options, known);
+    checkWorkOptions(options);
+    await this.#work(handler, options);
+  }
+
+  /**
+   * Returns the handler of a Lambda function, which calls `handler` for each message as {@link work} does.
+   *
+   * An invocation ends when the queue has nothing to deliver, and takes no messages in the last quarter of its time. Shortly
+   * before its timeout, it aborts the signals of unfinished jobs and gives them back; these deliveries do not count. If messages
+   * may remain, it returns a wake-up to SQS.
+   */
+  handler(handler: MessageHandler<T>, options: Omit<WorkOptions<T>, 'signal'> = {}): LambdaHandler {
+    checkNames('the options of handler', options, ['concurrency', 'leaseMs', 'timeLimitMs', 'retryDelayMs', 'onError']);
+    checkWorkOptions(options);
+    return lambdaHandler((invocation, signal) => this.#work(handler, { ...options, signal }, invocation));
+  }
+
+  async #work(handler: MessageHandler<T>, options: WorkOptions<T>, invocation?: Invocation): Promise<boolean> {
     const { signal } = options;
     const description = await this.describe({ signal }).catch((error: unknown) => {
       // An abort is the normal end, also during the start.
       if (!signal?.aborted) throw error;
     });
-    if (description) await work(this.#requests, description.config, handler, options);
+    return description ? work(this.#requests, description.config, handler, options, invocation) : false;
   }
 
   /** Leases messages. For functions that run briefly; {@link work} also renews and retries. */

@@ -1,5 +1,6 @@
 import { CarnaxError, errorFromProblem, withSideEffects } from './error.js';
 import { backoffMs } from './retry.js';
+import { type Outgoing, type Sign, Signer } from './signer.js';
 import { sleep, withTimeout } from './wait.js';
 
 /** The time for one attempt, without the time that a long poll waits. Another endpoint may respond where one hangs. */
@@ -21,8 +22,9 @@ const NOT_CONNECTED = [
 export interface TransportOptions {
   endpoints: readonly string[];
   token: string | (() => string | Promise<string>) | undefined;
+  sign?: Sign | undefined;
   timeoutMs: number;
-  fetch: typeof fetch;
+  fetch: (url: string, init: RequestInit) => Promise<Response>;
 }
 
 /** A request that may safely be repeated: the client sends no others. */
@@ -46,9 +48,18 @@ export interface ApiRequest {
   retry?: boolean;
 }
 
+interface Exchanged {
+  response: Response;
+  text: string;
+  isSigned: boolean;
+  /** The explanation, if AWS has refused the request. */
+  refusal: string | undefined;
+}
+
 /** Sends requests; repeats them as long as that may help, and changes the endpoint where one fails. */
 export class Transport {
   readonly #options: TransportOptions;
+  readonly #signers = new Map<string, Signer>();
   #endpoint = 0;
 
   constructor(options: TransportOptions) {
@@ -119,18 +130,37 @@ export class Transport {
     if (token !== undefined) headers['authorization'] = `Bearer ${token}`;
     if (request.body !== undefined) headers['content-type'] = 'application/json';
     const fetch = this.#options.fetch;
-    return withTimeout(timeoutMs, request.signal, async signal => {
-      let response: Response, text: string;
+    const signer = this.#signers.get(endpoint) ?? new Signer(endpoint, this.#options.sign, token !== undefined);
+    this.#signers.set(endpoint, signer);
+    const plain: Outgoing = {
+      method: request.method,
+      url: `${endpoint}/v1${request.path}`,
+      headers,
+      body: request.body,
+    };
+    const exchange = async (signal: AbortSignal): Promise<Exchanged> => {
+      const signed = await signer.sign(plain, signal);
+      const [{ url, body = null, ...head }, unsigned] = typeof signed === 'string' ? [plain, signed] : [signed];
       try {
-        const { method, body = null } = request;
         // After most redirects, `fetch` would send a GET instead of the append, and succeed.
-        const init = { method, headers, body, signal, cache: 'no-store', redirect: 'manual' } as const;
-        response = await fetch(`${endpoint}/v1${request.path}`, init);
-        text = await response.text();
+        const init = { ...head, body, signal, cache: 'no-store', redirect: 'manual' } as const;
+        const response = await fetch(url, init);
+        const text = await response.text();
+        return { response, text, isSigned: unsigned === undefined, refusal: signer.refusal(response, text, unsigned) };
       } catch (cause) {
         throw connectionError(endpoint, timeoutMs, signal.aborted, cause);
       }
-      return readResponse(endpoint, response, text, request.check);
+    };
+    return withTimeout(timeoutMs, request.signal, async signal => {
+      let exchanged = await exchange(signal);
+      if (exchanged.response.status === 401 && exchanged.isSigned && signer.suspend()) {
+        const second = await exchange(signal);
+        if (second.refusal === undefined) exchanged = second;
+      }
+      const { response, text, refusal } = exchanged;
+      if (refusal === undefined) return readResponse(endpoint, response, text, request.check);
+      const properties = { code: 'invalid_response', status: response.status };
+      throw new CarnaxError(`unexpected response from ${endpoint}, status 403: ${refusal}`, properties);
     });
   }
 

@@ -35,6 +35,13 @@ async function run(): Promise<unknown> {
   switch (command) {
     case 'work':
       return queue.work(handle, argument ? { timeLimitMs: Number(argument) } : {});
+    case 'invoke': {
+      const context = { getRemainingTimeInMillis: () => Number(argument) };
+      return queue.handler(handle, { concurrency: 2 })(JSON.parse(process.env['EVENT'] ?? ''), context);
+    }
+    case 'read':
+      for await (const record of carnax.topic(name).read({ key: argument })) return record.value;
+      return null;
     case 'schedule':
       return carnax.topic(name).append({ value: null, deliverAt: new Date(Number(argument)) });
     case 'pause':

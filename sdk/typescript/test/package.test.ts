@@ -6,6 +6,8 @@ interface Manifest {
   name: string;
   version: string;
   engines: unknown;
+  peerDependencies: unknown;
+  peerDependenciesMeta: unknown;
   devDependencies: Record<string, string>;
 }
 
@@ -15,5 +17,9 @@ const manifest = (path: string): Manifest =>
 test('the package in the root of the repository is this one', () => {
   const [own, root] = [manifest('../../package.json'), manifest('../../../../package.json')];
   assert.deepEqual([root.name, root.version, root.engines], [own.name, own.version, own.engines]);
+  assert.deepEqual(
+    [root.peerDependencies, root.peerDependenciesMeta],
+    [own.peerDependencies, own.peerDependenciesMeta],
+  );
   assert.deepEqual({ ...own.devDependencies, ...root.devDependencies }, own.devDependencies);
 });

@@ -18,6 +18,7 @@ const TIMER_MAX_MS = 2 ** 31 - 1;
 /** The errors of a server that is too old for a settlement. */
 const REFUSALS = ['too_large', 'malformed', 'invalid_value', 'feature_level_too_low'];
 const LEASE_ADVICE = 'if a handler blocks the event loop, move that work to a thread or raise lease.ms';
+const DEADLINE_ADVICE = 'if this repeats, raise the timeout of the function or set a time limit';
 
 /** A message that a handler processes. */
 export interface WorkedMessage<T> extends Message<T> {
@@ -50,13 +51,16 @@ export interface WorkOptions<T> {
   signal?: AbortSignal | undefined;
 }
 
-export async function work<T>(
-  requests: QueueRequests<T>,
-  config: Readonly<Record<string, string>>,
-  handler: MessageHandler<T>,
-  options: WorkOptions<T>,
-): Promise<void> {
-  const { concurrency = 1, leaseMs = Number(config['lease.ms']) } = options;
+/** What a worker in a Lambda function knows. It does not wait for messages, and ends at an empty queue. */
+export interface Invocation {
+  /** When unfinished messages are given back, on the clock of `performance.now`. */
+  deadline: number;
+  /** The calls of the handler that have not ended, also beyond their time limit. */
+  calls: Set<Promise<void>>;
+}
+
+export function checkWorkOptions<T>(options: WorkOptions<T>): void {
+  const { concurrency = 1, leaseMs = LEASE_MIN_MS } = options;
   if (!(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= CONCURRENCY_MAX)) {
     throw new RangeError(`invalid concurrency: ${concurrency}, expected 1 to ${CONCURRENCY_MAX}`);
   }
@@ -67,9 +71,20 @@ export async function work<T>(
   if (!(timeLimitMs >= 1 && timeLimitMs <= TIMER_MAX_MS)) {
     throw new RangeError(`invalid timeLimitMs: ${timeLimitMs}, expected 1 to ${TIMER_MAX_MS}`);
   }
+}
+
+/** Returns whether the worker has ended because the queue had nothing to deliver. */
+export function work<T>(
+  requests: QueueRequests<T>,
+  config: Readonly<Record<string, string>>,
+  handler: MessageHandler<T>,
+  options: WorkOptions<T>,
+  invocation: Invocation | undefined,
+): Promise<boolean> {
+  const { concurrency = 1, leaseMs = Number(config['lease.ms']) } = options;
   // A larger lease would contain messages that must wait for its first one.
   const receiveMax = config['order'] === 'partition' ? 1 : concurrency;
-  await new Worker(requests, handler, { ...options, concurrency, leaseMs, receiveMax }).run();
+  return new Worker(requests, handler, { ...options, concurrency, leaseMs, receiveMax, invocation }).run();
 }
 
 interface Running<T> extends Lease {
@@ -78,7 +93,12 @@ interface Running<T> extends Lease {
   isLost: boolean;
 }
 
-type Settings<T> = WorkOptions<T> & { concurrency: number; leaseMs: number; receiveMax: number };
+type Settings<T> = WorkOptions<T> & {
+  concurrency: number;
+  leaseMs: number;
+  receiveMax: number;
+  invocation: Invocation | undefined;
+};
 
 /**
  * At most one receive and one settlement are in flight, so both carry more messages as the load grows. A message occupies a
@@ -97,6 +117,9 @@ class Worker<T> {
   #isReceiving = true;
   #isStopping = false;
   #isRenewalDue = false;
+  #isSettling = false;
+  /** Whether the latest receive has found nothing so far, and no settlement has ended since its start. */
+  #seemsEmpty = false;
   /** Whether the outcomes have the acknowledgements of a receive that has failed. */
   #mustSettle = false;
   #failure: { error: unknown } | undefined;
@@ -109,7 +132,7 @@ class Worker<T> {
     this.#settings = settings;
   }
 
-  async run(): Promise<void> {
+  async run(): Promise<boolean> {
     const { signal, leaseMs } = this.#settings;
     const renewals = setInterval(() => {
       this.#isRenewalDue = true;
@@ -124,6 +147,7 @@ class Worker<T> {
     clearInterval(renewals);
     clearTimeout(this.#lastReceiveTimer);
     if (this.#failure) throw this.#failure.error;
+    return !this.#isStopping;
   }
 
   readonly #stop = (): void => {
@@ -135,24 +159,28 @@ class Worker<T> {
   };
 
   async #receiveAll(): Promise<void> {
-    const { concurrency, receiveMax, leaseMs } = this.#settings;
+    const { concurrency, receiveMax, leaseMs, invocation } = this.#settings;
     const { signal } = this.#lastReceive;
-    const waitMs = Math.min(RECEIVE_WAIT_MS, this.#requests.pollMs);
+    const pauseMs = Math.min(RECEIVE_WAIT_MS, this.#requests.pollMs);
     while (!this.#isStopping) {
       if (this.#hasOnlyAcks()) {
         await this.#receiveWithAcks();
         continue;
       }
       const max = Math.min(receiveMax, concurrency - this.#running.size - this.#outcomes.length);
-      if (max <= 0) {
+      const isDrained = invocation !== undefined && this.#seemsEmpty;
+      if (isDrained && this.#running.size + this.#outcomes.length === 0 && !this.#isSettling) break;
+      if (isDrained || max <= 0) {
         await this.#change('receive');
         continue;
       }
+      this.#seemsEmpty = true;
       try {
-        const { messages } = await this.#requests.receive({ max, waitMs, leaseMs, signal });
+        const { messages } = await this.#requests.receive({ max, waitMs: invocation ? 0 : pauseMs, leaseMs, signal });
         for (const message of messages) void this.#handle(message);
       } catch (error) {
-        if (!signal.aborted && this.#canContinue(error)) await sleep(waitMs);
+        this.#seemsEmpty = false;
+        if (!signal.aborted && this.#canContinue(error)) await sleep(pauseMs);
       }
     }
     this.#isReceiving = false;
@@ -170,6 +198,7 @@ class Worker<T> {
     const outcomes = this.#outcomes.splice(0);
     const ack = outcomes.map(({ receipt }) => receipt);
     const signal = AbortSignal.timeout(Math.ceil(Math.min(this.#attemptMs, LAST_RECEIVE_MS)));
+    this.#seemsEmpty = true;
     try {
       const { messages, results } = await this.#requests.receive({ max, leaseMs, ack, signal });
       this.#checkAcks(ack, results);
@@ -189,6 +218,7 @@ class Worker<T> {
 
   async #handle(message: Message<T>): Promise<void> {
     const { receipt } = message;
+    this.#seemsEmpty = false;
     const chosen: { outcome: Outcome } = { outcome: { receipt, kind: 'ack' } };
     const reject = (reason?: unknown): void => {
       chosen.outcome = { receipt, kind: 'reject', error: reason === undefined ? undefined : errorText(reason) };
@@ -203,7 +233,7 @@ class Worker<T> {
     HELD.set(receipt, running);
     try {
       const job = { ...message, reject, postpone, signal: controller.signal };
-      await withTimeLimit(this.#settings.timeLimitMs, controller, () => callCarnaxHandler(this.#handler, job));
+      if (!(await this.#call(job, controller))) chosen.outcome = { receipt, kind: 'postpone', delayMs: 0 };
     } catch (error) {
       if (!running.isLost) {
         this.#report(error, message);
@@ -218,6 +248,26 @@ class Worker<T> {
       this.#outcomes.push(chosen.outcome);
     }
     this.#notify();
+  }
+
+  /** Returns false at the deadline of an invocation, and rejects at the time limit, even if the handler ignores its signal. */
+  async #call(job: Job<T>, controller: AbortController): Promise<boolean> {
+    const { timeLimitMs = Infinity, invocation } = this.#settings;
+    const remainingMs = Math.floor((invocation?.deadline ?? Infinity) - performance.now());
+    if (remainingMs <= 0) return false;
+    const timer = startTimer(Math.min(timeLimitMs, remainingMs));
+    const call: Promise<void> = callCarnaxHandler(this.#handler, job).finally(() => invocation?.calls.delete(call));
+    invocation?.calls.add(call);
+    if (await Promise.race([timer.expired, call.then(() => true)]).finally(timer.cancel)) return true;
+    const isFailure = timeLimitMs <= remainingMs;
+    const text = isFailure
+      ? `handler exceeded its time limit of ${timeLimitMs} ms`
+      : `handler is unfinished after ${remainingMs} ms, giving its message back; ${DEADLINE_ADVICE}`;
+    const error = new DOMException(text, 'TimeoutError');
+    controller.abort(error);
+    if (isFailure) throw error;
+    this.#report(error, job);
+    return false;
   }
 
   /** The acknowledgement would not show this loss if another worker has finished the message. */
@@ -274,6 +324,7 @@ class Worker<T> {
         await this.#change('settle');
         continue;
       }
+      this.#isSettling = true;
       this.#notify();
       try {
         const settlement = { ...settlementOf(outcomes), renew, leaseMs };
@@ -284,6 +335,9 @@ class Worker<T> {
         // The messages are delivered again.
         this.#canContinue(error);
       }
+      // An outcome can make a message deliverable.
+      this.#isSettling = this.#seemsEmpty = false;
+      if (this.#settings.invocation) this.#waiting.receive?.();
     }
   }
 
@@ -332,26 +386,15 @@ class Worker<T> {
   }
 }
 
-/** Rejects at the limit, even if the function ignores its signal. */
-async function withTimeLimit(
-  limitMs: number | undefined,
-  controller: AbortController,
-  call: () => unknown,
-): Promise<void> {
+function startTimer(ms: number): { expired: Promise<false>; cancel: () => void } {
   let timer: ReturnType<typeof setTimeout> | undefined;
-  const exceeded = new Promise((_, reject) => {
-    if (limitMs === undefined) return;
-    timer = setTimeout(() => {
-      const error = new DOMException(`handler exceeded its time limit of ${limitMs} ms`, 'TimeoutError');
-      reject(error);
-      controller.abort(error);
-    }, limitMs);
+  const expired = new Promise<false>(resolve => {
+    if (ms < Infinity) timer = setTimeout(resolve, ms, false);
   });
-  try {
-    await Promise.race([exceeded, call()]);
-  } finally {
+  const cancel = (): void => {
     clearTimeout(timer);
-  }
+  };
+  return { expired, cancel };
 }
 
 function leaseLost(text: string): CarnaxError {
