@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use carnax::{Client, ClientBuilder};
+use carnax::{Client, ClientBuilder, Sign};
 use carnax_platform::quantity;
 use clap::Args;
 
@@ -36,6 +36,10 @@ pub(crate) struct GlobalOptions {
     /// Read the access token or JWT from a file, which is reloaded when it changes [default: CARNAX_TOKEN, or the token of `carnax login`]
     #[arg(long, global = true, env = "CARNAX_TOKEN_FILE", value_name = "FILE", value_parser = parse::path())]
     pub(crate) token_file: Option<PathBuf>,
+
+    /// Sign requests with the AWS credentials, unless there is a token [default: those to Lambda function URLs]
+    #[arg(long, global = true, env = "CARNAX_SIGN", value_name = "aws|off")]
+    pub(crate) sign: Option<Sign>,
 
     /// Read the CA bundle for https endpoints from a PEM file [default: the CAs of the operating system]
     #[arg(long, global = true, env = "CARNAX_CA_FILE", value_name = "FILE", value_parser = parse::path())]
@@ -81,7 +85,7 @@ impl GlobalOptions {
     }
 
     pub(crate) fn client(&self) -> anyhow::Result<Client> {
-        let mut builder = self.builder_without_token()?;
+        let mut builder = self.builder_without_token()?.sign(self.sign.unwrap_or_default());
         let saved = self.saved_login().map(|login| login.token_file());
         if let Some(path) = given(self.token_file.as_deref()).or(saved.as_deref()) {
             builder = builder
@@ -93,6 +97,7 @@ impl GlobalOptions {
         Ok(builder.build()?)
     }
 
+    /// Its requests have no signature either.
     pub(crate) fn builder_without_token(&self) -> anyhow::Result<ClientBuilder> {
         let connect_timeout = self.connect_timeout.min(self.timeout);
         let request_timeout = self.timeout.min(REQUEST_TIMEOUT_MAX);
@@ -100,6 +105,7 @@ impl GlobalOptions {
             Timeouts { connect: connect_timeout, request: request_timeout, operation: self.timeout };
         let mut builder = Client::builder()
             .endpoints(&self.endpoint)
+            .sign(Sign::Off)
             .connect_timeout(connect_timeout.min(CONNECT_TIMEOUT_MAX))
             .first_response_timeout(connect_timeout)
             .operation_timeout(self.timeout)

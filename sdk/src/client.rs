@@ -17,8 +17,8 @@ use crate::error::{BuildError, RequestError};
 use crate::retry::{AttemptListener, FirstContact, Operation, RetrySettings, RetryingTransport};
 use crate::route::RouteCache;
 use crate::transport::{
-    ApiRequest, ApiResponse, Authorization, Connector, Endpoint, Endpoints, PooledConnector, TcpConnector,
-    Tls, Transport,
+    ApiRequest, ApiResponse, Authorization, Connector, Endpoint, Endpoints, PooledConnector, Sign,
+    TcpConnector, Tls, Transport,
 };
 
 /// A client of a Carnax cluster. Clones are cheap; they share the connections and the state of the endpoints.
@@ -103,6 +103,7 @@ pub struct ClientBuilder {
     endpoints: Vec<String>,
     token: Option<String>,
     token_file: Option<PathBuf>,
+    sign: Sign,
     connector: Arc<dyn Connector>,
     ca_certificates: Option<Vec<u8>>,
     connect_timeout: Duration,
@@ -124,6 +125,7 @@ impl Default for ClientBuilder {
             endpoints: Vec::new(),
             token: None,
             token_file: None,
+            sign: Sign::default(),
             connector: Arc::new(TcpConnector),
             ca_certificates: None,
             connect_timeout: Duration::from_secs(5),
@@ -179,6 +181,13 @@ impl ClientBuilder {
         self.token = Some(std::fs::read_to_string(&path)?);
         self.token_file = path.is_file().then_some(path);
         Ok(self)
+    }
+
+    /// Sets which requests are signed for AWS, if the client has no token (default: those to Lambda function URLs).
+    #[must_use]
+    pub fn sign(mut self, sign: Sign) -> Self {
+        self.sign = sign;
+        self
     }
 
     /// Sets the CA certificates for `https` endpoints, as PEM (default: those of the operating system).
@@ -287,7 +296,7 @@ impl ClientBuilder {
         let connector = PooledConnector::new(self.connector, tls, self.connect_timeout);
         let token = self.token.map(|token| Authorization::new(&token, self.token_file)).transpose()?;
         let transport = RetryingTransport {
-            transport: Transport::new(endpoints, connector, token),
+            transport: Transport::new(endpoints, connector, token, self.sign),
             settings: self.retry,
             random: self.random,
             on_attempt: self.on_attempt,

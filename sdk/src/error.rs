@@ -211,6 +211,20 @@ pub(crate) enum WrongScheme {
     NotHttp(String),
 }
 
+/// An invalid setting in the environment.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid {subject}: {reason}")]
+pub struct EnvironmentError {
+    subject: &'static str,
+    reason: String,
+}
+
+impl EnvironmentError {
+    pub(crate) fn new(subject: &'static str, reason: impl fmt::Display) -> Self {
+        Self { subject, reason: reason.to_string() }
+    }
+}
+
 /// An invalid client configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BuildError {

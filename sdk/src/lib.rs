@@ -2,7 +2,7 @@
 //!
 //! | entry point | purpose |
 //! |---|---|
-//! | [`Client::builder`] | endpoints, failover, timeouts, retries |
+//! | [`Client::builder`], [`Client::from_env`] | endpoints, failover, timeouts, retries |
 //! | [`Client::admin`] | topics, offsets, groups, queues, access tokens, the metadata cluster |
 //! | [`Client::producer`] | appends in batches, with compression and bounded memory |
 //! | [`Client::append`] | atomic appends to many topics and partitions, with conditions |
@@ -31,6 +31,8 @@
 //! # }
 //! ```
 //!
+//! The feature `aws` adds the libraries of AWS, with which the client [signs](Sign) its requests.
+//!
 //! Invariants: a request is repeated only if the error shows that this is safe; every queue is bounded; time comes from
 //! tokio, and random numbers, the wall clock and connections come from replaceable components, so that a simulation can
 //! control all of them.
@@ -41,6 +43,7 @@ mod append;
 mod batches;
 mod client;
 mod consumer;
+mod environment;
 mod error;
 mod group;
 mod producer;
@@ -101,15 +104,15 @@ pub use batches::Batches;
 pub use client::{Client, ClientBuilder};
 pub use consumer::builder::ConsumerBuilder;
 pub use consumer::{ConsumeError, ConsumedRecord, Consumer, OffsetReset, Start};
-pub use error::{BuildError, RequestError, SharedError};
+pub use error::{BuildError, EnvironmentError, RequestError, SharedError};
 pub use group::{
     GroupBuilder, GroupConsumer, GroupError, GroupPartition, PendingCommit, ProcessError, RebalanceListener,
 };
 pub use producer::builder::ProducerBuilder;
 pub use producer::{Delivery, ProduceError, Producer, RecordMetadata};
-pub use queue::{Outcome, Queue, Receive, Reject, Settle, WorkOptions};
+pub use queue::{LambdaHandler, Outcome, Queue, Receive, Reject, Settle, WorkOptions};
 pub use raw::{FetchRequest, FetchResponse, Raw};
 pub use record::Record;
 pub use registry::{Deleted, Registry, SchemaReference, SchemaSource, SchemaType, SubjectVersion};
 pub use retry::RetrySettings;
-pub use transport::{Connection, Connector, TcpConnector};
+pub use transport::{Connection, Connector, Sign, TcpConnector};

@@ -7,13 +7,16 @@
 //! | `outcome` | what a handler returns, and how its message is then settled |
 //! | `settlement` | the body of a settlement |
 //! | `worker` | the loop that calls a handler for each message |
+//! | `lambda` | a worker for each invocation of a Lambda function |
 
+mod lambda;
 mod options;
 mod outcome;
 mod requests;
 mod settlement;
 mod worker;
 
+pub use lambda::LambdaHandler;
 pub use options::WorkOptions;
 pub use outcome::{Outcome, Reject};
 pub use requests::{Queue, Receive, Settle};

@@ -1,11 +1,14 @@
 //! Sends one request to one endpoint and reads the response. Retries and failover are decided in `retry`.
 
 mod authorization;
+#[cfg(feature = "aws")]
+mod aws;
 mod connector;
 mod endpoint;
 mod failure;
 mod pool;
 mod request;
+mod signer;
 mod tls;
 
 use std::fmt;
@@ -13,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Request;
 use http::header::{AUTHORIZATION, USER_AGENT};
+use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -26,6 +29,8 @@ pub use connector::{Connection, Connector, TcpConnector};
 pub(crate) use endpoint::{Endpoint, Endpoints};
 pub(crate) use pool::PooledConnector;
 pub(crate) use request::{ApiRequest, ApiResponse, header_value, parse, percent_encoded};
+pub use signer::Sign;
+use signer::{Signer, Unsigned};
 pub(crate) use tls::Tls;
 
 const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,6 +40,8 @@ pub(crate) struct Transport {
     client: Client<PooledConnector, Full<Bytes>>,
     endpoints: Endpoints,
     authorization: Option<Authorization>,
+    /// One for each endpoint.
+    signers: Vec<Signer>,
 }
 
 impl Transport {
@@ -42,13 +49,15 @@ impl Transport {
         endpoints: Endpoints,
         connector: PooledConnector,
         authorization: Option<Authorization>,
+        sign: Sign,
     ) -> Self {
         let client = Client::builder(TokioExecutor::new())
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_CONNECTION_TIMEOUT)
             .build(connector);
-        Self { client, endpoints, authorization }
+        let signers = endpoints.all().iter().map(|endpoint| Signer::new(endpoint, sign)).collect();
+        Self { client, endpoints, authorization, signers }
     }
 
     pub(crate) fn endpoints(&self) -> &Endpoints {
@@ -62,8 +71,8 @@ impl Transport {
         request: &ApiRequest,
         timeout: Duration,
     ) -> Result<ApiResponse, RequestError> {
-        let endpoint = self.endpoints.get(endpoint);
-        let exchange = Box::pin(self.exchange(endpoint, request));
+        let (endpoint, signer) = (self.endpoints.get(endpoint), &self.signers[endpoint]);
+        let exchange = Box::pin(self.send(endpoint, signer, request));
         match tokio::time::timeout(timeout, exchange).await {
             Ok(result) => result,
             Err(_) => {
@@ -74,7 +83,30 @@ impl Transport {
         }
     }
 
-    async fn exchange(&self, endpoint: &Endpoint, request: &ApiRequest) -> Result<ApiResponse, RequestError> {
+    async fn send(
+        &self,
+        endpoint: &Endpoint,
+        signer: &Signer,
+        request: &ApiRequest,
+    ) -> Result<ApiResponse, RequestError> {
+        let (mut response, unsigned) = self.exchange(endpoint, signer, request).await?;
+        if response.status == StatusCode::UNAUTHORIZED && unsigned.is_none() && signer.suspend() {
+            let (second, unsigned) = self.exchange(endpoint, signer, request).await?;
+            if signer.refusal(&second, unsigned.as_deref()).is_none() {
+                response = second;
+            }
+        } else if let Some(error) = signer.refusal(&response, unsigned.as_deref()) {
+            return Err(error);
+        }
+        if response.status.is_success() { Ok(response) } else { Err(response.into_error()) }
+    }
+
+    async fn exchange(
+        &self,
+        endpoint: &Endpoint,
+        signer: &Signer,
+        request: &ApiRequest,
+    ) -> Result<(ApiResponse, Unsigned), RequestError> {
         let mut builder = Request::builder().method(&request.method).uri(endpoint.uri(&request.path));
         builder = builder.header(USER_AGENT, concat!("carnax-rust/", env!("CARGO_PKG_VERSION")));
         for (name, value) in &request.headers {
@@ -83,8 +115,9 @@ impl Transport {
         if let Some(authorization) = &self.authorization {
             builder = builder.header(AUTHORIZATION, authorization.header());
         }
-        let http_request = builder.body(Full::new(request.body.clone())).map_err(RequestError::invalid)?;
-        let response = self.client.request(http_request).await;
+        let mut http_request = builder.body(request.body.clone()).map_err(RequestError::invalid)?;
+        let unsigned = signer.sign(&mut http_request).await?;
+        let response = self.client.request(http_request.map(Full::new)).await;
         let response = response.map_err(|error| failure::request_error(endpoint, error))?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, request.response_bytes_max).collect().await.map_err(|error| {
@@ -96,7 +129,7 @@ impl Transport {
             headers: head.headers,
             body: body.to_bytes(),
         };
-        if response.status.is_success() { Ok(response) } else { Err(response.into_error()) }
+        Ok((response, unsigned))
     }
 }
 

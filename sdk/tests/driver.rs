@@ -1,7 +1,7 @@
 //! The Rust SDK in the scenarios of `testing/sdks/`, whose `sdk.py` describes the commands and jobs.
 
 use std::path::PathBuf;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::bail;
 use carnax::{
@@ -23,7 +23,7 @@ struct Job {
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [command, name, argument] = arguments.as_slice() else { bail!("expected COMMAND NAME ARGUMENT") };
-    let client = Client::builder().endpoints([std::env::var("CARNAX_ENDPOINT")?]).build()?;
+    let client = Client::from_env()?;
     let admin = client.admin();
     let result = match command.as_str() {
         "work" => {
@@ -32,6 +32,12 @@ async fn main() -> anyhow::Result<()> {
                 options = options.time_limit(Duration::from_millis(argument.parse()?));
             }
             json!(client.queue(name).run(move |message| handle(client.clone(), message), options).await?)
+        }
+        "invoke" => {
+            let (queue, options) = (client.queue(name), WorkOptions::default().concurrency(2));
+            let handler = queue.handler(move |message| handle(client.clone(), message), options);
+            let deadline = SystemTime::now() + Duration::from_millis(argument.parse()?);
+            handler.invoke(serde_json::from_str(&std::env::var("EVENT")?)?, deadline).await?
         }
         "schedule" => {
             let record = Record::tombstone("key").deliver_at(Timestamp::from_millis(argument.parse()?));

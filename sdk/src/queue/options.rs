@@ -8,22 +8,25 @@ use futures::future::BoxFuture;
 
 use crate::retry::RetrySettings;
 
-/// The settings of [`Queue::run`](crate::Queue::run) and [`Queue::work`](crate::Queue::work).
+/// The settings of [`Queue::run`](crate::Queue::run), [`Queue::work`](crate::Queue::work) and
+/// [`Queue::handler`](crate::Queue::handler).
 pub struct WorkOptions {
+    pub(super) settings: Settings,
+    pub(super) stop: BoxFuture<'static, ()>,
+}
+
+#[derive(Clone)]
+pub(super) struct Settings {
     pub(super) concurrency: u32,
     pub(super) lease: Option<Duration>,
     pub(super) time_limit: Option<Duration>,
     pub(super) retry: Option<RetrySettings>,
-    pub(super) stop: BoxFuture<'static, ()>,
 }
 
 impl Default for WorkOptions {
     fn default() -> Self {
         Self {
-            concurrency: 1,
-            lease: None,
-            time_limit: None,
-            retry: None,
+            settings: Settings { concurrency: 1, lease: None, time_limit: None, retry: None },
             stop: std::future::pending().boxed(),
         }
     }
@@ -33,7 +36,7 @@ impl WorkOptions {
     /// Sets how many handlers run at the same time, 1 to 1,000 (default 1).
     #[must_use]
     pub fn concurrency(mut self, handlers: u32) -> Self {
-        self.concurrency = handlers;
+        self.settings.concurrency = handlers;
         self
     }
 
@@ -41,14 +44,14 @@ impl WorkOptions {
     /// the process dies, its messages wait this long for another worker.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
-        self.lease = Some(lease);
+        self.settings.lease = Some(lease);
         self
     }
 
     /// Cancels a handler after this time, which counts as its failure (default: no limit).
     #[must_use]
     pub fn time_limit(mut self, limit: Duration) -> Self {
-        self.time_limit = Some(limit);
+        self.settings.time_limit = Some(limit);
         self
     }
 
@@ -56,7 +59,7 @@ impl WorkOptions {
     /// and half of each is random. The default is the backoff of the queue, or else 15 s, tripling up to 10 minutes.
     #[must_use]
     pub fn retry(mut self, retry: RetrySettings) -> Self {
-        self.retry = Some(retry);
+        self.settings.retry = Some(retry);
         self
     }
 
@@ -71,10 +74,10 @@ impl WorkOptions {
 impl fmt::Debug for WorkOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WorkOptions")
-            .field("concurrency", &self.concurrency)
-            .field("lease", &self.lease)
-            .field("time_limit", &self.time_limit)
-            .field("retry", &self.retry)
+            .field("concurrency", &self.settings.concurrency)
+            .field("lease", &self.settings.lease)
+            .field("time_limit", &self.settings.time_limit)
+            .field("retry", &self.settings.retry)
             .finish_non_exhaustive()
     }
 }

@@ -21,10 +21,10 @@ use carnax_core::time::Backoff;
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
 use tokio::task::{self, JoinError, JoinSet};
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::options::WorkOptions;
+use super::options::{Settings, WorkOptions};
 use super::outcome::{DELAY_MAX, HandlerResult, Outcome};
 use super::requests::{Queue, Settle};
 use crate::error::RequestError;
@@ -41,7 +41,7 @@ const LEASE_MAX: Duration = Duration::from_millis(limits::QUEUE_LEASE_MS_MAX as 
 const REFUSALS: [ErrorCode; 4] =
     [ErrorCode::TooLarge, ErrorCode::Malformed, ErrorCode::InvalidValue, ErrorCode::FeatureLevelTooLow];
 
-type Handler = dyn Fn(ReceivedMessage) -> BoxFuture<'static, HandlerResult> + Send + Sync;
+pub(super) type Handler = dyn Fn(ReceivedMessage) -> BoxFuture<'static, HandlerResult> + Send + Sync;
 type Request<T> = BoxFuture<'static, Result<T, RequestError>>;
 
 /// The result of a receive.
@@ -110,7 +110,18 @@ impl Queue {
         O: Into<Outcome> + 'static,
         E: Into<Box<dyn Error + Send + Sync>> + 'static,
     {
-        let WorkOptions { concurrency, lease, time_limit, retry, mut stop } = options;
+        self.work_with(boxed(handler), options, None).await.map(drop)
+    }
+
+    /// With a deadline, the worker does not wait for messages, and postpones those that are unfinished at that time.
+    /// Returns whether it has ended because the queue had nothing to deliver.
+    pub(super) async fn work_with(
+        &self,
+        handler: Arc<Handler>,
+        options: WorkOptions,
+        deadline: Option<Instant>,
+    ) -> Result<bool, RequestError> {
+        let WorkOptions { settings: Settings { concurrency, lease, time_limit, retry }, mut stop } = options;
         if !(1..=limits::RECEIVE_MESSAGES_MAX).contains(&concurrency) {
             let max = limits::RECEIVE_MESSAGES_MAX;
             return Err(RequestError::invalid(format_args!(
@@ -132,7 +143,7 @@ impl Queue {
         let admin = self.client.admin();
         let config = tokio::select! {
             biased;
-            () = &mut stop => return Ok(()),
+            () = &mut stop => return Ok(false),
             described = Box::pin(admin.describe_queue(&self.name)) => described?.config,
         };
         let lease_ms = config.get(QueueConfig::LEASE_MS).and_then(|millis| millis.parse().ok());
@@ -140,9 +151,7 @@ impl Queue {
         let order = config.get(QueueConfig::ORDER).map(String::as_str);
         let worker = Worker {
             queue: self.clone(),
-            handler: Arc::new(move |message| {
-                handler(message).map(|result| result.map(O::into).map_err(E::into)).boxed()
-            }),
+            handler,
             concurrency,
             // A larger lease would contain messages that must wait for its first one.
             receive_max: if order == Some(QueueOrder::Partition.as_str()) { 1 } else { concurrency },
@@ -150,6 +159,8 @@ impl Queue {
             time_limit: time_limit.unwrap_or(Duration::MAX),
             backoff: retry
                 .map(|retry| Backoff { first: retry.backoff_min, max: retry.backoff_max.min(DELAY_MAX) }),
+            deadline,
+            seems_empty: false,
             tasks: JoinSet::new(),
             running: BTreeMap::new(),
             outcomes: Vec::new(),
@@ -162,6 +173,16 @@ impl Queue {
     }
 }
 
+pub(super) fn boxed<H, F, O, E>(handler: H) -> Arc<Handler>
+where
+    H: Fn(ReceivedMessage) -> F + Send + Sync + 'static,
+    F: Future<Output = Result<O, E>> + Send + 'static,
+    O: Into<Outcome> + 'static,
+    E: Into<Box<dyn Error + Send + Sync>> + 'static,
+{
+    Arc::new(move |message| handler(message).map(|result| result.map(O::into).map_err(E::into)).boxed())
+}
+
 struct Worker {
     queue: Queue,
     handler: Arc<Handler>,
@@ -170,6 +191,9 @@ struct Worker {
     lease: Duration,
     time_limit: Duration,
     backoff: Option<Backoff>,
+    deadline: Option<Instant>,
+    /// Whether the latest receive has found nothing so far, and no settlement has ended since its start.
+    seems_empty: bool,
     tasks: JoinSet<HandlerResult>,
     /// The message of each task, without its contents.
     running: BTreeMap<task::Id, ReceivedMessage>,
@@ -184,7 +208,7 @@ struct Worker {
 }
 
 impl Worker {
-    async fn run(mut self, mut stop: BoxFuture<'static, ()>) -> Result<(), RequestError> {
+    async fn run(mut self, mut stop: BoxFuture<'static, ()>) -> Result<bool, RequestError> {
         let mut renewals = tokio::time::interval(self.lease / RENEWALS_PER_LEASE);
         renewals.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut receiving, mut settling) = (None, None);
@@ -192,9 +216,9 @@ impl Worker {
             receiving = receiving.or_else(|| self.next_receive_with_acks());
             settling = settling.or_else(|| self.next_settlement());
             receiving = receiving.or_else(|| self.next_receive());
-            // Only a worker that stops leaves its places free.
+            // Only a worker that stops, or ends at an empty queue, leaves its places free.
             if receiving.is_none() && settling.is_none() && self.tasks.is_empty() {
-                return self.error.map_or(Ok(()), Err);
+                return self.error.map_or(Ok(!self.stopping.is_cancelled()), Err);
             }
             tokio::select! {
                 biased;
@@ -208,12 +232,15 @@ impl Worker {
                 }
                 Some(result) = OptionFuture::from(settling.as_mut()) => {
                     settling = None;
+                    // An outcome can make a message deliverable.
+                    self.seems_empty = false;
                     if let Err(error) = result {
                         self.fail("settle", error);
                     }
                 }
                 Some(result) = OptionFuture::from(receiving.as_mut()) => {
                     receiving = None;
+                    self.seems_empty &= matches!(&result, Ok(Received::Messages(messages)) if messages.is_empty());
                     match result {
                         Ok(Received::Messages(messages)) => messages.into_iter().for_each(|message| self.start(message)),
                         Ok(Received::Unacknowledged(receipts)) => self.unacknowledged = receipts,
@@ -246,6 +273,7 @@ impl Worker {
         if max == 0 || self.outcomes.is_empty() || !are_acks || !self.unacknowledged.is_empty() {
             return None;
         }
+        self.seems_empty = true;
         let receipts: Vec<String> = self.outcomes.drain(..).map(|(message, _)| message.receipt).collect();
         let receive = self.queue.receive().max(max).lease(self.lease).ack(&receipts);
         let (queue, timeout) = (self.queue.name.clone(), self.settlement_timeout().min(LAST_RECEIVE_TIMEOUT));
@@ -258,12 +286,14 @@ impl Worker {
         }))
     }
 
-    fn next_receive(&self) -> Option<Request<Received>> {
+    fn next_receive(&mut self) -> Option<Request<Received>> {
         let max = self.free_places(self.outcomes.len() + self.unacknowledged.len());
-        if max == 0 {
+        if max == 0 || (self.deadline.is_some() && self.seems_empty) {
             return None;
         }
-        let receive = self.queue.receive().max(max).wait(RECEIVE_WAIT).lease(self.lease);
+        self.seems_empty = true;
+        let wait = if self.deadline.is_some() { Duration::ZERO } else { RECEIVE_WAIT };
+        let receive = self.queue.receive().max(max).wait(wait).lease(self.lease);
         let stopping = self.stopping.clone();
         Some(Box::pin(async move {
             let abandoned = async {
@@ -290,8 +320,13 @@ impl Worker {
     fn start(&mut self, message: ReceivedMessage) {
         let position = ReceivedMessage { key: None, value: None, headers: Vec::new(), ..message.clone() };
         let (handler, limit) = (Arc::clone(&self.handler), self.time_limit);
+        let deadline =
+            self.deadline.filter(|deadline| deadline.saturating_duration_since(Instant::now()) < limit);
         // The call is part of the task, because a handler can also panic before it returns its future.
         let task = self.tasks.spawn(async move {
+            if let Some(deadline) = deadline {
+                return call_until(deadline, &*handler, message).await;
+            }
             let result = tokio::time::timeout(limit, handler(message)).await;
             result.unwrap_or_else(|_| Err(format!("handler exceeded its time limit of {limit:?}").into()))
         });
@@ -336,6 +371,19 @@ impl Worker {
             self.stopping.cancel();
         }
     }
+}
+
+/// Postpones the message unless its handler ends before the deadline.
+async fn call_until(deadline: Instant, handler: &Handler, message: ReceivedMessage) -> HandlerResult {
+    let (topic, partition, offset) = (message.topic.clone(), message.partition, message.offset);
+    if Instant::now() < deadline {
+        if let Ok(result) = tokio::time::timeout_at(deadline, handler(message)).await {
+            return result;
+        }
+        let advice = "if this repeats, raise the timeout of the function or set a time limit";
+        tracing::warn!(%topic, %partition, %offset, advice, "handler unfinished, giving its message back");
+    }
+    Ok(Outcome::Postpone(Duration::ZERO))
 }
 
 fn warn_of_lost_leases(queue: &str, acks: &[ReceiptResult]) {

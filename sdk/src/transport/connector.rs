@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::io;
+use std::net::Ipv4Addr;
 
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -52,10 +53,22 @@ pub struct TcpConnector;
 impl Connector for TcpConnector {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
         Box::pin(async move {
-            let stream = TcpStream::connect(address).await?;
+            let stream = match loopback_port(address).await {
+                Some(port) => TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?,
+                None => TcpStream::connect(address).await?,
+            };
             stream.set_nodelay(true)?;
             let stream: Box<dyn Connection> = Box::new(stream);
             Ok(stream)
         })
     }
+}
+
+/// The port of a function URL of LocalStack that is on this machine. Many resolvers do not know such names.
+async fn loopback_port(address: &str) -> Option<u16> {
+    let (host, port) = address.rsplit_once(':').filter(|(host, _)| host.contains(".lambda-url."))?;
+    // Inside the containers of LocalStack, its name has another address.
+    let is_local = host.ends_with(".localhost")
+        || (host.ends_with(".localhost.localstack.cloud") && tokio::net::lookup_host(address).await.is_err());
+    port.parse().ok().filter(|_| is_local)
 }

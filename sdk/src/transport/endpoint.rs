@@ -21,6 +21,12 @@ impl Endpoint {
         format!("{}{path}", self.base)
     }
 
+    /// In lower case.
+    pub(crate) fn host(&self) -> String {
+        let uri = self.base.parse::<Uri>().unwrap_or_default();
+        uri.host().unwrap_or_default().to_ascii_lowercase()
+    }
+
     pub(crate) fn is_https(&self) -> bool {
         // Schemes are case-insensitive.
         self.base.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"))
@@ -88,6 +94,10 @@ impl Endpoints {
         assert!(!all.is_empty(), "a client needs at least one endpoint");
         let state = Mutex::new(State { current: 0, avoided_until: vec![None; all.len()] });
         Self { all, cooldown, state }
+    }
+
+    pub(crate) fn all(&self) -> &[Endpoint] {
+        &self.all
     }
 
     pub(crate) fn get(&self, endpoint: usize) -> &Endpoint {

@@ -1,7 +1,7 @@
 //! The items of `docs/operate/checklist.md` that a client can check.
 
 use anyhow::{bail, ensure};
-use carnax::Client;
+use carnax::{Client, RequestError};
 use carnax_core::access::{Operation, Resource, allows};
 use carnax_core::error_code::ErrorCode;
 
@@ -76,6 +76,8 @@ async fn check_logins(global: &GlobalOptions) -> anyhow::Result<String> {
         match one.builder_without_token()?.build()?.admin().settings().await {
             Ok(_) => bail!("{endpoint} answers without credentials"),
             Err(error) if error.is(ErrorCode::Unauthenticated) => {}
+            // From a gateway, such as a function URL with IAM.
+            Err(RequestError::Answer { status: 403, .. }) => {}
             Err(error) => return Err(error.into()),
         }
     }

@@ -29,6 +29,7 @@
 //! | `CARNAX_ENDPOINT` | the frontends: `http://HOST:PORT[,…]` |
 //! | `CARNAX_TOKEN` | the access token (default: none) |
 //! | `CARNAX_TOKEN_PARAMETER` | instead, the name or ARN of a parameter with the token (default: none) |
+//! | `CARNAX_SIGN` | `aws` or `off` (default: without a token, requests to function URLs are signed) |
 //! | `CARNAX_INPUT`, `CARNAX_OUTPUT` | the topics (default: `flights`, `late-flights`) |
 //! | `CARNAX_GROUP` | the group, which must have no members (default: `late-flights`) |
 //! | `CARNAX_QUEUE` | a queue with one topic, which replaces the input and the group (default: none) |
@@ -44,7 +45,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
-use carnax::Client;
+use carnax::{Client, Sign};
 use lambda_runtime::{Error, LambdaEvent, service_fn};
 use tokio::time::Instant;
 
@@ -58,6 +59,7 @@ struct Settings {
     endpoints: Vec<String>,
     token: Option<String>,
     token_parameter: Option<String>,
+    sign: Sign,
     input: String,
     output: String,
     group: String,
@@ -73,6 +75,7 @@ impl Settings {
             endpoints: endpoints.split(',').map(str::to_owned).collect(),
             token: std::env::var("CARNAX_TOKEN").ok(),
             token_parameter: std::env::var("CARNAX_TOKEN_PARAMETER").ok(),
+            sign: variable("CARNAX_SIGN", "").parse()?,
             input: variable("CARNAX_INPUT", "flights"),
             output: variable("CARNAX_OUTPUT", "late-flights"),
             group: variable("CARNAX_GROUP", "late-flights"),
@@ -102,6 +105,7 @@ async fn handle(settings: &Settings, event: LambdaEvent<Batch>) -> Result<BatchR
     // do not survive that.
     let mut builder = Client::builder()
         .endpoints(&settings.endpoints)
+        .sign(settings.sign)
         .request_timeout(Duration::from_secs(5))
         .operation_timeout(time);
     let token = match &settings.token_parameter {
