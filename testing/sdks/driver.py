@@ -4,6 +4,7 @@ import json
 import os
 import sys
 import time
+import types
 
 from carnax import Carnax, Message, Postpone, Record, Reject
 
@@ -34,6 +35,9 @@ result: object = None
 match command:
     case "work":
         queue.work(handle, time_limit=int(argument) / 1_000 if argument else None)
+    case "invoke":
+        context = types.SimpleNamespace(get_remaining_time_in_millis=lambda: int(argument))
+        result = queue.handler(handle, concurrency=2)(json.loads(os.environ["EVENT"]), context)
     case "schedule":
         carnax.topic(name).append(Record(None, deliver_at=int(argument)))
     case "pause" | "resume":

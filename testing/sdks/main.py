@@ -2,18 +2,28 @@
 
 import argparse
 import concurrent.futures
+import contextlib
 import pathlib
 import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
 
+import examples
+import invocations
 import scenarios
+import signing
 from harness.servers import on_folder
 from sdk import Sdk
 
 HERE = pathlib.Path(__file__).resolve().parent
-LISTS: dict[str, Sequence[Callable[[Sdk], None]]] = {"short": scenarios.SHORT, "long": scenarios.LONG, "released": scenarios.RELEASED}
+LISTS: dict[str, Sequence[Callable[[Sdk], None]]] = {
+    "short": scenarios.SHORT,
+    "long": scenarios.LONG,
+    "released": scenarios.RELEASED,
+    "lambda": [examples.the_example_stores_a_result_for_each_job, *invocations.INVOCATIONS, *signing.SIGNING],
+    "without-aws": signing.WITHOUT_LIBRARIES,
+}
 CONCURRENT_SCENARIOS = 9
 
 
@@ -24,7 +34,9 @@ def passes(scenario: Callable[[Sdk], None], sdk: Sdk) -> bool:
         print(f"passed {sdk.name} ({time.monotonic() - started:.0f} s)", flush=True)
         return True
     except Exception:
-        print(f"FAILED {sdk.name}: {sdk.call('GET')}\n{traceback.format_exc()}", flush=True)
+        print(f"FAILED {sdk.name}\n{traceback.format_exc()}", flush=True)
+        with contextlib.suppress(OSError):
+            print(sdk.call("GET"), flush=True)
         return False
     finally:
         for worker in sdk.workers:
@@ -36,17 +48,21 @@ def main() -> None:
     parser.add_argument("list", choices=LISTS)
     parser.add_argument("servers", type=pathlib.Path, help="the folder of their programs")
     parser.add_argument("rust_driver")
+    parser.add_argument("--typescript", type=pathlib.Path, default=HERE / "../../sdk/typescript/dist", help="the folder of its build")
+    parser.add_argument("--only", action="append", help="a client (default: all)")
     options = parser.parse_args()
     drivers = {
         "rust": [options.rust_driver],
-        "typescript": ["node", str(HERE / "../../sdk/typescript/dist/test/driver.js")],
+        "typescript": ["node", str(options.typescript / "test/driver.js")],
         "python": [sys.executable, str(HERE / "driver.py")],
+        "cli": [sys.executable, str(HERE / "cli_driver.py"), str(options.servers.resolve() / "carnax")],
     }
     with on_folder(options.servers.resolve(), 1) as cluster, concurrent.futures.ThreadPoolExecutor(CONCURRENT_SCENARIOS) as pool:
         runs = [
             pool.submit(passes, scenario, Sdk(cluster, driver, f"{language}.{scenario.__name__}"))
             for scenario in LISTS[options.list]
             for language, driver in drivers.items()
+            if language in (options.only or drivers) and (language != "cli" or scenario in signing.SIGNING)
         ]
         assert all(run.result() for run in runs), "a scenario has failed"
 

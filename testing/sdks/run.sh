@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the Python package, and runs the scenarios of all SDKs: `testing/sdks/run.sh [package] [python] [short] [released] [previous] [long]`,
+# Checks the Python package, and runs the scenarios of all SDKs: `testing/sdks/run.sh [package] [python] [short] [lambda] [released] [previous] [long]`,
 # all but the last by default. `released` uses the servers of version 0.3, and `previous` those of the newest release.
 # Needs .ci/install.sh, `cargo test --workspace --no-run` and the build of .ci/typescript.sh.
 set -euo pipefail
@@ -35,6 +35,15 @@ scenarios() {
   "$scratch/wheel/bin/python" testing/sdks/main.py "$1" "$2" "$programs/examples/scenario-driver"
 }
 
+# Signatures and Lambda handlers, and then the packages without the libraries of AWS.
+check_lambda() {
+  local wheels=("$scratch"/*.whl) driver=$programs/examples/scenario-driver
+  install_client aws "${wheels[0]}[aws]"
+  "$scratch/aws/bin/python" testing/sdks/main.py lambda "$programs" "$driver"
+  cp -R sdk/typescript/{dist,package.json} "$scratch"
+  "$scratch/wheel/bin/python" testing/sdks/main.py without-aws "$programs" "$driver" --only python --only typescript --typescript "$scratch/dist"
+}
+
 # on_release LIST COMMIT
 on_release() {
   local servers
@@ -45,11 +54,12 @@ on_release() {
 has uv node || { left_out "the scenarios of the SDKs (there is no uv or Node.js)"; exit; }
 uv build --quiet --wheel --out-dir "$scratch" sdk/python
 install_client wheel "$scratch"/*.whl
-(($#)) || set -- package python short released previous
+(($#)) || set -- package python short lambda released previous
 for part; do
   case $part in
     package) check_package ;;
     python) check_python ;;
+    lambda) check_lambda ;;
     released) on_release released 2b60981 ;;
     previous) on_release short "${RELEASES[-1]}" ;;
     *) scenarios "$part" "$programs" ;;

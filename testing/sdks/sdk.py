@@ -3,9 +3,11 @@
 | command       | argument                 | effect on the queue or topic NAME                                       |
 |---------------|--------------------------|-------------------------------------------------------------------------|
 | work          | a time limit in ms or "" | runs a worker, which prints "started OFFSET DELIVERIES TIME" for a job  |
+| invoke        | the timeout in ms        | invokes a Lambda handler of concurrency 2, with the messages in `EVENT` |
 | schedule      | a time in ms             | appends a job without a value, which succeeds                           |
 | pause, resume |                          | returns whether the queue is then paused                                |
 | list          | dead or scheduled        | returns the offset, due time and error of each message                  |
+| read          | a key                    | returns its first value; only in TypeScript                             |
 | redrive       | all or others            | sends all back, or all but the first; returns the sent and skipped ones |
 
 A job succeeds unless its file `obstacle` exists. Then it takes its `action`: `wait` for the removal, `fail` or `reject` with its `text`,
@@ -24,6 +26,8 @@ from harness.process import Process
 from harness.servers import Cluster
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
+EVENT = {"Records": [{"messageId": "first", "body": "{}"}, {"messageId": "second", "body": "{}"}]}
+
 
 class Start(NamedTuple):
     offset: int
@@ -36,6 +40,7 @@ class Sdk:
         self.cluster, self.driver, self.name = cluster, driver, name
         self.frontend = cluster.frontends[0]
         self.settings = {"PATH": os.environ["PATH"], "CARNAX_ENDPOINT": f"http://{self.frontend.http_address}"}
+        self.settings |= {"AWS_EC2_METADATA_DISABLED": "true", "EVENT": json.dumps(EVENT)}
         self.workers: list[Process] = []
         self.obstacle = cluster.folder / f"{name}.obstacle"
         self.obstacle.touch()
@@ -51,7 +56,7 @@ class Sdk:
         self.call("PUT", "", {"topics": [self.name], "config": config})
 
     def add(self, action: str, count: int = 1, text: str = "injected", delay_ms: int = 0) -> None:
-        job = {"action": action, "obstacle": str(self.obstacle), "text": text, "delay_ms": delay_ms}
+        job = {"action": action, "obstacle": "" if action == "succeed" else str(self.obstacle), "text": text, "delay_ms": delay_ms}
         self.frontend.call("POST", f"/v1/topics/{self.name}/records?encoding=json", {"records": [{"value": job}] * count})
 
     def run(self, command: str, argument: object = "") -> Any:
@@ -59,13 +64,19 @@ class Sdk:
         assert result.returncode == 0, result.stderr
         return json.loads(result.stdout)
 
-    def attempt(self, command: str, argument: object) -> subprocess.CompletedProcess[str]:
-        words = [*self.driver, command, self.name, str(argument)]
+    def attempt(self, command: str, argument: object, name: str | None = None) -> subprocess.CompletedProcess[str]:
+        words = [*self.driver, command, name or self.name, str(argument)]
         return subprocess.run(words, env=self.settings, capture_output=True, text=True, timeout=DEADLINE_SECONDS)
 
     def start_worker(self, time_limit_ms: int | None = None) -> Process:
+        return self._start("work", str(time_limit_ms or ""))
+
+    def invoke(self, timeout_ms: int) -> Process:
+        return self._start("invoke", str(timeout_ms))
+
+    def _start(self, command: str, argument: str) -> Process:
         worker = Process(f"{self.name}-{len(self.workers)}", pathlib.Path(self.driver[0]), self.cluster.folder)
-        worker.arguments, worker.settings = [*self.driver[1:], "work", self.name, str(time_limit_ms or "")], self.settings
+        worker.arguments, worker.settings = [*self.driver[1:], command, self.name, argument], self.settings
         self.workers.append(worker)
         self.cluster.clients.append(worker)
         worker.start()
@@ -75,14 +86,16 @@ class Sdk:
         logs = "".join(worker.log.read_text(errors="replace") for worker in self.workers)
         return sorted(Start(*map(int, numbers)) for numbers in re.findall(r"started (\d+) (\d+) (\d+)\n", logs))
 
-    def wait_for(self, seconds: float = DEADLINE_SECONDS, **counts: int) -> None:
-        """Waits for these numbers in the description of the queue, or in its totals."""
+    def has(self, **counts: int) -> bool:
+        """Whether these numbers are in the description of the queue, or in its totals."""
+        queue = self.call("GET")
+        return counts.items() <= dict(queue | queue["totals"]).items()
 
+    def wait_for(self, seconds: float = DEADLINE_SECONDS, **counts: int) -> None:
         def holds() -> bool:
             # Many scenarios wait at once.
             time.sleep(0.4)
             self.workers[-1].running()
-            queue = self.call("GET")
-            return counts.items() <= dict(queue | queue["totals"]).items()
+            return self.has(**counts)
 
         wait_for(str(counts), holds, seconds)
