@@ -28,7 +28,11 @@ class Runtime(http.server.HTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Invocation)
         self.responses: queue.SimpleQueue[object] = queue.SimpleQueue()
-        threading.Thread(target=lambda: [self.handle_request() for _ in ["event", "response"]], daemon=True).start()
+        threading.Thread(target=self.serve_invocation, daemon=True).start()
+
+    def serve_invocation(self) -> None:
+        for _ in ["event", "response"]:
+            self.handle_request()
 
 
 class Invocation(http.server.BaseHTTPRequestHandler):
