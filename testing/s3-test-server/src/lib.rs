@@ -6,6 +6,7 @@
 //! Protocol and signatures are implemented by the crate `s3s`. Only the bucket [`BUCKET`] exists. The crate has no
 //! Carnax dependencies, so that tests of any crate can use it.
 
+mod authorizer;
 mod bucket;
 mod google;
 mod latency;
@@ -27,6 +28,7 @@ use s3s::service::{S3Service, S3ServiceBuilder};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
+use authorizer::{AuthorizedBucket, Authorizer};
 use bucket::{Bucket, CLOSE_CONNECTION, Shared};
 pub use google::{GOOGLE_TOKEN, GoogleTestServer};
 use latency::PairedPuts;
@@ -112,19 +114,29 @@ impl S3TestServer {
     /// # Panics
     /// If there is no free port.
     pub async fn start() -> Self {
-        Self::start_at((Ipv4Addr::LOCALHOST, 0).into()).await.expect("a free loopback port")
+        Self::start_at((Ipv4Addr::LOCALHOST, 0).into(), None).await.expect("a free loopback port")
     }
 
-    /// Starts the server on this address.
+    /// Starts the server on this address. The program at `authorizer` decides on the permissions of access keys other than
+    /// [`ACCESS_KEY`]; `authorizer.rs` describes the protocol.
     ///
     /// # Errors
     /// The address is not available.
-    pub async fn start_at(address: SocketAddr) -> io::Result<Self> {
+    pub async fn start_at(address: SocketAddr, authorizer: Option<SocketAddr>) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         let shared = Arc::new(Shared::default());
-        let mut builder = S3ServiceBuilder::new(Bucket::new(Arc::clone(&shared)));
-        builder.set_auth(SimpleAuth::from_single(ACCESS_KEY, SECRET_KEY));
+        let bucket = Bucket::new(Arc::clone(&shared));
+        let builder = if let Some(authorizer) = authorizer.map(Authorizer) {
+            let mut builder = S3ServiceBuilder::new(AuthorizedBucket { bucket, authorizer });
+            builder.set_auth(authorizer);
+            builder.set_access(authorizer);
+            builder
+        } else {
+            let mut builder = S3ServiceBuilder::new(bucket);
+            builder.set_auth(SimpleAuth::from_single(ACCESS_KEY, SECRET_KEY));
+            builder
+        };
         let serving = tokio::spawn(serve(listener, builder.build()));
         Ok(Self { address, shared, serving })
     }

@@ -27,6 +27,9 @@ struct Arguments {
     /// Serve a bucket of Google Cloud Storage instead, without delays and statistics
     #[arg(long)]
     google: bool,
+    /// Address of a program that decides on the permissions of other access keys than the printed one
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "google")]
+    authorizer: Option<SocketAddr>,
 }
 
 fn parse_latency(text: &str) -> Result<Latency, String> {
@@ -50,7 +53,7 @@ async fn main() -> std::io::Result<()> {
         println!("export CARNAX_OBJECT_STORE=gs://{BUCKET}");
         return std::future::pending().await;
     }
-    let server = S3TestServer::start_at(arguments.listen).await?;
+    let server = S3TestServer::start_at(arguments.listen, arguments.authorizer).await?;
     server.set_latency(arguments.latency);
     println!("export AWS_ENDPOINT_URL_S3={} AWS_REGION=us-east-1", server.endpoint());
     println!("export AWS_ACCESS_KEY_ID={ACCESS_KEY} AWS_SECRET_ACCESS_KEY={SECRET_KEY}");
