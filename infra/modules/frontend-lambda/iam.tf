@@ -21,30 +21,33 @@ locals {
 data "aws_iam_policy_document" "function" {
   for_each = local.function_names
 
-  # The status of the cluster comes from the metadata nodes.
+  # The function `monitor` only reads: after a restore, the status of the cluster names the objects that are missing.
   dynamic "statement" {
-    for_each = each.key == "monitor" ? [] : var.kms_key_arn[*]
+    for_each = var.kms_key_arn[*]
     content {
       sid       = "UseTheKeyOfTheBucket"
-      actions   = ["kms:Decrypt", "kms:GenerateDataKey"]
+      actions   = each.key == "monitor" ? ["kms:Decrypt"] : ["kms:Decrypt", "kms:GenerateDataKey"]
       resources = [statement.value]
     }
   }
-  dynamic "statement" {
-    for_each = each.key == "monitor" ? [] : [1]
-    content {
-      sid       = "ReadAndWriteTheLog"
-      actions   = ["s3:GetObject", "s3:PutObject"]
-      resources = [var.log_objects_arn]
-    }
+  statement {
+    sid       = "AccessTheLog"
+    actions   = each.key == "monitor" ? ["s3:GetObject"] : ["s3:GetObject", "s3:PutObject"]
+    resources = [var.log_objects_arn]
   }
   # Without this permission, S3 returns 403 instead of 404 for missing objects.
+  statement {
+    sid       = "DetectMissingObjects"
+    actions   = ["s3:ListBucket"]
+    resources = [var.bucket_arn]
+  }
+  # A function that reports the status deletes this list when no object is missing any more.
   dynamic "statement" {
-    for_each = each.key == "monitor" ? [] : [1]
+    for_each = contains(["http", "http-tokens", "monitor"], each.key) ? [1] : []
     content {
-      sid       = "DetectMissingObjects"
-      actions   = ["s3:ListBucket"]
-      resources = [var.bucket_arn]
+      sid       = "DeleteListOfMissingObjects"
+      actions   = ["s3:DeleteObject"]
+      resources = ["${trimsuffix(var.log_objects_arn, "*")}cluster/missing-*"]
     }
   }
   statement {

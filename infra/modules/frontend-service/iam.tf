@@ -29,6 +29,12 @@ data "aws_iam_policy_document" "frontend" {
     actions   = ["s3:ListBucket"]
     resources = [var.bucket_arn]
   }
+  # After a restore, a frontend that reports the status deletes this list when no object is missing any more.
+  statement {
+    sid       = "DeleteListOfMissingObjects"
+    actions   = ["s3:DeleteObject"]
+    resources = ["${trimsuffix(var.log_objects_arn, "*")}cluster/missing-*"]
+  }
   statement {
     sid       = "InstallBinaries"
     actions   = ["s3:GetObject"]
