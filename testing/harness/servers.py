@@ -184,15 +184,18 @@ class Cluster:
         """Destroys all metadata nodes, and restores them from a complete backup."""
         self.wait_until_flushed()
         wait_for("backup", lambda: self.leader().metric("carnax_metadata_backup_waiting_seconds") == 0)
+        self.restore_nodes()
+        self.wait_until_healthy()
+
+    def restore_nodes(self, *options: str) -> None:
         for node in self.nodes:
             node.kill()
             shutil.rmtree(self.folder / node.name)
         first = self.nodes[0]
         place = ["--dir", str(self.folder / first.name), "--node-listen", f"{first.address}:{NODE_PORT}"]
-        subprocess.run([first.program, "restore", *place], env=first.settings, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([first.program, "restore", *place, *options], env=first.settings, check=True, stdout=subprocess.DEVNULL)
         for node in self.nodes:
             node.start()
-        self.wait_until_healthy()
 
     def attempt(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Runs the command line as the administrator."""

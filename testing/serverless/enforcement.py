@@ -1,0 +1,68 @@
+"""Shows that the policies are enforced: a cluster fails without one of its statements, and forbidden requests are refused."""
+
+import copy
+import json
+import pathlib
+import shutil
+from collections.abc import Callable
+
+import botocore.exceptions
+
+from bucket import Bucket
+from iam import TABLE_READER
+from lambda_cluster import LambdaCluster, running
+from templates import Deployment
+
+
+def without(deployment: Deployment, policy_name: str, sid: str) -> Deployment:
+    changed = copy.deepcopy(deployment)
+    resource = changed.one("aws_iam_role_policy", name=policy_name)
+    document = json.loads(resource["policy"])
+    [statement] = [statement for statement in document["Statement"] if statement["Sid"] == sid]
+    document["Statement"].remove(statement)
+    resource["policy"] = json.dumps(document)
+    return changed
+
+
+def check(programs: pathlib.Path, deployment: Deployment) -> None:
+    # The nodes tolerate this refusal, so only the suite notices it.
+    deployment = without(deployment, "metadata-node", "DeleteConditionalWriteCheck")
+    for policy_name, sid in [("sqs-ingest", "DetectMissingObjects"), ("http", "UseTheKeyOfTheBucket")]:
+        deployment = without(deployment, policy_name, sid)
+    is_checked = False
+    try:
+        with running(programs, deployment) as cluster:
+            [denied] = {text.partition("conditional-write-check/")[0] for text in cluster.iam.denied}
+            check_refusals(cluster)
+            is_checked = True
+    except AssertionError as failure:
+        if not is_checked:
+            raise
+        assert denied.startswith("carnax-metadata: s3:DeleteObject") and denied in str(failure), failure
+        shutil.rmtree(cluster.folder)
+    else:
+        raise AssertionError("the cluster has passed without a statement")
+    print("Without a statement, the suite fails. The store refuses what the policies do not allow.")
+
+
+def status(request: Callable[[str], object], key: str) -> int:
+    try:
+        request(key)
+    except botocore.exceptions.ClientError as error:
+        return int(error.response["ResponseMetadata"]["HTTPStatusCode"])
+    return 200
+
+
+def check_refusals(cluster: LambdaCluster) -> None:
+    tokens, ingest, http = (Bucket(cluster, cluster.function(name).role) for name in ["http-tokens", "sqs-ingest", "http"])
+    node, reader, stranger = (Bucket(cluster, role) for role in [cluster.iam.node_role, TABLE_READER, "stranger"])
+    segment, backup = "log/9/segments/a", "log/9/archive/a"
+    assert [status(tokens.put, key) for key in [segment, backup, "artifacts/a"]] == [200, 200, 403]
+    assert [status(bucket.get, segment) for bucket in [ingest, http, reader, stranger]] == [200, 403, 403, 403]
+    assert [status(request, "log/missing") for request in [tokens.get, tokens.head, ingest.get, ingest.head]] == [404, 404, 403, 403]
+    assert [status(reader.keys, prefix) for prefix in ["log/tables/", "log/"]] == [200, 403]
+    assert status(lambda name: tokens.client.get_bucket_versioning(Bucket=name), "test-bucket") == 403
+    assert node.delete(segment, backup) == [segment] and tokens.keys("log/9/") == [segment]
+    # No policy of the templates denies a request with TLS.
+    assert not cluster.iam.allows(cluster.iam.node_role, "s3:GetObject", f"arn:aws:s3:::test-bucket/{segment}", {"aws:SecureTransport": "false"})
+    assert cluster.iam.denied[-1].endswith("denied by RequireTls"), cluster.iam.denied[-1]
