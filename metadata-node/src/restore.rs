@@ -34,7 +34,7 @@ use carnax_core::id::{ClusterId, Incarnation, NodeId, TopicPartition};
 use carnax_metadata_state::restore::repair::repair;
 use carnax_metadata_state::restore::{self as state_restore, NewCluster, PartitionEnd};
 use carnax_metadata_state::{FeatureLevel, State, answer, invariant};
-use carnax_object_store::ObjectStore;
+use carnax_object_store::{ObjectStore, ObjectStoreError};
 use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
 use carnax_platform::network::{Network, TcpNetwork};
@@ -262,7 +262,11 @@ impl Restore<'_> {
         write_node(self.components, self.disk_id, &identity, &report.address, state).await?;
         let may_discard = self.options.skip_missing || !needs_tail;
         if self.settings.discard_tail && may_discard {
-            report.tail_objects_deleted = delete(&**object_store, &tail_keys).await?;
+            // The restore is complete and cannot be repeated, so an error must not replace its report.
+            match delete(&**object_store, &tail_keys).await {
+                Ok(deleted) => report.tail_objects_deleted = deleted,
+                Err(error) => tracing::warn!(%error, "failed to delete later objects, keeping them"),
+            }
         } else if self.settings.discard_tail {
             tracing::warn!(
                 "kept later objects: in an incomplete bucket, --discard-tail also needs --skip-missing"
@@ -398,7 +402,7 @@ fn plan_gaps(state: &mut State, tail: &Tail, later: Option<&State>, margin: u32,
     state_restore::partition_ends(state).map(gap).collect()
 }
 
-async fn delete(store: &dyn ObjectStore, keys: &[String]) -> Result<u64, RestoreError> {
+async fn delete(store: &dyn ObjectStore, keys: &[String]) -> Result<u64, ObjectStoreError> {
     let mut deleted = 0;
     if !keys.is_empty() {
         for result in store.delete_many(keys).await {

@@ -9,6 +9,7 @@ from collections.abc import Callable
 import botocore.exceptions
 
 from bucket import Bucket
+from harness.waiting import wait_for
 from iam import TABLE_READER
 from lambda_cluster import LambdaCluster, running
 from templates import Deployment
@@ -34,6 +35,7 @@ def check(programs: pathlib.Path, deployment: Deployment) -> None:
         with running(programs, deployment) as cluster:
             [denied] = {text.partition("conditional-write-check/")[0] for text in cluster.iam.denied}
             check_refusals(cluster)
+            check_discarded_tail(cluster)
             is_checked = True
     except AssertionError as failure:
         if not is_checked:
@@ -66,3 +68,21 @@ def check_refusals(cluster: LambdaCluster) -> None:
     # No policy of the templates denies a request with TLS.
     assert not cluster.iam.allows(cluster.iam.node_role, "s3:GetObject", f"arn:aws:s3:::test-bucket/{segment}", {"aws:SecureTransport": "false"})
     assert cluster.iam.denied[-1].endswith("denied by RequireTls"), cluster.iam.denied[-1]
+
+
+def check_discarded_tail(cluster: LambdaCluster) -> None:
+    """A metadata node may not delete records. Its restore must still succeed, because it cannot be repeated."""
+    bucket, role = Bucket(cluster), cluster.iam.roles[cluster.iam.node_role]
+    bucket.delete(*bucket.keys("log/9/"))
+    applied = cluster.url.call("GET", "/v1/cluster")["metadata"]["applied"]
+    cluster.url.call("PUT", "/v1/topics/events", {"partitions": 1})
+    wait_for("backup", lambda: cluster.leader().metric("carnax_metadata_backup_archived_index") > applied)
+    # The backup ends here.
+    statements, role.statements = role.statements, []
+    cluster.url.call("POST", "/v1/topics/events/records", {"records": [{"value": "tail"}]})
+    for node in cluster.nodes:
+        node.kill()
+    role.statements = statements
+    cluster.restore_nodes("--discard-tail", "--force", "--settle-ms", "0")
+    assert any("s3:DeleteObject" in text and "log/1/segments/" in text for text in cluster.iam.denied), cluster.iam.denied
+    cluster.wait_until_healthy()
