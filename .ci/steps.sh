@@ -39,6 +39,7 @@ prerequisites() {
     suites) echo installation; [[ -n ${CARNAX_BIN_DIR:-} ]] || echo build ;;
     typescript | sdks | released-programs) echo typescript-build ;;
     kafka | benchmark) echo kafka-clients ;;
+    serverless) ! is_long || echo typescript-build ;;
     identity | mirrors) ! is_long || echo kafka-clients ;;
   esac
 }

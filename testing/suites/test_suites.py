@@ -93,6 +93,14 @@ def test_tutorials() -> None:
     run("testing/tutorials/main.py", PROGRAMS, *TUTORIALS)
 
 
+@cases("enforcement short", long=["sdks", "erasure", "usage restore"])
+def test_serverless(case: str) -> None:
+    """Tests a cluster with only Lambda functions, under its IAM policies; with --long, also SDKs, erasure, usage and long pauses."""
+    need_modules(*KAFKA_CLIENTS, *QUERY_ENGINES, "botocore")
+    need_programs("terraform")
+    run("testing/serverless/run.sh", *case.split())
+
+
 def test_schemas() -> None:
     """Tests the schema registry with real serializers."""
     run("testing/schemas/run.sh")
