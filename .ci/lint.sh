@@ -13,7 +13,7 @@ files() {
 lint_python() {
   has ruff mypy || { left_out "the linters of Python (there is no ruff or mypy)"; return; }
   local -A programs=()
-  local file folder sources
+  local file folder sources others
   while read -r file; do
     folder=$(dirname "$file")
     while [[ -f $folder/__init__.py ]]; do folder=$(dirname "$folder"); done
@@ -23,7 +23,10 @@ lint_python() {
     read -ra sources <<<"${programs[$folder]}"
     echo "ruff and mypy: $folder"
     ruff check --quiet --no-cache --config .ci/ruff.toml --config "src = ['$folder']" "${sources[@]}"
-    mypy --config-file .ci/mypy.ini --cache-dir "$target/mypy" "${sources[@]}"
+    # As in testing/serverless/run.sh.
+    others=
+    [[ $folder != testing/serverless ]] || others=testing/sdks:testing/faults
+    MYPYPATH=$others mypy --config-file .ci/mypy.ini --cache-dir "$target/mypy" "${sources[@]}"
   done
 }
 

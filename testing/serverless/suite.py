@@ -17,6 +17,9 @@ import templates
 from harness.servers import TOKEN
 from lambda_cluster import LambdaCluster, running
 
+# Fewer than with a frontend process, because each request costs more.
+CONCURRENT_SCENARIOS = 4
+
 
 def check_sdks(cluster: LambdaCluster) -> None:
     drivers = {
@@ -29,7 +32,7 @@ def check_sdks(cluster: LambdaCluster) -> None:
     for _, sdk in runs:
         sdk.settings["CARNAX_TOKEN"] = TOKEN
     function.pause()
-    with concurrent.futures.ThreadPoolExecutor(sdk_suite.CONCURRENT_SCENARIOS) as pool:
+    with concurrent.futures.ThreadPoolExecutor(CONCURRENT_SCENARIOS) as pool:
         assert all(list(pool.map(lambda run: sdk_suite.passes(*run), runs))), "a scenario has failed"
     print(f"The SDKs have passed in {function.starts} environments, with {function.long_pauses} long pauses.")
 
