@@ -19,6 +19,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import botocore.session
 from moto.server import ThreadedMotoServer
 
 import check_plan
@@ -62,6 +63,8 @@ class Change:
     # The checks that warn, except that of outdated nodes.
     warnings: set[str] = field(default_factory=set)
     is_refused: bool = False
+    # Other variables that the value needs.
+    together: dict[str, Json] = field(default_factory=dict)
 
 
 NO_EFFECT = {"variables_have_an_effect"}
@@ -69,7 +72,10 @@ TOKEN = {
     "parameter_arn": "arn:aws:ssm:us-east-1:000000000000:parameter/token",
     "extension_layer_arn": "arn:aws:lambda:us-east-1:000000000000:layer:extension:1",
 }
+PYTHON_WORKER = {"zip": "first.zip", "queue": "mail", "runtime": "python3.13"}
+ADMINS = ["arn:aws:iam::000000000000:role/operators"]
 CHANGES = {
+    "access": Change("iam", together={"iam_admins": ADMINS}),
     "alarm_email": Change("operators@example.com"),
     "architecture": Change("x86_64"),
     "bucket": Change("other", is_refused=True),
@@ -77,11 +83,16 @@ CHANGES = {
     "cidr": Change("10.70.0.0/16", is_refused=True),
     "client_cidrs": Change(["10.1.0.0/16"], NO_EFFECT),
     "cors_origins": Change(["https://app.example.com"]),
+    "destroy_data": Change(True),
     "frontend_instance_type": Change("m7g.large", NO_EFFECT),
     "frontend_service": Change(True),
     "frontend_size_max": Change(9, NO_EFFECT),
     "frontend_size_min": Change(3, NO_EFFECT),
     "frontend_tls": Change({"certificate_arn": "arn:aws:acm:us-east-1:000000000000:certificate/1", "host": "carnax.example.com"}, NO_EFFECT),
+    "function_settings": Change({"CARNAX_LOG": "debug"}),
+    "functions": Change({"http": {"memory_mib": 2048, "concurrency_max": 50, "settings": {"CARNAX_LOG": "debug"}}}),
+    "iam_admins": Change(ADMINS, NO_EFFECT),
+    "identity_provider_cidrs": Change(["192.0.2.0/24"]),
     "kms_key_arn": Change("arn:aws:kms:us-east-1:000000000000:key/1", {"stored_data_has_the_key"}),
     "lambda_zip": Change("second.zip"),
     "log_retention_days": Change(7),
@@ -90,13 +101,15 @@ CHANGES = {
     "metadata_instance_type": Change("m7g.large"),
     "metadata_volume_gib": Change(40),
     "name": Change("other", is_refused=True),
+    # The value is the default network of the emulator.
+    "network": Change(None, is_refused=True),
     "operator_access": Change(True),
     "public_url": Change(False),
     "public_url_invoke_mode": Change("RESPONSE_STREAM"),
     "queues": Change({"orders": {"fifo": True, "topic": "orders"}}),
     "region": Change("eu-west-1", is_refused=True),
     "wakeup_queues": Change(["grown"]),
-    "workers": Change({"count": {"zip": "first.zip", "queue": "work", "token": TOKEN}}),
+    "workers": Change({"count": {"zip": "first.zip", "queue": "work", "token": TOKEN}, "mail": PYTHON_WORKER}),
 }
 
 
@@ -134,6 +147,13 @@ class Workspace:
             shutil.copytree(INFRA / part, self.folder / part, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*", "*.tfstate*", "*.tfvars*"))
         self.terraform("init")
 
+    def default_network(self) -> Json:
+        ec2 = botocore.session.Session().create_client(
+            "ec2", "us-east-1", endpoint_url=self.endpoint, aws_access_key_id="test", aws_secret_access_key="test"
+        )
+        subnets = ec2.describe_subnets(Filters=[{"Name": "default-for-az", "Values": ["true"]}])["Subnets"][:3]
+        return {"vpc_id": subnets[0]["VpcId"], "subnet_ids": [subnet["SubnetId"] for subnet in subnets]}
+
     def plan(self, changed: dict[str, Json], *arguments: str) -> Json:
         (self.root / "terraform.tfvars.json").write_text(json.dumps(BASE | changed))
         self.terraform("plan", "-out=plan", *arguments)
@@ -141,7 +161,7 @@ class Workspace:
 
     def terraform(self, *arguments: str) -> str:
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "TF_VAR_"))}
-        environment |= {"AWS_ENDPOINT_URL": self.endpoint, "AWS_CONFIG_FILE": os.devnull}
+        environment |= {"AWS_ENDPOINT_URL": self.endpoint, "AWS_CONFIG_FILE": os.devnull, "AWS_EC2_METADATA_DISABLED": "true"}
         environment |= {"CHECKPOINT_DISABLE": "1", "TF_CLI_ARGS": "-no-color", "TF_INPUT": "0"}
         result = subprocess.run(["terraform", *arguments], cwd=self.root, env=environment, capture_output=True, text=True, timeout=DEADLINE_SECONDS)
         if result.returncode != 0:
@@ -191,8 +211,9 @@ def check_release(workspace: Workspace) -> None:
 
 
 def check_variable(workspace: Workspace, name: str, change: Change, unchanged: dict[str, Json]) -> None:
+    value = workspace.default_network() if name == "network" else change.value
     try:
-        plan = workspace.plan({name: change.value}, "-refresh=false", f"-replace={NODE.format(1)}")
+        plan = workspace.plan({name: value} | change.together, "-refresh=false", f"-replace={NODE.format(1)}")
     except Refused as error:
         assert change.is_refused and f"The variable {name} cannot change" in str(error), error
         return

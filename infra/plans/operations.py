@@ -41,6 +41,7 @@ OPERATIONS = {
     "aws_default_security_group": Operations("ec2", ["CreateSecurityGroup"]),
     "aws_ebs_volume": Operations("ec2", ["CreateVolume"], {**EC2_TAGS, "type": "VolumeType"}),
     "aws_ec2_instance_connect_endpoint": Operations("ec2", ["CreateInstanceConnectEndpoint"], EC2_TAGS),
+    "aws_eip": Operations("ec2", ["AllocateAddress"], EC2_TAGS),
     "aws_iam_instance_profile": Operations("iam", ["AddRoleToInstanceProfile"], {"name": "InstanceProfileName", "role": "RoleName"}),
     "aws_iam_role": Operations("iam", ["CreateRole"], {"name": "RoleName", "assume_role_policy": "AssumeRolePolicyDocument"}),
     "aws_iam_role_policy": Operations("iam", ["PutRolePolicy"], {"name": "PolicyName", "role": "RoleName", "policy": "PolicyDocument"}),
@@ -49,6 +50,7 @@ OPERATIONS = {
         ["RunInstances"],
         {**EC2_TAGS, "ami": "ImageId", "iam_instance_profile": "IamInstanceProfile.Name", "root_block_device": "BlockDeviceMappings.Ebs"},
     ),
+    "aws_internet_gateway": Operations("ec2", ["CreateInternetGateway", "AttachInternetGateway"], EC2_TAGS),
     "aws_lambda_event_source_mapping": Operations("lambda", ["CreateEventSourceMapping"]),
     "aws_lambda_function": Operations(
         "lambda", ["CreateFunction", "PutFunctionConcurrency"], {"filename": None, "source_code_hash": None}
@@ -81,6 +83,8 @@ OPERATIONS = {
             "unhealthy_threshold": "UnhealthyThresholdCount",
         },
     ),
+    "aws_nat_gateway": Operations("ec2", ["CreateNatGateway"], EC2_TAGS),
+    "aws_route": Operations("ec2", ["CreateRoute"]),
     "aws_route53_record": Operations(
         "route53",
         ["ChangeResourceRecordSets"],

@@ -3,8 +3,14 @@
 
 # Another value would replace the network, the security groups or the bucket of all three nodes at once.
 resource "terraform_data" "fixed" {
-  for_each = { region = var.region, name = var.name, bucket = var.bucket, cidr = var.cidr }
-  input    = each.value
+  for_each = {
+    region  = var.region
+    name    = var.name
+    bucket  = var.bucket
+    cidr    = var.cidr
+    network = var.network == null ? "none" : join(",", concat([var.network.vpc_id], var.network.subnet_ids))
+  }
+  input = each.value
 
   # Until the nodes exist, a value can be corrected, such as a bucket name that is taken.
   depends_on = [module.metadata_cluster]
@@ -50,6 +56,10 @@ locals {
       } : "${name} needs frontend_service" if is_set
     ],
     var.public_url || var.public_url_invoke_mode == "BUFFERED" ? [] : ["public_url_invoke_mode needs public_url"],
+    var.public_url || !contains(keys(var.functions), "http-tokens") ? [] : ["functions.http-tokens needs public_url"],
+    length(var.queues) > 0 || !contains(keys(var.functions), "sqs-ingest") ? [] : ["functions.sqs-ingest needs queues"],
+    var.access == "iam" || length(var.iam_admins) == 0 ? [] : ["iam_admins needs access = iam"],
+    var.network == null || var.cidr == "10.60.0.0/16" ? [] : ["cidr does not apply to an existing network"],
   )
 }
 

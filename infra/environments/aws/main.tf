@@ -16,7 +16,21 @@ provider "aws" {
   default_tags { tags = { System = var.name } }
 }
 
+data "aws_vpc" "existing" {
+  count = var.network == null ? 0 : 1
+  id    = var.network.vpc_id
+
+  lifecycle {
+    postcondition {
+      condition     = self.enable_dns_support && self.enable_dns_hostnames
+      error_message = "The VPC needs DNS support and DNS hostnames, for the private names of the metadata nodes."
+    }
+  }
+}
+
 locals {
+  cidr = var.network == null ? var.cidr : data.aws_vpc.existing[0].cidr_block
+
   # Functions need the endpoint for dead letters, and metadata nodes for wake-ups and maintenance messages. It is created only
   # if required, because it costs more than the rest of the network of a small cluster.
   sqs_endpoint = var.frontend_service || length(local.wakeup_queues) > 0 || length(var.queues) > 0
@@ -31,21 +45,25 @@ locals {
 }
 
 module "storage" {
-  source      = "../../modules/storage"
-  bucket      = var.bucket
-  kms_key_arn = var.kms_key_arn
+  source        = "../../modules/storage"
+  bucket        = var.bucket
+  force_destroy = var.destroy_data
+  kms_key_arn   = var.kms_key_arn
 }
 
 module "network" {
   source          = "../../modules/network"
   name            = var.name
-  cidr            = var.cidr
+  existing        = var.network
+  cidr            = local.cidr
   bucket_arn      = module.storage.bucket_arn
-  client_cidrs    = concat([var.cidr], var.client_cidrs)
+  client_cidrs    = concat([local.cidr], var.client_cidrs)
   sqs_endpoint    = local.sqs_endpoint
-  ssm_endpoint    = var.frontend_service && length(var.workers) > 0
+  ssm_endpoint    = var.frontend_service && anytrue([for worker in values(var.workers) : worker.token != null])
   logs_endpoint   = var.machine_logs
   operator_access = var.operator_access
+
+  identity_provider_cidrs = var.identity_provider_cidrs
 }
 
 module "metadata_cluster" {
@@ -67,6 +85,10 @@ module "metadata_cluster" {
   log_group            = module.monitoring.machine_log_group
   settings             = local.node_settings
   kms_key_arn          = var.kms_key_arn
+  final_snapshot       = !var.destroy_data
+
+  # Several clusters can share an existing network.
+  zone_name = var.network == null ? "carnax.internal" : "${var.name}.carnax.internal"
 }
 
 module "frontend_lambda" {
@@ -79,7 +101,10 @@ module "frontend_lambda" {
   bucket_arn         = module.storage.bucket_arn
   log_objects_arn    = module.storage.log_objects_arn
   log_retention_days = var.log_retention_days
-  settings           = local.frontend_settings
+  settings           = merge(local.frontend_settings, var.function_settings)
+  functions          = var.functions
+  access             = var.access
+  iam_admins         = var.iam_admins
   kms_key_arn        = var.kms_key_arn
 
   maintenance_queue_arn = module.queues.maintenance_queue.arn
@@ -147,6 +172,8 @@ module "workers" {
   name               = "${var.name}-worker-${each.key}"
   architecture       = var.architecture
   zip                = each.value.zip
+  runtime            = each.value.runtime
+  handler            = each.value.handler
   queue              = each.value.queue
   token              = each.value.token
   settings           = each.value.settings
@@ -156,9 +183,13 @@ module "workers" {
   log_retention_days = var.log_retention_days
   wakeup_queue_arn   = module.queues.wakeup_queues[each.key].arn
 
-  # The network has no route to the public URL.
-  endpoints = [var.frontend_service ? module.frontend_service[0].endpoint : module.frontend_lambda.public_url]
-  vpc = !var.frontend_service ? null : {
+  frontend_function = each.value.token == null ? { arn = module.frontend_lambda.function_url_arn } : null
+  endpoints = [
+    each.value.token == null ? module.frontend_lambda.function_url :
+    var.frontend_service ? module.frontend_service[0].endpoint : module.frontend_lambda.public_url
+  ]
+  # The network has no route to function URLs.
+  vpc = each.value.token == null || !var.frontend_service ? null : {
     subnet_ids         = module.network.subnets[*].id
     security_group_ids = [module.network.security_groups.worker]
   }

@@ -68,3 +68,20 @@ output "load_balancer_name" {
   description = "Target of the DNS record for the host of `frontend_tls`."
   value       = one(module.frontend_service[*].dns_name)
 }
+
+output "function_names" {
+  value = module.frontend_lambda.function_names
+}
+
+output "access" {
+  value = var.access
+}
+
+output "iam_admins" {
+  value = var.iam_admins
+}
+
+output "worker_principals" {
+  description = "The names of the workers in ACLs."
+  value       = { for name, worker in module.workers : name => worker.principal }
+}

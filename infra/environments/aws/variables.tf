@@ -30,6 +30,44 @@ variable "lambda_zip" {
   type        = string
 }
 
+variable "access" {
+  description = "Rights of the callers of `function_url`. open-to-the-network: all. iam: those of their ACLs, or all for `iam_admins`."
+  type        = string
+  default     = "open-to-the-network"
+  validation {
+    condition     = contains(["open-to-the-network", "iam"], var.access)
+    error_message = "Expected open-to-the-network or iam."
+  }
+}
+
+variable "iam_admins" {
+  description = "ARNs of the IAM roles and users that have all permissions with access = iam."
+  type        = list(string)
+  default     = []
+}
+
+variable "function_settings" {
+  description = "Additional environment variables of all frontend functions (docs/reference/settings.md)."
+  type        = map(string)
+  default     = {}
+}
+
+variable "functions" {
+  description = "Memory, reserved concurrency and additional environment variables of single functions: http, http-tokens, sqs-ingest, maintenance or monitor."
+  type = map(object({
+    memory_mib      = optional(number)
+    concurrency_max = optional(number)
+    settings        = optional(map(string), {})
+  }))
+  default = {}
+}
+
+variable "destroy_data" {
+  description = "Whether `terraform destroy` deletes the bucket with its records, and the data volumes without a snapshot. It must be applied first."
+  type        = bool
+  default     = false
+}
+
 variable "low_latency" {
   description = "Whether new topics get append.durability=quorum, with up to 2 MiB per second of small appends per frontend. Their traffic between zones has a price (docs/operate/cost.md)."
   type        = bool
@@ -37,7 +75,7 @@ variable "low_latency" {
 }
 
 variable "public_url" {
-  description = "Whether to create a function URL that is reachable from the internet, for the SDK and the command line. Requests need an access token."
+  description = "Whether to create a function URL that is reachable from the internet, for clients without AWS credentials. Requests need an access token."
   type        = bool
   default     = false
 }
@@ -58,6 +96,25 @@ variable "cidr" {
   description = "Address range of the network, /16 to /20."
   type        = string
   default     = "10.60.0.0/16"
+}
+
+variable "network" {
+  description = <<-TEXT
+    An existing VPC and three private subnets in three zones, instead of a new network. The subnets must reach S3, and SQS for queues and workers.
+    The cluster may open HTTPS connections to S3 and to `service_cidrs`: if the VPC has endpoints for all services, set this to its own range.
+  TEXT
+  type        = object({ vpc_id = string, subnet_ids = list(string), service_cidrs = optional(list(string), ["0.0.0.0/0"]) })
+  default     = null
+  validation {
+    condition     = var.network == null ? true : length(var.network.subnet_ids) == 3
+    error_message = "Expected three subnets."
+  }
+}
+
+variable "identity_provider_cidrs" {
+  description = "Address ranges of an identity provider, or 0.0.0.0/0, which the functions may reach with HTTPS. Without `network`, this adds a NAT gateway, which has a monthly cost."
+  type        = list(string)
+  default     = []
 }
 
 variable "client_cidrs" {
@@ -173,11 +230,13 @@ variable "frontend_tls" {
 }
 
 variable "workers" {
-  description = "Functions that work on queues of Carnax, by the name of their wake-up queue. modules/queue-worker describes the fields."
+  description = "Functions that work on queues of Carnax, by the name of their wake-up queue. Without a token, a worker calls `function_url`. modules/queue-worker describes the fields."
   type = map(object({
     zip             = string
     queue           = string
-    token           = object({ parameter_arn = string, extension_layer_arn = string })
+    runtime         = optional(string)
+    handler         = optional(string)
+    token           = optional(object({ parameter_arn = string, extension_layer_arn = string }))
     settings        = optional(map(string), {})
     timeout_seconds = optional(number, 30)
     memory_mib      = optional(number, 256)
@@ -185,7 +244,7 @@ variable "workers" {
   }))
   default = {}
   validation {
-    condition     = length(var.workers) == 0 || var.frontend_service || var.public_url
-    error_message = "Workers need frontend_service or public_url."
+    condition     = alltrue([for worker in values(var.workers) : worker.token == null]) || var.frontend_service || var.public_url
+    error_message = "Workers with a token need frontend_service or public_url."
   }
 }

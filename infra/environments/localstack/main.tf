@@ -1,4 +1,4 @@
-# The bucket, queues and functions of a cluster on LocalStack. Metadata nodes and frontends run as local processes, because
+# The bucket, queues and functions of a cluster on LocalStack. Metadata nodes run as local processes, because
 # LocalStack does not run instances. All requests go to the LocalStack endpoint, never to an AWS account.
 
 terraform {
@@ -58,11 +58,13 @@ module "monitoring" {
 module "queues" {
   source = "../../modules/queues"
   name   = var.name
-  queues = {
+  queues = var.queues == null ? {
     ordered  = { fifo = true, max_receive_count = var.max_receive_count }
     standard = { fifo = false, max_receive_count = var.max_receive_count }
-  }
-  wakeup_queues              = concat(["wakeups"], var.worker == null ? [] : ["worker"])
+  } : { for name, queue in var.queues : name => { fifo = queue.fifo, max_receive_count = coalesce(queue.max_receive_count, var.max_receive_count) } }
+
+  wakeup_queues              = setunion(var.wakeup_queues, keys(var.workers), var.worker == null ? [] : ["worker"])
+  worker_timeout_seconds     = { for name, worker in var.workers : name => worker.timeout_seconds }
   visibility_timeout_seconds = var.visibility_timeout_seconds
 
   maintenance_visibility_timeout_seconds = var.visibility_timeout_seconds
@@ -86,20 +88,25 @@ module "frontend_lambda" {
 
   maintenance_queue_arn = module.queues.maintenance_queue.arn
   maintenance_schedule  = var.maintenance_schedule
-  settings              = merge(local.frontend_settings, { AWS_ENDPOINT_URL_SQS = local.object_store_endpoint })
-  # Only this machine can reach the function.
+  settings              = merge(local.frontend_settings, { AWS_ENDPOINT_URL_SQS = local.object_store_endpoint }, var.function_settings)
+  functions             = var.functions
+  # LocalStack neither verifies signatures nor reports the caller to the function. Only this machine can reach it.
   url_authorization = "NONE"
   access            = "open-to-the-network"
-  public_url        = true
+  public_url        = var.public_url
 
   ingest = [
-    for name, ingest in var.ingest : {
+    for name, ingest in merge(var.queues == null ? var.ingest : {}, var.queues) : {
       name            = name
       queue_arn       = module.queues.queues[name].arn
       dead_letter_url = module.queues.queues[name].dead_letter_url
       dead_letter_arn = module.queues.queues[name].dead_letter_arn
       topic           = ingest.topic
       key             = ingest.key
+
+      batch_size              = try(ingest.batch_size, null)
+      batching_window_seconds = try(ingest.batching_window_seconds, null)
+      concurrency_max         = try(ingest.concurrency_max, null)
     }
   ]
 }
@@ -114,4 +121,22 @@ module "worker" {
   queue            = var.worker.queue
   settings         = var.worker.settings
   wakeup_queue_arn = module.queues.wakeup_queues["worker"].arn
+}
+
+module "workers" {
+  for_each          = var.workers
+  source            = "../../modules/queue-worker"
+  name              = "${var.name}-worker-${each.key}"
+  architecture      = var.architecture
+  zip               = each.value.zip
+  runtime           = each.value.runtime
+  handler           = each.value.handler
+  queue             = each.value.queue
+  settings          = each.value.settings
+  timeout_seconds   = each.value.timeout_seconds
+  memory_mib        = each.value.memory_mib
+  concurrency_max   = each.value.concurrency_max
+  wakeup_queue_arn  = module.queues.wakeup_queues[each.key].arn
+  endpoints         = [module.frontend_lambda.function_url]
+  frontend_function = { arn = module.frontend_lambda.function_url_arn }
 }

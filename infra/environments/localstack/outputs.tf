@@ -39,3 +39,8 @@ output "node_settings" {
   description = "Environment variables for the metadata nodes."
   value       = local.node_settings
 }
+
+output "worker_principals" {
+  description = "The names of the workers in ACLs."
+  value       = { for name, worker in module.workers : name => worker.principal }
+}

@@ -34,7 +34,7 @@ variable "worker" {
 }
 
 variable "frontend_endpoints" {
-  description = "URLs at which the worker reaches the frontends."
+  description = "URLs at which the function of `worker` reaches the frontends."
   type        = list(string)
   default     = ["http://127.0.0.1:8080"]
 }
@@ -79,4 +79,58 @@ variable "maintenance_schedule" {
   description = "Schedule of maintenance, which also runs without messages of the metadata nodes. Null for every five minutes."
   type        = string
   default     = null
+}
+
+# The following variables are those of environments/aws.
+
+variable "queues" {
+  description = "Queues whose messages become records, by name. Null for those of `ingest`."
+  type = map(object({
+    fifo                    = bool
+    topic                   = string
+    key                     = optional(string)
+    max_receive_count       = optional(number)
+    batch_size              = optional(number)
+    batching_window_seconds = optional(number)
+    concurrency_max         = optional(number)
+  }))
+  default = null
+}
+
+variable "wakeup_queues" {
+  type    = set(string)
+  default = ["wakeups"]
+}
+
+variable "workers" {
+  type = map(object({
+    zip             = string
+    queue           = string
+    runtime         = optional(string)
+    handler         = optional(string)
+    settings        = optional(map(string), {})
+    timeout_seconds = optional(number, 30)
+    memory_mib      = optional(number, 256)
+    concurrency_max = optional(number, 4)
+  }))
+  default = {}
+}
+
+variable "public_url" {
+  type    = bool
+  default = true
+}
+
+variable "function_settings" {
+  type    = map(string)
+  default = {}
+}
+
+variable "functions" {
+  type = map(object({
+    memory_mib      = optional(number)
+    concurrency_max = optional(number)
+    settings        = optional(map(string), {})
+  }))
+  default = {}
 }

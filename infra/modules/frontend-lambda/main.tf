@@ -15,6 +15,10 @@ locals {
   # Functions whose URL accepts requests without a signature.
   public_functions = toset(concat(var.url_authorization == "NONE" ? ["http"] : [], var.public_url ? ["http-tokens"] : []))
 
+  access = coalesce(var.access, var.url_authorization == "AWS_IAM" ? "open-to-the-network" : "tokens")
+  # Only `http` gets these: Lambda verifies the caller only for a URL with AWS_IAM.
+  iam_environment = local.access == "iam" ? { CARNAX_ACCESS = "iam", CARNAX_IAM_ADMINS = join(",", var.iam_admins) } : {}
+
   environment = merge(
     {
       CARNAX_METADATA      = join(",", var.metadata_addresses)
@@ -22,7 +26,7 @@ locals {
       CARNAX_S3_PATH_STYLE = tostring(var.s3_path_style)
       # The subnets are private, and security groups restrict the connections. For TLS, see docs/security/tls.md.
       CARNAX_PLAINTEXT_BETWEEN_MACHINES = "true"
-      CARNAX_ACCESS                     = coalesce(var.access, var.url_authorization == "AWS_IAM" ? "open-to-the-network" : "tokens")
+      CARNAX_ACCESS                     = local.access == "iam" ? "tokens" : local.access
     },
     var.object_store_endpoint == "" ? {} : { AWS_ENDPOINT_URL_S3 = var.object_store_endpoint },
     length(var.cors_origins) == 0 ? {} : { CARNAX_CORS_ORIGINS = join(",", var.cors_origins) },
@@ -32,7 +36,7 @@ locals {
   responses = { BUFFERED = "buffered", RESPONSE_STREAM = "streamed" }
 
   role_environment = {
-    http = { CARNAX_LAMBDA_RESPONSES = local.responses[var.url_invoke_mode] }
+    http = merge(local.iam_environment, { CARNAX_LAMBDA_RESPONSES = local.responses[var.url_invoke_mode] })
     http-tokens = {
       CARNAX_LAMBDA_ROLE      = "http"
       CARNAX_ACCESS           = "tokens"
@@ -67,13 +71,15 @@ resource "aws_lambda_function" "function" {
   runtime          = "provided.al2023"
   handler          = "bootstrap"
   architectures    = [var.architecture]
-  memory_size      = lookup(local.memory, each.key, var.memory_mib)
+  memory_size      = coalesce(try(var.functions[each.key].memory_mib, null), lookup(local.memory, each.key, var.memory_mib))
   timeout          = lookup(local.timeouts, each.key, var.timeout_seconds)
 
-  reserved_concurrent_executions = var.concurrency_max[each.key]
+  reserved_concurrent_executions = coalesce(try(var.functions[each.key].concurrency_max, null), var.concurrency_max[each.key])
 
   environment {
-    variables = merge(local.environment, { CARNAX_LAMBDA_ROLE = each.key }, local.role_environment[each.key])
+    variables = merge(
+      local.environment, try(var.functions[each.key].settings, {}), { CARNAX_LAMBDA_ROLE = each.key }, local.role_environment[each.key],
+    )
   }
 
   dynamic "vpc_config" {
@@ -95,7 +101,7 @@ resource "aws_lambda_function_url" "http" {
   invoke_mode        = var.url_invoke_mode
 }
 
-# For clients that do not sign their requests, such as the SDK and the command line.
+# For clients without AWS credentials, such as browsers and query engines.
 resource "aws_lambda_function_url" "tokens" {
   #checkov:skip=CKV_AWS_258:requests need an access token
   count              = var.public_url ? 1 : 0

@@ -98,7 +98,7 @@ variable "url_authorization" {
 
 variable "public_url" {
   description = <<-TEXT
-    Whether to create a second function URL, for clients that do not sign their requests, such as the SDK and the command line. It is reachable
+    Whether to create a second function URL, for clients without AWS credentials, such as browsers and query engines. It is reachable
     from the internet, and requests need an access token.
   TEXT
   type        = bool
@@ -148,14 +148,45 @@ variable "ingest" {
 
 variable "access" {
   description = <<-TEXT
-    tokens: requests need an access token. open-to-the-network: every caller of the function URL has all permissions. The default is tokens, or
-    open-to-the-network with AWS_IAM, because IAM authorizes the callers and a signed request cannot contain a token.
+    tokens: requests need an access token. iam: the IAM caller is the principal, and needs ACLs unless it is in `iam_admins`. open-to-the-network:
+    every caller of the function URL has all permissions. The default is tokens, or open-to-the-network with AWS_IAM.
   TEXT
   type        = string
   default     = null
   validation {
-    condition     = var.access == null ? true : contains(["tokens", "open-to-the-network"], var.access)
-    error_message = "Expected tokens or open-to-the-network."
+    condition     = var.access == null ? true : contains(["tokens", "iam", "open-to-the-network"], var.access)
+    error_message = "Expected tokens, iam or open-to-the-network."
+  }
+  validation {
+    condition     = var.access != "iam" || (var.url_authorization == "AWS_IAM" && length(var.iam_admins) > 0)
+    error_message = "The value iam needs a URL with AWS_IAM, and an ARN in iam_admins."
+  }
+}
+
+variable "iam_admins" {
+  description = "ARNs of the IAM roles and users that have all permissions with access = iam."
+  type        = list(string)
+  default     = []
+}
+
+variable "functions" {
+  description = "Values for single functions, by role. They replace `memory_mib` and `concurrency_max`, and extend `settings`."
+  type = map(object({
+    memory_mib      = optional(number)
+    concurrency_max = optional(number)
+    settings        = optional(map(string), {})
+  }))
+  default = {}
+  validation {
+    condition     = length(setsubtract(keys(var.functions), ["http", "http-tokens", "sqs-ingest", "maintenance", "monitor"])) == 0
+    error_message = "Unknown function: expected http, http-tokens, sqs-ingest, maintenance or monitor."
+  }
+  validation {
+    condition = (
+      coalesce(try(var.functions["maintenance"].memory_mib, null), 1024) >= 1024 &&
+      coalesce(try(var.functions["maintenance"].concurrency_max, null), 2) >= 2
+    )
+    error_message = "The function maintenance needs at least 1024 MiB and a concurrency of 2."
   }
 }
 

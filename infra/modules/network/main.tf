@@ -1,5 +1,5 @@
 # A network without internet access: three private subnets, one per zone, and endpoints for S3 and SQS. Instances install
-# everything else from the bucket.
+# everything else from the bucket. In an existing network, the module creates only security groups and the endpoint for operators.
 
 data "aws_partition" "current" {}
 data "aws_region" "current" {}
@@ -16,9 +16,17 @@ data "aws_availability_zones" "available" {
 
 locals {
   zones = slice(data.aws_availability_zones.available.names, 0, 3)
+
+  is_own = var.existing == null
+  vpc_id = local.is_own ? aws_vpc.this[0].id : var.existing.vpc_id
+  subnets = concat(
+    [for subnet in aws_subnet.private : { id = subnet.id, zone = subnet.availability_zone }],
+    [for subnet in data.aws_subnet.existing : { id = subnet.id, zone = subnet.availability_zone }],
+  )
 }
 
 resource "aws_vpc" "this" {
+  count                = local.is_own ? 1 : 0
   cidr_block           = var.cidr
   enable_dns_support   = true
   enable_dns_hostnames = true
@@ -26,8 +34,8 @@ resource "aws_vpc" "this" {
 }
 
 resource "aws_subnet" "private" {
-  count             = 3
-  vpc_id            = aws_vpc.this.id
+  count             = local.is_own ? 3 : 0
+  vpc_id            = local.vpc_id
   cidr_block        = cidrsubnet(var.cidr, 4, count.index)
   availability_zone = local.zones[count.index]
   tags              = { Name = "${var.name}-${count.index + 1}" }
@@ -39,19 +47,21 @@ resource "aws_subnet" "private" {
 }
 
 resource "aws_route_table" "private" {
-  vpc_id = aws_vpc.this.id
+  count  = local.is_own ? 1 : 0
+  vpc_id = local.vpc_id
   tags   = { Name = var.name }
 }
 
 resource "aws_route_table_association" "private" {
-  count          = 3
+  count          = local.is_own ? 3 : 0
   subnet_id      = aws_subnet.private[count.index].id
-  route_table_id = aws_route_table.private.id
+  route_table_id = aws_route_table.private[0].id
 }
 
 # Removes all rules of the default group, which would otherwise allow connections between its members.
 resource "aws_default_security_group" "unused" {
-  vpc_id = aws_vpc.this.id
+  count  = local.is_own ? 1 : 0
+  vpc_id = aws_vpc.this[0].id
 }
 
 # --- endpoints
@@ -87,18 +97,19 @@ data "aws_iam_policy_document" "s3_endpoint" {
 
 # Free of charge, unlike gateways that charge per byte.
 resource "aws_vpc_endpoint" "s3" {
-  vpc_id            = aws_vpc.this.id
+  count             = local.is_own ? 1 : 0
+  vpc_id            = local.vpc_id
   vpc_endpoint_type = "Gateway"
   service_name      = "com.amazonaws.${data.aws_region.current.name}.s3"
-  route_table_ids   = [aws_route_table.private.id]
+  route_table_ids   = [aws_route_table.private[0].id]
   policy            = data.aws_iam_policy_document.s3_endpoint.json
   tags              = { Name = "${var.name}-s3" }
 }
 
 # Used by frontends that poll queues and by metadata nodes that send messages. Lambda polls its queues from outside the network.
 resource "aws_vpc_endpoint" "sqs" {
-  count               = var.sqs_endpoint ? 1 : 0
-  vpc_id              = aws_vpc.this.id
+  count               = local.is_own && var.sqs_endpoint ? 1 : 0
+  vpc_id              = local.vpc_id
   vpc_endpoint_type   = "Interface"
   service_name        = "com.amazonaws.${data.aws_region.current.name}.sqs"
   subnet_ids          = aws_subnet.private[*].id
@@ -109,8 +120,8 @@ resource "aws_vpc_endpoint" "sqs" {
 
 # Used by machines that send their logs. Functions do not need it.
 resource "aws_vpc_endpoint" "logs" {
-  count               = var.logs_endpoint ? 1 : 0
-  vpc_id              = aws_vpc.this.id
+  count               = local.is_own && var.logs_endpoint ? 1 : 0
+  vpc_id              = local.vpc_id
   vpc_endpoint_type   = "Interface"
   service_name        = "com.amazonaws.${data.aws_region.current.name}.logs"
   subnet_ids          = aws_subnet.private[*].id
@@ -121,8 +132,8 @@ resource "aws_vpc_endpoint" "logs" {
 
 # Used by workers that read their access token.
 resource "aws_vpc_endpoint" "ssm" {
-  count               = var.ssm_endpoint ? 1 : 0
-  vpc_id              = aws_vpc.this.id
+  count               = local.is_own && var.ssm_endpoint ? 1 : 0
+  vpc_id              = local.vpc_id
   vpc_endpoint_type   = "Interface"
   service_name        = "com.amazonaws.${data.aws_region.current.name}.ssm"
   subnet_ids          = aws_subnet.private[*].id
@@ -134,8 +145,28 @@ resource "aws_vpc_endpoint" "ssm" {
 # SSH access for operators, authorized by IAM, without keys, public addresses or a bastion host. Free of charge.
 resource "aws_ec2_instance_connect_endpoint" "operators" {
   count              = var.operator_access ? 1 : 0
-  subnet_id          = aws_subnet.private[0].id
+  subnet_id          = local.subnets[0].id
   security_group_ids = [aws_security_group.operators.id]
   preserve_client_ip = false
   tags               = { Name = "${var.name}-operators" }
+}
+
+moved {
+  from = aws_vpc.this
+  to   = aws_vpc.this[0]
+}
+
+moved {
+  from = aws_route_table.private
+  to   = aws_route_table.private[0]
+}
+
+moved {
+  from = aws_default_security_group.unused
+  to   = aws_default_security_group.unused[0]
+}
+
+moved {
+  from = aws_vpc_endpoint.s3
+  to   = aws_vpc_endpoint.s3[0]
 }

@@ -1,10 +1,15 @@
 output "vpc_id" {
-  value = aws_vpc.this.id
+  value = local.vpc_id
 }
 
 output "subnets" {
   description = "The private subnets, one per zone, in the order of the zones."
-  value       = [for subnet in aws_subnet.private : { id = subnet.id, zone = subnet.availability_zone }]
+  value       = local.subnets
+
+  precondition {
+    condition     = local.is_own || length(toset(data.aws_subnet.existing[*].availability_zone)) == 3
+    error_message = "The three subnets must be in three zones."
+  }
 }
 
 output "security_groups" {

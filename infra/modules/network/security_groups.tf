@@ -20,31 +20,31 @@ locals {
 resource "aws_security_group" "metadata" {
   name        = "${var.name}-metadata"
   description = "Metadata nodes"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
 }
 
 resource "aws_security_group" "frontend" {
   name        = "${var.name}-frontend"
   description = "Frontends as processes"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
 }
 
 resource "aws_security_group" "lambda" {
   name        = "${var.name}-lambda"
   description = "Frontends as Lambda functions"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
 }
 
 resource "aws_security_group" "endpoint" {
   name        = "${var.name}-endpoint"
   description = "Interface endpoints"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
 }
 
 resource "aws_security_group" "operators" {
   name        = "${var.name}-operators"
   description = "The endpoint through which operators come in"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
 }
 
 resource "aws_vpc_security_group_ingress_rule" "metadata_rpc" {
@@ -71,7 +71,7 @@ resource "aws_vpc_security_group_egress_rule" "s3" {
   for_each          = local.s3_callers
   description       = "S3 through the gateway endpoint"
   security_group_id = each.value
-  prefix_list_id    = aws_vpc_endpoint.s3.prefix_list_id
+  prefix_list_id    = one(concat(aws_vpc_endpoint.s3[*].prefix_list_id, data.aws_prefix_list.s3[*].id))
   from_port         = 443
   to_port           = 443
   ip_protocol       = "tcp"
@@ -141,7 +141,7 @@ resource "aws_vpc_security_group_egress_rule" "metadata_ssh" {
 resource "aws_security_group" "worker" {
   name        = "${var.name}-worker"
   description = "Functions that work on queues"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
 }
 
 resource "aws_vpc_security_group_egress_rule" "worker" {

@@ -43,3 +43,15 @@ variable "ssm_endpoint" {
   type        = bool
   default     = false
 }
+
+variable "existing" {
+  description = "An existing network with the range `cidr`, three of its subnets, and the ranges in which they reach AWS services. Null to create one."
+  type        = object({ vpc_id = string, subnet_ids = list(string), service_cidrs = list(string) })
+  default     = null
+}
+
+variable "identity_provider_cidrs" {
+  description = "Address ranges that the functions may reach with HTTPS. A network of this module gets a NAT gateway for them."
+  type        = list(string)
+  default     = []
+}

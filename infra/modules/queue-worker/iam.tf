@@ -22,6 +22,28 @@ data "aws_iam_policy_document" "worker" {
     resources = [var.wakeup_queue_arn]
   }
   dynamic "statement" {
+    for_each = var.frontend_function[*]
+    content {
+      sid       = "CallTheUrl"
+      actions   = ["lambda:InvokeFunctionUrl"]
+      resources = [statement.value.arn]
+    }
+  }
+  # In a direct invocation, the worker would write the request context itself, and could name any caller.
+  dynamic "statement" {
+    for_each = var.frontend_function[*]
+    content {
+      sid       = "InvokeOnlyThroughTheUrl"
+      actions   = ["lambda:InvokeFunction"]
+      resources = [statement.value.arn]
+      condition {
+        test     = "Bool"
+        variable = "lambda:InvokedViaFunctionUrl"
+        values   = ["true"]
+      }
+    }
+  }
+  dynamic "statement" {
     for_each = var.token[*]
     content {
       sid       = "ReadTheToken"

@@ -1,5 +1,5 @@
 # A Lambda function that works on a queue of Carnax. A wake-up starts it through an SQS queue, so it does not run while there are no
-# messages. sdk/examples/woken-consumer is such a function.
+# messages. It can be written in Rust, Python or Node.js.
 
 resource "aws_cloudwatch_log_group" "worker" {
   name              = "/aws/lambda/${var.name}"
@@ -12,8 +12,8 @@ resource "aws_lambda_function" "worker" {
   role             = aws_iam_role.worker.arn
   filename         = var.zip
   source_code_hash = filebase64sha256(var.zip)
-  runtime          = "provided.al2023"
-  handler          = "bootstrap"
+  runtime          = var.runtime
+  handler          = coalesce(var.handler, startswith(var.runtime, "provided") ? "bootstrap" : "worker.handler")
   architectures    = [var.architecture]
   memory_size      = var.memory_mib
   timeout          = var.timeout_seconds

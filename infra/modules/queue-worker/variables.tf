@@ -4,7 +4,7 @@ variable "name" {
 }
 
 variable "zip" {
-  description = "Path of the package, a zip with the binary `bootstrap`."
+  description = "Path of the package: a zip with the binary `bootstrap`, or with the code and its dependencies."
   type        = string
   validation {
     # Terraform cannot unpack a zip, but the name of its first entry starts at byte 30. package/lambda.sh states the architecture there.
@@ -16,6 +16,23 @@ variable "zip" {
   }
 }
 
+variable "runtime" {
+  description = "Runtime of Lambda: provided.al2023 for Rust, or one such as python3.13 or nodejs22.x."
+  type        = string
+  default     = "provided.al2023"
+  nullable    = false
+  validation {
+    condition     = can(regex("^(provided\\.|python3\\.|nodejs)", var.runtime))
+    error_message = "Expected provided.al2023, or a runtime for Python or Node.js."
+  }
+}
+
+variable "handler" {
+  description = "The function that Lambda calls, as MODULE.NAME. The default is worker.handler for Python and Node.js."
+  type        = string
+  default     = null
+}
+
 variable "architecture" {
   description = "Architecture of the binary in the package: arm64 or x86_64."
   type        = string
@@ -25,6 +42,12 @@ variable "architecture" {
 variable "endpoints" {
   description = "URLs of the frontends. The function gets them in CARNAX_ENDPOINT."
   type        = list(string)
+}
+
+variable "frontend_function" {
+  description = "The function behind `endpoints`, if that is a function URL with IAM. The worker may call this URL, and needs no token."
+  type        = object({ arn = string })
+  default     = null
 }
 
 variable "queue" {
