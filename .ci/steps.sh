@@ -150,8 +150,8 @@ step_external_tests() {
   fi
   if ! is_long; then
     skipped+=(--skip on_localstack)
-  elif ! has terraform || { [[ -z ${LOCALSTACK_ENDPOINT:-} ]] && ! python3.13 --version && ! compgen -G "$pythons"; } >/dev/null 2>&1; then
-    left_out "the test on LocalStack (there is no Terraform or no Python 3.13)"
+  elif ! has terraform node || { [[ -z ${LOCALSTACK_ENDPOINT:-} ]] && ! python3.13 --version && ! compgen -G "$pythons"; } >/dev/null 2>&1; then
+    left_out "the test on LocalStack (there is no Terraform, Node.js or Python 3.13)"
     skipped+=(--skip on_localstack)
   fi
   if ! has azurite-blob; then

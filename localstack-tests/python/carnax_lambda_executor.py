@@ -1,4 +1,4 @@
-"""Runs LocalStack's Lambda functions as local processes, for `provided` runtimes, whose `bootstrap` is a program.
+"""Runs LocalStack's Lambda functions as local processes: a program `bootstrap`, or a handler in Python or Node.js.
 
 By default, LocalStack starts a container for each function. `LAMBDA_RUNTIME_EXECUTOR=process` selects this executor
 instead, so that no container engine is needed. Each function process gets its own server of the Lambda runtime API
@@ -8,7 +8,9 @@ instead, so that no container engine is needed. Each function process gets its o
 import json
 import os
 import queue
+import shutil
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -94,7 +96,7 @@ class RuntimeApi(BaseHTTPRequestHandler):
 class Environment:
     """A function process with its runtime API."""
 
-    def __init__(self, program, variables, timeout, log_path):
+    def __init__(self, command, folder, variables, timeout, log_path):
         self.timeout = timeout
         self.log_path = log_path
         self.ready = threading.Event()
@@ -105,16 +107,16 @@ class Environment:
         self.server.daemon_threads = True
         self.server.environment = self
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
-        folder = os.path.dirname(program)
         variables = {name: str(value) for name, value in variables.items()} | {
             "AWS_LAMBDA_RUNTIME_API": f"127.0.0.1:{self.server.server_port}",
             "LAMBDA_TASK_ROOT": folder,
             "PATH": "/usr/local/bin:/usr/bin:/bin",
             "HOME": tempfile.gettempdir(),
+            "AWS_EC2_METADATA_DISABLED": "true",
         }
         with open(log_path, "wb") as log:
             self.process = subprocess.Popen(
-                [program], cwd=folder, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                command, cwd=folder, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
 
     def wait_until_ready(self):
@@ -171,6 +173,15 @@ def failure(kind, message):
     return json.dumps({"errorType": kind, "errorMessage": message}).encode(), True
 
 
+def command_of(settings, folder):
+    """Python is that of LocalStack, and Node.js that of the path, whatever version the runtime names."""
+    if settings.runtime.startswith("python"):
+        return [sys.executable, "-m", "awslambdaric", settings.handler]
+    if settings.runtime.startswith("nodejs"):
+        return [shutil.which("node") or "node", os.path.join(os.path.dirname(__file__), "node_runtime.mjs")]
+    return [os.path.join(folder, "bootstrap")]
+
+
 def executor_class():
     """Returns the executor class. LocalStack's modules are imported here because they are available only at run time."""
     from localstack import config
@@ -182,10 +193,10 @@ def executor_class():
 
         def start(self, env_vars):
             settings = self.function_version.config
-            program = os.path.join(str(settings.code.get_unzipped_code_location()), "bootstrap")
+            folder = str(settings.code.get_unzipped_code_location())
             name = f"function-{self.function_version.id.function_name}-{self.id}.log"
             log_path = os.path.join(tempfile.gettempdir(), name)
-            self.environment = Environment(program, env_vars, int(settings.timeout), log_path)
+            self.environment = Environment(command_of(settings, folder), folder, env_vars, int(settings.timeout), log_path)
             self.environment.wait_until_ready()
 
         def stop(self):

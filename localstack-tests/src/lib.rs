@@ -1,22 +1,19 @@
-//! A cluster of real processes on LocalStack, for tests and for manual use.
+//! A deployment of `infra/carnax-deploy` on LocalStack, for tests.
 //!
 //! ```text
-//! tests ──▶ SDK, command line, HTTP ──▶ carnax-frontend ×2 ──▶ carnax-metadata-node ×3
-//!                                              └──▶ LocalStack: an existing instance, or one started by this crate
+//! tests ──▶ SDK, command line, HTTP ──▶ function URL ──▶ carnax-lambda ──▶ carnax-metadata-node ×3
 //! ```
 //!
 //! | file | contents |
 //! |---|---|
-//! | `python` | the Python environment with LocalStack, installed once |
-//! | `localstack` | a running LocalStack |
-//! | `templates` | the Terraform templates of `infra/environments/localstack`, and the package of the Lambda function |
-//! | `stack` | LocalStack, the resources of the templates, and the cluster |
+//! | `stack` | the deployment |
+//! | `localstack` | requests to its LocalStack |
+//! | `templates` | the Terraform templates for AWS, applied to the same LocalStack |
 //!
-//! Invariants: a LocalStack instance that this crate started stops with the process that started it, even if that
-//! process is killed; an existing instance keeps running. LocalStack is considered ready when it has created a bucket,
-//! because its health page reports too early.
+//! The folder `python` has the files with which `carnax-deploy` runs LocalStack without Docker.
+//!
+//! Invariant: a deployment is removed when the process that created it ends, even if that process is killed.
 
 pub mod localstack;
-mod python;
 pub mod stack;
 pub mod templates;

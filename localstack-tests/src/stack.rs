@@ -1,99 +1,164 @@
-//! LocalStack, the resources of the Terraform templates, and a cluster that uses them.
+//! A deployment in a temporary folder.
 
-use std::time::{Duration, SystemTime};
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 
-use anyhow::Result;
-use carnax_acceptance::binaries::Binaries;
-use carnax_acceptance::cluster::{Plan, ProcessCluster};
+use anyhow::{Context, Result};
+use carnax_acceptance::binaries;
+use serde::Deserialize;
+use serde_json::Value;
+use tempfile::TempDir;
 
 use crate::localstack::LocalStack;
-use crate::templates::{Outputs, Templates};
+use crate::templates::{infra_folder, run};
 
-const FRONTENDS: usize = 2;
-
-/// The running parts, in the order in which they are stopped when this is dropped.
+/// A running deployment, which is removed when this is dropped.
 #[derive(Debug)]
 pub struct Stack {
-    /// The metadata nodes and frontends.
-    pub cluster: ProcessCluster,
-    /// The bucket, queues and functions.
+    /// The resources that Terraform has created.
     pub outputs: Outputs,
-    /// The Terraform templates that created them.
-    pub templates: AppliedTemplates,
     /// The LocalStack instance.
     pub localstack: LocalStack,
+    /// An alias of the function URL, for clients that cannot resolve its host.
+    pub endpoint: String,
+    /// The addresses of the metadata nodes.
+    pub nodes: Vec<String>,
+    folder: Folder,
 }
 
-/// Applied templates. Their resources in an external LocalStack instance are destroyed when this is dropped.
+/// The outputs of `infra/environments/localstack`.
+#[derive(Debug, Clone, Deserialize)]
+pub struct Outputs {
+    /// The name of the bucket.
+    pub bucket: String,
+    /// The object store URL for frontends and metadata nodes.
+    pub object_store: String,
+    /// The URL of the Lambda function that serves HTTP.
+    pub function_url: String,
+    /// The URL of the function that needs access tokens.
+    pub public_url: String,
+    /// The queues whose messages become records, by name.
+    pub queues: BTreeMap<String, Queue>,
+    /// The queues for wake-ups, by name.
+    pub wakeup_queues: BTreeMap<String, Queue>,
+}
+
+/// A queue with its dead-letter queue.
+#[derive(Debug, Clone, Deserialize)]
+pub struct Queue {
+    /// The URL of the queue.
+    pub url: String,
+    /// The URL of the dead-letter queue.
+    pub dead_letter_url: String,
+}
+
+#[derive(Deserialize)]
+struct Addresses {
+    localstack: String,
+    api_port: Option<u16>,
+    nodes: Vec<String>,
+}
+
 #[derive(Debug)]
-pub struct AppliedTemplates {
-    pub templates: Templates,
-    destroy: bool,
+struct Folder {
+    /// Removes the deployment when its standard input is closed.
+    remover: Child,
+    path: TempDir,
 }
 
 impl Stack {
-    /// Builds the binaries, starts all parts and waits until they are ready.
+    /// Writes the files, which include `carnax.toml`, and deploys them. Blocks for minutes.
     ///
     /// # Errors
-    /// If a part does not start.
-    pub async fn start() -> Result<Self> {
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
-        let name = format!("carnax-{}-{}", std::process::id(), now.as_millis() % 100_000);
-        let binaries = tokio::task::spawn_blocking(Binaries::of_this_build).await??;
-        let localstack = LocalStack::find_or_start(&name).await?;
-        let endpoint = localstack.endpoint().to_owned();
-        let destroy = localstack.is_external();
-        let (mut templates, outputs) = blocking(move || {
-            let mut applied = AppliedTemplates { templates: Templates::new(&endpoint, &name)?, destroy };
-            let outputs = applied.templates.apply_storage_and_queues()?;
-            Ok((applied, outputs))
-        })
-        .await?;
-        let plan = Plan {
-            bucket: Some(localstack.bucket(&outputs.object_store)),
-            binaries,
-            linger: Some(Duration::from_millis(5)),
-            frontends: FRONTENDS,
-            only_first_maintains: false,
-            sqs_endpoint: None,
-            maintenance_queue: outputs.maintenance_queue.map(|queue| queue.url),
-            certificates: None,
-            variables: Vec::new(),
-        };
-        let cluster = ProcessCluster::start(&plan).await?;
-        let addresses: Vec<String> = cluster.nodes.iter().map(|node| node.address.clone()).collect();
-        let frontends: Vec<String> =
-            cluster.frontends.iter().map(|frontend| format!("http://{}", frontend.address)).collect();
-        let (templates, outputs) = blocking(move || {
-            let outputs = templates.templates.apply(&addresses, &frontends)?;
-            Ok((templates, outputs))
-        })
-        .await?;
-        Ok(Self { cluster, outputs, templates, localstack })
-    }
-}
-
-impl AppliedTemplates {
-    /// Destroys all resources.
-    ///
-    /// # Errors
-    /// If Terraform fails.
-    pub fn destroy(&mut self) -> Result<()> {
-        self.destroy = false;
-        self.templates.destroy()
-    }
-}
-
-impl Drop for AppliedTemplates {
-    fn drop(&mut self) {
-        if self.destroy {
-            // Errors cannot be returned from here.
-            let _ = self.templates.destroy();
+    /// If the programs cannot be built, or the command fails.
+    pub fn start(files: &[(&str, &str)]) -> Result<Self> {
+        let path = tempfile::Builder::new().prefix("carnax-localstack-").tempdir()?;
+        for (name, text) in files {
+            fs::write(path.path().join(name), text)?;
         }
+        let remover = Command::new("sh")
+            .args(["-c", r#"cat; exec "$0" down localstack >/dev/null 2>&1"#])
+            .arg(infra_folder().join("carnax-deploy"))
+            .current_dir(&path)
+            .stdin(Stdio::piped())
+            .process_group(0)
+            .spawn()?;
+        let folder = Folder { remover, path };
+        let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
+        let (first, second) = (listeners[0].local_addr()?.port(), listeners[1].local_addr()?.port());
+        drop(listeners);
+        folder.deploy(&["up", &format!("--localstack-port={first}"), &format!("--api-port={second}")])?;
+
+        let outputs: BTreeMap<String, Value> =
+            serde_json::from_str(&folder.terraform(&["output", "-json"])?)?;
+        let outputs = outputs.into_iter().map(|(name, mut output)| (name, output["value"].take()));
+        let outputs: Outputs =
+            serde_json::from_value(Value::Object(outputs.collect())).context("invalid outputs")?;
+        let addresses = fs::read(folder.path.path().join(".carnax/localstack/addresses.json"))?;
+        let Addresses { localstack, api_port, nodes } = serde_json::from_slice(&addresses)?;
+        let endpoint = match api_port {
+            Some(port) => format!("http://127.0.0.1:{port}"),
+            None => outputs.function_url.trim_end_matches('/').to_owned(),
+        };
+        Ok(Self { outputs, localstack: LocalStack::new(localstack), endpoint, nodes, folder })
+    }
+
+    /// Runs `carnax-deploy` with this command, and returns its output.
+    ///
+    /// # Errors
+    /// If it fails.
+    pub fn deploy(&self, command: &str) -> Result<String> {
+        self.folder.deploy(&[command])
+    }
+
+    /// Runs Terraform by itself on the state of the deployment, and returns its output.
+    ///
+    /// # Errors
+    /// If its exit code is not 0.
+    pub fn terraform(&self, arguments: &[&str]) -> Result<String> {
+        self.folder.terraform(arguments)
+    }
+
+    /// Kills the metadata node with this address.
+    ///
+    /// # Errors
+    /// If it does not run.
+    pub fn kill_node(&self, address: &str) -> Result<()> {
+        let index = self.nodes.iter().position(|node| node == address).context("unknown node")?;
+        let record = self.folder().join(format!(".carnax/localstack/node-{}/process", index + 1));
+        let record = fs::read_to_string(record)?;
+        let id = record.split(' ').next().unwrap_or_default();
+        run(Command::new("sh").args(["-c", r#"kill -KILL "$0""#, id])).map(drop)
+    }
+
+    /// The folder with `carnax.toml`.
+    pub fn folder(&self) -> &Path {
+        self.folder.path.path()
     }
 }
 
-/// Runs Terraform or another blocking operation on its own thread.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await?
+impl Folder {
+    fn deploy(&self, arguments: &[&str]) -> Result<String> {
+        let lambda = binaries::lambda()?;
+        let programs = lambda.parent().context("program without a folder")?;
+        let mut command = Command::new(infra_folder().join("carnax-deploy"));
+        run(command.args(arguments).args(["localstack", "--programs"]).arg(programs).current_dir(&self.path))
+    }
+
+    fn terraform(&self, arguments: &[&str]) -> Result<String> {
+        let root = self.path.path().join(".carnax/localstack/environments/localstack");
+        let mut command = Command::new("terraform");
+        run(command.args(arguments).arg("-no-color").current_dir(root).env("CHECKPOINT_DISABLE", "1"))
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        // This closes the pipe. Errors cannot be returned from here.
+        let _ = self.remover.wait();
+    }
 }

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use carnax::{AlterSettingsRequest, ConfigValue, PartitionIndex, PutQueue};
-use carnax_acceptance::api::{Api, Call};
+use carnax::{AlterSettingsRequest, ConfigValue, PartitionIndex};
 use carnax_acceptance::counts::Count;
 use carnax_acceptance::{binaries, traffic, wait};
 use carnax_core::id::SegmentId;
@@ -14,15 +13,21 @@ use carnax_core::metadata::CommitEvent;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::time::Timestamp;
 use carnax_lambda_runtime_emulator::{EventSource, Function, FunctionSettings};
-use carnax_localstack_tests::stack::Stack;
-use carnax_localstack_tests::templates::{Outputs, Queue, WORKER_OUTPUT, WORKER_QUEUE};
+use carnax_localstack_tests::stack::{Outputs, Queue, Stack};
 use carnax_queue::{MessageQueue, OutgoingMessage, Receive, ReceivedMessage, SqsQueue, SqsSettings};
 use http::Method;
 use serde_json::{Value, json};
 
-/// Appends through the function URL, and reads through it and through a frontend process.
+use super::client;
+
+/// The queue of the worker in `carnax.toml`.
+const WORKER_QUEUE: &str = "counting";
+/// The topic with the counts of this worker.
+const WORKER_OUTPUT: &str = "worker-counts";
+
+/// Appends and reads through the function URL.
 pub(crate) async fn function_url(stack: &Stack) -> Result<()> {
-    let url = stack.outputs.function_url.as_deref().context("missing function URL")?;
+    let url = &stack.outputs.function_url;
     let call = async |method: Method, path: &str, body: &Value| {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let (status, text) = stack.localstack.call_function(url, method, path, &body, None).await?;
@@ -37,11 +42,8 @@ pub(crate) async fn function_url(stack: &Stack) -> Result<()> {
     ensure!(status == 200 && appended["results"][0]["base_offset"] == 0, "{status} {appended}");
 
     let path = "/v1/topics/by-function/partitions/0/records?offset=0";
-    let api = Api::new(stack.cluster.frontends.iter().map(|frontend| frontend.address.clone()));
-    let by_process: Value = api.call(0, &Call::get(path)).await?;
-    let (status, by_function) = call(Method::GET, path, &Value::Null).await?;
-    ensure!(status == 200 && by_function == by_process, "{by_function} and {by_process}");
-    ensure!(by_process["records"][0]["value"] == "through a function", "{by_process}");
+    let (status, fetched) = call(Method::GET, path, &Value::Null).await?;
+    ensure!(status == 200 && fetched["records"][0]["value"] == "through a function", "{status} {fetched}");
     let (status, problem) = call(Method::GET, "/v1/topics/none", &Value::Null).await?;
     ensure!(status == 404 && problem["code"] == "topic_not_found", "{status} {problem}");
     Ok(())
@@ -50,10 +52,12 @@ pub(crate) async fn function_url(stack: &Stack) -> Result<()> {
 /// Creates the first access token, which all later requests to the cluster need, and calls the function that is open to
 /// the internet with and without it.
 pub(crate) async fn public_url(stack: &Stack) -> Result<()> {
-    let url = stack.outputs.public_url.as_deref().context("missing public URL")?;
+    let url = &stack.outputs.public_url;
     let request = json!({ "description": "operators", "grants": [{ "operations": ["admin"] }] });
-    let api = Api::new([stack.cluster.frontends[1].address.clone()]);
-    let created: Value = api.call(0, &Call::post("/v1/tokens", &request)?).await?;
+    let (open, request) = (&stack.outputs.function_url, request.to_string());
+    let (_, created) =
+        stack.localstack.call_function(open, Method::POST, "/v1/tokens", &request, None).await?;
+    let created: Value = serde_json::from_str(&created)?;
     let token = created["token"].as_str().context("the response has no token")?;
     for (token, expected) in [(None, 401), (Some(token), 200)] {
         let path = "/v1/topics/by-function";
@@ -65,8 +69,7 @@ pub(crate) async fn public_url(stack: &Stack) -> Result<()> {
 
 /// Sends valid and invalid messages to a FIFO queue, and checks the records and the dead letters.
 pub(crate) async fn messages_as_records(stack: &Stack) -> Result<()> {
-    let admin = stack.cluster.client(&[0])?.admin();
-    admin.create_topic("ordered", 2, &[]).await?;
+    let admin = client(stack)?.admin();
     let queue = &stack.outputs.queues["ordered"];
     let inbox = open(stack, &queue.url).await?;
     let dead_letters = open(stack, &queue.dead_letter_url).await?;
@@ -91,7 +94,7 @@ pub(crate) async fn messages_as_records(stack: &Stack) -> Result<()> {
             }
         }
     }
-    let client = stack.cluster.client(&[1])?;
+    let client = client(stack)?;
     let mut consumer = client.consumer("ordered").start(carnax::Start::Earliest).build().await?;
     let mut stored: BTreeMap<String, Vec<u64>> = BTreeMap::new();
     wait::until("all messages are records", async || {
@@ -121,10 +124,8 @@ pub(crate) async fn messages_as_records(stack: &Stack) -> Result<()> {
 
 /// Checks that an append sends one commit event to the queue of a wake-up.
 pub(crate) async fn wakeups(stack: &Stack) -> Result<()> {
-    let client = stack.cluster.client(&[0])?;
-    client.admin().create_topic("waking", 1, &[]).await?;
+    let client = client(stack)?;
     let queue: &Queue = stack.outputs.wakeup_queues.get("wakeups").context("missing queue for wake-ups")?;
-    client.admin().put_wakeup("waking", "count", &queue.url, Some(Duration::ZERO)).await?;
     let producer = client.producer("waking").build().await?;
     producer.send(carnax::Record::new("one").to_partition(PartitionIndex(0))).await?.await?;
     let inbox = open(stack, &queue.url).await?;
@@ -142,20 +143,18 @@ pub(crate) async fn wakeups(stack: &Stack) -> Result<()> {
 
 /// Checks that the example consumer counts each record once, although each commit event is delivered twice.
 pub(crate) async fn woken_consumer(stack: &Stack) -> Result<()> {
-    let client = stack.cluster.client(&[0])?;
+    let client = client(stack)?;
     client.admin().create_topic("counted", 2, &[]).await?;
     client.admin().create_topic("counts", 1, &[]).await?;
     let queue: &Queue = stack.outputs.wakeup_queues.get("wakeups").context("missing queue for wake-ups")?;
     client.admin().put_wakeup("counted", "count", &queue.url, Some(Duration::ZERO)).await?;
     let program = tokio::task::spawn_blocking(binaries::woken_consumer).await??;
-    let endpoints: Vec<String> =
-        stack.cluster.frontends.iter().map(|frontend| format!("http://{}", frontend.address)).collect();
     let mut settings = FunctionSettings::new(program)
-        .variable("CARNAX_ENDPOINT", endpoints.join(","))
+        .variable("CARNAX_ENDPOINT", stack.endpoint.clone())
         .variable("CARNAX_INPUT", "counted")
         .variable("CARNAX_OUTPUT", "counts")
         .variable("CARNAX_GROUP", "counters");
-    settings.log = Some(stack.cluster.log_of("woken-consumer")?);
+    settings.log = Some(stack.folder().join("woken-consumer.log"));
     let function = Function::start(&settings).await?;
     let source = EventSource::new(
         Arc::new(open(stack, &queue.url).await?),
@@ -192,11 +191,10 @@ pub(crate) async fn woken_consumer(stack: &Stack) -> Result<()> {
 /// Checks that wake-ups start the worker of the templates, and that it counts each message once. Some messages have
 /// leases of a worker that never settles them, so only the end of these leases can start it again.
 pub(crate) async fn queue_worker(stack: &Stack) -> Result<()> {
-    let client = stack.cluster.client(&[0])?;
+    let client = client(stack)?;
     let admin = client.admin();
-    admin.create_topic("queued", 2, &[]).await?;
-    admin.create_topic(WORKER_OUTPUT, 1, &[]).await?;
-    admin.put_queue(WORKER_QUEUE, &PutQueue::new(["queued"])).await?;
+    // The worker must not start before this function has its leases.
+    admin.delete_wakeup("queued", "worker").await?;
     let carriers = ["UA", "AA", "DL"];
     let append = async || {
         let flight = |carrier: &'static str| {
@@ -235,6 +233,17 @@ pub(crate) async fn queue_worker(stack: &Stack) -> Result<()> {
     Ok(())
 }
 
+/// Checks that a declared worker in Node.js gets its queue, its wake-up and the URL of the frontend.
+pub(crate) async fn node_worker(stack: &Stack) -> Result<()> {
+    let client = client(stack)?;
+    client.append().to("chores", carnax::Record::new("one")).send().await?;
+    wait::until("the worker has acknowledged the message", async || {
+        let queue = client.admin().describe_queue("settling").await?;
+        Ok((queue.totals.acknowledged == 1).then_some(()))
+    })
+    .await
+}
+
 /// Checks that the function for metrics reaches the metadata nodes.
 pub(crate) async fn monitor(stack: &Stack) -> Result<()> {
     let bucket = &stack.outputs.bucket;
@@ -245,9 +254,9 @@ pub(crate) async fn monitor(stack: &Stack) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the Lambda function deletes orphans: the frontends of this cluster do not run maintenance.
+/// Checks that the Lambda function deletes orphans: this cluster has no other worker.
 pub(crate) async fn maintenance(stack: &Stack) -> Result<()> {
-    let admin = stack.cluster.client(&[0])?.admin();
+    let admin = client(stack)?.admin();
     let Outputs { bucket, object_store, .. } = &stack.outputs;
     let prefix =
         object_store.strip_prefix(&format!("s3://{bucket}")).context("unexpected object store URL")?;

@@ -1,0 +1,55 @@
+"""Checks a running deployment through its functions."""
+
+import tempfile
+import time
+from pathlib import Path
+
+from commands import CommandLine, Failure, step
+from target import Target
+
+REPORT_SECONDS = 30
+
+
+def wait_for_cluster(carnax: CommandLine, target: Target) -> None:
+    """A new cluster refuses appends until all its voters have joined."""
+    started = reported = time.monotonic()
+    while True:
+        target.check_processes()
+        try:
+            metadata = carnax.json("cluster", "status", "--timeout=10")[0]["metadata"]
+            voters = sum(node["role"] == "voter" for node in metadata["nodes"])
+            if metadata.get("leader") is not None and voters >= metadata["voters_wanted"] > 0:
+                return
+            reason = f"the cluster is forming, with {voters} voters"
+        except Failure as failure:
+            reason = str(failure).splitlines()[-1]
+        now = time.monotonic()
+        if now - started > target.start_seconds:
+            raise Failure(f"cluster not ready after {target.start_seconds} s: {reason}")
+        if now - reported > REPORT_SECONDS:
+            step(f"  after {now - started:.0f} s: {reason}")
+            reported = now
+        time.sleep(1)
+
+
+def append_and_read(carnax: CommandLine) -> None:
+    """`doctor` uses a temporary topic, and fails with its report."""
+    carnax.text("doctor")
+
+
+def maintenance(target: Target, function: str) -> None:
+    """The function runs all due jobs with its own role, and fails if one of them does."""
+    rule = target.aws("events", "describe-rule", "--name", function)
+    if rule["State"] != "ENABLED":
+        raise Failure(f"schedule of maintenance disabled: enable the rule {function} in EventBridge")
+    with tempfile.TemporaryDirectory() as folder:
+        response = Path(folder) / "response"
+        result = target.aws("lambda", "invoke", "--function-name", function, "--cli-read-timeout", "960", str(response))
+        if "FunctionError" in result:
+            raise Failure(f"maintenance failed: {response.read_text()}")
+
+
+def status(carnax: CommandLine) -> None:
+    cluster = carnax.json("cluster", "status")[0]
+    if not cluster["healthy"]:
+        raise Failure(f"cluster unhealthy: {'; '.join(cluster['reasons'])}")

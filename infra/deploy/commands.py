@@ -1,0 +1,66 @@
+"""Runs other programs, and reports progress."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).resolve().parents[2]
+INFRA = ROOT / "infra"
+TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+
+Json = Any
+
+
+class Failure(Exception):
+    """An error whose message is meant for the user."""
+
+
+def step(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
+def need(program: str, advice: str) -> None:
+    if not shutil.which(program):
+        raise Failure(f"{program} not found: {advice}")
+
+
+def run(*arguments: str | Path, environment: Mapping[str, str] | None = None, folder: Path | None = None, shown: bool = False) -> str:
+    """Returns the output of a program, unless it is shown. Only a shown program can read from the terminal."""
+    stdin = None if shown else subprocess.DEVNULL
+    with subprocess.Popen(
+        arguments, env=environment, cwd=folder, stdin=stdin, stdout=None if shown else subprocess.PIPE, stderr=None if shown else subprocess.PIPE
+    ) as process:
+        try:
+            output, errors = process.communicate()
+        except KeyboardInterrupt:
+            # The program has got the signal too. Terraform needs time to save its state.
+            process.communicate()
+            raise
+    if process.returncode != 0:
+        name = " ".join([Path(arguments[0]).name, *map(str, arguments[1:3])])
+        text = b"".join([output or b"", errors or b""]).decode(errors="replace").strip()
+        raise Failure(f"`{name}` failed with exit code {process.returncode}" + (f":\n{text}" if text else ""))
+    return (output or b"").decode()
+
+
+@dataclass(frozen=True)
+class CommandLine:
+    """The program `carnax` for one deployment."""
+
+    program: Path
+    endpoint: str
+    environment: Mapping[str, str]
+
+    def text(self, *arguments: str) -> str:
+        # A token or an object store in the environment would be that of another cluster.
+        environment = {name: value for name, value in self.environment.items() if not name.startswith("CARNAX_")}
+        return run(self.program, *arguments, environment=environment | {"CARNAX_ENDPOINT": self.endpoint})
+
+    def json(self, *arguments: str) -> list[Json]:
+        return [json.loads(line) for line in self.text(*arguments, "--output", "json").splitlines()]

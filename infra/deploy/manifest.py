@@ -1,0 +1,161 @@
+"""Reads carnax.toml. The values for Terraform and for the cluster are checked by those."""
+
+import dataclasses
+import json
+import re
+import tomllib
+import types
+import typing
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TypeVar
+
+from commands import Failure, Json
+
+# With the prefixes and suffixes of the modules, names of functions and roles must fit into 64 characters.
+NAME = r"[a-z][a-z0-9-]{0,22}[a-z0-9]"
+ENTRY_NAME = r"[A-Za-z0-9_-]{1,32}"
+# The command sets these variables of Terraform.
+MANAGED = {"name", "architecture", "carnax_version", "queues", "wakeup_queues", "workers", "destroy_data", "endpoint", "metadata_addresses"}
+
+
+@dataclass(frozen=True)
+class Topic:
+    partitions: int | None = None
+    config: dict[str, Json] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Queue:
+    topics: list[str]
+    config: dict[str, Json] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Ingest:
+    topic: str
+    fifo: bool = False
+    key: str | None = None
+    max_receive_count: int | None = None
+    batch_size: int | None = None
+    batching_window_seconds: int | None = None
+    concurrency_max: int | None = None
+
+
+@dataclass(frozen=True)
+class Wakeup:
+    topic: str
+    window_ms: int | None = None
+
+
+@dataclass(frozen=True)
+class Worker:
+    queue: str
+    code: str
+    reads: list[str] = field(default_factory=list)
+    writes: list[str] = field(default_factory=list)
+    runtime: str | None = None
+    handler: str | None = None
+    settings: dict[str, Json] = field(default_factory=dict)
+    timeout_seconds: int | None = None
+    memory_mib: int | None = None
+    concurrency_max: int | None = None
+
+
+@dataclass(frozen=True)
+class Manifest:
+    name: str = "carnax"
+    topics: dict[str, Topic] = field(default_factory=dict)
+    queues: dict[str, Queue] = field(default_factory=dict)
+    ingest: dict[str, Ingest] = field(default_factory=dict)
+    wakeups: dict[str, Wakeup] = field(default_factory=dict)
+    workers: dict[str, Worker] = field(default_factory=dict)
+    aws: dict[str, Json] = field(default_factory=dict)
+    localstack: dict[str, Json] = field(default_factory=dict)
+
+    def variables(self) -> dict[str, Json]:
+        """The variables of both environments that need no built program."""
+        queues = {name: dataclasses.asdict(ingest) for name, ingest in self.ingest.items()}
+        return {"name": self.name, "queues": queues, "wakeup_queues": list(self.wakeups)}
+
+    def all_topics(self) -> dict[str, Topic]:
+        """The declared topics, and those that other entries name."""
+        named = [entry.topic for entry in self.ingest.values()] + [entry.topic for entry in self.wakeups.values()]
+        named += [topic for queue in self.queues.values() for topic in [*queue.topics, entries_of(queue.config).get("dead.letter.topic")] if topic]
+        named += [topic for worker in self.workers.values() for topic in worker.reads + worker.writes if not topic.endswith("*")]
+        return dict.fromkeys(named, Topic()) | self.topics
+
+
+def entries_of(config: Mapping[str, Json], prefix: str = "") -> dict[str, str]:
+    """TOML reads a name with dots as nested tables, unless it is quoted."""
+    entries: dict[str, str] = {}
+    for name, value in config.items():
+        if isinstance(value, dict):
+            entries |= entries_of(value, f"{prefix}{name}.")
+        else:
+            entries[prefix + name] = value if isinstance(value, str) else json.dumps(value)
+    return entries
+
+
+def read(file: Path) -> Manifest:
+    try:
+        manifest = parse(file.read_text())
+    except FileNotFoundError:
+        raise Failure(f"{file} not found: an empty file declares a cluster without topics (docs/operate/aws.md)") from None
+    except (Failure, ValueError) as error:
+        raise Failure(f"{file}: {error}") from None
+    folder = file.resolve().parent
+    workers = {name: dataclasses.replace(worker, code=str(folder / worker.code)) for name, worker in manifest.workers.items()}
+    for name, worker in workers.items():
+        if not Path(worker.code).exists():
+            raise Failure(f"{file}: workers.{name}.code: {worker.code} not found")
+    return dataclasses.replace(manifest, workers=workers)
+
+
+def parse(text: str) -> Manifest:
+    manifest = convert(tomllib.loads(text), Manifest, "")
+    if not re.fullmatch(NAME, manifest.name):
+        raise Failure(f"invalid name {manifest.name!r}: expected 2 to 24 lower-case letters, digits and hyphens")
+    # Each of these entries gets an SQS queue of its name.
+    names = ["maintenance", *manifest.ingest, *manifest.wakeups, *manifest.workers]
+    for name in names:
+        if not re.fullmatch(ENTRY_NAME, name):
+            raise Failure(f"invalid name {name!r}: expected at most 32 letters, digits, hyphens and underscores")
+        if names.count(name) > 1:
+            raise Failure(f"name {name!r} already used: entries of ingest, wakeups and workers need different names, other than `maintenance`")
+    for name, worker in manifest.workers.items():
+        if worker.queue not in manifest.queues:
+            raise Failure(f"workers.{name}.queue: unknown queue {worker.queue!r}: add [queues.{worker.queue}]")
+    for name, queue in manifest.queues.items():
+        if not queue.topics:
+            raise Failure(f"queues.{name}.topics: expected at least one topic")
+    for name in sorted(MANAGED & (manifest.aws | manifest.localstack).keys()):
+        raise Failure(f"the Terraform variable {name} is set by carnax-deploy: remove it")
+    return manifest
+
+
+T = TypeVar("T")
+
+
+def convert(value: Json, kind: type[T], path: str) -> T:
+    """Converts a TOML value into a type of this module."""
+    origin, arguments = typing.get_origin(kind), typing.get_args(kind)
+    result: Json = value
+    if origin is types.UnionType:
+        result = convert(value, arguments[0], path)
+    elif kind is not Json and type(value) is not (expected := dict if dataclasses.is_dataclass(kind) else origin or kind):
+        raise Failure(f"{path}: expected {expected.__name__}, actual {value!r}")
+    elif origin is list:
+        result = [convert(item, arguments[0], path) for item in value]
+    elif origin is dict:
+        result = {name: convert(item, arguments[1], f"{path}.{name}") for name, item in value.items()}
+    elif dataclasses.is_dataclass(kind):
+        kinds, prefix = typing.get_type_hints(kind), f"{path}." if path else ""
+        for name in sorted(value.keys() - kinds.keys()):
+            raise Failure(f"unknown entry {prefix}{name}: expected {', '.join(kinds)}")
+        for entry in dataclasses.fields(kind):
+            if entry.name not in value and entry.default is dataclasses.MISSING and entry.default_factory is dataclasses.MISSING:
+                raise Failure(f"missing entry {prefix}{entry.name}")
+        result = kind(**{name: convert(item, kinds[name], prefix + name) for name, item in value.items()})
+    return typing.cast(T, result)
