@@ -68,12 +68,17 @@ install_node() {
   ln --symbolic --force "$tools/azurite/node_modules/.bin/azurite-blob" "$tools/bin/"
 }
 
+install_localstack() {
+  PATH=$tools/bin:$PATH python3 infra/deploy/localstack_host.py
+}
+
 # Prints a checksum of everything that decides what a part installs.
 version() {
   {
     declare -f "install_$1"
     case $1 in
       python) pwd; cat testing/{kafka/interop,tables,schemas}/requirements.txt sdk/python/pyproject.toml ;;
+      localstack) cat localstack-tests/python/requirements.lock ;;
       conda) command -v micromamba || true ;;
     esac
   } | cksum
@@ -83,7 +88,7 @@ mkdir -p "$tools/bin"
 [[ -x $tools/bin/uv ]] || { python3 -m venv "$tools" && "$tools/bin/pip" install --quiet --disable-pip-version-check uv==0.13.15; } ||
   echo "failed to create a Python environment"
 declare -A jobs
-for part in python checkov conda debian node; do
+for part in python checkov conda debian node localstack; do
   # Debian packages are outside the build folder, so that part always looks for its programs.
   [[ $part == debian || $(cat "$tools/$part.installed" 2>/dev/null) != "$(version "$part")" ]] || continue
   rm -f "$tools/$part.installed"

@@ -10,13 +10,21 @@ from commands import PROGRAMS, RELEASES, ROOT, need_modules, need_namespaces, ne
 VERSIONS = list(RELEASES)
 KAFKA_CLIENTS = ["aiokafka", "confluent_kafka", "kafka"]
 QUERY_ENGINES = ["duckdb", "pyarrow", "pyiceberg"]
-# The suite `sdks` follows the tutorial of the job queue.
-TUTORIALS = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/tutorials/*.md") if page.name != "job-queue.md")
+# The suite `sdks` follows the tutorial of the job queue, and `localstack` the serverless one.
+TUTORIALS = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/tutorials/*.md") if page.stem not in ("job-queue", "serverless"))
 
 
 def cases(*short: str, long: list[str] | None = None) -> pytest.MarkDecorator:
     """Runs a test once for each value of its argument `case`."""
     return pytest.mark.parametrize("case", [*short, *(pytest.param(case, marks=pytest.mark.long, id=case or "all") for case in long or [])])
+
+
+def test_localstack() -> None:
+    """Follows the serverless tutorial, which deploys to LocalStack without Docker, and tests the rest of carnax-deploy."""
+    run("infra/deploy/test_deploy.py", PROGRAMS)
+    need_modules(*QUERY_ENGINES)
+    need_programs("curl", "terraform", "python3.13")
+    run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md")
 
 
 @cases(*VERSIONS)

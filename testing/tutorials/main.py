@@ -15,19 +15,21 @@ import sys
 import tempfile
 import urllib.request
 
+import deployment
 from browser import Browser
 from harness.process import Process
 from harness.waiting import wait_for
 from page import Command, File, Server, View, matches, parse
 
-HTTP, KAFKA, WEB, DRIVER = "8080", "9092", "8000", "9515"
+HTTP, KAFKA, WEB, DRIVER, LOCALSTACK = "8080", "9092", "8000", "9515", "4566"
 STEP_SECONDS = 60
+DEPLOY_SECONDS = 900
 
 
 class Reader:
     def __init__(self, programs: pathlib.Path, folder: pathlib.Path, cleanup: contextlib.ExitStack) -> None:
         self.folder, self.cleanup = folder, cleanup
-        self.ports = free_ports([HTTP, KAFKA, WEB, DRIVER])
+        self.ports = free_ports([HTTP, KAFKA, WEB, DRIVER, LOCALSTACK])
         self.browser: Browser | None = None
         self.environment = {
             "PATH": f"{programs}:{os.environ['PATH']}",
@@ -35,10 +37,15 @@ class Reader:
             "CARNAX_LISTEN": f"127.0.0.1:{self.ports[HTTP]}",
             "CARNAX_KAFKA_LISTEN": f"127.0.0.1:{self.ports[KAFKA]}",
             "CARNAX_ENDPOINT": f"http://127.0.0.1:{self.ports[HTTP]}",
+            "CARNAX_API_PORT": str(self.ports[HTTP]),
+            "CARNAX_LOCALSTACK_PORT": str(self.ports[LOCALSTACK]),
+            "CARNAX_BIN_DIR": str(programs),
         }
 
     def follow(self, page: str) -> None:
-        for step in parse(re.sub(rf"\b({HTTP}|{KAFKA}|{WEB})\b", lambda port: str(self.ports[port[0]]), page)):
+        if "$ carnax-deploy" in page:
+            deployment.prepare(self.folder, self.environment, self.cleanup)
+        for step in parse(re.sub(rf"\b({HTTP}|{KAFKA}|{WEB}|{LOCALSTACK})\b", lambda port: str(self.ports[port[0]]), page)):
             match step:
                 case File(name, text):
                     (self.folder / name).write_text(text)
@@ -61,7 +68,8 @@ class Reader:
         # Each command has its own shell, so variables are passed on in the environment.
         if assignment := re.fullmatch(r"(\w+)='([^']*)'", step.command):
             self.environment[assignment[1]] = assignment[2]
-        shell = ["timeout", str(STEP_SECONDS), "bash", "-o", "pipefail", "-c", f"exec 2>&1; {step.command}"]
+        seconds = DEPLOY_SECONDS if step.command.startswith("carnax-deploy") else STEP_SECONDS
+        shell = ["timeout", str(seconds), "bash", "-o", "pipefail", "-c", f"exec 2>&1; {step.command}"]
         result = subprocess.run(shell, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
         failure = f"$ {step.command}\nexpected:\n{step.output}actual, with exit code {result.returncode}:\n{result.stdout}"
         # The command line reports that it waits for a server that has only just started.
