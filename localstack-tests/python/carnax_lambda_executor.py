@@ -106,7 +106,6 @@ class Environment:
         self.server = ThreadingHTTPServer(("127.0.0.1", 0), RuntimeApi)
         self.server.daemon_threads = True
         self.server.environment = self
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
         variables = {name: str(value) for name, value in variables.items()} | {
             "AWS_LAMBDA_RUNTIME_API": f"127.0.0.1:{self.server.server_port}",
             "LAMBDA_TASK_ROOT": folder,
@@ -118,6 +117,8 @@ class Environment:
             self.process = subprocess.Popen(
                 command, cwd=folder, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
+        # Started last: LocalStack repeats a failed start many times, and each would leave a thread behind.
+        threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def wait_until_ready(self):
         end = time.time() + START_SECONDS
