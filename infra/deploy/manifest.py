@@ -17,7 +17,7 @@ from commands import Failure, Json
 NAME = r"[a-z][a-z0-9-]{0,22}[a-z0-9]"
 ENTRY_NAME = r"[A-Za-z0-9_-]{1,32}"
 # The command sets these variables of Terraform.
-MANAGED = {"name", "architecture", "carnax_version", "queues", "wakeup_queues", "workers", "destroy_data", "endpoint", "metadata_addresses"}
+MANAGED = {"name", "architecture", "carnax_version", "queues", "wakeup_queues", "workers", "destroy_bucket", "endpoint", "metadata_addresses"}
 
 
 @dataclass(frozen=True)

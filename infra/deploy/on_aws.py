@@ -13,8 +13,7 @@ from manifest import Manifest
 from programs import Programs
 from target import Options, Target
 
-# The resources that keep data after `terraform destroy`, unless `destroy_data` was applied to them.
-WITH_DATA = ("module.storage.aws_s3_bucket.log", "module.metadata_cluster.aws_ebs_volume.node")
+BUCKET = "module.storage.aws_s3_bucket.log"
 
 
 class OnAws(Target):
@@ -80,13 +79,26 @@ class OnAws(Target):
         # Terraform reads the packages even to destroy their functions, but any file will do.
         workers = {name: worker | {"zip": "main.tf"} for name, worker in variables["workers"].items()}
         file = self.folder / "removal.tfvars.json"
-        file.write_text(json.dumps({"destroy_data": True, "lambda_zip": "main.tf", "workers": workers}))
+        file.write_text(json.dumps({"destroy_bucket": True, "lambda_zip": "main.tf", "workers": workers}))
         arguments = [f"-var-file={file}", "-input=false", "-auto-approve", "-compact-warnings"]
-        # `state list` fails without a state.
-        existing = self.terraform.run("state", "list").splitlines() if self.terraform.run("state", "pull").strip() else []
-        if targets := [f"-target={address}" for address in existing if address.startswith(WITH_DATA)]:
-            self.terraform.run("apply", *targets, *arguments, shown=True)
+        resources = json.loads(self.terraform.run("state", "pull").strip() or "{}").get("resources", [])
+        existing = [(resource["type"], instance["attributes"].get("id")) for resource in resources for instance in resource["instances"]]
+        # The snapshots that each volume had before. A repeated removal must also know the volumes that have left the state.
+        record = self.folder / "snapshots.json"
+        earlier = json.loads(record.read_text()) if record.exists() else {}
+        earlier |= {name: self.snapshots_of(name) for kind, name in existing if kind == "aws_ebs_volume" and name not in earlier}
+        record.write_text(json.dumps(earlier))
+        if any(kind == "aws_s3_bucket" for kind, _ in existing):
+            self.terraform.run("apply", f"-target={BUCKET}", *arguments, shown=True)
         self.terraform.run("destroy", *arguments, shown=True)
+        # Terraform has made a snapshot of each volume. Disabling that fails, because the provider then sends an empty ModifyVolume request.
+        for volume, kept in earlier.items():
+            for snapshot in set(self.snapshots_of(volume)) - set(kept):
+                self.aws("ec2", "delete-snapshot", "--snapshot-id", snapshot)
+
+    def snapshots_of(self, volume: str) -> list[str]:
+        found = self.aws("ec2", "describe-snapshots", "--filters", f"Name=volume-id,Values={volume}")
+        return [snapshot["SnapshotId"] for snapshot in found["Snapshots"]]
 
     def identify(self) -> str:
         return principal_of(self.aws("sts", "get-caller-identity")["Arn"])

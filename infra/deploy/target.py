@@ -58,4 +58,4 @@ class Target(abc.ABC):
         return CommandLine(programs.command_line(), outputs["function_url"], self.environment())
 
     def aws(self, *arguments: str) -> Json:
-        return json.loads(run("aws", *arguments, "--output", "json", environment=self.environment()))
+        return json.loads(run("aws", *arguments, "--output", "json", environment=self.environment()).strip() or "null")

@@ -34,7 +34,7 @@ REFUSED = {
     "ingest.a.topic = 'a'\nwakeups.a.topic = 'a'": "name 'a' already used",
     "wakeups.'a/b'.topic = 'a'": "invalid name 'a/b'",
     "workers.a = { queue = 'b', code = 'c' }": "unknown queue 'b'",
-    "aws.destroy_data = true": "destroy_data is set by carnax-deploy",
+    "aws.destroy_bucket = true": "destroy_bucket is set by carnax-deploy",
 }
 
 

@@ -83,7 +83,7 @@ CHANGES = {
     "cidr": Change("10.70.0.0/16", is_refused=True),
     "client_cidrs": Change(["10.1.0.0/16"], NO_EFFECT),
     "cors_origins": Change(["https://app.example.com"]),
-    "destroy_data": Change(True),
+    "destroy_bucket": Change(True),
     "frontend_instance_type": Change("m7g.large", NO_EFFECT),
     "frontend_service": Change(True),
     "frontend_size_max": Change(9, NO_EFFECT),

@@ -47,7 +47,7 @@ locals {
 module "storage" {
   source        = "../../modules/storage"
   bucket        = var.bucket
-  force_destroy = var.destroy_data
+  force_destroy = var.destroy_bucket
   kms_key_arn   = var.kms_key_arn
 }
 
@@ -85,7 +85,6 @@ module "metadata_cluster" {
   log_group            = module.monitoring.machine_log_group
   settings             = local.node_settings
   kms_key_arn          = var.kms_key_arn
-  final_snapshot       = !var.destroy_data
 
   # Several clusters can share an existing network.
   zone_name = var.network == null ? "carnax.internal" : "${var.name}.carnax.internal"

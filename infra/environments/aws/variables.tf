@@ -62,8 +62,8 @@ variable "functions" {
   default = {}
 }
 
-variable "destroy_data" {
-  description = "Whether `terraform destroy` deletes the bucket with its records, and the data volumes without a snapshot. It must be applied first."
+variable "destroy_bucket" {
+  description = "Whether `terraform destroy` may delete a bucket that contains records. It must be applied first."
   type        = bool
   default     = false
 }
