@@ -125,6 +125,7 @@ class Transport(abc.ABC):
         deadline = time.monotonic() + self.settings.timeout + request.wait
         backoff, attempt_seconds = BACKOFF_SECONDS_MIN, request.attempt_seconds
         side_effects = False
+        previous: CarnaxError | None = None
         while True:
             current = self._current % len(endpoints)
             seconds = min(attempt_seconds + request.wait, max(deadline - time.monotonic(), ATTEMPT_SECONDS_MIN))
@@ -135,10 +136,15 @@ class Transport(abc.ABC):
                 delay = max(backoff * random.uniform(0.5, 1), error.facts.get("retry_after_seconds", 0))
                 if error.status is None or error.status in GATEWAY_FAILURES:
                     self._current = (current + 1) % len(endpoints)
+                if not request.retry or not error.retryable or time.monotonic() + delay + ATTEMPT_SECONDS_MIN > deadline:
+                    # The deadline has shortened the last attempt, so the error before it says more.
+                    if previous and error.code == "timeout" and seconds < attempt_seconds + request.wait:
+                        previous.side_effects = side_effects
+                        raise previous from None
+                    raise
                 if error.code == "timeout":
                     attempt_seconds *= 2
-                if not request.retry or not error.retryable or time.monotonic() + delay + ATTEMPT_SECONDS_MIN > deadline:
-                    raise
+                previous = error
             await self.sleep(delay)
             backoff = min(2 * backoff, BACKOFF_SECONDS_MAX)
 
@@ -268,10 +274,16 @@ def read_response(endpoint: str, response: httpx.Response) -> Any:
         raise CarnaxError(body)
     # The response is from a gateway, or from another server.
     status = response.status_code
+    # Gateways check their limits before they forward a request.
+    refusal = {"status": status, "side_effects": "none"}
+    if status == 413:
+        raise CarnaxError(refusal | {"code": "too_large", "detail": f"request too large for {endpoint}"})
+    if status == 429:
+        raise CarnaxError(refusal | {"code": "too_many_requests", "detail": f"throttled by {endpoint}", "retryable": True})
     detail = f"unexpected response from {endpoint}, status {status}"
     if response.has_redirect_location:
         detail += f": the redirect to {response.headers['location']} is not followed"
-    raise CarnaxError({"code": "invalid_response", "detail": detail, "status": status, "retryable": status in (429, *GATEWAY_FAILURES)})
+    raise CarnaxError({"code": "invalid_response", "detail": detail, "status": status, "retryable": status in GATEWAY_FAILURES})
 
 
 def to_json(value: object) -> str:
