@@ -19,6 +19,10 @@ all_suites() {
   sed -n 's/^def test_\([a-z_]*\)(.*/\1/p' "$SUITES" | tr _ -
 }
 
+long_suites() {
+  sed -n '/^@pytest.mark.long$/,/^def /s/^def test_\([a-z_]*\)(.*/\1/p' "$SUITES" | tr _ -
+}
+
 list_steps() {
   local name
   for name in $(all_steps); do

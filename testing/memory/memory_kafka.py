@@ -326,6 +326,8 @@ def main() -> None:
     parser.add_argument("--connections", type=int, default=20)
     arguments = parser.parse_args()
     kinds = [kind for kind in data_kinds() + group_kinds() if re.search(arguments.only, kind.name)]
+    if not kinds:
+        parser.error(f"no kind matches {arguments.only!r}")
     with on_folder(arguments.programs, 1, "--kafka-session-ms", "3000") as cluster:
         frontend, address = cluster.frontends[0], cluster.bootstrap_servers()
         frontend.settings["MALLOC_MMAP_THRESHOLD_"] = str(MIB)

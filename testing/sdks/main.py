@@ -49,7 +49,7 @@ def main() -> None:
     parser.add_argument("servers", type=pathlib.Path, help="the folder of their programs")
     parser.add_argument("rust_driver")
     parser.add_argument("--typescript", type=pathlib.Path, default=HERE / "../../sdk/typescript/dist", help="the folder of its build")
-    parser.add_argument("--only", action="append", help="a client (default: all)")
+    parser.add_argument("--only", action="append", choices=["rust", "typescript", "python", "cli"], help="a client (default: all)")
     options = parser.parse_args()
     drivers = {
         "rust": [options.rust_driver],
@@ -64,6 +64,7 @@ def main() -> None:
             for language, driver in drivers.items()
             if language in (options.only or drivers) and (language != "cli" or scenario in signing.SIGNING)
         ]
+        assert runs, "no scenario is selected"
         assert all(run.result() for run in runs), "a scenario has failed"
 
 

@@ -31,6 +31,8 @@ def main() -> None:
     parser.add_argument("--file", help="values for the exchange, one per line, optionally compressed with gzip")
     parser.add_argument("--records", type=int, help="records of each client in each round of the exchange")
     arguments = parser.parse_args()
+    if not any(client.name.startswith(arguments.client) for client in CLIENTS):
+        parser.error(f"unknown client {arguments.client!r}: expected the start of {', '.join(client.name for client in CLIENTS)}")
 
     missing = " ".join(client.name for client in CLIENTS if not client.is_installed())
     if missing:
