@@ -76,7 +76,9 @@ impl GroupReader<'_> {
                 waits_since = None;
             } else if waits_since.is_some_and(|since| since.elapsed() > ASSIGNMENT_WAIT) {
                 waits_since = None;
-                message("waiting for partitions: other members of the group have all of them");
+                message(
+                    "waiting for partitions: other members have all of them, or the group cannot be joined yet",
+                );
             }
         }
         // Commit even without records. Otherwise, the next command with --from latest would skip those that arrive until then.
