@@ -2,6 +2,7 @@
 
 import tempfile
 import time
+from collections.abc import Mapping
 from pathlib import Path
 
 from commands import CommandLine, Failure, step
@@ -42,11 +43,24 @@ def maintenance(target: Target, function: str) -> None:
     rule = target.aws("events", "describe-rule", "--name", function)
     if rule["State"] != "ENABLED":
         raise Failure(f"schedule of maintenance disabled: enable the rule {function} in EventBridge")
+    invoke(target, function, "{}")
+
+
+def workers(target: Target, functions: Mapping[str, str]) -> None:
+    """A worker that cannot start leaves no trace in its queue. One that was repaired also continues at once with its jobs."""
+    if functions:
+        step("invoking workers")
+    for function in functions.values():
+        invoke(target, function, '{"Records": []}')
+
+
+def invoke(target: Target, function: str, event: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
-        response = Path(folder) / "response"
-        result = target.aws("lambda", "invoke", "--function-name", function, "--cli-read-timeout", "960", str(response))
-        if "FunctionError" in result:
-            raise Failure(f"maintenance failed: {response.read_text()}")
+        request, response = Path(folder) / "request", Path(folder) / "response"
+        request.write_text(event)
+        options = ["--function-name", function, "--payload", f"fileb://{request}", "--cli-read-timeout", "960"]
+        if "FunctionError" in target.aws("lambda", "invoke", *options, str(response)):
+            raise Failure(f"the function {function} failed: {response.read_text()}")
 
 
 def status(carnax: CommandLine) -> None:

@@ -28,7 +28,7 @@ from target import Options, Target
 TARGETS = {"localstack": OnLocalStack, "aws": OnAws}
 COMMANDS = {
     "up": "Create or update the deployment, then append and read a record",
-    "check": "Check the status, an append, a read and maintenance",
+    "check": "Check the status, an append, a read, the workers and maintenance",
     "down": "Remove the deployment with all its records",
 }
 
@@ -59,8 +59,9 @@ def parse_arguments() -> argparse.Namespace:
 
 def up(target: Target, programs: Path | None) -> None:
     step("checking prerequisites")
+    given = Programs.find(programs) if programs else None
     target.check_prerequisites()
-    built = Programs.find(programs) if programs else Programs.build(target.profile)
+    built = given or Programs.build(target.profile)
     built.remember(target.folder)
     step("packaging functions")
     workers = {name: packages.worker_variables(name, worker, built.architecture, target.folder) for name, worker in target.manifest.workers.items()}
@@ -74,6 +75,7 @@ def up(target: Target, programs: Path | None) -> None:
     declarations.declare(carnax, target.manifest, outputs, target.folder / "declared.json")
     step("appending and reading a record")
     checks.append_and_read(carnax)
+    checks.workers(target, outputs["worker_functions"])
     print(f"API: {target.api(outputs)}")
     for name, queue in outputs["queues"].items():
         print(f"SQS queue {name}: {queue['url']}")
@@ -88,6 +90,7 @@ def check(target: Target, programs: Path | None) -> None:
     carnax = target.command_line(Programs.find(programs) if programs else Programs.remembered(target.folder), outputs)
     step("appending and reading a record")
     checks.append_and_read(carnax)
+    checks.workers(target, outputs.get("worker_functions", {}))
     step("running maintenance")
     checks.maintenance(target, outputs["function_names"]["maintenance"])
     step("checking the status")

@@ -1,5 +1,6 @@
 """Reads carnax.toml. The values for Terraform and for the cluster are checked by those."""
 
+import codecs
 import dataclasses
 import json
 import re
@@ -100,7 +101,7 @@ def entries_of(config: Mapping[str, Json], prefix: str = "") -> dict[str, str]:
 
 def read(file: Path) -> Manifest:
     try:
-        manifest = parse(file.read_text())
+        manifest = parse(text_of(file))
     except FileNotFoundError:
         raise Failure(f"{file} not found: an empty file declares a cluster without topics (docs/operate/aws.md)") from None
     except (Failure, ValueError) as error:
@@ -111,6 +112,15 @@ def read(file: Path) -> Manifest:
         if not Path(worker.code).exists():
             raise Failure(f"{file}: workers.{name}.code: {worker.code} not found")
     return dataclasses.replace(manifest, workers=workers)
+
+
+def text_of(file: Path) -> str:
+    """Programs on Windows add a byte order mark, or write UTF-16."""
+    content = file.read_bytes()
+    try:
+        return content.decode("utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+    except UnicodeDecodeError as error:
+        raise Failure(f"unknown encoding at byte {error.start} of {file.name}: save it as UTF-8") from None
 
 
 def parse(text: str) -> Manifest:
@@ -124,6 +134,8 @@ def parse(text: str) -> Manifest:
             raise Failure(f"invalid name {name!r}: expected at most 32 letters, digits, hyphens and underscores")
         if names.count(name) > 1:
             raise Failure(f"name {name!r} already used: entries of ingest, wakeups and workers need different names, other than `maintenance`")
+        if f"{name}-dead" in names:
+            raise Failure(f"name '{name}-dead' already used by the dead-letter queue of {name!r}")
     for name, worker in manifest.workers.items():
         if worker.queue not in manifest.queues:
             raise Failure(f"workers.{name}.queue: unknown queue {worker.queue!r}: add [queues.{worker.queue}]")

@@ -14,6 +14,8 @@ from programs import Programs
 from target import Options, Target
 
 BUCKET = "module.storage.aws_s3_bucket.log"
+# Of a zip that is uploaded directly to Lambda.
+PACKAGE_BYTES_MAX = 50 * 1024 * 1024
 
 
 class OnAws(Target):
@@ -41,6 +43,9 @@ class OnAws(Target):
 
     def apply(self, programs: Programs, variables: dict[str, Json]) -> dict[str, Json]:
         programs.command_line()
+        for name, worker in variables["workers"].items():
+            if (size := Path(worker["zip"]).stat().st_size) > PACKAGE_BYTES_MAX:
+                raise Failure(f"package of the worker {name} too large: {size} bytes, limit {PACKAGE_BYTES_MAX} (Lambda)")
         version = programs.version()
         variables = {"lambda_zip": str(programs.lambda_package(self.folder)), "carnax_version": version} | variables
         self.terraform.initialize()

@@ -9,8 +9,8 @@ import zipfile
 from collections.abc import Mapping
 from pathlib import Path
 
-from commands import ROOT, Failure, Json, run
-from manifest import Worker
+from commands import ROOT, Failure, Json, run, step
+from manifest import Worker, text_of
 from programs import architecture_of, package_program
 
 PROVIDED = "provided.al2023"
@@ -51,14 +51,25 @@ def install_libraries(requirements: Path, python: str, architecture: str, deploy
     for standard in ["manylinux2014"] if python in ("3.10", "3.11") else ["manylinux2014", "manylinux_2_28", "manylinux_2_34"]:
         arguments += ["--platform", f"{standard}_{machine}"]
     arguments += tomllib.loads((SDK / "pyproject.toml").read_text())["project"]["dependencies"]
-    text = requirements.read_text() if requirements.exists() else ""
+    text = text_of(requirements) if requirements.exists() else ""
+    arguments += ["-r", str(requirements)] if text else []
     folder = deployment / "libraries" / hashlib.sha256(repr((arguments, text)).encode()).hexdigest()[:16]
     if not folder.exists():
         partial = folder.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
-        run(sys.executable, "-m", "pip", "install", "--quiet", "--target", partial, *arguments, *(["-r", str(requirements)] if text else []))
+        run(interpreter_for(python) if text else sys.executable, "-m", "pip", "install", "--quiet", "--target", partial, *arguments)
         partial.rename(folder)
     return folder
+
+
+def interpreter_for(python: str) -> str:
+    """pip evaluates the conditions of requirements for the Python that runs it, whatever --python-version says."""
+    try:
+        run(f"python{python}", "-m", "pip", "--version")
+    except (Failure, OSError):
+        step(f"warning: python{python} with pip not found; requirements that depend on the version of Python may be missing")
+        return sys.executable
+    return f"python{python}"
 
 
 def files_of(folder: Path, prefix: str = "", parents: tuple[Path, ...] = ()) -> dict[str, Path]:

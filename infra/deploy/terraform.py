@@ -8,7 +8,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from commands import INFRA, Failure, Json, need, run
+from commands import INFRA, Failure, Json, need, run, step
 
 VERSION_MIN = (1, 9)
 
@@ -72,6 +72,9 @@ class Terraform:
                         errors.append(f"{message['@message']}\n{message.get('diagnostic', {}).get('detail', '')}")
                     if sys.stderr.isatty():
                         print(f"\r  {finished} of {planned} changes", end="", file=sys.stderr)
+            except KeyboardInterrupt:
+                step("\nwaiting for Terraform to save its state")
+                raise
             finally:
                 errors.append(process.communicate()[1])
         if sys.stderr.isatty():

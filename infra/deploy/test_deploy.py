@@ -32,6 +32,7 @@ REFUSED = {
     "ingest.a.fifo = true": "missing entry ingest.a.topic",
     "ingest.maintenance.topic = 'a'": "name 'maintenance' already used",
     "ingest.a.topic = 'a'\nwakeups.a.topic = 'a'": "name 'a' already used",
+    "ingest.a.topic = 'a'\ningest.a-dead.topic = 'a'": "name 'a-dead' already used",
     "wakeups.'a/b'.topic = 'a'": "invalid name 'a/b'",
     "workers.a = { queue = 'b', code = 'c' }": "unknown queue 'b'",
     "aws.destroy_bucket = true": "destroy_bucket is set by carnax-deploy",
@@ -46,6 +47,15 @@ class Deploy(unittest.TestCase):
         for text, reason in REFUSED.items():
             with self.subTest(text), self.assertRaisesRegex(Failure, reason):
                 manifest.parse(text)
+
+    def test_files_from_windows_are_read(self) -> None:
+        file, text = self.folder / "carnax.toml", "# Küche\r\nname = 'shop'\r\n"
+        for encoding in ("utf-8-sig", "utf-16"):
+            file.write_bytes(text.encode(encoding))
+            self.assertEqual(manifest.read(file).name, "shop")
+        file.write_bytes(text.encode("cp1252"))
+        with self.assertRaisesRegex(Failure, "save it as UTF-8"):
+            manifest.read(file)
 
     def test_only_a_new_deployment_changes_to_iam(self) -> None:
         self.assertEqual(principal_of("arn:aws:sts::000000000000:assumed-role/caller/ada@example.com"), CALLER)

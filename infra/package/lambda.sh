@@ -9,9 +9,6 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-# The glibc version of Amazon Linux 2023, which `provided.al2023` uses.
-GLIBC_MAX=2.34
-
 fail() {
   echo "lambda.sh: $*" >&2
   exit 1
@@ -35,9 +32,7 @@ if [[ -z $program ]]; then
 fi
 
 architecture=$(infra/scripts/architecture.sh "$program")
-newest=$(objdump -T "$program" | grep -o 'GLIBC_[0-9.]*' | sed 's/GLIBC_//' | sort -uV | tail -n 1)
-[[ $(printf '%s\n%s\n' "$newest" "$GLIBC_MAX" | sort -V | tail -n 1) == "$GLIBC_MAX" ]] \
-  || fail "the program needs glibc $newest, limit $GLIBC_MAX: build on an older system, or use cargo lambda"
+newest=$(infra/scripts/glibc.sh "$program")
 
 zip=${1:-$folder/lambda/$package-$architecture.zip}
 mkdir -p "$(dirname "$zip")"

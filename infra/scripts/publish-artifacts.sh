@@ -19,6 +19,7 @@ for binary in "${binaries[@]}"; do
     echo "architecture mismatch of $folder/$binary: expected $architecture, actual $actual" >&2
     exit 1
   fi
+  "$(dirname "${BASH_SOURCE[0]}")/glibc.sh" "$folder/$binary" >/dev/null
   install -m 0755 "$folder/$binary" "$staging/$binary"
 done
 (cd "$staging" && sha256sum "${binaries[@]}" >SHA256SUMS)

@@ -127,11 +127,13 @@ class Environment:
                 raise RuntimeError(f"bootstrap exited with {self.process.returncode}: {self.logs()[-2000:]}")
             if time.time() > end:
                 raise RuntimeError(f"bootstrap requested no invocation within {START_SECONDS} s: {self.logs()[-2000:]}")
-        if self.init_error:
-            raise RuntimeError(f"bootstrap failed to start: {self.init_error[:2000]!r}")
 
     def invoke(self, invocation):
         """Returns the response of the process, and whether it is an error."""
+        if self.init_error:
+            self.process.kill()
+            self.process.wait()
+            return self.init_error, True
         name = invocation["invoke-id"]
         response = self.responses[name] = queue.Queue()
         self.invocations.put(invocation)
@@ -146,6 +148,7 @@ class Environment:
                     return failure("Runtime.ExitError", f"the process exited with {self.process.returncode}")
                 if time.time() > end:
                     self.process.kill()
+                    self.process.wait()
                     return failure("Sandbox.Timedout", f"the invocation took longer than {self.timeout} s")
         finally:
             del self.responses[name]
@@ -193,6 +196,7 @@ def executor_class():
         environment = None
 
         def start(self, env_vars):
+            self.variables = env_vars
             settings = self.function_version.config
             folder = str(settings.code.get_unzipped_code_location())
             name = f"function-{self.function_version.id.function_name}-{self.id}.log"
@@ -205,6 +209,10 @@ def executor_class():
                 self.environment.end()
 
         def invoke(self, payload):
+            # As on Lambda, a timeout or a crash ends only the process.
+            if self.environment.process.poll() is not None:
+                self.stop()
+                self.start(self.variables)
             before = os.path.getsize(self.environment.log_path)
             body, is_error = self.environment.invoke(payload)
             with open(self.environment.log_path, "rb") as log:

@@ -199,7 +199,7 @@ module "monitoring" {
   name               = var.name
   email              = var.alarm_email
   metadata_instances = module.metadata_cluster.instances
-  functions          = module.frontend_lambda.function_names
+  functions          = merge(module.frontend_lambda.function_names, { for name, worker in module.workers : "worker-${name}" => worker.function_name })
   machine_logs       = var.machine_logs
   log_retention_days = var.log_retention_days
   load_balancer      = var.frontend_service ? module.frontend_service[0].load_balancer : null

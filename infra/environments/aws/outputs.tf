@@ -85,3 +85,7 @@ output "worker_principals" {
   description = "The names of the workers in ACLs."
   value       = { for name, worker in module.workers : name => worker.principal }
 }
+
+output "worker_functions" {
+  value = { for name, worker in module.workers : name => worker.function_name }
+}

@@ -87,9 +87,10 @@ resource "aws_cloudwatch_metric_alarm" "metadata_credits" {
   dimensions          = { InstanceId = each.value }
   statistic           = "Minimum"
   period              = 300
-  evaluation_periods  = 3
   comparison_operator = "LessThanThreshold"
   threshold           = 20
+  # A new instance has no credits, and needs an hour or two to earn these.
+  evaluation_periods = 48
   # Instance types without CPU credits do not have this metric.
   treat_missing_data = "notBreaching"
   alarm_actions      = [aws_sns_topic.alarms.arn]
