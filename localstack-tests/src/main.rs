@@ -8,6 +8,7 @@ use carnax_localstack_tests::stack::Stack;
 const MANIFEST: &str = r#"
 ingest.ordered = { topic = "ordered", fifo = true }
 ingest.standard = { topic = "standard" }
+localstack.public_url = true
 "#;
 
 fn main() -> Result<()> {
