@@ -356,7 +356,7 @@ impl Frontend {
     }
 
     /// Replaces the connections to the metadata nodes after a suspension, in which they may have been dropped silently.
-    /// Also takes the request counts of the object store, so that its client can be replaced.
+    /// The call collects the request counts of the object store too, so that its client can be replaced.
     pub fn reconnect(&self) {
         self.services.client.reconnect();
         self.services.accept.context.log_clock.reset();

@@ -299,8 +299,8 @@ impl Backup {
         Ok((stored, inventory.marks))
     }
 
-    /// Only applied entries are archived, so a cluster that lacks some has lost acknowledged entries on a majority of its
-    /// nodes. It must not continue the archive with another history.
+    /// Fails if the backup has entries that this cluster lacks. A majority of its nodes has then lost applied entries, and
+    /// it must not continue the archive with another history.
     async fn check_log_includes(&self, archived: LogIndex) -> Result<(), WriteError> {
         if archived <= self.handle.raft().state().applied {
             return Ok(());

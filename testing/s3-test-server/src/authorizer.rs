@@ -58,7 +58,7 @@ impl Authorizer {
         if self.allows(caller, action, on).await? { Ok(()) } else { Err(s3_error!(AccessDenied)) }
     }
 
-    /// Only a caller that may list the bucket learns that an object is missing.
+    /// Replaces the error for a missing object by a denial, unless the caller may list the bucket.
     async fn conceal_absence<T>(self, caller: Option<&Credentials>, result: S3Result<T>) -> S3Result<T> {
         if result.as_ref().is_err_and(|error| *error.code() == S3ErrorCode::NoSuchKey) {
             self.require(caller, "s3:ListBucket", Resource::Bucket { prefix: None }).await?;
