@@ -33,9 +33,7 @@ use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::{RaftNode, ReadBacks, StateView};
-use carnax_metadata_state::{
-    Command, CommandRequest, FeatureLevel, Reply, State, check_level, is_time_known,
-};
+use carnax_metadata_state::{Command, CommandRequest, FeatureLevel, Reply, State, is_time_known};
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
 use carnax_rpc::Call;
@@ -198,24 +196,11 @@ impl Handle {
     /// Proposes a command and waits for the reply of the state machine.
     ///
     /// Dropping the future does not withdraw the command.
-    pub(crate) async fn propose(&self, mut command: Command) -> Result<Reply, Problem> {
+    pub(crate) async fn propose(&self, command: Command) -> Result<Reply, Problem> {
         self.counted(self.disk_space().check())?;
-        let (level, log_time) = {
-            let view = self.raft().state();
-            (view.state.feature_level(), view.state.log_time())
-        };
         // A follower may not know the latest state. It only has to return the leader's address.
-        let leads = self.raft().leadership().leads;
-        if leads {
-            command.drop_newer_hints(level.unwrap_or(FeatureLevel::CURRENT));
-            self.counted(check_time(&command, log_time))?;
-        } else {
-            // This node may lead by the time the command is queued, and nodes of version 0.3 stop at an unknown field.
-            command.drop_newer_hints(FeatureLevel::V0_3);
-        }
-        let command = command.stored_at(level.unwrap_or(FeatureLevel::V0_3));
-        if let Some(level) = level.filter(|_| leads) {
-            self.counted(check_level(&command, level))?;
+        if self.raft().leadership().leads {
+            self.counted(check_time(&command, self.raft().state().state.log_time()))?;
         }
         let timer = self.metrics().commit.start_timer();
         let proposed = self.raft().propose(command, DEADLINE).await;

@@ -19,7 +19,7 @@ use carnax_core::id::LogIndex;
 use carnax_core::limits::COMMAND_BYTES_MAX;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::{Command, Entry, FeatureLevel, Outcome};
+use carnax_metadata_state::{Command, Entry, FeatureLevel, Outcome, check_level};
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
@@ -150,8 +150,14 @@ fn collect(first: Proposal, queue: &mut mpsc::Receiver<Proposal>) -> Vec<Proposa
 
 /// Writes a group of commands as one entry, or as several if that would be too large, and answers the callers.
 async fn commit(raft: &Raft, stamp: Stamp, group: Vec<Proposal>) {
-    let mut groups = vec![group];
-    while let Some(mut group) = groups.pop() {
+    // A follower may not know the level of the cluster, so it must not refuse a command because of it.
+    if let Err(forward) = raft.as_leader() {
+        let callers = group.into_iter().map(|proposal| proposal.into_parts().0);
+        return answer(callers.collect(), Err(not_leader(&forward)));
+    }
+    let mut groups: Vec<Vec<Proposal>> =
+        vec![group.into_iter().filter_map(|proposal| fit(proposal, stamp.level)).collect()];
+    while let Some(mut group) = groups.pop().filter(|group| !group.is_empty()) {
         let (callers, commands) = group.drain(..).map(Proposal::into_parts).unzip();
         let entry = Entry { level: stamp.level, log_time: stamp.log_time, commands };
         let encoded = EncodedEntry(Bytes::from(entry.encode()));
@@ -171,6 +177,23 @@ async fn commit(raft: &Raft, stamp: Stamp, group: Vec<Proposal>) {
         } else {
             let rest = group.split_off(group.len() / 2);
             groups.extend([rest, group]);
+        }
+    }
+}
+
+/// Gives a command the form that an entry of this level stores. Refuses it if it needs a higher level, because older nodes
+/// would stop at the entry.
+///
+/// This cannot be done before the command is queued: the node may become the leader while the command waits.
+fn fit(proposal: Proposal, level: FeatureLevel) -> Option<Proposal> {
+    let (caller, mut command) = proposal.into_parts();
+    command.drop_newer_hints(level);
+    let command = command.stored_at(level);
+    match check_level(&command, level) {
+        Ok(()) => Some(Proposal::from((caller, command))),
+        Err(problem) => {
+            caller.answer(Err(problem));
+            None
         }
     }
 }

@@ -4,6 +4,7 @@
 
 mod changes;
 mod cluster;
+mod levels;
 mod log_size;
 mod older_copy;
 mod reachability;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId};
+use carnax_core::id::{ClusterId, LogIndex, NodeId};
 use carnax_core::limits::COMMAND_BYTES_MAX;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, State};
@@ -43,33 +43,6 @@ async fn three_nodes_elect_propose_apply_and_read() {
     assert_eq!(refused.facts.leader_address.as_deref(), Some(leading.address.as_str()));
     assert!(leading.raft.peer_clocks().len() >= 2, "clocks are exchanged");
     assert_eq!(leading.raft.status().members.iter().filter(|member| member.voter).count(), 3);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_checkpoint_has_the_feature_level_of_the_cluster() {
-    let mut testbed = TestBed::new();
-    testbed.adjust = |settings| {
-        settings.level_max = FeatureLevel::V0_4;
-        settings.archive_bytes = 1 << 20;
-    };
-    let nodes = testbed.cluster().await;
-    let raft = &leader(&nodes).await.raft;
-    let bootstrap = Command::Bootstrap {
-        cluster: testbed.cluster_id(),
-        incarnation: Incarnation(1),
-        voters_wanted: 1,
-        address: nodes[0].address.clone(),
-        disk: 1,
-    };
-    let bootstrapped = retry("the bootstrap", || raft.propose(bootstrap.clone(), DEADLINE)).await;
-    bootstrapped.outcome.unwrap();
-    let checkpoint = retry("a checkpoint", || raft.checkpoint(DEADLINE)).await;
-    let stored = || {
-        let entries = raft.applied_entries(bootstrapped.index, u64::MAX)?;
-        entries.into_iter().find(|entry| entry.index == checkpoint)
-    };
-    wait_until("the checkpoint is applied", || stored().is_some()).await;
-    assert_eq!(Entry::decode(&stored().unwrap().bytes).unwrap().level, FeatureLevel::V0_4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
