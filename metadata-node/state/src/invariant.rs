@@ -33,7 +33,7 @@ mod work;
 
 pub use ledger::{Job, Ledger, QueueJobs, Records, Stored};
 pub(crate) use watch::{after, before, merge_reads_inline, merged_twice, round_planned};
-pub use watch::{broken, inconsistent_snapshot, keep_states, last_state, merge_rounds, watch};
+pub use watch::{broken, inconsistent_snapshot, keep, keep_states, last_state, merge_rounds, watch};
 pub use work::{work_of_entries, work_of_expiry};
 
 /// Returns the names of the given predicates that are false for a value.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_metadata_node::{Disk, MemoryNodeDisk, RestoreComponents, RestoreSettings, Restored, restore};
+use carnax_metadata_state::invariant;
 use carnax_object_store::InvalidObjectStoreUrl;
 use carnax_platform::entropy::Entropy;
 
@@ -42,6 +43,8 @@ pub(crate) async fn run(
         match Box::pin(restore(&settings, &components)).await {
             Ok(restored) => {
                 tracing::info!(?restored, "restored");
+                let state = carnax_metadata_raft::seeded_state(disk.raft.clone())?;
+                invariant::keep(&state.ok_or("the restored disk has no snapshot")?);
                 first.set_disk(disk);
                 recorder.lock().restore = Some(describe(lost_at, restored));
                 return Ok(());

@@ -17,7 +17,7 @@ const FRESH_SEEDS: &str = "1";
 /// Seeds in which a deliberate bug may break only other promises than the expected one.
 const OTHER_ERRORS_MAX: usize = 10;
 /// Seeds that have found an error in the past.
-const FORMER_FAILURES: [u64; 13] = [
+const FORMER_FAILURES: [u64; 17] = [
     1_000,
     2_000_036,
     3_000_536,
@@ -30,6 +30,10 @@ const FORMER_FAILURES: [u64; 13] = [
     13_004_790,
     18_001_529,
     19_000_291,
+    19_002_613,
+    19_003_664,
+    19_004_535,
+    19_004_821,
     1_500_351_107_247_064_753,
 ];
 

@@ -52,7 +52,9 @@ pub fn last_state(cluster: ClusterId, entry: LogIndex, until: Timestamp) -> Opti
     states.rfind(|state| state.log_time() <= until).cloned()
 }
 
-fn keep(state: &State) {
+/// Keeps a state for [`last_state`]. States after entries are kept by themselves, but no entry leads to the first state of a
+/// restored cluster.
+pub fn keep(state: &State) {
     if carnax_rpc::DELIBERATE_BUGS
         && EVERY.load(Ordering::Relaxed) > 0
         && let Some(cluster) = &state.cluster
@@ -69,8 +71,6 @@ pub fn broken() -> Vec<String> {
 
 /// Returns a copy of the state before an entry that is to be checked.
 pub(crate) fn before(state: &State, entry: LogIndex) -> Option<State> {
-    // No entry leads to the first state of a restored cluster.
-    keep(state);
     let every = EVERY.load(Ordering::Relaxed);
     let is_due = carnax_rpc::DELIBERATE_BUGS && entry.0.checked_rem(every) == Some(0);
     (is_due && (is_new(state, entry) || is_on_all(entry))).then(|| state.clone())

@@ -83,6 +83,8 @@ struct Session<'a> {
     /// The session epoch of the next request.
     epoch: i32,
     assigned: Vec<TopicIdPartitions>,
+    /// The last assignment with a topic. The session keeps its partitions, and may deliver from them after an undeletion.
+    last_assigned: Vec<TopicIdPartitions>,
     next_heartbeat: Duration,
 }
 
@@ -96,6 +98,7 @@ impl<'a> Session<'a> {
             member_epoch: ShareGroupHeartbeatRequest::JOIN,
             epoch: OPEN_SESSION,
             assigned: Vec::new(),
+            last_assigned: Vec::new(),
             next_heartbeat: Duration::ZERO,
         }
     }
@@ -148,6 +151,9 @@ impl<'a> Session<'a> {
             let assigned = self.brokers.ask_any(self.member.heartbeat(self.member_epoch)).await?;
             self.member_epoch = assigned.epoch;
             self.assigned = assigned.partitions.unwrap_or_default();
+            if !self.assigned.is_empty() {
+                self.last_assigned.clone_from(&self.assigned);
+            }
             self.next_heartbeat = now() + HEARTBEAT_INTERVAL;
         }
         let requested = now();
@@ -179,7 +185,8 @@ impl<'a> Session<'a> {
             Action::Reject => AcknowledgementBatch::REJECT,
             _ => AcknowledgementBatch::ACCEPT,
         };
-        let (sent, request) = (now(), self.member.acknowledge(self.epoch, &self.assigned, message, kind));
+        let (sent, request) =
+            (now(), self.member.acknowledge(self.epoch, &self.last_assigned, message, kind));
         self.epoch += 1;
         let outcome = match self.brokers.ask_any(request).await {
             Ok(()) => Settled::Done,

@@ -17,6 +17,7 @@ use crate::scenario::{Pacing, RECOVERY_TIMEOUT};
 use crate::world::{faults_end, now};
 
 pub(super) const WAIT: Duration = Duration::from_millis(400);
+const LATE_READS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fetches from random offsets, most often from the end, until the faults end.
 pub(crate) async fn run(seed: u64, pacing: Pacing, recorder: Recorder) -> HostResult {
@@ -39,10 +40,12 @@ pub(crate) async fn run(seed: u64, pacing: Pacing, recorder: Recorder) -> HostRe
 /// Reads the committed records of each log until it has reached the end, which includes open transactions.
 pub(crate) async fn catch_up(seed: u64, pacing: Pacing, recorder: &Recorder) -> HostResult {
     let mut brokers = Brokers::new(seed, pacing, recorder.clone());
+    // The reads may start late: an erasure can wait a minute for the job of a crashed worker, or for an upload.
+    let deadline = (faults_end() + RECOVERY_TIMEOUT / 2).max(now() + LATE_READS_TIMEOUT);
     for log in LOGS {
         let mut last: Option<Read> = None;
         while last.as_ref().is_none_or(|last| Some(last.next_offset) != last.end_offset) {
-            if now() > faults_end() + RECOVERY_TIMEOUT / 2 {
+            if now() > deadline {
                 return Err(format!("committed reads do not reach the end of {log}: {last:?}").into());
             }
             let (from, wait) = last.as_ref().map_or((0, Duration::ZERO), |last| (last.next_offset, WAIT));
