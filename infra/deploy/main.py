@@ -58,6 +58,8 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def up(target: Target, programs: Path | None) -> None:
+    for warning in target.manifest.warnings():
+        step(f"warning: {warning}")
     step("checking prerequisites")
     given = Programs.find(programs) if programs else None
     target.check_prerequisites()

@@ -2,6 +2,7 @@
 
 import codecs
 import dataclasses
+import difflib
 import json
 import re
 import tomllib
@@ -82,10 +83,32 @@ class Manifest:
 
     def all_topics(self) -> dict[str, Topic]:
         """The declared topics, and those that other entries name."""
-        named = [entry.topic for entry in self.ingest.values()] + [entry.topic for entry in self.wakeups.values()]
-        named += [topic for queue in self.queues.values() for topic in [*queue.topics, entries_of(queue.config).get("dead.letter.topic")] if topic]
-        named += [topic for worker in self.workers.values() for topic in worker.reads + worker.writes if not topic.endswith("*")]
-        return dict.fromkeys(named, Topic()) | self.topics
+        return dict.fromkeys(self.named_topics(), Topic()) | self.topics
+
+    def named_topics(self) -> dict[str, list[str]]:
+        """For each topic, the entries other than `topics` that name it."""
+        entries = {f"ingest.{name}": [ingest.topic] for name, ingest in self.ingest.items()}
+        entries |= {f"wakeups.{name}": [wakeup.topic] for name, wakeup in self.wakeups.items()}
+        entries |= {f"queues.{name}": [*queue.topics, entries_of(queue.config).get("dead.letter.topic", "")] for name, queue in self.queues.items()}
+        for name, worker in self.workers.items():
+            entries[f"workers.{name}"] = [topic for topic in worker.reads + worker.writes if not topic.endswith("*")]
+        named: dict[str, list[str]] = {}
+        for entry, topics in entries.items():
+            for topic in filter(None, dict.fromkeys(topics)):
+                named.setdefault(topic, []).append(entry)
+        return named
+
+    def warnings(self) -> list[str]:
+        """An undeclared topic may be misspelled. It is no error, because even similar names can both be intended."""
+        warnings = []
+        for topic, entries in self.named_topics().items():
+            if topic not in self.topics:
+                similar = difflib.get_close_matches(topic, self.all_topics().keys() - {topic}, n=1, cutoff=0.75)
+                hint = f" (similar to {similar[0]!r})" if similar else ""
+                table = topic if re.fullmatch(r"[\w-]+", topic, re.ASCII) else json.dumps(topic)
+                subject = f"undeclared topic {topic!r}{hint} in {', '.join(entries)}"
+                warnings.append(f"{subject} is created if it is missing: correct the name, or add [topics.{table}]")
+        return warnings
 
 
 def entries_of(config: Mapping[str, Json], prefix: str = "") -> dict[str, str]:

@@ -5,6 +5,7 @@ Method: the declarations are applied to a development server. The tutorial and l
 
 import os
 import socket
+import subprocess
 import sys
 import tempfile
 import unittest
@@ -15,7 +16,7 @@ import declarations
 import manifest
 import packages
 from background import Background
-from commands import CommandLine, Failure
+from commands import INFRA, ROOT, CommandLine, Failure
 from on_aws import access_variables, check_account, principal_of
 
 PROGRAMS = Path(sys.argv.pop()).resolve()
@@ -47,6 +48,27 @@ class Deploy(unittest.TestCase):
         for text, reason in REFUSED.items():
             with self.subTest(text), self.assertRaisesRegex(Failure, reason):
                 manifest.parse(text)
+
+    def test_each_entry_with_an_undeclared_topic_is_reported(self) -> None:
+        tutorial = (ROOT / "docs/tutorials/serverless.md").read_text().partition("```toml")[2].partition("```")[0]
+        self.assertEqual([manifest.parse(text).warnings() for text in (EXAMPLE, tutorial)], [[], []])
+        for correct, wrong, report in [
+            ('topic = "orders"', 'topic = "order"', "'order' (similar to 'orders') in ingest.orders "),
+            ('topic = "receipts"', 'topic = "reciepts"', "'reciepts' (similar to 'receipts') in wakeups.audit "),
+            ('["orders"]', '["Orders"]', "'Orders' (similar to 'orders') in queues.billing "),
+            ('= "failed"', '= "faild"', "'faild' (similar to 'failed') in queues.billing "),
+            ('["receipts"]', '["bills"]', "'bills' in workers.billing "),
+            ('"prices.*"', '"prices.eu"', 'add [topics."prices.eu"]'),
+        ]:
+            with self.subTest(wrong):
+                [warning] = manifest.parse(EXAMPLE.replace(correct, wrong)).warnings()
+                self.assertIn(report, warning)
+
+    def test_warnings_and_missing_programs_come_before_any_other_step(self) -> None:
+        (self.folder / "carnax.toml").write_text("topics.orders = {}\nqueues.billing.topics = ['ordres']")
+        command = [sys.executable, str(INFRA / "carnax-deploy"), "up", "aws", "--programs", "."]
+        result = subprocess.run(command, cwd=self.folder, env={"PATH": str(self.folder)}, capture_output=True, text=True)
+        self.assertRegex(result.stderr, r"^warning: undeclared topic 'ordres' .*\nchecking prerequisites\ncarnax-deploy: programs not found .*\n$")
 
     def test_files_from_windows_are_read(self) -> None:
         file, text = self.folder / "carnax.toml", "# Küche\r\nname = 'shop'\r\n"
