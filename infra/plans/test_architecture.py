@@ -1,9 +1,10 @@
-"""Goal: no program is published or packaged under another architecture than its own.
+"""Goal: no program is published or packaged under another architecture than its own, or with too new a glibc.
 
 Method: the scripts get copies of a real program with the machine field of each architecture. A script in place of `aws` records the uploads.
 """
 
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -16,9 +17,8 @@ INFRA = Path(__file__).resolve().parent.parent
 MACHINES = {"arm64": b"\xb7\x00", "x86_64": b"\x3e\x00"}
 
 
-def write_program(path: Path, architecture: str) -> None:
-    # lambda.sh also refuses programs that need a newer glibc than Lambda has.
-    program = re.sub(rb"GLIBC_2\.\d\d", b"GLIBC_2.17", Path(shutil.which("true") or "").read_bytes())
+def write_program(path: Path, architecture: str, library: bytes = b"GLIBC_2.17") -> None:
+    program = re.sub(rb"GLIBC_2\.\d\d", library, Path(shutil.which("true") or "").read_bytes())
     path.write_bytes(program[:18] + MACHINES[architecture] + program[20:])
 
 
@@ -55,6 +55,29 @@ class Architecture(unittest.TestCase):
             self.assertTrue(package.read_bytes()[30:].startswith(f"built-for-{architecture}".encode()))
             with zipfile.ZipFile(package) as archive:
                 self.assertEqual(archive.read("bootstrap"), program.read_bytes())
+
+    def test_a_program_may_need_the_glibc_of_amazon_linux_or_none(self) -> None:
+        program = self.folder / "carnax"
+        architecture = "arm64" if platform.machine() == "aarch64" else "x86_64"
+        for name in ("carnax-frontend", "carnax-metadata-node"):
+            write_program(self.folder / name, architecture)
+
+        def package() -> subprocess.CompletedProcess[str]:
+            command = [INFRA / "package/lambda.sh", self.folder / "function.zip"]
+            return subprocess.run(command, env={**os.environ, "PROGRAM": str(program)}, capture_output=True, text=True)
+
+        write_program(program, architecture, b"GLIBC_2.35")
+        for result in (package(), self.publish(architecture)):
+            self.assertNotEqual(result.returncode, 0)
+            self.assertIn("needs glibc 2.35, limit 2.34", result.stderr)
+        self.assertFalse(self.uploads.exists() or (self.folder / "function.zip").exists())
+
+        write_program(program, architecture, b"GLIBC_2.34")
+        self.assertIn("glibc 2.34", package().stdout)
+        # Like a static program, this one has no symbols of glibc.
+        program.write_bytes(program.read_bytes().replace(b"GLIBC_", b"OTHER_"))
+        self.assertIn("glibc none", package().stdout)
+        self.assertEqual(self.publish(architecture).returncode, 0)
 
 
 if __name__ == "__main__":

@@ -22,6 +22,7 @@ def cases(*short: str, long: list[str] | None = None) -> pytest.MarkDecorator:
 def test_localstack() -> None:
     """Follows the serverless tutorial, which deploys to LocalStack without Docker, and tests the rest of carnax-deploy."""
     run("infra/deploy/test_deploy.py", PROGRAMS)
+    run("infra/deploy/test_steps.py")
     need_modules(*QUERY_ENGINES)
     need_programs("curl", "terraform", "python3.13")
     run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md")

@@ -1,0 +1,109 @@
+"""Goal: the steps that call other programs give them the right arguments, and handle their failures.
+
+Method: shell scripts in place of `aws`, `terraform` and Python record their calls. They work in the folder of the test.
+"""
+
+import contextlib
+import io
+import json
+import os
+import signal
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+from unittest import mock
+
+import checks
+import packages
+from commands import Failure
+from manifest import Manifest
+from on_aws import PACKAGE_BYTES_MAX, OnAws
+from programs import THIS_ARCHITECTURE, Programs
+from target import Options
+
+
+class Steps(unittest.TestCase):
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.enterContext(mock.patch.dict(os.environ, {"PATH": f"{self.folder}:{os.environ['PATH']}"}, clear=True))
+        self.progress = self.enterContext(contextlib.redirect_stderr(io.StringIO()))
+        for name in ("aws", "terraform"):
+            self.script(name, "exit 1")
+        self.target = OnAws(self.folder / "aws-deployment", Manifest(aws={"region": "eu-central-1"}), Options(True, 0, 0, None, None))
+        self.target.terraform.root.mkdir(parents=True)
+
+    def script(self, name: str, body: str) -> None:
+        (self.folder / name).write_text(f'#!/usr/bin/env bash\ncd "{self.folder}"\necho "$@" >>{name}.calls\n{body}\n')
+        (self.folder / name).chmod(0o755)
+
+    def calls(self, name: str) -> list[str]:
+        file = self.folder / f"{name}.calls"
+        return file.read_text().splitlines() if file.exists() else []
+
+    def test_a_worker_that_cannot_start_fails_the_deployment(self) -> None:
+        # The arguments are: lambda invoke --function-name NAME --payload FILE --cli-read-timeout SECONDS RESPONSE.
+        self.script(
+            "aws",
+            """cat "${6#fileb://}" >"$4.event"
+            if [[ $4 == broken ]]; then echo Runtime.ImportModuleError >"$9"; echo '{"FunctionError": "Unhandled"}'; else echo '{}'; fi""",
+        )
+        checks.workers(self.target, {"billing": "working"})
+        self.assertEqual(json.loads((self.folder / "working.event").read_text()), {"Records": []})
+        with self.assertRaisesRegex(Failure, "the function broken failed: Runtime.ImportModuleError"):
+            checks.workers(self.target, {"billing": "working", "mail": "broken"})
+
+    def test_a_package_that_lambda_would_refuse_changes_nothing(self) -> None:
+        package = self.folder / "worker.zip"
+        package.touch()
+        os.truncate(package, PACKAGE_BYTES_MAX + 1)
+        with self.assertRaisesRegex(Failure, "package of the worker mail too large: 52428801 bytes, limit 52428800"):
+            self.target.apply(Programs(self.folder, THIS_ARCHITECTURE), {"workers": {"mail": {"zip": str(package)}}})
+        self.assertEqual(self.calls("terraform") + self.calls("aws"), [])
+
+    def test_requirements_are_resolved_by_the_python_of_the_runtime(self) -> None:
+        self.script("python3.99", '[[ $3 != install ]] || mkdir -p "$6"')
+        requirements = self.folder / "requirements.txt"
+        requirements.write_text("tomli; python_version > '3.98'\r\n", "utf-16")
+        # Without the script, this process would run the real pip.
+        with mock.patch.object(sys, "executable", "false"):
+            folders = {packages.install_libraries(requirements, "3.99", "arm64", self.folder) for _ in range(2)}
+        [installation] = [call for call in self.calls("python3.99") if call.startswith("-m pip install")]
+        self.assertIn(f"-r {requirements}", installation)
+        self.assertEqual([folder.is_dir() for folder in folders], [True])
+
+        self.script("python3.99", "echo No module named pip; exit 1")
+        for version in ("3.98", "3.99"):
+            self.assertEqual(packages.interpreter_for(version), sys.executable)
+            self.assertIn(f"warning: python{version} with pip not found", self.progress.getvalue())
+
+    def test_an_interrupted_removal_later_deletes_only_the_snapshots_that_it_has_made(self) -> None:
+        kinds = {"aws_ebs_volume": "vol-1", "aws_s3_bucket": "shop"}
+        resources = [{"type": kind, "instances": [{"attributes": {"id": name}}]} for kind, name in kinds.items()]
+        (self.folder / "state").write_text(json.dumps({"resources": resources}))
+        (self.folder / "snapshots").write_text('{"SnapshotId": "backup"}')
+        # The first `destroy` deletes the volume with a final snapshot, and then fails. `delete-snapshot` prints nothing.
+        self.script(
+            "terraform",
+            """[[ $1 != state ]] || cat state
+            if [[ $1 == destroy && -s state ]]; then : >state; echo ', {"SnapshotId": "final"}' >>snapshots; exit 1; fi""",
+        )
+        self.script("aws", """[[ $2 != describe-snapshots ]] || echo "{\\"Snapshots\\": [$(cat snapshots)]}" """)
+        with self.assertRaisesRegex(Failure, "`terraform destroy"):
+            self.target.destroy({"workers": {}})
+        self.target.destroy({"workers": {}})
+        self.assertEqual([call.split()[3] for call in self.calls("aws") if "delete-snapshot" in call], ["final"])
+        self.assertEqual([call.split()[1] for call in self.calls("terraform") if "apply" in call], ["-target=module.storage.aws_s3_bucket.log"])
+
+    def test_an_interrupted_apply_waits_for_terraform_and_says_so(self) -> None:
+        self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+        # The output is larger than a pipe, so the signal arrives while it is being read.
+        self.script("terraform", "seq 200000; kill -INT $PPID; sleep 0.5; touch saved")
+        with self.assertRaises(KeyboardInterrupt):
+            self.target.terraform.run_counting("apply")
+        self.assertTrue((self.folder / "saved").exists())
+        self.assertIn("waiting for Terraform to save its state", self.progress.getvalue())
+
+
+if __name__ == "__main__":
+    unittest.main()
