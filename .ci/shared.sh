@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # What the scripts of the checks have in common. They source this file, which changes to the root of the repository.
-cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
+# Links are resolved, so that $PWD agrees with $target and with the paths that Cargo reports.
+cd "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/.." || exit
 
 target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 # For the package testing/harness.

@@ -127,6 +127,11 @@ def test_recovery(case: str) -> None:
     run("testing/faults/recovery.py", PROGRAMS, case, *released)
 
 
+def test_links() -> None:
+    """Starts the scripts of the checks through symbolic links."""
+    run("testing/suites/links.py")
+
+
 @pytest.mark.alone
 @cases("--test exchange --test share --client librdkafka", long=["--long"])
 def test_kafka(case: str) -> None:
