@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Checks the Python package, and runs the scenarios of all SDKs: `testing/sdks/run.sh [package] [python] [short] [lambda] [released] [previous] [long]`,
+# Checks the Python package, and runs the scenarios of all SDKs:
+# `testing/sdks/run.sh [package] [python] [streams] [short] [lambda] [released] [previous] [long]`,
 # all but the last by default. `released` uses the servers of version 0.3, and `previous` those of the newest release.
 # Needs .ci/install.sh, `cargo test --workspace --no-run` and the build of .ci/typescript.sh.
 set -euo pipefail
@@ -31,6 +32,11 @@ check_python() {
   PATH=$programs:$PATH "$scratch/pytest/bin/pytest" --quiet -p no:cacheprovider sdk/python/examples
 }
 
+check_streams() {
+  has chromedriver || { left_out "the streams of Python in a browser (there is no chromedriver)"; return; }
+  "$scratch/wheel/bin/python" testing/sdks/streams.py "$programs"
+}
+
 scenarios() {
   "$scratch/wheel/bin/python" testing/sdks/main.py "$1" "$2" "$programs/examples/scenario-driver"
 }
@@ -54,11 +60,12 @@ on_release() {
 has uv node || { left_out "the scenarios of the SDKs (there is no uv or Node.js)"; exit; }
 uv build --quiet --wheel --out-dir "$scratch" sdk/python
 install_client wheel "$scratch"/*.whl
-(($#)) || set -- package python short lambda released previous
+(($#)) || set -- package python streams short lambda released previous
 for part; do
   case $part in
     package) check_package ;;
     python) check_python ;;
+    streams) check_streams ;;
     lambda) check_lambda ;;
     released) on_release released 2b60981 ;;
     previous) on_release short "${RELEASES[-1]}" ;;

@@ -16,7 +16,7 @@ import tempfile
 import urllib.request
 
 import deployment
-from browser import Browser
+from harness.browser import Browser
 from harness.process import Process
 from harness.waiting import wait_for
 from page import Command, File, Server, View, matches, parse

@@ -1,13 +1,18 @@
 """A client of Carnax, a distributed commit log in object storage. Start with `Carnax` or `AsyncCarnax`."""
 
 from carnax._append import AppendedPartition, AppendResult, Condition
-from carnax._blocking import Carnax, Queue, Topic
+from carnax._blocking import Carnax, Queue, Stream, Topic
 from carnax._client import AsyncCarnax
 from carnax._error import CarnaxError
 from carnax._leases import Message, Postpone, Reject
 from carnax._queue import AsyncQueue, ListedMessage, QueueDescription, Redriven
 from carnax._reason import Reason
 from carnax._record import Record, StoredRecord
+from carnax._stream.blocking_writer import StreamWriter
+from carnax._stream.events import EventResponse
+from carnax._stream.handle import AsyncStream
+from carnax._stream.reader import StreamChunk
+from carnax._stream.writer import AsyncStreamWriter
 from carnax._topic import AsyncTopic
 
 __all__ = [
@@ -15,10 +20,13 @@ __all__ = [
     "AppendedPartition",
     "AsyncCarnax",
     "AsyncQueue",
+    "AsyncStream",
+    "AsyncStreamWriter",
     "AsyncTopic",
     "Carnax",
     "CarnaxError",
     "Condition",
+    "EventResponse",
     "ListedMessage",
     "Message",
     "Postpone",
@@ -29,5 +37,8 @@ __all__ = [
     "Redriven",
     "Reject",
     "StoredRecord",
+    "Stream",
+    "StreamChunk",
+    "StreamWriter",
     "Topic",
 ]

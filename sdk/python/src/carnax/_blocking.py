@@ -9,6 +9,9 @@ from typing import Any, Concatenate, ParamSpec, Self, TypeVar, cast
 from carnax._client import AsyncCarnax
 from carnax._queue import AsyncQueue
 from carnax._signer import Sign
+from carnax._stream.blocking_writer import StreamWriter
+from carnax._stream.events import EventResponse
+from carnax._stream.handle import AsyncStream
 from carnax._topic import AsyncTopic
 from carnax._transport import BlockingTransport, Token
 
@@ -77,6 +80,24 @@ class Queue:
     handler = forward(AsyncQueue.handler, lambda handler: handler)
 
 
+def complete_response(call: Awaitable[EventResponse[AsyncIterator[bytes]]]) -> EventResponse[Iterator[bytes]]:
+    response = complete(call)
+    return EventResponse(iterate(response.body), response.status, response.headers)
+
+
+class Stream:
+    """A stream, from `Carnax.begin_stream` or `Carnax.stream`."""
+
+    def __init__(self, inner: AsyncStream) -> None:
+        self._inner, self.id = inner, inner.id
+
+    writer = forward(AsyncStream.writer, StreamWriter)
+    stop = forward(AsyncStream.stop, complete)
+    read = forward(AsyncStream.read, iterate)
+    respond = forward(AsyncStream.respond, complete_response)
+    read_url = forward(AsyncStream.read_url, lambda url: url)
+
+
 class BlockingCarnax(AsyncCarnax):
     _transport_type = BlockingTransport
 
@@ -108,5 +129,7 @@ class Carnax:
 
     topic = forward(AsyncCarnax.topic, Topic)
     queue = forward(AsyncCarnax.queue, Queue)
+    begin_stream = forward(AsyncCarnax.begin_stream, lambda call: Stream(complete(call)))
+    stream = forward(AsyncCarnax.stream, Stream)
     append = forward(AsyncCarnax.append, complete)
     close = forward(AsyncCarnax.close, complete)

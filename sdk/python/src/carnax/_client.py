@@ -9,6 +9,8 @@ from carnax._leases import Message
 from carnax._queue import AsyncQueue
 from carnax._record import Record
 from carnax._signer import Sign
+from carnax._stream.handle import AsyncStream
+from carnax._stream.position import StreamId
 from carnax._topic import AsyncTopic
 from carnax._transport import AsyncTransport, Settings, Token, Transport
 
@@ -45,6 +47,14 @@ class AsyncCarnax:
 
     def queue(self, name: str) -> AsyncQueue:
         return AsyncQueue(self._transport, name)
+
+    async def begin_stream(self, topic: str, name: str) -> AsyncStream:
+        """Begins a stream in a topic that many streams share. `name` is what it belongs to, such as the id of a chat, and need not be unique."""
+        return AsyncStream(self._transport, await StreamId.begin(self._transport, topic, name))
+
+    def stream(self, id: str) -> AsyncStream:
+        """The stream with this id, which the TypeScript client may have begun."""
+        return AsyncStream(self._transport, StreamId.parse(id))
 
     async def append(
         self,

@@ -10,7 +10,10 @@ class CarnaxError(Exception):
     """A request that has failed, after all retries that could help."""
 
     code: str
-    """The error code of the server, such as `topic_not_found`, or `connection_failed`, `timeout`, `invalid_response` or `signing_failed`."""
+    """The error code of the server, such as `topic_not_found`, or `connection_failed`, `timeout`, `invalid_response` or `signing_failed`.
+
+    Readers of a stream also get `stream_failed` and `stream_idle`.
+    """
     reason: Reason | str | None
     """The cause, if the code has several. It is plain text if it is newer than this client. Servers before 0.5 send none."""
     status: int | None

@@ -4,6 +4,7 @@ import abc
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import json
 import os
 import pathlib
@@ -13,7 +14,7 @@ import ssl
 import time
 import urllib.parse
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, Self, TypeVar
 
 import httpx
 
@@ -26,6 +27,8 @@ ATTEMPT_SECONDS = 10.0
 ATTEMPT_SECONDS_MIN = 0.1
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.05, 2.0
 GATEWAY_FAILURES = (502, 503, 504)
+POOL = httpx.Limits(max_connections=100, max_keepalive_connections=20)
+POOL_OF_POLLS = httpx.Limits(max_connections=10_000, max_keepalive_connections=20)
 
 Token = str | Callable[[], str]
 Result = TypeVar("Result")
@@ -110,9 +113,14 @@ class Request:
 
 
 class Transport(abc.ABC):
-    def __init__(self, settings: Settings) -> None:
-        self.settings = settings
+    def __init__(self, settings: Settings, limits: httpx.Limits = POOL) -> None:
+        self.settings, self._limits = settings, limits
         self._current = 0
+
+    @functools.cached_property
+    def for_polls(self) -> Self:
+        """Has its own connections. Each waiting reader of a stream holds one, and the writers must not wait for those."""
+        return type(self)(self.settings, POOL_OF_POLLS)
 
     @property
     def endpoint(self) -> str:
@@ -194,15 +202,16 @@ class Transport(abc.ABC):
     @abc.abstractmethod
     async def sleep(self, seconds: float) -> None: ...
 
-    @abc.abstractmethod
-    async def close(self) -> None: ...
+    async def close(self) -> None:
+        if "for_polls" in vars(self):
+            await self.for_polls.close()
 
 
 class AsyncTransport(Transport):
     """Connections belong to the event loop that has opened them, so each loop has its own."""
 
-    def __init__(self, settings: Settings) -> None:
-        super().__init__(settings)
+    def __init__(self, settings: Settings, limits: httpx.Limits = POOL) -> None:
+        super().__init__(settings, limits)
         self._pools: dict[tuple[int, asyncio.AbstractEventLoop], tuple[httpx.AsyncClient, AsyncGenerator[httpx.AsyncClient, None]]] = {}
 
     async def exchange(self, request: httpx.Request) -> httpx.Response:
@@ -210,7 +219,7 @@ class AsyncTransport(Transport):
         if owner not in self._pools or self._pools[owner][0].is_closed:
             for ended in [other for other in self._pools.copy() if other[1].is_closed()]:
                 self._pools.pop(ended, None)
-            lifetime = open_pool(self.settings.tls)
+            lifetime = open_pool(self.settings.tls, self._limits)
             self._pools[owner] = (await anext(lifetime), lifetime)
         return await self._pools[owner][0].send(request)
 
@@ -223,11 +232,12 @@ class AsyncTransport(Transport):
     async def close(self) -> None:
         if pool := self._pools.pop((os.getpid(), asyncio.get_running_loop()), None):
             await pool[1].aclose()
+        await super().close()
 
 
-async def open_pool(tls: ssl.SSLContext) -> AsyncGenerator[httpx.AsyncClient, None]:
+async def open_pool(tls: ssl.SSLContext, limits: httpx.Limits) -> AsyncGenerator[httpx.AsyncClient, None]:
     """A generator, because `asyncio.run` closes those before it closes its loop."""
-    http = httpx.AsyncClient(verify=tls)
+    http = httpx.AsyncClient(verify=tls, limits=limits)
     try:
         yield http
     finally:
@@ -237,14 +247,14 @@ async def open_pool(tls: ssl.SSLContext) -> AsyncGenerator[httpx.AsyncClient, No
 class BlockingTransport(Transport):
     """Its coroutines block instead of suspending, so they need no event loop."""
 
-    def __init__(self, settings: Settings) -> None:
-        super().__init__(settings)
-        self._http, self._process = httpx.Client(verify=settings.tls), os.getpid()
+    def __init__(self, settings: Settings, limits: httpx.Limits = POOL) -> None:
+        super().__init__(settings, limits)
+        self._http, self._process = httpx.Client(verify=settings.tls, limits=limits), os.getpid()
 
     async def exchange(self, request: httpx.Request) -> httpx.Response:
         # After a fork, two processes would read each other's responses from the same connection.
         if self._process != os.getpid() or self._http.is_closed:
-            self._http, self._process = httpx.Client(verify=self.settings.tls), os.getpid()
+            self._http, self._process = httpx.Client(verify=self.settings.tls, limits=self._limits), os.getpid()
         return self._http.send(request)
 
     async def call_blocking(self, function: Callable[[], Result]) -> Result:
@@ -255,6 +265,7 @@ class BlockingTransport(Transport):
 
     async def close(self) -> None:
         self._http.close()
+        await super().close()
 
 
 def connection_error(endpoint: str, error: httpx.RequestError) -> CarnaxError:
