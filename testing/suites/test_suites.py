@@ -102,6 +102,13 @@ def test_tutorials() -> None:
     run("testing/tutorials/main.py", PROGRAMS, *TUTORIALS)
 
 
+def test_python_recipes() -> None:
+    """Follows the pages on FastAPI, the outbox and streams in Python."""
+    need_modules("fastapi", "uvicorn")
+    need_programs("curl")
+    run("testing/tutorials/main.py", PROGRAMS, "docs/queues/fastapi.md", "docs/queues/outbox.md", "docs/log/python-streams.md")
+
+
 @cases("enforcement short", long=["sdks", "erasure", "usage restore"])
 def test_serverless(case: str) -> None:
     """Tests a cluster with only Lambda functions, under its IAM policies; with --long, also SDKs, erasure, usage and long pauses."""

@@ -52,6 +52,8 @@ class Reader:
                 case Server(command):
                     self.start(command)
                     wait_for_url(f"{self.environment['CARNAX_ENDPOINT']}/readyz")
+                    if f"--port {self.ports[WEB]}" in command:
+                        wait_for(command, lambda: socket.create_connection(("127.0.0.1", self.ports[WEB])), STEP_SECONDS).close()
                 case Command():
                     self.run(step)
                 case View():
