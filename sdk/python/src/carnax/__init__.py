@@ -1,9 +1,10 @@
 """A client of Carnax, a distributed commit log in object storage. Start with `Carnax` or `AsyncCarnax`."""
 
 from carnax._append import AppendedPartition, AppendResult, Condition
-from carnax._blocking import Carnax, Queue, Stream, Topic
+from carnax._blocking import Carnax, Key, Queue, Stream, Topic
 from carnax._client import AsyncCarnax
 from carnax._error import CarnaxError
+from carnax._key import AsyncKey
 from carnax._leases import Message, Postpone, Reject
 from carnax._queue import AsyncQueue, ListedMessage, QueueDescription, Redriven
 from carnax._reason import Reason
@@ -19,6 +20,7 @@ __all__ = [
     "AppendResult",
     "AppendedPartition",
     "AsyncCarnax",
+    "AsyncKey",
     "AsyncQueue",
     "AsyncStream",
     "AsyncStreamWriter",
@@ -27,6 +29,7 @@ __all__ = [
     "CarnaxError",
     "Condition",
     "EventResponse",
+    "Key",
     "ListedMessage",
     "Message",
     "Postpone",

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, cast
 
 from carnax._client import AsyncCarnax
+from carnax._key import AsyncKey
 from carnax._queue import AsyncQueue
 from carnax._signer import Sign
 from carnax._stream.blocking_writer import StreamWriter
@@ -46,6 +47,18 @@ def forward(
     return forwarded
 
 
+class Key:
+    """The records with one key, from `Topic.key`."""
+
+    def __init__(self, inner: AsyncKey) -> None:
+        self._inner = inner
+
+    latest = forward(AsyncKey.latest, complete)
+    records = forward(AsyncKey.records, iterate)
+    follow = forward(AsyncKey.follow, iterate)
+    append_if_unchanged = forward(AsyncKey.append_if_unchanged, complete)
+
+
 class Topic:
     """A topic, from `Carnax.topic`."""
 
@@ -55,6 +68,7 @@ class Topic:
     declare = forward(AsyncTopic.declare, complete)
     create = forward(AsyncTopic.create, complete)
     append = forward(AsyncTopic.append, complete)
+    key = forward(AsyncTopic.key, Key)
     set_fencing_token = forward(AsyncTopic.set_fencing_token, complete)
     read = forward(AsyncTopic.read, iterate)
     table = forward(AsyncTopic.table, lambda table: table)

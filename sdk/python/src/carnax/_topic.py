@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from carnax._append import AppendResult, Condition, append
 from carnax._error import CarnaxError
+from carnax._key import AsyncKey
 from carnax._leases import Message
 from carnax._reader import Reader, Start
 from carnax._record import Record, StoredRecord
@@ -47,6 +48,10 @@ class AsyncTopic:
         """
         in_topic = [(self._name, record) for record in (records if isinstance(records, Iterable) else [records])]
         return await append(self._transport, self._name, in_topic, conditions, ack, idempotency_key)
+
+    def key(self, key: str | bytes) -> AsyncKey:
+        """The records with one key: read them, follow them, and append if there is no newer one."""
+        return AsyncKey(self._transport, self._name, key)
 
     async def set_fencing_token(self, partition: int, token: str | None) -> int:
         """From now on, appends with another token as their condition fail. Returns the offset that the next record gets."""
