@@ -23,6 +23,7 @@ check_build() {
 # `npm test` would write the compiled files again, while other suites read them.
 check_test() {
   has chromium || left_out "the TypeScript client in a browser (there is no Chromium)"
+  python3 -c 'import confluent_kafka' 2>/dev/null || left_out "the TypeScript client beside a transaction (there is no Kafka client for Python)"
   cd sdk/typescript
   CARNAX_BIN_DIR=$programs node --test --test-concurrency=3 dist/test/*.test.js
 }

@@ -7,6 +7,7 @@ export type { AppendResult, Condition } from './append.js';
 export type { DeletedRecords } from './fetch.js';
 export type { Group } from './group.js';
 export type { GroupRecord } from './group/batch.js';
+export type { Key, KeyRecord } from './key.js';
 export type { ListedMessage, Queue, QueueDescription, QueueDetails, Redriven } from './queue.js';
 export type { LambdaHandler } from './queue/invocation.js';
 export type { Message } from './queue/requests.js';

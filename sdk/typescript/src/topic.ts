@@ -1,6 +1,7 @@
 import { type AppendOptions, type AppendResult, appendToTopic } from './append.js';
 import { Batches } from './batches.js';
 import { CarnaxError } from './error.js';
+import { Key } from './key.js';
 import { checkNames } from './options.js';
 import { readTopic, type ReadOptions, type ReadRecord } from './reader.js';
 import { encodeRecord, type NewRecord, type ValueFormat } from './record.js';
@@ -58,6 +59,11 @@ export class Topic<T> {
     const all = Array.isArray(records) ? (records as readonly NewRecord<T>[]) : [records as NewRecord<T>];
     const encoded = all.map(record => encodeRecord(record, this.#format));
     return appendToTopic(this.#transport, this.#name, encoded, options);
+  }
+
+  /** The records with one key: read them, follow them, and append if there is no newer one. */
+  key(key: string | Uint8Array): Key<T> {
+    return new Key(this.#transport, this.#name, this.#format, key);
   }
 
   /**

@@ -71,6 +71,11 @@ export class Transport {
     return this.#options.endpoints[this.#endpoint] ?? '';
   }
 
+  /** The time for a request with all its retries. */
+  get timeoutMs(): number {
+    return this.#options.timeoutMs;
+  }
+
   /** The longest useful time for a long poll, so that there is time for another attempt. */
   get pollMs(): number {
     return Math.min(15_000, Math.floor(this.#options.timeoutMs / 2));
