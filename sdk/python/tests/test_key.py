@@ -233,7 +233,7 @@ class KeyTest(DevCase):
             key.append_if_unchanged(Record(3), since)
 
     def test_an_append_waits_for_an_open_transaction(self) -> None:
-        address = self.call("GET", "/cluster/frontends")["frontends"][0]["address"]
+        address = wait_for("Kafka address", lambda: self.call("GET", "/cluster/frontends")["frontends"])[0]["address"]
         producer = Producer({"bootstrap.servers": address, "transactional.id": self.name, "log_level": 0})
         producer.init_transactions(DEADLINE_SECONDS)
         for name, written, commits in [("a", "a", True), ("b", "b", False), ("c", "other", True)]:

@@ -67,6 +67,16 @@ async function lastOffset(key: Key<unknown>): Promise<number | undefined> {
   return (await key.latest())?.offset;
 }
 
+/** A frontend is listed shortly after its start. */
+async function kafkaAddress({ endpoint }: Server): Promise<string> {
+  for (;;) {
+    const listed = await fetch(`${endpoint}/v1/cluster/frontends`);
+    const [frontend] = ((await listed.json()) as { frontends: { address: string }[] }).frontends;
+    if (frontend) return frontend.address;
+    await sleep(100);
+  }
+}
+
 /** Expects a conflict, and returns the actual offset. */
 async function conflict(key: Key<unknown>, since: number | undefined): Promise<unknown> {
   const error: unknown = await key.appendIfUnchanged({ value: 1 }, since).catch((error: unknown) => error);
@@ -258,9 +268,7 @@ test('an append waits for an open transaction', { ...OPTIONS, skip: !hasKafkaCli
   // The Kafka producer has no token.
   const open = await startServer();
   context.after(open.stop);
-  const listed = await fetch(`${open.endpoint}/v1/cluster/frontends`);
-  const { frontends } = (await listed.json()) as { frontends: [{ address: string }] };
-  const producer = startProducer(frontends[0].address, 'pending');
+  const producer = startProducer(await kafkaAddress(open), 'pending');
   context.after(producer.stop);
   let [methods, ending]: [string, 'commit' | 'abort'] = ['', 'commit'];
   const topic = new Carnax({
