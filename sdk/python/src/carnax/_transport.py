@@ -119,7 +119,7 @@ class Transport(abc.ABC):
 
     @functools.cached_property
     def for_polls(self) -> Self:
-        """Has its own connections. Each waiting reader of a stream holds one, and the writers must not wait for those."""
+        """Has its own connections. Each waiting reader of a stream or key holds one, and the writers must not wait for those."""
         return type(self)(self.settings, POOL_OF_POLLS)
 
     @property
