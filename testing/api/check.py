@@ -23,6 +23,9 @@ def describe(name: str, source: Path, libraries: dict[str, Path]) -> set[Promise
     arguments = [f"--extern={crate}={file}" for crate, file in libraries.items()]
     arguments += {f"-Ldependency={file.parent}" for file in libraries.values()}
     arguments += ["--edition=2024", "--cap-lints=allow", "-Zunstable-options", "--output-format=json"]
+    if name == "carnax":
+        # The released names at its root are hidden only to keep the first page short.
+        arguments.append("--document-hidden-items")
     # The JSON format is unstable. rust-toolchain.toml pins it.
     environment = os.environ | {"RUSTC_BOOTSTRAP": "1", "CARGO_PKG_VERSION": "0"}
     with tempfile.TemporaryDirectory() as folder:

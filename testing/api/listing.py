@@ -29,6 +29,7 @@ class Crate:
     def __init__(self, document: Json) -> None:
         self.index, self.paths = document["index"], document["paths"]
         self.root = self.index[str(document["root"])]
+        self.at_root = set(self.exported(self.root))
 
     def promises(self) -> set[Promise]:
         return set(self.describe(self.root["name"], self.root))
@@ -36,8 +37,19 @@ class Crate:
     def items(self, ids: Iterable[int | None]) -> list[Json]:
         return [self.index[str(number)] for number in ids if str(number) in self.index]
 
+    def exported(self, module: Json) -> Iterator[int]:
+        """The ids of the items that a module re-exports."""
+        for child in self.items(module["inner"]["module"]["items"]):
+            if use := child["inner"].get("use"):
+                for target in self.items([use["id"]]):
+                    yield from self.exported(target) if use["is_glob"] and "module" in target["inner"] else [target["id"]]
+
     def describe(self, path: str, item: Json) -> Iterator[Promise]:
         kind, inner = tagged(item["inner"])
+        # A type that is also in a module is described once, at the root.
+        if kind != "module" and item["id"] in self.at_root and path.count("::") > 1:
+            yield path, f"use {self.root['name']}::{item['name']}"
+            return
         match kind:
             case "module":
                 for child in self.items(inner["items"]):

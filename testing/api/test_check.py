@@ -33,6 +33,7 @@ CHANGES = [
     ("count: u16", "count: u16, pub more: bool", None),
     ("fn assigned(&self);", "fn assigned(&self); fn revoked(&self) {}", None),
     ("private", "moved", None),
+    ("pub trait", "pub mod types { pub use crate::Closed; } pub trait", None),
 ]
 
 
