@@ -159,8 +159,8 @@ async fn produce(client: &Client, numbers: std::ops::Range<usize>) -> Result<()>
 
 /// Checks that the topic contains each number below `count` exactly once.
 async fn expect_records(client: &Client, count: usize) -> Result<()> {
-    let partitions = client.admin().describe_topic(TOPIC).await?.partition_offsets;
-    let stored: u64 = partitions.iter().map(|partition| partition.high_watermark.0).sum();
+    let partitions = client.admin().topic_details(TOPIC).await?.partition_offsets;
+    let stored: u64 = partitions.iter().map(|partition| partition.bounds.high_watermark.0).sum();
     ensure!(stored == u64::try_from(count)?, "record count mismatch: expected {count}, actual {stored}");
     let mut consumer = client.consumer(TOPIC).start(Start::Earliest).build().await?;
     let mut seen = BTreeSet::new();

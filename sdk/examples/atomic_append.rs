@@ -11,7 +11,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use carnax::{Client, ErrorCode, Offset, PartitionIndex, Record, Start};
+use carnax::consumer::Start;
+use carnax::error::ErrorCode;
+use carnax::record::{Offset, PartitionIndex};
+use carnax::{Client, Record};
 
 const TOPIC: &str = "accounts";
 const ACCOUNTS: u32 = 8;

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
-use carnax::{Client, Start};
+use carnax::Client;
+use carnax::consumer::Start;
 use futures::StreamExt;
 use tokio::io::{AsyncWriteExt, BufWriter};
 
@@ -18,11 +19,11 @@ async fn main() -> anyhow::Result<()> {
     let endpoint = arguments.next().unwrap_or_else(|| "http://127.0.0.1:8080".to_owned());
 
     let client = Client::builder().endpoints([endpoint]).build()?;
-    let description = client.admin().describe_topic(&topic).await?;
+    let description = client.admin().topic_details(&topic).await?;
     let ends: BTreeMap<_, _> = description
         .partition_offsets
         .iter()
-        .map(|bounds| (bounds.partition, bounds.high_watermark))
+        .map(|details| (details.bounds.partition, details.bounds.high_watermark))
         .collect();
     let mut records = client.consumer(&topic).start(Start::Earliest).build().await?;
     let mut out = BufWriter::new(tokio::io::stdout());

@@ -33,7 +33,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use carnax::{Client, ConsumedRecord, GroupConsumer, OffsetReset, PartitionIndex, Record, RequestError};
+use carnax::consumer::{ConsumedRecord, OffsetReset};
+use carnax::record::PartitionIndex;
+use carnax::{Client, GroupConsumer, Record, RequestError};
 use tokio::signal::unix::{SignalKind, signal};
 
 struct Arguments {

@@ -8,7 +8,9 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use carnax::{Client, GroupConsumer, GroupPartition, OffsetReset, RebalanceListener};
+use carnax::consumer::OffsetReset;
+use carnax::group::{GroupPartition, RebalanceListener};
+use carnax::{Client, GroupConsumer};
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 

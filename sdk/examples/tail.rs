@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use carnax::{Client, Start};
+use carnax::Client;
+use carnax::consumer::Start;
 use tokio::io::AsyncWriteExt;
 
 #[tokio::main]

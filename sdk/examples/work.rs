@@ -13,7 +13,8 @@
 //! not a flight always fails, and becomes a dead letter.
 
 use anyhow::{Context, bail, ensure};
-use carnax::{Client, ReceivedMessage, Record, WorkOptions};
+use carnax::queue::{MessageExt, ReceivedMessage, WorkOptions};
+use carnax::{Client, Record};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -60,14 +61,13 @@ async fn handle(
     fail_every: Option<u64>,
 ) -> anyhow::Result<()> {
     let ReceivedMessage { offset, deliveries, .. } = *message;
-    let flight: Flight =
-        serde_json::from_slice(message.value.as_deref().unwrap_or_default()).context("not a flight")?;
+    let flight: Flight = message.json().context("not a flight")?;
     ensure!(deliveries > 1 || !fail_every.is_some_and(|n| offset.0.is_multiple_of(n)), "failure on request");
     let late = flight.arr_delay.is_some_and(|minutes| minutes >= 15.0);
     let result =
         json!({ "offset": offset, "carrier": flight.carrier, "late": late, "deliveries": deliveries });
     // One commit stores the result and finishes the message. It is refused if another worker has the message by now.
-    let append = client.append().to(results, Record::new(result.to_string()).with_key(flight.carrier));
+    let append = client.append().to(results, Record::json(&result)?.with_key(flight.carrier));
     append.ack([&message.receipt]).send().await?;
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Administration of topics, tables, groups, queues, producers, access tokens and the metadata cluster.
 
-pub(crate) mod acl;
+pub mod acl;
 pub(crate) mod cluster;
 pub(crate) mod deleted_topic;
 pub(crate) mod erasure;
@@ -24,6 +24,41 @@ use http::Method;
 use crate::client::Client;
 use crate::error::RequestError;
 use crate::transport::{ApiRequest, ApiResponse, parse};
+
+pub use carnax_core::access::{Grant, InvalidGrant, Names, Operation, TokenId};
+pub use carnax_core::http::{
+    AlterSettingsRequest, ClusterResponse, CommitOffsetsRequest, CommitOffsetsResponse, ConfigValue,
+    CreatedTokenResponse, DeletedGroupResponse, FencedEpochResponse, FencingTokenResponse,
+    GroupDetailsResponse, GroupOffsetResponse, GroupOffsetsResponse, GroupResponse, KeptReplyResponse,
+    LeftGroupResponse, MemberResponse, OffsetEntry, OffsetResponse, PartitionDetailsResponse,
+    PartitionResponse, ProducerResponse, QueuePartitionResponse, QueueResponse, QueueWakeupResponse,
+    ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, ResetTo, SettingsResponse, TableColumn,
+    TableDetailsResponse, TableResponse, TokenUsageResponse, TopicDetailsResponse, TopicResponse,
+    TopicUsageResponse, TransactionDetailsResponse, TransactionPartitionResponse, TransactionResponse,
+    UsageCost, UsageResponse,
+};
+pub use carnax_core::id::NodeId;
+pub use carnax_core::metadata::{
+    AssignedTopic, ClusterUpgraded, CommitEvent, CommittedRange, GroupPhase, GroupSummary, JobDescription,
+    JobKind, MaintenanceDescription, QueueTotals, TokenDescription, TransactionState, UsageMonth,
+    WakeupDescription,
+};
+pub use carnax_core::name::TransactionalId;
+pub use carnax_core::quota::Quotas;
+pub use carnax_core::usage::{Prices, StoreRequests, Traffic};
+
+pub use deleted_topic::DeletedTopic;
+pub use erasure::{EraseKeys, Erasure, ErasureState};
+pub use login::{Identity, Login, SignIn};
+pub use mirror::inspect::{MirrorFinding, MirrorSeverity};
+pub use mirror::{Mirror, MirrorOptions, MirrorState, MirroredPartition, MirroredTopic, Promotion};
+pub use queue::{PutQueue, QueueDetails};
+pub use queue_messages::{
+    ListedMessage, MessagePage, MessagePosition, MessageState, Redriven, SkippedMessage,
+};
+pub use table::{RebuildPreview, TableRewrite};
+pub use token::{AlterToken, NewToken};
+pub use topic::AlterTopic;
 
 /// Creates, describes, changes and deletes resources. When a call returns, its effect is visible through every
 /// frontend.

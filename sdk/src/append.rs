@@ -1,36 +1,45 @@
 //! Atomic appends to many topics and partitions, with conditions, group offsets and acknowledgements of queue messages.
-//!
-//! A request uses the cached routes of its topics. If they are outdated, it is routed and sent again with the same
-//! idempotency key, so that at most one version is accepted.
+
+// A request uses the cached routes of its topics. If they are outdated, it is routed and sent again with the same
+// idempotency key, so that at most one version is accepted.
+
+mod request;
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use bytes::Bytes;
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::http::{
-    AppendCondition, AppendGroupOffsets, AppendHead, AppendPart, AtomicAppendResponse, OffsetMove,
-    content_type, header, write_envelope_with_ack,
-};
+use carnax_core::http::header;
 use carnax_core::id::PartitionIndex;
 use carnax_core::limits;
 use carnax_core::name::{IdempotencyKey, MemberId};
 use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
-use carnax_core::record::{Compression, NewRecord};
+use carnax_core::record::Compression;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
-use http::header::CONTENT_TYPE;
-use http::{HeaderName, HeaderValue, Method};
+use http::HeaderName;
 
-use crate::batches::Batches;
 use crate::client::Client;
 use crate::error::RequestError;
+use crate::held_lease::OwnSettlement;
 use crate::record::Record;
 use crate::route::Route;
 use crate::transport::{ApiRequest, header_value, parse};
+use request::Part;
+
+pub use carnax_core::http::{
+    AppendCondition, AppendGroupOffsets, AppendHead, AppendPart, AtomicAppendResponse, AtomicAppendResult,
+    OffsetMove,
+};
+pub use carnax_core::name::FencingToken;
+
+pub(crate) use request::append_request;
 
 const ROUTING_ATTEMPTS_MAX: u32 = 5;
+/// The receipt of a message that a test has made up.
+pub(crate) const TEST_RECEIPT: &str = "test-message";
 
 /// An append of records to any topics and partitions. It succeeds or fails as a whole. It can have conditions, and can
 /// commit offsets of a group or acknowledge messages of a queue.
@@ -41,7 +50,9 @@ const ROUTING_ATTEMPTS_MAX: u32 = 5;
 ///
 /// ```no_run
 /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
-/// use carnax::{ErrorCode, Offset, PartitionIndex, Record};
+/// use carnax::error::ErrorCode;
+/// use carnax::record::{Offset, PartitionIndex};
+/// use carnax::Record;
 ///
 /// let result = client
 ///     .append()
@@ -158,7 +169,11 @@ impl AtomicAppend {
     /// # async fn example(client: carnax::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// use std::time::Duration;
     ///
-    /// use carnax::{ErrorCode, OffsetMove, PartitionIndex, Record, Start};
+    /// use carnax::append::OffsetMove;
+    /// use carnax::consumer::Start;
+    /// use carnax::error::ErrorCode;
+    /// use carnax::record::PartitionIndex;
+    /// use carnax::Record;
     ///
     /// let partition = PartitionIndex(3);
     /// let offsets = client.admin().group_offsets("billing", &["orders"]).await?.offsets;
@@ -211,7 +226,8 @@ impl AtomicAppend {
     /// # }
     /// ```
     pub fn ack<T: Into<String>>(mut self, receipts: impl IntoIterator<Item = T>) -> Self {
-        self.ack.extend(receipts.into_iter().map(Into::into));
+        self.ack
+            .extend(receipts.into_iter().map(Into::<String>::into).filter(|receipt| receipt != TEST_RECEIPT));
         self
     }
 
@@ -219,8 +235,8 @@ impl AtomicAppend {
     /// only one append with this key is accepted, from any client.
     ///
     /// A repeated append must be identical: the same records in the same order, each with a timestamp
-    /// ([`Record::with_timestamp`]), and an unchanged partition count. A different request with the same key fails with
-    /// `body_mismatch`.
+    /// ([`Record::with_time`]) and without [`Record::deliver_after`], and an unchanged partition count. A different request
+    /// with the same key fails with `body_mismatch`.
     pub fn idempotency_key(mut self, key: impl AsRef<str>) -> Self {
         if let Some(key) = self.parse(key.as_ref()) {
             self.idempotency = Idempotency::Key(key);
@@ -252,6 +268,38 @@ impl AtomicAppend {
     /// `too_large`; `Invalid` for invalid arguments and for an append without records; any other [`RequestError`].
     /// Nothing is stored, unless [side effects](RequestError::side_effects) are possible.
     pub async fn send(mut self) -> Result<AtomicAppendResponse, RequestError> {
+        let settlement = OwnSettlement::begin(&self.ack);
+        settlement.end(self.route_and_send().await)
+    }
+
+    /// Sends records of one topic, and fails with `stale_routing` instead of moving them to other partitions.
+    pub(crate) async fn send_with_route(
+        mut self,
+        topic: &TopicName,
+        route: Route,
+    ) -> Result<(), RequestError> {
+        let now = self.start_delays();
+        if self.records.iter().any(|entry| entry.record.is_scheduled()) {
+            self.client
+                .check_scheduling(topic)
+                .await
+                .map_err(|error| error.with_side_effects(SideEffects::None))?;
+        }
+        let request =
+            self.request(&[(topic.clone(), route)].into(), &parse(&self.client.unique_id())?, now)?;
+        let mut operation = self.client.operation(true);
+        operation.handled_by_caller = Some(ErrorCode::StaleRouting);
+        self.client.execute(&request, operation).await?.json::<AtomicAppendResponse>().map(drop)
+    }
+
+    /// Returns the time of the append.
+    fn start_delays(&mut self) -> Timestamp {
+        let now = self.client.wall_time();
+        self.records.iter_mut().for_each(|entry| entry.record.start_delay(|| now));
+        now
+    }
+
+    async fn route_and_send(&mut self) -> Result<AtomicAppendResponse, RequestError> {
         if let Some(invalid) = self.invalid.take() {
             return Err(invalid);
         }
@@ -262,7 +310,7 @@ impl AtomicAppend {
             Idempotency::Key(key) => key.clone(),
             Idempotency::RandomKey | Idempotency::GroupOffsets => parse(&self.client.unique_id())?,
         };
-        let now = self.client.wall_time();
+        let now = self.start_delays();
         let mut operation = self.client.operation(true);
         operation.handled_by_caller = Some(ErrorCode::StaleRouting);
         let mut routes = self.routes().await?;
@@ -406,61 +454,4 @@ impl AtomicAppend {
 fn may_have_outdated_routes(error: &RequestError) -> bool {
     let codes = [ErrorCode::StaleRouting, ErrorCode::TopicRecreated, ErrorCode::TooLarge];
     matches!(error, RequestError::Invalid { .. }) || codes.into_iter().any(|code| error.is(code))
-}
-
-/// A `POST /v1/append` with the batches of each part of the head, and the receipts that it acknowledges.
-pub(crate) fn append_request(
-    head: AppendHead,
-    ack: Vec<String>,
-    batches: &[Bytes],
-) -> Result<ApiRequest, RequestError> {
-    let body = write_envelope_with_ack(head, ack, batches).map_err(RequestError::invalid)?;
-    if body.len() > limits::REQUEST_BODY_BYTES_MAX {
-        let max = limits::REQUEST_BODY_BYTES_MAX;
-        return Err(RequestError::invalid(format_args!(
-            "append too large: {} bytes, limit {max}",
-            body.len()
-        )));
-    }
-    let mut request = ApiRequest::new(Method::POST, "/v1/append")
-        .header(CONTENT_TYPE, HeaderValue::from_static(content_type::APPEND));
-    request.body = body;
-    Ok(request)
-}
-
-/// The records for one partition.
-struct Part {
-    route: Route,
-    /// Whether the partition of any record depends on the partition count.
-    routed_by_key: bool,
-    batches: Batches,
-}
-
-impl Part {
-    fn new(route: Route, compression: Compression) -> Self {
-        let batch_bytes = route.batch_bytes_max.min(limits::BATCH_BYTES_MAX);
-        Self { route, routed_by_key: false, batches: Batches::new(batch_bytes, batch_bytes, compression) }
-    }
-
-    fn push(&mut self, record: &Record, now: Timestamp) -> Result<(), RequestError> {
-        self.routed_by_key |= record.partition.is_none() && record.key.is_some();
-        let new = NewRecord {
-            timestamp: record.timestamp.unwrap_or(now),
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &record.headers,
-        };
-        self.batches.push(&new).map_err(RequestError::invalid)
-    }
-
-    fn head(&self, topic: &TopicName, partition: PartitionIndex) -> AppendPart {
-        AppendPart {
-            topic: topic.clone(),
-            topic_id: Some(self.route.topic_id),
-            partition,
-            partition_count: self.routed_by_key.then_some(self.route.partition_count),
-            // Set when the envelope is written.
-            bytes: 0,
-        }
-    }
 }

@@ -1,6 +1,6 @@
-//! The client: its configuration, and the state that admins, producers and consumers share.
-//!
-//! This file does not depend on them. Each of their modules adds its method to [`Client`].
+//! The client and its configuration: endpoints, credentials, timeouts and retries.
+
+// This file does not depend on admins, producers and consumers. Each of their modules adds its method to `Client`.
 
 use std::collections::hash_map::RandomState;
 use std::fmt;
@@ -10,16 +10,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::{Problem, ProblemDocument};
 use carnax_core::time::Timestamp;
 use tokio::time::Instant;
 
 use crate::error::{BuildError, RequestError};
-use crate::retry::{AttemptListener, FirstContact, Operation, RetrySettings, RetryingTransport};
+use crate::retry::{AttemptListener, FirstContact, Operation, RetryingTransport};
 use crate::route::RouteCache;
 use crate::transport::{
-    ApiRequest, ApiResponse, Authorization, Connector, Endpoint, Endpoints, PooledConnector, Sign,
-    TcpConnector, Tls, Transport,
+    ApiRequest, ApiResponse, Authorization, Endpoint, Endpoints, PooledConnector, Tls, Transport,
 };
+
+pub use crate::retry::RetrySettings;
+pub use crate::transport::{Connection, Connector, Sign, TcpConnector};
 
 /// A client of a Carnax cluster. Clones are cheap; they share the connections and the state of the endpoints.
 #[derive(Debug, Clone)]
@@ -62,6 +66,7 @@ impl Client {
             attempt_timeout: self.shared.request_timeout,
             repeat_unknown,
             handled_by_caller: None,
+            is_single_attempt: false,
         }
     }
 
@@ -71,6 +76,26 @@ impl Client {
         operation: Operation,
     ) -> Result<ApiResponse, RequestError> {
         self.shared.transport.execute(request, operation).await
+    }
+
+    /// Makes one attempt, for callers that must change a request before they repeat it.
+    pub(crate) async fn execute_once(&self, request: &ApiRequest) -> Result<ApiResponse, RequestError> {
+        let operation = Operation { is_single_attempt: true, ..self.operation(false) };
+        self.execute(request, operation).await
+    }
+
+    /// An error that the client concludes from responses, in the form in which a frontend would report it.
+    pub(crate) fn refusal(
+        &self,
+        code: ErrorCode,
+        detail: &str,
+        complete: impl FnOnce(&mut ProblemDocument),
+    ) -> RequestError {
+        let mut document = Box::new(ProblemDocument::from_problem(&Problem::new(code, detail), None));
+        complete(&mut document);
+        let endpoints = self.shared.transport.transport.endpoints();
+        let endpoint = endpoints.get(endpoints.select(Instant::now())).to_string();
+        RequestError::Refused { document, retry_after: None, endpoint }
     }
 
     /// The delay after failure number `failures`, counted from 1.

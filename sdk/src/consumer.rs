@@ -1,11 +1,8 @@
-//! Reads records: prefetches batches within a memory limit, verifies and decodes them, and returns the records one by
-//! one.
-//!
-//! ```text
-//! fetcher of partition 0 ─┐
-//! fetcher of partition 1 ─┼─▶ chunks of verified batches ─▶ Consumer ─▶ records
-//! fetcher of partition … ─┘     at most two per partition     decodes one batch at a time
-//! ```
+//! Consumers, which read the partitions of a topic as a stream, from any offset or time.
+
+// fetcher of partition 0 ─┐
+// fetcher of partition 1 ─┼─▶ chunks of verified batches ─▶ Consumer ─▶ records
+// fetcher of partition … ─┘     at most two per partition     decodes one batch at a time
 
 pub(crate) mod builder;
 mod chunk;
@@ -27,6 +24,7 @@ use tokio::time::Instant;
 
 use crate::error::RequestError;
 
+pub use builder::ConsumerBuilder;
 pub(crate) use chunk::Source;
 pub use error::ConsumeError;
 pub(crate) use fetcher::Fetcher;
@@ -45,13 +43,16 @@ pub use start::{OffsetReset, Start};
 ///
 /// ```no_run
 /// # async fn example(client: carnax::Client) -> Result<(), Box<dyn std::error::Error>> {
-/// use carnax::{PartitionIndex, Start, Timestamp};
+/// use std::time::{Duration, SystemTime};
+///
+/// use carnax::consumer::Start;
+/// use carnax::record::PartitionIndex;
 /// use futures::StreamExt;
 ///
 /// let mut records = client
 ///     .consumer("flights")
 ///     .partitions([PartitionIndex(3)])
-///     .start(Start::Timestamp(Timestamp::from_millis(1_700_000_000_000)))
+///     .start(Start::at(SystemTime::now() - Duration::from_secs(3_600)))
 ///     .build()
 ///     .await?;
 /// while let Some(record) = records.next().await {

@@ -7,9 +7,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::access::InvalidToken;
-use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::problem::{ProblemDocument, Reason};
+pub use carnax_core::access::InvalidToken;
+pub use carnax_core::error_code::{ErrorCode, SideEffects};
+pub use carnax_core::problem::{ProblemDocument, Reason};
 
 /// The cause of an error, shared by all calls that fail because of it.
 pub type SharedError = Arc<dyn Error + Send + Sync>;

@@ -1,26 +1,26 @@
 //! Appends records: collects them in batches, sends the batches, and returns the position of each record.
-//!
-//! ```text
-//! send ──▶ memory ──▶ queue of a partition ──▶ request ──▶ Delivery
-//!          limit        linger, batch size       retries
-//! ```
-//!
-//! | file | contents |
-//! |---|---|
-//! | `delivery` | the delivery of a record |
-//! | `queue` | the selection of records for the next request; pure |
-//! | `encode` | the encoding of records as batches |
-//! | `request` | requests, and the completion of their deliveries |
-//! | `sequence` | the sequences of requests, and the recovery after a failure; pure |
-//! | `epoch` | raising the epoch, which shows what was stored before |
-//! | `sender` | the task that sends and recovers |
-//! | `shared` | the state that the producer and the sender share |
+
+// send ──▶ memory ──▶ queue of a partition ──▶ request ──▶ Delivery
+//          limit        linger, batch size       retries
+//
+// | file | contents |
+// |---|---|
+// | `delivery` | the delivery of a record |
+// | `queue` | the selection of records for the next request; pure |
+// | `encode` | the encoding of records as batches |
+// | `request` | requests, and the completion of their deliveries |
+// | `sequence` | the sequences of requests, and the recovery after a failure; pure |
+// | `epoch` | raising the epoch, which shows what was stored before |
+// | `sender` | the task that sends and recovers |
+// | `failures` | the failed deliveries that a flush reports |
+// | `shared` | the state that the producer and the sender share |
 
 pub(crate) mod builder;
 mod delivery;
 mod encode;
 mod epoch;
 mod error;
+mod failures;
 mod pending;
 mod queue;
 mod request;
@@ -30,13 +30,16 @@ mod settings;
 mod shared;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use carnax_core::name::ProducerId;
 use tokio_util::task::TaskTracker;
 
 use crate::record::Record;
 use shared::Shared;
 
+pub use carnax_core::name::ProducerId;
+
+pub use builder::ProducerBuilder;
 pub use delivery::{Delivery, RecordMetadata};
 pub use error::ProduceError;
 
@@ -65,9 +68,18 @@ pub use error::ProduceError;
 ///
 /// **Dropping.** When the last clone is dropped, accepted records are still sent while the runtime exists.
 /// [`close`](Self::close) waits for them.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Producer {
     handle: Arc<Handle>,
+    /// The number of failed deliveries at the creation or the last flush of this clone.
+    known_failures: AtomicU64,
+}
+
+impl Clone for Producer {
+    fn clone(&self) -> Self {
+        let known_failures = self.handle.shared.failures.get().count.into();
+        Self { handle: Arc::clone(&self.handle), known_failures }
+    }
 }
 
 #[derive(Debug)]
@@ -88,7 +100,7 @@ impl Producer {
         let sender = TaskTracker::new();
         sender.spawn(sender::run(Arc::clone(&shared), epoch));
         sender.close();
-        Self { handle: Arc::new(Handle { shared, sender }) }
+        Self { handle: Arc::new(Handle { shared, sender }), known_failures: AtomicU64::new(0) }
     }
 
     /// Accepts a record, after waiting for memory if necessary. The returned [`Delivery`] completes when the record is
@@ -97,7 +109,7 @@ impl Producer {
     /// If the future of `send` is dropped before it completes, the record is not accepted.
     ///
     /// ```no_run
-    /// # async fn example(producer: carnax::Producer) -> Result<(), carnax::ProduceError> {
+    /// # async fn example(producer: carnax::Producer) -> Result<(), carnax::producer::ProduceError> {
     /// use carnax::Record;
     ///
     /// let first = producer.send(Record::new("a").with_key("k")).await?;
@@ -114,8 +126,25 @@ impl Producer {
         self.handle.shared.accept(record).await
     }
 
-    /// Sends all accepted records without lingering, and waits until their deliveries are complete. Each [`Delivery`]
-    /// shows whether its record was stored. If the future is dropped, the records are still sent.
+    /// Sends all accepted records without lingering, and waits until their deliveries are complete. On success, all records
+    /// that this clone has accepted since its last flush are stored. If the future is dropped, the records are still sent,
+    /// and the next call reports their failures.
+    ///
+    /// Tasks that flush independently need a clone each, because a clone reports a failure only once.
+    ///
+    /// # Errors
+    /// The latest error of a [`Delivery`] of any clone, since the creation or the last flush of this one. Only the
+    /// deliveries show which records have failed. `OffsetUnknown` does not count, because its record is stored.
+    pub async fn try_flush(&self) -> Result<(), ProduceError> {
+        let known = self.known_failures.load(Ordering::Relaxed);
+        self.handle.shared.flush().await;
+        let failures = self.handle.shared.failures.get();
+        self.known_failures.fetch_max(failures.count, Ordering::Relaxed);
+        failures.latest.filter(|_| failures.count > known).map_or(Ok(()), Err)
+    }
+
+    /// Like [`try_flush`](Self::try_flush), but does not report failures.
+    #[deprecated(note = "use `try_flush`")]
     pub async fn flush(&self) {
         self.handle.shared.flush().await;
     }
@@ -126,7 +155,8 @@ impl Producer {
     }
 
     /// Rejects new records from all clones, and waits until all deliveries are complete. If the future is dropped, the
-    /// producer stays closed, and accepted records are still sent.
+    /// producer stays closed, and accepted records are still sent. [`try_flush`](Self::try_flush) reports their failures,
+    /// also afterwards.
     pub async fn close(&self) {
         self.handle.shared.close();
         self.handle.sender.wait().await;

@@ -1,22 +1,35 @@
 //! Queues: workers lease single messages, and acknowledge, release or reject each of them.
-//!
-//! | file | contents |
-//! |---|---|
-//! | `requests` | the two requests of a worker: receive and settle |
-//! | `options` | the settings of a worker |
-//! | `outcome` | what a handler returns, and how its message is then settled |
-//! | `settlement` | the body of a settlement |
-//! | `worker` | the loop that calls a handler for each message |
-//! | `lambda` | a worker for each invocation of a Lambda function |
 
+// | file | contents |
+// |---|---|
+// | `declare` | creates a queue or adds its topics |
+// | `message` | the contents of a message as Rust values |
+// | `requests` | the two requests of a worker: receive and settle |
+// | `options` | the settings of a worker |
+// | `outcome` | what a handler returns, and how its message is then settled |
+// | `settlement` | the body of a settlement |
+// | `failure` | the text that is stored with a failed message |
+// | `running` | a message whose handler runs, and the loss of its lease |
+// | `worker` | the loop that calls a handler for each message |
+// | `lambda` | a worker for each invocation of a Lambda function |
+
+mod declare;
+mod failure;
 mod lambda;
+mod message;
 mod options;
 mod outcome;
 mod requests;
+mod running;
 mod settlement;
 mod worker;
 
+pub use carnax_core::http::{
+    ReceiptResult, ReceiveResponse, ReceivedMessage, SettleResponse, SettleResult, dead_letter_header,
+};
+
 pub use lambda::LambdaHandler;
+pub use message::MessageExt;
 pub use options::WorkOptions;
 pub use outcome::{Outcome, Reject};
 pub use requests::{Queue, Receive, Settle};

@@ -5,9 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use carnax_core::http::{
-    AppendHead, AppendResponse, AtomicAppendResponse, PartitionFrame, content_type, header, write_frame,
-};
+use carnax_core::http::{AppendHead, AtomicAppendResponse, content_type, header, write_frame};
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::limits;
 use carnax_core::offset::Offset;
@@ -20,6 +18,11 @@ use crate::client::Client;
 use crate::error::RequestError;
 use crate::transport::{ApiRequest, ApiResponse, header_value, parse};
 
+pub use carnax_core::http::{AppendResponse, AppendResult, PartitionFrame};
+pub use carnax_core::record::{NewRecord, RecordRefused};
+
+pub use crate::batches::Batches;
+
 /// The most bytes that a fetch can request, and one more batch.
 const FETCH_RESPONSE_BYTES_MAX: usize = 2 * 16 * 1024 * 1024;
 
@@ -28,7 +31,8 @@ const FETCH_RESPONSE_BYTES_MAX: usize = 2 * 16 * 1024 * 1024;
 ///
 /// ```no_run
 /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
-/// use carnax::{FetchRequest, Offset, PartitionIndex};
+/// use carnax::raw::FetchRequest;
+/// use carnax::record::{Offset, PartitionIndex};
 ///
 /// let request = FetchRequest::new(PartitionIndex(0), Offset(0));
 /// let response = client.raw().fetch("flights", &request).await?;

@@ -47,7 +47,7 @@ pub(crate) struct Audit {
 impl Audit {
     pub(crate) async fn run(self, global: &GlobalOptions, out: &mut Output) -> anyhow::Result<()> {
         let client = global.client()?;
-        let topic = match client.admin().describe_topic(carnax_rpc::AUDIT_TOPIC).await {
+        let topic = match client.admin().topic_details(carnax_rpc::AUDIT_TOPIC).await {
             Err(error) if error.is(ErrorCode::TopicNotFound) => {
                 return Err(error).context("no audit log yet: it needs audit.enabled=1, and begins with the first authenticated request");
             }
@@ -58,7 +58,7 @@ impl Audit {
             "no audit log: an ordinary topic has the name {}",
             topic.name
         );
-        let end = topic.partition_offsets.first().context("the audit log has no partition")?;
+        let end = &topic.partition_offsets.first().context("the audit log has no partition")?.bounds;
         let mut consumer =
             client.consumer(topic.name.as_str()).start(Start::Timestamp(self.since)).build().await?;
         // By id, so that an outcome replaces its attempt, and a record that was written twice is shown once.

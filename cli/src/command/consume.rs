@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
-use carnax::{Client, ConsumedRecord, Consumer, Offset, PartitionIndex, Start, Timestamp, TopicResponse};
+use carnax::{
+    Client, ConsumedRecord, Consumer, Offset, PartitionIndex, Start, Timestamp, TopicDetailsResponse,
+};
 use carnax_core::json_record;
 use clap::{Args, ValueEnum};
 
@@ -123,7 +125,7 @@ impl Consume {
     pub(crate) async fn run(self, global: &GlobalOptions, out: &mut Output) -> anyhow::Result<()> {
         let client = global.client()?;
         // Read before the start positions, so that records appended in between are not awaited.
-        let topic = client.admin().describe_topic(&self.topic).await?;
+        let topic = client.admin().topic_details(&self.topic).await?;
         let ends = self.ends(&topic);
         if matches!(self.from, Some(Start::Offset(_))) && ends.len() > 1 && self.group.is_none() {
             return Err(UsageError("--from OFFSET requires a single --partition").into());
@@ -170,10 +172,11 @@ impl Consume {
     }
 
     /// The high watermarks of the partitions to read.
-    fn ends(&self, topic: &TopicResponse) -> BTreeMap<PartitionIndex, Offset> {
+    fn ends(&self, topic: &TopicDetailsResponse) -> BTreeMap<PartitionIndex, Offset> {
         let selected = topic
             .partition_offsets
             .iter()
+            .map(|details| &details.bounds)
             .filter(|bounds| self.partition.is_empty() || self.partition.contains(&bounds.partition.0));
         selected.map(|bounds| (bounds.partition, bounds.high_watermark)).collect()
     }
@@ -182,7 +185,7 @@ impl Consume {
 /// Prints the records of a consumer without a group, and those of the partitions that are added to a `followed` topic.
 async fn read(
     mut consumer: Consumer,
-    followed: Option<(&Client, &TopicResponse)>,
+    followed: Option<(&Client, &TopicDetailsResponse)>,
     mut limits: Limits,
     writer: &mut RecordWriter<'_>,
 ) -> anyhow::Result<()> {
@@ -211,10 +214,10 @@ async fn read(
 /// Returns a consumer with the same positions that also reads new partitions, from their first records.
 async fn with_new_partitions(
     client: &Client,
-    topic: &TopicResponse,
+    topic: &TopicDetailsResponse,
     consumer: Consumer,
 ) -> anyhow::Result<Consumer> {
-    let current = client.admin().describe_topic(topic.name.as_str()).await?;
+    let current = client.admin().topic_details(topic.name.as_str()).await?;
     // The next fetch reports a topic that was created again.
     if current.topic_id != topic.topic_id || current.partition_offsets.len() <= consumer.partitions().count()
     {

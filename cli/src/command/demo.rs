@@ -107,8 +107,12 @@ async fn read(
 }
 
 async fn high_watermarks(client: &Client) -> Result<BTreeMap<PartitionIndex, Offset>> {
-    let topic = client.admin().describe_topic(TOPIC).await?;
-    Ok(topic.partition_offsets.iter().map(|bounds| (bounds.partition, bounds.high_watermark)).collect())
+    let topic = client.admin().topic_details(TOPIC).await?;
+    Ok(topic
+        .partition_offsets
+        .iter()
+        .map(|details| (details.bounds.partition, details.bounds.high_watermark))
+        .collect())
 }
 
 /// Checks that the offsets are dense, and that each carrier has the records of the input, in order.

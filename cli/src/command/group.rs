@@ -105,7 +105,7 @@ impl Group {
             }
             Self::Delete { group, confirmation } => {
                 if confirmation.is_needed() {
-                    let offsets = admin.describe_group(&group).await?.offsets;
+                    let offsets = admin.group_details(&group).await?.description.offsets;
                     confirmation.ask(&format!("delete group {group} with {offsets} offsets for good?"))?;
                 }
                 let deleted = admin.delete_group(&group).await?;

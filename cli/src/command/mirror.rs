@@ -6,6 +6,7 @@
 
 mod batches;
 mod clusters;
+mod description;
 mod destination;
 mod groups;
 mod managed;

@@ -89,9 +89,9 @@ impl Clusters {
     fn copied(&self, topic: &str) -> u64 {
         let client =
             Client::builder().endpoints([&self.destination.endpoint]).build().expect("valid endpoint");
-        let described = self.runtime.block_on(client.admin().describe_topic(topic));
+        let described = self.runtime.block_on(client.admin().topic_details(topic));
         let bounds = described.map(|topic| topic.partition_offsets).unwrap_or_default();
-        bounds.iter().map(|bounds| bounds.high_watermark.0).sum()
+        bounds.iter().map(|details| details.bounds.high_watermark.0).sum()
     }
 
     fn wait_until_copied(&self, topic: &str, records: u64) {

@@ -105,7 +105,7 @@ fn records_that_the_configuration_no_longer_accepts_are_copied() {
     }
     source.succeed(&mirror(&destination, &["t"]), b"");
     assert_eq!(destination.records("t"), source.records("t"));
-    let config = |server: &Server| server.admin(async |admin| admin.describe_topic("t").await).config;
+    let config = |server: &Server| server.admin(async |admin| admin.topic_details("t").await).config;
     assert_eq!(config(&destination), config(&source));
 
     // A restriction that only the destination has is intended.
@@ -121,7 +121,7 @@ fn the_next_mirror_restores_the_configuration_that_a_killed_one_has_replaced() {
     let [source, destination] = servers();
     create(&source, "t", 1);
     source.succeed(&mirror(&destination, &["t"]), b"");
-    let copy = || destination.admin(async |admin| admin.describe_topic("t").await);
+    let copy = || destination.admin(async |admin| admin.topic_details("t").await);
     let (id, empty) = (copy().topic_id, json!({ "start": 0, "end": 0 }));
     let stored = json!({
         "topic": "t", "source_topic": id, "destination_topic": id, "partition": 0, "source": empty, "destination": empty,

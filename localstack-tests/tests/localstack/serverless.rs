@@ -116,8 +116,8 @@ pub(crate) async fn messages_as_records(stack: &Stack) -> Result<()> {
     })
     .await?;
     ensure!(letters.iter().all(|letter| letter == "no flight"), "{letters:?}");
-    let partitions = admin.describe_topic("ordered").await?.partition_offsets;
-    let count: u64 = partitions.iter().map(|partition| partition.high_watermark.0).sum();
+    let partitions = admin.topic_details("ordered").await?.partition_offsets;
+    let count: u64 = partitions.iter().map(|partition| partition.bounds.high_watermark.0).sum();
     ensure!(count == 40, "{count} records from 40 messages");
     Ok(())
 }
@@ -135,8 +135,8 @@ pub(crate) async fn wakeups(stack: &Stack) -> Result<()> {
     ensure!(event.topic.as_str() == "waking" && event.partitions.len() == 1, "{event:?}");
     ensure!((event.partitions[0].from.0, event.partitions[0].to.0) == (0, 1), "{event:?}");
     wait::until("the wake-up has no pending records", async || {
-        let wakeups = client.admin().wakeups("waking").await?;
-        Ok((wakeups[0].pending_records == 0).then_some(()))
+        let wakeups = client.admin().wakeup_details("waking").await?;
+        Ok((wakeups[0].wakeup.pending_records == 0).then_some(()))
     })
     .await
 }
@@ -214,7 +214,7 @@ pub(crate) async fn queue_worker(stack: &Stack) -> Result<()> {
     }
     let wait_for_unfinished = async |expected: usize| {
         wait::until(&format!("the worker has left {expected} messages"), async || {
-            let state = admin.describe_queue(WORKER_QUEUE).await?;
+            let state = admin.queue_details(WORKER_QUEUE).await?.queue;
             Ok((state.backlog + state.leased + state.waiting == expected as u64).then_some(()))
         })
         .await
@@ -238,7 +238,7 @@ pub(crate) async fn node_worker(stack: &Stack) -> Result<()> {
     let client = client(stack)?;
     client.append().to("chores", carnax::Record::new("one")).send().await?;
     wait::until("the worker has acknowledged the message", async || {
-        let queue = client.admin().describe_queue("settling").await?;
+        let queue = client.admin().queue_details("settling").await?.queue;
         Ok((queue.totals.acknowledged == 1).then_some(()))
     })
     .await

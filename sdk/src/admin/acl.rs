@@ -1,5 +1,7 @@
 //! ACLs and users.
 
+mod parts;
+
 use carnax_core::access::Grant;
 use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
@@ -13,10 +15,21 @@ use super::Admin;
 use crate::error::RequestError;
 use crate::transport::{ApiRequest, percent_encoded};
 
+pub use parts::{Operation, Principal, Resource};
+
 /// More than all ACLs or users of a cluster take.
 const LIST_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Allows or denies an operation.
+///
+/// The fields are the text of the API, because a cluster can have ACLs that this version has no types for.
+///
+/// ```
+/// use carnax::admin::acl::{Acl, Operation, Principal, Resource};
+///
+/// let acl = Acl::allowing(Principal::Group("payments"), Operation::Read, Resource::Topic("pay.")).prefixed();
+/// assert_eq!(acl.operation(), Some(Operation::Read));
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Acl {
@@ -35,8 +48,65 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// Allows an operation on a resource.
+    pub fn allowing(principal: Principal<'_>, operation: Operation, resource: Resource<'_>) -> Self {
+        Self::of_text(
+            &principal.to_string(),
+            &operation.to_string(),
+            resource.resource_type(),
+            resource.name(),
+        )
+    }
+
+    /// Denies an operation on a resource, which overrides every permission except `Admin`.
+    pub fn denying(principal: Principal<'_>, operation: Operation, resource: Resource<'_>) -> Self {
+        Self { permission: "deny".to_owned(), ..Self::allowing(principal, operation, resource) }
+    }
+
     /// Allows an operation on the resource with a name.
+    #[deprecated(note = "use `allowing`")]
     pub fn allow(principal: &str, operation: &str, resource_type: &str, name: &str) -> Self {
+        Self::of_text(principal, operation, resource_type, name)
+    }
+
+    /// Denies an operation on the resource with a name.
+    #[deprecated(note = "use `denying`")]
+    pub fn deny(principal: &str, operation: &str, resource_type: &str, name: &str) -> Self {
+        Self { permission: "deny".to_owned(), ..Self::of_text(principal, operation, resource_type, name) }
+    }
+
+    /// Makes the name a prefix.
+    #[must_use]
+    pub fn prefixed(self) -> Self {
+        Self { pattern: "prefixed".to_owned(), ..self }
+    }
+
+    /// Returns the principal, unless this version does not know its type.
+    pub fn principal(&self) -> Option<Principal<'_>> {
+        Principal::from_text(&self.principal)
+    }
+
+    /// Returns the operation, unless this version does not know it.
+    pub fn operation(&self) -> Option<Operation> {
+        Operation::from_text(&self.operation)
+    }
+
+    /// Returns the resource, unless this version does not know its type. Its name can be a [prefix](Self::is_prefixed).
+    pub fn resource(&self) -> Option<Resource<'_>> {
+        Resource::from_text(&self.resource_type, &self.name)
+    }
+
+    /// Returns whether the name of the resource is a prefix.
+    pub fn is_prefixed(&self) -> bool {
+        self.pattern == "prefixed"
+    }
+
+    /// Returns whether it denies the operation.
+    pub fn is_deny(&self) -> bool {
+        self.permission == "deny"
+    }
+
+    fn of_text(principal: &str, operation: &str, resource_type: &str, name: &str) -> Self {
         Self {
             principal: principal.to_owned(),
             resource_type: resource_type.to_owned(),
@@ -45,17 +115,6 @@ impl Acl {
             operation: operation.to_owned(),
             permission: "allow".to_owned(),
         }
-    }
-
-    /// Denies an operation on the resource with a name.
-    pub fn deny(principal: &str, operation: &str, resource_type: &str, name: &str) -> Self {
-        Self { permission: "deny".to_owned(), ..Self::allow(principal, operation, resource_type, name) }
-    }
-
-    /// Makes the name a prefix.
-    #[must_use]
-    pub fn prefixed(self) -> Self {
-        Self { pattern: "prefixed".to_owned(), ..self }
     }
 }
 
@@ -129,7 +188,21 @@ impl Admin {
             .map(drop)
     }
 
-    /// Returns the ACL or grant that allows or denies an operation. The arguments are those of an [`Acl`].
+    /// Returns the ACL or grant that allows or denies an operation.
+    ///
+    /// # Errors
+    /// `invalid_value`; any other [`RequestError`].
+    pub async fn explain(
+        &self,
+        principal: Principal<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<AccessExplanation, RequestError> {
+        let (principal, operation) = (principal.to_string(), operation.to_string());
+        self.explain_access(&principal, &operation, resource.resource_type(), resource.name()).await
+    }
+
+    /// Like [`explain`](Self::explain), for text that a user has entered. The arguments are the fields of an [`Acl`].
     ///
     /// # Errors
     /// `invalid_value`; any other [`RequestError`].

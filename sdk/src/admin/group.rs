@@ -24,7 +24,7 @@ const TOPICS_QUERY_BYTES_MAX: usize = 4 * 1024;
 ///
 /// ```no_run
 /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
-/// use carnax::{ResetOffsetsRequest, ResetTo};
+/// use carnax::admin::{ResetOffsetsRequest, ResetTo};
 ///
 /// let admin = client.admin();
 /// for group in admin.list_groups("billing").await? {
@@ -61,10 +61,11 @@ impl Admin {
         }
     }
 
-    /// Returns a part of [`group_details`](Self::group_details), which new programs should use.
+    /// Returns a part of [`group_details`](Self::group_details).
     ///
     /// # Errors
     /// `group_not_found`; any other [`RequestError`].
+    #[deprecated(note = "use `group_details`")]
     pub async fn describe_group(&self, group: &str) -> Result<GroupResponse, RequestError> {
         Ok(self.group_details(group).await?.description)
     }

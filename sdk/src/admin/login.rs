@@ -1,6 +1,7 @@
 //! Signing in at the identity provider of a cluster, and the identity of a client.
 
 use std::fmt;
+use std::time::Duration;
 
 use carnax_core::access::Grant;
 use carnax_core::time::Timestamp;
@@ -53,6 +54,13 @@ pub struct Login {
     pub expires_in_ms: u64,
     /// For [`Admin::renew_login`]. If a renewal returns none, the previous one remains valid.
     pub refresh_token: Option<String>,
+}
+
+impl Login {
+    /// Returns the remaining lifetime of the token at the time of the response.
+    pub fn expires_in(&self) -> Duration {
+        Duration::from_millis(self.expires_in_ms)
+    }
 }
 
 impl Admin {

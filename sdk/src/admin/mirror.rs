@@ -2,6 +2,8 @@
 
 pub(crate) mod inspect;
 
+use std::time::Duration;
+
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use http::Method;
@@ -137,6 +139,20 @@ pub struct MirroredPartition {
 }
 
 /// Mirrors. An unknown name is `route_not_found`.
+impl Mirror {
+    /// Returns the lag of the slowest topic.
+    pub fn lag(&self) -> Duration {
+        Duration::from_secs(self.lag_seconds)
+    }
+}
+
+impl MirroredTopic {
+    /// Returns the time since `complete_at`, or since the start of the first copy.
+    pub fn lag(&self) -> Duration {
+        Duration::from_secs(self.lag_seconds)
+    }
+}
+
 impl Admin {
     /// Creates a mirror of the source with this name, or replaces its options.
     ///

@@ -13,7 +13,8 @@ use crate::transport::{ApiRequest, parse, percent_encoded};
 ///
 /// ```no_run
 /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
-/// use carnax::{PartitionIndex, Record};
+/// use carnax::record::PartitionIndex;
+/// use carnax::Record;
 ///
 /// let ledger = PartitionIndex(0);
 /// client.admin().set_fencing_token("ledger", ledger, Some("writer-2")).await?;

@@ -1,5 +1,7 @@
 //! Queues and their settings.
 
+use std::time::Duration;
+
 use carnax_core::http::{ConfigValue, PutQueueRequest, QueueResponse};
 use carnax_core::limits;
 use carnax_core::name::GroupName;
@@ -44,7 +46,7 @@ struct QueuePage {
 ///
 /// ```no_run
 /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
-/// let settings = carnax::PutQueue::new(["jobs"]).set("deliveries.max", "3").set("dead.letter.topic", "dead");
+/// let settings = carnax::admin::PutQueue::new(["jobs"]).set("deliveries.max", "3").set("dead.letter.topic", "dead");
 /// let queue = client.admin().put_queue("work", &settings).await?;
 /// println!("{} messages wait for a worker", queue.backlog);
 /// # Ok(())
@@ -55,6 +57,13 @@ pub struct PutQueue {
     topics: Vec<String>,
     /// Without the topics, which are not parsed yet.
     request: PutQueueRequest,
+}
+
+impl QueueDetails {
+    /// Returns [`oldest_age_ms`](QueueResponse::oldest_age_ms) as a duration.
+    pub fn oldest_age(&self) -> Option<Duration> {
+        self.queue.oldest_age_ms.map(Duration::from_millis)
+    }
 }
 
 impl PutQueue {
@@ -76,6 +85,11 @@ impl PutQueue {
         self.request.start = Some("latest".to_owned());
         self
     }
+
+    pub(crate) fn document(&self) -> Result<PutQueueRequest, RequestError> {
+        let topics = self.topics.iter().map(|topic| parse(topic)).collect::<Result<_, _>>()?;
+        Ok(PutQueueRequest { topics, ..self.request.clone() })
+    }
 }
 
 impl Admin {
@@ -87,20 +101,20 @@ impl Admin {
     /// consumer group has this name, or if `order` changes while delivered messages are unfinished; any other
     /// [`RequestError`].
     pub async fn put_queue(&self, queue: &str, settings: &PutQueue) -> Result<QueueResponse, RequestError> {
-        let topics = settings.topics.iter().map(|topic| parse(topic)).collect::<Result<_, _>>()?;
-        let document = PutQueueRequest { topics, ..settings.request.clone() };
+        let document = settings.document()?;
         self.send(&queue_request(Method::PUT, queue, "")?.json(&document)?, true).await?.json()
     }
 
-    /// Describes a queue, with its numbers of messages and its position in each partition.
+    /// Returns a part of [`queue_details`](Self::queue_details).
     ///
     /// # Errors
     /// `queue_not_found`; any other [`RequestError`].
+    #[deprecated(note = "use `queue_details`")]
     pub async fn describe_queue(&self, queue: &str) -> Result<QueueResponse, RequestError> {
         Ok(self.queue_details(queue).await?.queue)
     }
 
-    /// Describes a queue, also with its scheduled and kept messages, and whether it is paused.
+    /// Describes a queue, with its numbers of messages and its position in each partition.
     ///
     /// # Errors
     /// `queue_not_found`; any other [`RequestError`].
@@ -124,15 +138,16 @@ impl Admin {
         self.send(&queue_request(Method::POST, queue, "/resume")?, true).await?.json()
     }
 
-    /// Lists the queues whose names start with `prefix`, in order of their names, without their partitions.
+    /// Returns a part of [`list_queue_details`](Self::list_queue_details).
     ///
     /// # Errors
     /// Any [`RequestError`].
+    #[deprecated(note = "use `list_queue_details`")]
     pub async fn list_queues(&self, prefix: &str) -> Result<Vec<QueueResponse>, RequestError> {
         Ok(self.list_queue_details(prefix).await?.into_iter().map(|details| details.queue).collect())
     }
 
-    /// Like [`list_queues`](Self::list_queues), with the further fields of [`QueueDetails`].
+    /// Lists the queues whose names start with `prefix`, in order of their names, without their partitions.
     ///
     /// # Errors
     /// Any [`RequestError`].

@@ -15,12 +15,12 @@ use crate::transport::{ApiRequest, parse};
 /// The properties of a new access token. By default, it has no description, no expiry and no quotas.
 ///
 /// ```
-/// use carnax::{Grant, NewToken};
+/// use carnax::admin::{Grant, NewToken};
 ///
 /// let grant: Grant = "read:topic/orders*".parse()?;
 /// let token = NewToken::new([grant]).description("billing").expires_in(std::time::Duration::from_secs(30 * 86_400));
 /// # let _ = token;
-/// # Ok::<_, carnax::InvalidGrant>(())
+/// # Ok::<_, carnax::admin::InvalidGrant>(())
 /// ```
 #[derive(Debug, Clone)]
 pub struct NewToken {

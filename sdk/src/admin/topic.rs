@@ -21,7 +21,7 @@ use crate::transport::{ApiRequest, parse};
 /// Changes to a topic. All other properties keep their values.
 ///
 /// ```
-/// let change = carnax::AlterTopic::default().partitions(24).set("retention.ms", "-1").reset("retention.bytes");
+/// let change = carnax::admin::AlterTopic::default().partitions(24).set("retention.ms", "-1").reset("retention.bytes");
 /// # let _ = change;
 /// ```
 #[derive(Debug, Clone, Default)]
@@ -95,10 +95,11 @@ impl Admin {
         Ok(response.json::<DeletedTopicResponse>()?.topic_id)
     }
 
-    /// Returns a part of [`topic_details`](Self::topic_details), which new programs should use.
+    /// Returns a part of [`topic_details`](Self::topic_details).
     ///
     /// # Errors
     /// `topic_not_found`; any other [`RequestError`].
+    #[deprecated(note = "use `topic_details`")]
     pub async fn describe_topic(&self, topic: &str) -> Result<TopicResponse, RequestError> {
         self.send(&topic_request(Method::GET, topic, "")?, true).await?.json()
     }

@@ -57,10 +57,11 @@ impl Admin {
         self.send(&put_request(topic, wakeup, queue, window, Some(parse(for_queue)?))?, true).await?.json()
     }
 
-    /// Returns a part of [`wakeup_details`](Self::wakeup_details), which new programs should use.
+    /// Returns a part of [`wakeup_details`](Self::wakeup_details).
     ///
     /// # Errors
     /// `topic_not_found`; any other [`RequestError`].
+    #[deprecated(note = "use `wakeup_details`")]
     pub async fn wakeups(&self, topic: &str) -> Result<Vec<WakeupDescription>, RequestError> {
         Ok(self.wakeup_details(topic).await?.into_iter().map(|details| details.wakeup).collect())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::http::TopicResponse;
+use carnax_core::http::TopicDetailsResponse;
 use carnax_core::id::{PartitionIndex, TopicPartition};
 use carnax_core::limits;
 use carnax_core::offset::Offset;
@@ -105,7 +105,7 @@ impl ConsumerBuilder {
     /// Outside of a tokio runtime.
     pub async fn build(self) -> Result<Consumer, RequestError> {
         let name: TopicName = parse(&self.topic)?;
-        let topic = self.client.admin().describe_topic(name.as_str()).await?;
+        let topic = self.client.admin().topic_details(name.as_str()).await?;
         let count = topic.partitions;
         let partitions = match &self.partitions {
             Some(partitions) => partitions.clone(),
@@ -138,7 +138,7 @@ impl ConsumerBuilder {
 
     async fn start_offsets(
         &self,
-        topic: &TopicResponse,
+        topic: &TopicDetailsResponse,
         fetchers: &[Fetcher],
     ) -> Result<Vec<Offset>, RequestError> {
         let start_offset = |fetcher: &Fetcher| {
@@ -146,7 +146,8 @@ impl ConsumerBuilder {
             async move {
                 let partition = fetcher.source.id.partition;
                 let start = self.partition_starts.get(&partition).copied().unwrap_or(self.start);
-                let bounds = topic.partition_offsets.iter().find(|bounds| bounds.partition == partition);
+                let mut all = topic.partition_offsets.iter().map(|details| &details.bounds);
+                let bounds = all.find(|bounds| bounds.partition == partition);
                 let known = bounds.and_then(|bounds| match start {
                     Start::Offset(offset) => Some(offset),
                     Start::Earliest => Some(bounds.log_start_offset),

@@ -1,7 +1,11 @@
 //! The positions at which reading can start.
 
+use std::time::SystemTime;
+
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
+
+use crate::time::TimestampExt;
 
 /// The position at which reading starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +20,13 @@ pub enum Start {
     Timestamp(Timestamp),
     /// This many offsets before the end of each partition, or the first readable record if there are fewer.
     Last(u64),
+}
+
+impl Start {
+    /// Returns [`Start::Timestamp`] for a time.
+    pub fn at(time: SystemTime) -> Self {
+        Self::Timestamp(Timestamp::from_system_time(time))
+    }
 }
 
 /// The reaction if the next offset is outside the bounds of the partition, for example because its records were

@@ -25,7 +25,8 @@ use crate::transport::parse;
 /// # async fn example(client: carnax::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// use std::time::Duration;
 ///
-/// use carnax::{Assignor, OffsetReset};
+/// use carnax::consumer::OffsetReset;
+/// use carnax::group::Assignor;
 ///
 /// let mut consumer = client
 ///     .group("billing")

@@ -79,7 +79,8 @@ pub struct GroupConsumer {
 /// If the poll is dropped, the next one repeats the call.
 ///
 /// ```
-/// use carnax::{GroupConsumer, GroupPartition, RebalanceListener};
+/// use carnax::group::{GroupPartition, RebalanceListener};
+/// use carnax::GroupConsumer;
 /// use futures::future::BoxFuture;
 ///
 /// struct Flush;

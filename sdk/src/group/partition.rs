@@ -11,7 +11,8 @@ use crate::transport::parse;
 /// A partition, identified by the name of its topic.
 ///
 /// ```
-/// use carnax::{GroupPartition, PartitionIndex};
+/// use carnax::group::GroupPartition;
+/// use carnax::record::PartitionIndex;
 ///
 /// let partition = GroupPartition::new("flights", PartitionIndex(3))?;
 /// assert_eq!(partition.to_string(), "flights/3");

@@ -98,7 +98,8 @@ impl GroupConsumer {
     ///
     /// ```no_run
     /// # async fn example(client: carnax::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// use carnax::{OffsetReset, Record};
+    /// use carnax::consumer::OffsetReset;
+    /// use carnax::Record;
     ///
     /// let mut group = client.group("uppercase").topics(["words"]).offset_reset(OffsetReset::Earliest).build().await?;
     /// let stop = async { drop(tokio::signal::ctrl_c().await) };

@@ -21,7 +21,7 @@ const REQUEST_BYTES_MAX: usize = limits::REQUEST_BODY_BYTES_MAX / 2;
 /// ```no_run
 /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
 /// use std::time::Duration;
-/// use carnax::Compression;
+/// use carnax::record::Compression;
 ///
 /// let producer = client
 ///     .producer("flights")

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::delivery::Delivery;
 use super::encode;
 use super::error::ProduceError;
+use super::failures::FailureLog;
 use super::pending::PendingRecord;
 use super::queue::{AcceptedRecord, Queues};
 use super::settings::Settings;
@@ -34,6 +35,7 @@ pub(super) struct Shared {
     pub(super) wake: Notify,
     /// The number of the oldest record whose delivery is not complete.
     oldest: watch::Sender<Option<u64>>,
+    pub(super) failures: FailureLog,
 }
 
 impl fmt::Debug for Shared {
@@ -59,6 +61,7 @@ impl Shared {
             settings,
             wake: Notify::new(),
             oldest: watch::Sender::new(None),
+            failures: FailureLog::default(),
         }
     }
 
@@ -67,7 +70,8 @@ impl Shared {
     }
 
     /// Accepts a record, after waiting for memory.
-    pub(super) async fn accept(&self, record: Record) -> Result<Delivery, ProduceError> {
+    pub(super) async fn accept(&self, mut record: Record) -> Result<Delivery, ProduceError> {
+        record.start_delay(|| self.client.wall_time());
         self.check_size(&record).await?;
         if record.is_scheduled() {
             let checked = self.client.check_scheduling(&self.topic).await;
@@ -174,12 +178,15 @@ impl Shared {
             }
             _ => error,
         };
+        self.failures.add(&error);
         record.complete(Err(error));
     }
 
     /// Fails the records whose delivery timeout has passed. Returns their error if there are any.
     pub(super) fn fail_expired(&self) -> Option<ProduceError> {
-        let expired = self.lock().take_expired(Instant::now());
+        // Holds the lock, so that a flush does not see the records gone before they have failed.
+        let mut queues = self.lock();
+        let expired = queues.take_expired(Instant::now());
         if expired.is_empty() {
             return None;
         }
@@ -187,16 +194,16 @@ impl Shared {
         for record in expired {
             self.fail(record, error.clone());
         }
-        self.publish_progress();
+        self.oldest.send_replace(queues.oldest());
         Some(error)
     }
 
     pub(super) fn fail_queued(&self, error: &ProduceError) {
-        let queued = self.lock().take_all();
-        for (_, record) in queued {
+        let mut queues = self.lock();
+        for (_, record) in queues.take_all() {
             self.fail(record, error.clone());
         }
-        self.publish_progress();
+        self.oldest.send_replace(queues.oldest());
     }
 
     /// Holds the lock, so that an older value cannot replace a newer one.

@@ -8,6 +8,7 @@ use carnax_core::http::ReceivedMessage;
 use carnax_core::limits;
 use carnax_core::time::{Backoff, jitter};
 
+use super::failure::{chain, fitted, messages};
 use super::requests::Settle;
 use super::settlement::Entry;
 
@@ -40,8 +41,8 @@ pub struct Reject(#[source] Reason);
 
 /// A source of its own, because `anyhow` hides the type of the outermost error.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Reason(String);
+#[error("{}", .0.join(": "))]
+struct Reason(Vec<String>);
 
 impl From<()> for Outcome {
     fn from((): ()) -> Self {
@@ -52,7 +53,22 @@ impl From<()> for Outcome {
 impl Reject {
     /// The reason is stored with the dead message.
     pub fn new(reason: impl Display) -> Self {
-        Self(Reason(reason.to_string()))
+        Self(Reason(vec![reason.to_string()]))
+    }
+
+    /// Adds an error and its causes to the reason.
+    ///
+    /// ```
+    /// use carnax::queue::{MessageExt, Reject};
+    ///
+    /// let message = carnax::testing::message("many");
+    /// let count = message.json::<u32>().map_err(|error| Reject::new("invalid count").with_cause(error));
+    /// assert!(count.is_err());
+    /// ```
+    #[must_use]
+    pub fn with_cause(mut self, cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        self.0.0.extend(messages(&*cause.into()));
+        self
     }
 }
 
@@ -79,11 +95,10 @@ impl Settle {
         };
         let (queue, error): (_, &(dyn Error + 'static)) = (self.queue.name.as_str(), &*error);
         tracing::warn!(queue, %topic, %partition, %offset, deliveries, error, "handler failed");
-        let chain = || std::iter::successors(Some(error), |&error| error.source());
-        if let Some(Reason(reason)) = chain().find_map(|error| error.downcast_ref()) {
-            return self.reject_with_error(receipt, reason);
+        if let Some(Reason(reason)) = chain(error).find_map(|error| error.downcast_ref()) {
+            return self.reject_with_error(receipt, &fitted(reason));
         }
-        let text = chain().map(ToString::to_string).collect::<Vec<_>>().join(": ");
+        let text = fitted(&messages(error));
         if delay.is_some() {
             return self.release_with_error(receipt, delay, &text);
         }

@@ -10,6 +10,7 @@ use super::settlement::{Entry, Rejection, Settlement};
 use crate::admin::queue::{MESSAGES_RESPONSE_BYTES_MAX, queue_request};
 use crate::client::Client;
 use crate::error::RequestError;
+use crate::held_lease::OwnSettlement;
 use crate::retry::Operation;
 
 /// A queue as its workers use it. Most of them only need [`run`](Self::run). Clones are cheap.
@@ -52,7 +53,7 @@ pub struct Settle {
 }
 
 impl Client {
-    /// Returns the queue with this name, which [`Admin::put_queue`](crate::Admin::put_queue) creates.
+    /// Returns the queue with this name, which [`Queue::declare`] creates.
     pub fn queue(&self, name: impl Into<String>) -> Queue {
         Queue { client: self.clone(), name: name.into() }
     }
@@ -118,6 +119,8 @@ impl Receive {
         let mut operation = client.operation(true);
         operation.attempt_timeout += wait;
         operation.deadline += wait;
+        // The acknowledgements can apply although the receive is refused.
+        OwnSettlement::begin(&self.request.ack);
         client.execute(&request, operation).await?.json()
     }
 }
@@ -187,7 +190,8 @@ impl Settle {
     /// # Errors
     /// `queue_not_found`; any other [`RequestError`]. A lost lease is not an error.
     pub async fn send(self) -> Result<SettleResponse, RequestError> {
-        self.send_with_attempt_timeout(Duration::MAX).await
+        let settlement = OwnSettlement::begin(self.request.ended());
+        settlement.end(self.send_with_attempt_timeout(Duration::MAX).await)
     }
 
     /// Tries another frontend after at most this time.

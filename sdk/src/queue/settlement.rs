@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-const ERROR_BYTES_MAX: usize = 1_024;
+pub(super) const ERROR_BYTES_MAX: usize = 1_024;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Settlement {
@@ -39,6 +39,15 @@ impl Settlement {
     pub(super) fn is_empty(&self) -> bool {
         let Self { ack, release, renew, reject, postpone, .. } = self;
         ack.is_empty() && release.is_empty() && renew.is_empty() && reject.is_empty() && postpone.is_empty()
+    }
+
+    /// The receipts whose leases it ends.
+    pub(super) fn ended(&self) -> impl Iterator<Item = &String> {
+        let rejected = self.reject.iter().map(|rejection| match rejection {
+            Rejection::Receipt(receipt) | Rejection::WithError(Entry { receipt, .. }) => receipt,
+        });
+        let returned = self.release.iter().chain(&self.postpone).map(|entry| &entry.receipt);
+        self.ack.iter().chain(returned).chain(rejected)
     }
 
     /// Changes it to the nearest settlement that a server of version 0.3 accepts.

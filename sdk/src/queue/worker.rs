@@ -27,7 +27,9 @@ use tokio_util::sync::CancellationToken;
 use super::options::{Settings, WorkOptions};
 use super::outcome::{DELAY_MAX, HandlerResult, Outcome};
 use super::requests::{Queue, Settle};
+use super::running::Running;
 use crate::error::RequestError;
+use crate::held_lease::HeldLease;
 
 /// Short, because a worker that stops completes its last receive: a cancelled one could lease messages for no handler.
 const RECEIVE_WAIT: Duration = Duration::from_secs(2);
@@ -76,8 +78,9 @@ impl Queue {
     /// | returns `Ok(())` | is acknowledged |
     /// | returns `Ok` with an [`Outcome`] | is acknowledged, released, postponed or rejected |
     /// | returns the error [`Reject`](crate::Reject) | is dead, with this reason |
-    /// | returns another error, or panics | is released with the text and a [growing delay](WorkOptions::retry), and a warning is logged |
+    /// | returns another error, or panics | is released with the error, its causes and a [growing delay](WorkOptions::retry), and a warning is logged |
     /// | still runs | keeps its lease |
+    /// | loses its lease, and has not settled the message itself | may go to another worker. The handler is cancelled, and a warning is logged |
     ///
     /// The worker leases only messages that it starts at once. With `order=partition` or `order=key`, a message starts
     /// after the previous one of its partition or key is finished. The settings of the queue are read once, at the start.
@@ -95,7 +98,7 @@ impl Queue {
     /// ```no_run
     /// # async fn send_mail(_: &[u8]) -> std::io::Result<()> { Ok(()) }
     /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
-    /// use carnax::{ReceivedMessage, WorkOptions};
+    /// use carnax::queue::{ReceivedMessage, WorkOptions};
     ///
     /// let handler = |message: ReceivedMessage| async move { send_mail(&message.value.unwrap_or_default()).await };
     /// let options = WorkOptions::default().concurrency(8).until(tokio::signal::ctrl_c());
@@ -144,7 +147,7 @@ impl Queue {
         let config = tokio::select! {
             biased;
             () = &mut stop => return Ok(false),
-            described = Box::pin(admin.describe_queue(&self.name)) => described?.config,
+            described = Box::pin(admin.queue_details(&self.name)) => described?.queue.config,
         };
         let lease_ms = config.get(QueueConfig::LEASE_MS).and_then(|millis| millis.parse().ok());
         let lease_ms: u32 = lease_ms.unwrap_or(limits::QUEUE_LEASE_MS_DEFAULT);
@@ -195,8 +198,7 @@ struct Worker {
     /// Whether the latest receive has found nothing so far, and no settlement has ended since its start.
     seems_empty: bool,
     tasks: JoinSet<HandlerResult>,
-    /// The message of each task, without its contents.
-    running: BTreeMap<task::Id, ReceivedMessage>,
+    running: BTreeMap<task::Id, Running>,
     /// The results of handlers that are not sent yet.
     outcomes: Vec<(ReceivedMessage, HandlerResult)>,
     /// The receipts of a [failed receive](Received::Unacknowledged).
@@ -234,8 +236,9 @@ impl Worker {
                     settling = None;
                     // An outcome can make a message deliverable.
                     self.seems_empty = false;
-                    if let Err(error) = result {
-                        self.fail("settle", error);
+                    match result {
+                        Ok(results) => self.apply_renewals(results),
+                        Err(error) => self.fail("settle", error),
                     }
                 }
                 Some(result) = OptionFuture::from(receiving.as_mut()) => {
@@ -322,6 +325,7 @@ impl Worker {
         let (handler, limit) = (Arc::clone(&self.handler), self.time_limit);
         let deadline =
             self.deadline.filter(|deadline| deadline.saturating_duration_since(Instant::now()) < limit);
+        let lease = HeldLease::new(message.receipt.clone());
         // The call is part of the task, because a handler can also panic before it returns its future.
         let task = self.tasks.spawn(async move {
             if let Some(deadline) = deadline {
@@ -330,34 +334,46 @@ impl Worker {
             let result = tokio::time::timeout(limit, handler(message)).await;
             result.unwrap_or_else(|_| Err(format!("handler exceeded its time limit of {limit:?}").into()))
         });
-        self.running.insert(task.id(), position);
+        self.running.insert(task.id(), Running::new(position, lease, task));
     }
 
     fn finish(&mut self, joined: Result<(task::Id, HandlerResult), JoinError>) {
         let (id, result) = joined.unwrap_or_else(|error| (error.id(), Err(error.to_string().into())));
-        let message = self.running.remove(&id).expect("each task has a message");
-        self.outcomes.push((message, result));
+        let running = self.running.remove(&id).expect("each task has a message");
+        if let Some(message) = running.finish(&self.queue.name, self.lease) {
+            self.outcomes.push((message, result));
+        }
     }
 
-    fn next_settlement(&mut self) -> Option<Request<()>> {
+    /// The results for handlers that still run are those of renewals.
+    fn apply_renewals(&mut self, results: Vec<ReceiptResult>) {
+        let results: BTreeMap<_, _> =
+            results.into_iter().map(|entry| (entry.receipt, entry.result)).collect();
+        for running in self.running.values_mut() {
+            if let Some(result) = running.receipt().and_then(|receipt| results.get(receipt)) {
+                running.renewed(&self.queue.name, *result);
+            }
+        }
+    }
+
+    fn next_settlement(&mut self) -> Option<Request<Vec<ReceiptResult>>> {
         let mut settle =
             self.unacknowledged.drain(..).fold(self.queue.settle().lease(self.lease), Settle::ack);
         for (message, result) in self.outcomes.drain(..) {
             settle = settle.result(message, result, self.backoff);
         }
         if std::mem::take(&mut self.is_renewal_due) {
-            settle = self.running.values().fold(settle, |settle, message| settle.renew(&message.receipt));
+            settle = self.running.values().filter_map(Running::receipt).fold(settle, Settle::renew);
         }
         if settle.request.is_empty() {
             return None;
         }
         let (queue, timeout) = (self.queue.name.clone(), self.settlement_timeout());
-        // A renewal also fails if the handler has acknowledged its message in an append.
         let acknowledged = settle.request.ack.len();
         Some(Box::pin(async move {
             let results = send_to_any_version(settle, timeout).await?.results;
             warn_of_lost_leases(&queue, results.get(..acknowledged).unwrap_or_default());
-            Ok(())
+            Ok(results)
         }))
     }
 

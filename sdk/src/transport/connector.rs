@@ -22,7 +22,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Connection for T {}
 ///
 /// ```no_run
 /// use std::io;
-/// use carnax::{Connection, Connector};
+/// use carnax::client::{Connection, Connector};
 /// use futures::future::BoxFuture;
 ///
 /// /// Connects to all endpoints through one Unix socket.

@@ -95,7 +95,7 @@ async fn wakeup_calls_send_the_documented_requests() {
         let window = Some(Duration::from_millis(5));
         let made = admin.put_wakeup("t", "w", "https://q.example/1/w", window).await.unwrap();
         assert_eq!((made.name.as_str(), made.pending_records), ("w", 7));
-        assert_eq!(admin.wakeups("t").await.unwrap(), [made]);
+        assert_eq!(admin.wakeup_details("t").await.unwrap()[0].wakeup, made);
         admin.delete_wakeup("t", "w").await.unwrap();
         let wrong = admin.delete_wakeup("t", "../x").await.unwrap_err();
         assert!(matches!(wrong, RequestError::Invalid { .. }), "{wrong:?}");
@@ -120,7 +120,7 @@ async fn group_calls_send_the_documented_requests() {
         assert_eq!(names, ["g".parse().unwrap(), "g2".parse().unwrap()], "both pages");
         let offsets = admin.group_offsets("g", &["t", "u"]).await.unwrap();
         assert_eq!((offsets.offsets.len(), offsets.lag), (2, 7), "sum of both pages");
-        assert_eq!(admin.describe_group("g").await.unwrap().epoch, 4);
+        assert_eq!(admin.group_details("g").await.unwrap().description.epoch, 4);
         let entry = OffsetEntry {
             topic: "t".parse().unwrap(),
             topic_id: None,
@@ -138,7 +138,7 @@ async fn group_calls_send_the_documented_requests() {
         change.settings.insert("group.retention.ms".into(), None);
         assert!(admin.alter_settings(&change).await.unwrap().settings.is_empty());
         assert!(admin.settings().await.unwrap().settings.is_empty());
-        assert!(admin.describe_group("a\nb").await.is_err() && admin.delete_group("").await.is_err());
+        assert!(admin.group_details("a\nb").await.is_err() && admin.delete_group("").await.is_err());
     })
     .await;
     let lines: Vec<String> = server

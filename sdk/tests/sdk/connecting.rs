@@ -40,7 +40,7 @@ async fn server() -> Server {
 /// The error of a request, and the time that it took.
 async fn ask(client: &Client) -> (RequestError, Duration) {
     let started = Instant::now();
-    let error = client.admin().describe_topic("t").await.unwrap_err();
+    let error = client.admin().topic_details("t").await.unwrap_err();
     (error, started.elapsed())
 }
 

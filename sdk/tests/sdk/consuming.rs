@@ -32,7 +32,7 @@ async fn filled(partitions: u32, records: u64) -> (Log, Server) {
             drop(producer.send(record).await.unwrap());
         }
         if number % 10 == 9 {
-            producer.flush().await;
+            producer.try_flush().await.unwrap();
         }
     }
     producer.close().await;

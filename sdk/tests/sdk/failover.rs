@@ -18,13 +18,13 @@ async fn a_client_uses_one_endpoint_until_it_fails_or_responds_with_503() {
     let last = serve(log).await;
     let client = client_builder([&first, &draining, &last]).build().unwrap();
     for _ in 0..3 {
-        in_time(client.admin().describe_topic("t")).await.unwrap();
+        in_time(client.admin().topic_details("t")).await.unwrap();
     }
     assert_eq!(first.received_count(), 3);
     assert_eq!(draining.received_count() + last.received_count(), 0);
     drop(first);
     for _ in 0..3 {
-        in_time(client.admin().describe_topic("t")).await.unwrap();
+        in_time(client.admin().topic_details("t")).await.unwrap();
     }
     assert_eq!(draining.received_count(), 1, "a failed endpoint is avoided");
     assert_eq!(last.received_count(), 3);
@@ -74,7 +74,7 @@ async fn an_unknown_outcome_is_retried_only_for_idempotent_calls() {
     assert!(matches!(error, RequestError::Lost { .. }), "{error:?}");
     assert_eq!(server.received_count(), 1);
     assert_eq!(error.side_effects(), SideEffects::Possible);
-    let error = in_time(admin.describe_topic("t")).await.unwrap_err();
+    let error = in_time(admin.topic_details("t")).await.unwrap_err();
     assert!(matches!(error, RequestError::GaveUp { attempts: 2, .. }), "{error:?}");
     assert_eq!(error.side_effects(), SideEffects::Possible, "the first attempt may have taken effect");
 }
@@ -93,11 +93,11 @@ async fn retries_respect_retry_after_and_the_operation_timeout() {
     .await;
     let client = client(&server);
     let start = Instant::now();
-    let error = client.admin().describe_topic("t").await.unwrap_err();
+    let error = client.admin().topic_details("t").await.unwrap_err();
     assert!(error.is(ErrorCode::TopicNotFound), "{error:?}");
     assert!(start.elapsed() >= Duration::from_secs(7), "{:?}", start.elapsed());
     let start = Instant::now();
-    let error = client.admin().describe_topic("t").await.unwrap_err();
+    let error = client.admin().topic_details("t").await.unwrap_err();
     assert!(error.is(ErrorCode::TooManyRequests) && error.retryable(), "{error:?}");
     assert!(start.elapsed() < Duration::from_secs(60), "the requested delay exceeds the timeout");
 }
@@ -116,7 +116,7 @@ async fn a_last_attempt_that_is_cut_off_does_not_hide_the_error_before_it() {
     })
     .await;
     let client = client_builder([&server]).operation_timeout(Duration::from_secs(1)).build().unwrap();
-    let error = client.admin().describe_topic("t").await.unwrap_err();
+    let error = client.admin().topic_details("t").await.unwrap_err();
     assert!(error.is(ErrorCode::NoQuorum), "{error:?}");
     assert!(matches!(error, RequestError::GaveUp { attempts: 2, .. }), "{error:?}");
 }
@@ -138,7 +138,7 @@ async fn the_delay_after_too_many_requests_does_not_increase() {
     .await;
     let client = client_builder([&server]).operation_timeout(Duration::from_secs(60)).build().unwrap();
     let start = Instant::now();
-    let error = client.admin().describe_topic("t").await.unwrap_err();
+    let error = client.admin().topic_details("t").await.unwrap_err();
     assert!(error.is(ErrorCode::TopicNotFound), "{error:?}");
     let waited = start.elapsed();
     let requested = Duration::from_secs(REJECTIONS as u64);
@@ -153,9 +153,9 @@ async fn unexpected_responses_of_a_proxy_are_errors() {
     })
     .await;
     let client = client_builder([&server]).operation_timeout(Duration::from_millis(400)).build().unwrap();
-    let error = in_time(client.admin().describe_topic("a")).await.unwrap_err();
+    let error = in_time(client.admin().topic_details("a")).await.unwrap_err();
     assert!(error.retryable() && server.received().len() > 1, "{error:?}");
-    let error = in_time(client.admin().describe_topic("b")).await.unwrap_err();
+    let error = in_time(client.admin().topic_details("b")).await.unwrap_err();
     assert!(matches!(&error, RequestError::Answer { status: 404, .. }), "{error:?}");
     assert!(!error.retryable());
 }
@@ -194,7 +194,7 @@ async fn names_that_would_change_the_path_are_not_sent() {
     let server = Server::start(|_| async { Reply::problem(ErrorCode::TopicNotFound, |_| {}) }).await;
     let admin = client(&server).admin();
     for name in ["", "a/b", "..", "a?b", "a b"] {
-        let error = in_time(admin.describe_topic(name)).await.unwrap_err();
+        let error = in_time(admin.topic_details(name)).await.unwrap_err();
         assert!(matches!(error, RequestError::Invalid { .. }), "{name}: {error:?}");
     }
     assert_eq!(server.received_count(), 0);

@@ -10,7 +10,7 @@ use carnax::{
 };
 use carnax_core::http::{
     AppendHead, OffsetResponse, PartitionFrame, PartitionOffsetResponse, PartitionResponse,
-    RaiseEpochRequest, SetFencingTokenRequest, TopicOffsetsResponse, read_envelope, read_frames,
+    RaiseEpochRequest, SetFencingTokenRequest, TopicOffsetsResponse, read_envelope_with_ack, read_frames,
 };
 use carnax_core::record::{Batch, set_base_offset};
 use http::{Method, Response};
@@ -166,7 +166,7 @@ impl State {
             Some(_) => return Reply::problem(ErrorCode::BodyMismatch, |_| {}),
             None => {}
         }
-        let (head, batches) = read_envelope(received.body.clone()).unwrap();
+        let (head, _, batches) = read_envelope_with_ack(received.body.clone()).unwrap();
         if let Some(refused) = self.check(&head) {
             return refused;
         }

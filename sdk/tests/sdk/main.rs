@@ -1,5 +1,6 @@
 //! Tests of the SDK with an HTTP server in the same process. A handler determines each response and each fault. Tests
 //! wait for conditions instead of sleeping, and check the requests that the server received.
+//! Those in the modules `external` use the program `carnax`.
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod admin;
@@ -7,9 +8,13 @@ mod appending;
 mod connecting;
 mod consuming;
 mod coordinator;
+mod dev;
+mod external;
 mod failover;
+mod flushing;
 mod grouping;
 mod idempotent;
+mod keys;
 mod listening;
 mod log;
 mod processing;
@@ -21,3 +26,4 @@ mod server;
 mod stopping;
 mod tls;
 mod tokens;
+mod values;

@@ -47,7 +47,7 @@ async fn keys_have_the_same_partitions_as_in_kafka_and_keep_their_order() {
             Record::new(format!("{number}")).with_key(format!("k{}", number % 7)).with_header("h", "v")
         });
         let deliveries = in_time(send_all(&producer, records)).await;
-        in_time(producer.flush()).await;
+        in_time(producer.try_flush()).await.unwrap();
         let mut expected: BTreeMap<u32, Vec<String>> = BTreeMap::new();
         for (number, delivery) in deliveries.into_iter().enumerate() {
             let stored = in_time(delivery).await.unwrap();
@@ -98,7 +98,7 @@ async fn requests_in_flight_per_partition_can_be_limited_and_flush_waits_for_all
     let others = send_all(&producer, ["b", "c", "d"].map(to_first)).await;
     let flush = tokio::spawn({
         let producer = producer.clone();
-        async move { producer.flush().await }
+        async move { producer.try_flush().await.unwrap() }
     });
     gate.add_permits(1);
     in_time(first).await.unwrap();
@@ -218,10 +218,10 @@ async fn keys_keep_their_order_when_partitions_are_added() {
     let key = |number: usize| format!("k{}", number % 9);
     let record = |number: usize| Record::new(number.to_string()).with_key(key(number));
     let before = in_time(send_all(&producer, (0..100).map(record))).await;
-    in_time(producer.flush()).await;
+    in_time(producer.try_flush()).await.unwrap();
     log.change(|state| state.partitions.extend([Default::default(), Default::default(), Default::default()]));
     let after = in_time(send_all(&producer, (100..300).map(record))).await;
-    in_time(producer.flush()).await;
+    in_time(producer.try_flush()).await.unwrap();
     for (deliveries, (first, count)) in [(before, (0, 2)), (after, (100, 5))] {
         let mut last: BTreeMap<String, Offset> = BTreeMap::new();
         for (number, delivery) in (first..).zip(deliveries) {
@@ -277,7 +277,7 @@ async fn failover_to_another_endpoint_keeps_all_records_in_order() {
         // Lets the sender run, so that it makes many requests.
         tokio::task::yield_now().await;
     }
-    in_time(producer.flush()).await;
+    in_time(producer.try_flush()).await.unwrap();
     deliveries.extend(in_time(send_all(&producer, last)).await);
     drop(producer);
     for delivery in deliveries {

@@ -286,8 +286,8 @@ async fn queues_are_put_listed_in_pages_and_deleted_at_most_once() {
     assert_eq!(put.path, "/v1/queues/a%2Fb");
     let expected = json!({ "topics": ["t"], "start": "latest", "config": { "order": "key" } });
     assert_eq!(serde_json::from_slice::<Value>(&put.body).unwrap(), expected);
-    let queues = in_time(admin.list_queues("a")).await.unwrap();
-    assert!(queues.iter().map(|queue| queue.name.as_str()).eq(["a/b", "a/c"]));
+    let queues = in_time(admin.list_queue_details("a")).await.unwrap();
+    assert!(queues.iter().map(|details| details.queue.name.as_str()).eq(["a/b", "a/c"]));
     assert!(in_time(admin.delete_queue("a/b")).await.is_err());
     assert_eq!(server.received_with(&Method::DELETE).len(), 1);
 }

@@ -17,7 +17,7 @@ async fn refused(mut problem: Value) -> RequestError {
     })
     .await;
     let client = client_builder([&server]).build().unwrap();
-    in_time(client.admin().describe_topic("t")).await.unwrap_err()
+    in_time(client.admin().topic_details("t")).await.unwrap_err()
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ async fn server(issued: &Issued) -> Server {
 
 /// Sends a request. The server responds with `topic_not_found`.
 async fn ask(client: &Client) -> RequestError {
-    in_time(client.admin().describe_topic("t")).await.unwrap_err()
+    in_time(client.admin().topic_details("t")).await.unwrap_err()
 }
 
 fn chain(error: &(dyn Error + 'static)) -> String {

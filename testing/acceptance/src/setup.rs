@@ -90,8 +90,8 @@ pub(crate) async fn alter_settings<V: AsRef<str>>(client: &Client, settings: &[(
 /// Waits until all wake-up events of the topic of the flights were sent.
 pub(crate) async fn wait_for_wakeups(client: &Client) -> Result<()> {
     wait::until("all wake-up events were sent", async || {
-        let wakeups = client.admin().wakeups(TOPIC).await?;
-        Ok(wakeups.iter().all(|wakeup| wakeup.pending_records == 0).then_some(()))
+        let wakeups = client.admin().wakeup_details(TOPIC).await?;
+        Ok(wakeups.iter().all(|details| details.wakeup.pending_records == 0).then_some(()))
     })
     .await
 }

@@ -30,8 +30,9 @@ const IN_FLIGHT_RECORDS_MAX: usize = 100_000;
 /// # Errors
 /// The topic cannot be read, or a value is not valid JSON.
 pub async fn read_json<T: DeserializeOwned>(client: &Client, topic: &str) -> Result<Vec<T>> {
-    let described = client.admin().describe_topic(topic).await.context("failed to describe the topic")?;
-    let expected: u64 = described.partition_offsets.iter().map(|bounds| bounds.high_watermark.0).sum();
+    let described = client.admin().topic_details(topic).await.context("failed to describe the topic")?;
+    let expected: u64 =
+        described.partition_offsets.iter().map(|details| details.bounds.high_watermark.0).sum();
     let mut consumer = client.consumer(topic).start(Start::Earliest).build().await?;
     let mut values = Vec::new();
     while (values.len() as u64) < expected {
@@ -185,8 +186,8 @@ async fn receive(
 /// The topic cannot be read, an offset is missing, or a record was changed.
 pub async fn read_flights(client: &Client, topic: &str, flights: &Flights) -> Result<StoredLines> {
     let mut consumer = client.consumer(topic).start(Start::Earliest).build().await?;
-    let topic = client.admin().describe_topic(topic).await.context("failed to describe the topic")?;
-    let expected: u64 = topic.partition_offsets.iter().map(|bounds| bounds.high_watermark.0).sum();
+    let topic = client.admin().topic_details(topic).await.context("failed to describe the topic")?;
+    let expected: u64 = topic.partition_offsets.iter().map(|details| details.bounds.high_watermark.0).sum();
     let mut stored = StoredLines::default();
     let mut read = 0;
     while read < expected {

@@ -95,9 +95,9 @@ impl LogBench {
 
     /// Prepares to read all records.
     pub(super) async fn catch_up(&self) -> anyhow::Result<CatchUp> {
-        let topic = self.client.admin().describe_topic(&self.topic).await?;
+        let topic = self.client.admin().topic_details(&self.topic).await?;
         let mut unread = BTreeMap::new();
-        for bounds in topic.partition_offsets {
+        for bounds in topic.partition_offsets.into_iter().map(|details| details.bounds) {
             if bounds.high_watermark > bounds.log_start_offset {
                 let position = bounds.log_start_offset;
                 let range = Unread { position, round_end: position, end: bounds.high_watermark };

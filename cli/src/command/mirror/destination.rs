@@ -9,6 +9,7 @@ use carnax::{
 use carnax_core::limits;
 use carnax_core::topic::{ConfigEntries, IgnoredEntry};
 
+use super::description::describe;
 use super::meter::Meter;
 use super::origins::FENCED_PARTITION;
 use super::progress::{PROGRESS_PARTITION, PROGRESS_TOPIC, Route};
@@ -91,7 +92,7 @@ pub(super) async fn ensure_topic(
 ) -> anyhow::Result<TopicResponse> {
     let name = source.name.as_str();
     let admin = destination.admin();
-    let topic = match admin.describe_topic(name).await {
+    let topic = match describe(&admin, name).await {
         Err(error) if error.is(ErrorCode::TopicNotFound) => {
             let config = source.config.iter().map(|(name, value)| match name.as_str() {
                 // Otherwise, the records would get the time of the copy.

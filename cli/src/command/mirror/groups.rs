@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carnax::{
     Client, CommitOffsetsRequest, ErrorCode, GroupName, GroupOffsetResponse, Offset, OffsetEntry,
-    PartitionIndex, TopicId, TopicName, TopicResponse,
+    PartitionIndex, TopicDetailsResponse, TopicId, TopicName,
 };
 use carnax_core::limits;
 use serde::Serialize;
@@ -180,17 +180,17 @@ fn replaces(source: &GroupOffsetResponse, current: Option<&GroupOffsetResponse>)
 /// Topics of the destination that were described for this translation.
 struct DestinationTopics<'a> {
     client: &'a Client,
-    described: BTreeMap<TopicName, TopicResponse>,
+    described: BTreeMap<TopicName, TopicDetailsResponse>,
 }
 
 impl DestinationTopics<'_> {
     async fn log_start(&mut self, topic: &TopicName, partition: PartitionIndex) -> anyhow::Result<Offset> {
         if !self.described.contains_key(topic) {
-            let described = self.client.admin().describe_topic(topic.as_str()).await?;
+            let described = self.client.admin().topic_details(topic.as_str()).await?;
             self.described.insert(topic.clone(), described);
         }
-        let bounds = &self.described[topic].partition_offsets;
-        let bounds = bounds.iter().find(|bounds| bounds.partition == partition);
+        let mut all = self.described[topic].partition_offsets.iter().map(|details| &details.bounds);
+        let bounds = all.find(|bounds| bounds.partition == partition);
         Ok(bounds.map_or(Offset::ZERO, |bounds| bounds.log_start_offset))
     }
 }

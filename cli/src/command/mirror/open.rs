@@ -9,6 +9,7 @@ use carnax::{Client, ErrorCode, FencingToken, Offset, TopicId, TopicName, TopicR
 use carnax_platform::entropy::{Entropy, SystemEntropy};
 
 use super::clusters::Clusters;
+use super::description::describe;
 use super::destination::{self, TopicPair};
 use super::meter::Meter;
 use super::offset_map::Span;
@@ -65,7 +66,7 @@ impl Opener<'_> {
 
     async fn prepare(&self, name: TopicName) -> anyhow::Result<Candidate> {
         let clusters = self.clusters;
-        let source = match clusters.source.admin().describe_topic(name.as_str()).await {
+        let source = match describe(&clusters.source.admin(), name.as_str()).await {
             Err(error) if error.is(ErrorCode::TopicNotFound) => bail!("it was deleted in the source"),
             described => described.with_context(|| format!("cannot describe topic {name} in the source"))?,
         };
@@ -106,7 +107,7 @@ impl Opener<'_> {
         let fencing_token = origins.token_of_copy(source_id, SystemEntropy.next_u64())?;
         let admin = self.clusters.destination.admin();
         admin.set_fencing_token(name.as_str(), FENCED_PARTITION, Some(fencing_token.as_str())).await?;
-        topic.copy = admin.describe_topic(name.as_str()).await?;
+        topic.copy = describe(&admin, name.as_str()).await?;
         let config = topic.copy.config.clone();
         Ok((topic, TopicPair { name, source_id, destination_id, progress_topic, fencing_token, config }))
     }

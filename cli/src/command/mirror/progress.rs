@@ -121,7 +121,7 @@ fn encode_record(record: &ProgressRecord) -> anyhow::Result<Bytes> {
 
 /// Fails if the destination is unreachable or refuses the access token.
 pub(super) async fn check_access(destination: &Client) -> anyhow::Result<()> {
-    match destination.admin().describe_topic(PROGRESS_TOPIC).await {
+    match destination.admin().topic_details(PROGRESS_TOPIC).await {
         Err(error) if !error.is(ErrorCode::TopicNotFound) => Err(error).context("cannot use the destination"),
         _ => Ok(()),
     }
@@ -130,13 +130,14 @@ pub(super) async fn check_access(destination: &Client) -> anyhow::Result<()> {
 /// Creates the topic if it does not exist, and returns its id.
 pub(super) async fn ensure_topic(destination: &Client) -> anyhow::Result<TopicId> {
     let admin = destination.admin();
-    let topic = match admin.describe_topic(PROGRESS_TOPIC).await {
-        Err(error) if error.is(ErrorCode::TopicNotFound) => {
-            admin.create_topic(PROGRESS_TOPIC, 1, &[("cleanup.policy", "compact")]).await
-        }
-        described => described,
+    let id = match admin.topic_details(PROGRESS_TOPIC).await {
+        Err(error) if error.is(ErrorCode::TopicNotFound) => admin
+            .create_topic(PROGRESS_TOPIC, 1, &[("cleanup.policy", "compact")])
+            .await
+            .map(|topic| topic.topic_id),
+        described => described.map(|topic| topic.topic_id),
     };
-    Ok(topic.context("cannot create the topic for the progress of the mirror")?.topic_id)
+    id.context("cannot create the topic for the progress of the mirror")
 }
 
 /// Reads the whole topic.

@@ -7,6 +7,7 @@ use carnax::{AlterTopic, Client, Offset, PartitionIndex, RequestError, TopicName
 use carnax_core::topic::ConfigEntries;
 
 use super::clusters::Clusters;
+use super::description::describe;
 use super::destination::{self, TopicPair};
 use super::meter::Meter;
 use super::offset_map::OffsetMap;
@@ -59,7 +60,7 @@ impl MirroredTopic {
     /// Looks for new records and partitions.
     pub(super) async fn begin_round(mut self, clusters: &Clusters) -> anyhow::Result<Self> {
         let name = self.pair.name.clone();
-        let described = clusters.source.admin().describe_topic(name.as_str()).await;
+        let described = describe(&clusters.source.admin(), name.as_str()).await;
         self.source = described.with_context(|| format!("cannot describe topic {name} in the source"))?;
         ensure!(self.source.topic_id == self.pair.source_id, SourceChanged(name, "was created again"));
         self.add_partitions(&clusters.destination).await?;
@@ -84,7 +85,7 @@ impl MirroredTopic {
             return Ok(());
         }
         let name = self.pair.name.as_str();
-        if destination.admin().describe_topic(name).await?.partitions < count {
+        if destination.admin().topic_details(name).await?.partitions < count {
             destination::add_partitions(destination, name, count).await?;
         }
         self.partitions.extend((known..count).map(|index| PartitionCopy {

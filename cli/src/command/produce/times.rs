@@ -20,7 +20,7 @@ impl Times {
     pub(super) async fn new(options: TimeOptions, client: &Client, topic: &str) -> anyhow::Result<Self> {
         let mut retention = None;
         if options.timestamp_field.is_some() {
-            let mut entries = client.admin().describe_topic(topic).await?.config;
+            let mut entries = client.admin().topic_details(topic).await?.config;
             entries.retain(|name, _| {
                 ["cleanup.policy", "message.timestamp.type", "retention.ms"].contains(&name.as_str())
             });

@@ -128,7 +128,7 @@ impl Redrive {
         let mut ends = BTreeMap::new();
         loop {
             let mut remaining = 0;
-            for position in admin.describe_queue(&progress).await?.partitions {
+            for position in admin.queue_details(&progress).await?.queue.partitions {
                 let end = ends.entry(position.partition).or_insert(position.high_watermark);
                 remaining += (*end).min(position.high_watermark).0.saturating_sub(position.start_offset.0);
             }
@@ -218,9 +218,10 @@ async fn put_progress(admin: &Admin, progress: &str, topic: &str) -> anyhow::Res
         dead_letter_topic: None,
     };
     let config = config.to_entries();
-    match admin.describe_queue(progress).await {
+    match admin.queue_details(progress).await {
         Ok(existing) => {
-            let is_progress = config.iter().all(|(name, value)| existing.config.get(name) == Some(value));
+            let is_progress =
+                config.iter().all(|(name, value)| existing.queue.config.get(name) == Some(value));
             ensure!(
                 is_progress,
                 "queue {progress} exists with other settings, and cannot store the progress"

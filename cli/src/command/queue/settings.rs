@@ -85,7 +85,7 @@ impl Alter {
             let usage = "no change given: use --config, --reset, --add-topic or --remove-topic";
             return Err(UsageError(usage).into());
         }
-        let existing = admin.describe_queue(&queue).await?;
+        let existing = admin.queue_details(&queue).await?.queue;
         let mut topics = topics_of(&existing);
         for topic in &remove_topic {
             ensure!(topics.remove(topic), "queue {queue} has no topic {topic:?}");

@@ -1,7 +1,7 @@
 //! `carnax topic delete`, `undelete`, `purge` and `list --deleted`.
 
 use anyhow::bail;
-use carnax::{Admin, DeletedTopic, RequestError, TopicResponse};
+use carnax::{Admin, DeletedTopic, RequestError, TopicDetailsResponse, TopicResponse};
 use carnax_core::id::TopicId;
 use carnax_core::time::Utc;
 use clap::Args;
@@ -59,7 +59,7 @@ impl Delete {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
         let Self { topic, purge, confirmation } = self;
         if confirmation.is_needed() {
-            confirmation.ask(&question(&admin.describe_topic(&topic).await?, purge))?;
+            confirmation.ask(&question(&admin.topic_details(&topic).await?, purge))?;
         }
         let topic_id =
             if purge { delete_and_purge(admin, &topic).await? } else { admin.delete_topic(&topic).await? };
@@ -163,8 +163,8 @@ fn row(topic: &DeletedTopic) -> Vec<String> {
 }
 
 /// The question before a topic is deleted, with the amount of data.
-fn question(topic: &TopicResponse, purge: bool) -> String {
-    let bounds = || topic.partition_offsets.iter();
+fn question(topic: &TopicDetailsResponse, purge: bool) -> String {
+    let bounds = || topic.partition_offsets.iter().map(|details| &details.bounds);
     let offsets: u64 = bounds().map(|bounds| bounds.high_watermark.since(bounds.log_start_offset)).sum();
     let bytes = HumanBytes(bounds().map(|bounds| bounds.bytes).sum());
     let has_table = topic.config.get("table.mode").is_some_and(|mode| mode != "off");

@@ -117,8 +117,8 @@ async fn append_and_expire(client: &Client) -> Result<()> {
         producer.close().await;
     }
     wait::until("all records have expired", async || {
-        let bounds = client.admin().describe_topic(EXPIRING).await?.partition_offsets;
-        let have_expired = bounds.iter().all(|bounds| bounds.log_start_offset.0 == APPENDS);
+        let partitions = client.admin().topic_details(EXPIRING).await?.partition_offsets;
+        let have_expired = partitions.iter().all(|details| details.bounds.log_start_offset.0 == APPENDS);
         Ok(have_expired.then_some(()))
     })
     .await

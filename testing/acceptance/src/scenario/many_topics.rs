@@ -34,7 +34,7 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
     ensure!(listed.len() == names.len(), "listed {} of {} topics", listed.len(), names.len());
     report.add(format!("listed in {:.2} s", started.elapsed().as_secs_f64()));
     measure("described", &names, &mut report, async |name| {
-        let topic = admin.describe_topic(name).await?;
+        let topic = admin.topic_details(name).await?;
         ensure!(topic.partitions == PARTITIONS, "wrong number of partitions: {topic:?}");
         Ok(())
     })

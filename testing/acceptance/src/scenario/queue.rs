@@ -86,7 +86,7 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
     let results: Vec<WorkResult> = traffic::read_json(&client, RESULTS).await?;
     let letters = read_dead_letters(&client).await?;
     check(&messages, &results, &letters)?;
-    let totals = client.admin().describe_queue(QUEUE).await?.totals;
+    let totals = client.admin().queue_details(QUEUE).await?.queue.totals;
     let stored = (results.len() as u64, letters.len() as u64);
     ensure!((totals.acknowledged, totals.dead_lettered) == stored, "{totals:?}, but stored {stored:?}");
     let repeated = results.iter().filter(|result| result.deliveries > 1).count();
@@ -129,13 +129,16 @@ fn start_workers(cluster: &mut ProcessCluster) -> Result<()> {
 }
 
 async fn wait_for(client: &Client, condition: &str, holds: impl Fn(&QueueResponse) -> bool) -> Result<()> {
-    wait::until(condition, async || Ok(holds(&client.admin().describe_queue(QUEUE).await?).then_some(())))
-        .await
+    wait::until(
+        condition,
+        async || Ok(holds(&client.admin().queue_details(QUEUE).await?.queue).then_some(())),
+    )
+    .await
 }
 
 async fn read_dead_letters(client: &Client) -> Result<Vec<ConsumedRecord>> {
-    let partitions = client.admin().describe_topic(DEAD).await?.partition_offsets;
-    let expected: u64 = partitions.iter().map(|bounds| bounds.high_watermark.0).sum();
+    let partitions = client.admin().topic_details(DEAD).await?.partition_offsets;
+    let expected: u64 = partitions.iter().map(|details| details.bounds.high_watermark.0).sum();
     let mut consumer = client.consumer(DEAD).start(Start::Earliest).build().await?;
     let mut letters = Vec::new();
     while (letters.len() as u64) < expected {

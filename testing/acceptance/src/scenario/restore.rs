@@ -125,10 +125,10 @@ async fn stall_archive(
     };
     store.refuse_puts(&BACKUP_KEYS);
     load.wait_for_appends(load.acknowledged().len() + appends).await?;
-    let bounds = client.admin().describe_topic(TOPIC).await?.partition_offsets;
+    let partitions = client.admin().topic_details(TOPIC).await?.partition_offsets;
     let objects = count_objects();
     let mut trimmed = 0;
-    for bounds in &bounds {
+    for bounds in partitions.into_iter().map(|details| details.bounds) {
         client.admin().trim(TOPIC, bounds.partition, bounds.high_watermark).await?;
         trimmed += bounds.high_watermark.0;
     }
@@ -238,9 +238,9 @@ async fn check_gaps_in_json(cluster: &ProcessCluster, restored: &Restored) -> Re
 
 /// Reads all records, also those after the skipped offsets.
 async fn read(client: &Client) -> Result<Records> {
-    let bounds = client.admin().describe_topic(TOPIC).await?.partition_offsets;
+    let partitions = client.admin().topic_details(TOPIC).await?.partition_offsets;
     let mut records = Records::new();
-    for bounds in bounds {
+    for bounds in partitions.into_iter().map(|details| details.bounds) {
         let partition: PartitionIndex = bounds.partition;
         let mut consumer =
             client.consumer(TOPIC).partitions([partition]).start(Start::Earliest).build().await?;

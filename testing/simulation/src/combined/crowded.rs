@@ -53,7 +53,7 @@ pub(super) async fn erase_key(seed: u64, recorder: Recorder) -> HostResult {
 pub(super) async fn delete_and_undelete(seed: u64, recorder: Recorder) -> HostResult {
     let mut user = User::administrator(seed);
     let admin = clients::client(&FRONTENDS, seed)?.admin();
-    let id = retry(async || admin.describe_topic(TABLE.topic).await).await.topic_id;
+    let id = retry(async || admin.topic_details(TABLE.topic).await).await.topic_id;
     wait_for_turn(&mut user.random).await;
     let sent = now();
     recorder.lock().pipeline.deletion = Some(sent..Duration::MAX);

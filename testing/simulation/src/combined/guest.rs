@@ -3,7 +3,8 @@
 
 use std::error::Error;
 
-use carnax::{Acl, Client, Quotas};
+use carnax::admin::acl::{Acl, Operation, Principal, Resource};
+use carnax::{Client, Quotas};
 use carnax_core::access::Token;
 use carnax_core::error_code::ErrorCode;
 use serde_json::json;
@@ -47,12 +48,14 @@ impl Guest {
         );
         let user = user?;
         if let Some(token) = user.token.as_ref().filter(|_| has_denies) {
-            let principal = format!("User:{}", token.parse::<Token>()?.id());
-            let deny =
-                |initial: char| Acl::deny(&principal, "read", "topic", &initial.to_string()).prefixed();
+            let id = token.parse::<Token>()?.id().to_string();
+            let principal = Principal::User(&id);
+            let deny = |initial: char| {
+                Acl::denying(principal, Operation::Read, Resource::Topic(&initial.to_string())).prefixed()
+            };
             let mut acls: Vec<_> =
                 ('a'..='z').filter(|initial| !INBOX.starts_with(*initial)).map(deny).collect();
-            acls.push(Acl::allow(&principal, "read", "topic", "*"));
+            acls.push(Acl::allowing(principal, Operation::Read, Resource::Topic("*")));
             retry(async || client.admin().add_acls(&acls).await).await;
             recorder.count("guests with denies");
         }

@@ -80,7 +80,7 @@ async fn drain<F: Future<Output = Result<u32>> + Send + 'static>(
     }
     let rate = f64::from(messages) / started.elapsed().as_secs_f64();
     ensure!(received == messages, "received {received} of {messages} messages");
-    let queue = clients[0].admin().describe_queue(name).await?;
+    let queue = clients[0].admin().queue_details(name).await?.queue;
     ensure!(queue.backlog + queue.leased + queue.waiting == 0, "unfinished messages: {queue:?}");
     Ok(rate)
 }

@@ -72,9 +72,9 @@ fn newest(changes: &Changes) -> BTreeMap<&str, usize> {
 }
 
 async fn read(client: &Client) -> Result<Changes> {
-    let topic = client.admin().describe_topic(TOPIC).await?;
+    let topic = client.admin().topic_details(TOPIC).await?;
     let mut changes = Changes::new();
-    for bounds in topic.partition_offsets {
+    for bounds in topic.partition_offsets.into_iter().map(|details| details.bounds) {
         let consumer = client.consumer(TOPIC).partitions([bounds.partition]).start(Start::Earliest);
         let mut consumer = consumer.build().await?;
         // The last record of a partition is the newest of its key, so compaction keeps it.

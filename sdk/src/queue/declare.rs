@@ -1,0 +1,84 @@
+//! Declares a queue. The API can only replace a whole queue, so this reads it, writes it with the missing topics, and checks
+//! the result.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::http::{ConfigValue, PutQueueRequest};
+use carnax_core::time::jitter;
+use carnax_core::topic::TopicName;
+use http::Method;
+
+use super::requests::Queue;
+use crate::admin::queue::{PutQueue, queue_request};
+use crate::error::RequestError;
+
+const WRITES_MAX: u32 = 10;
+/// Time for the write of another instance that has read the queue before this one wrote it. Half of it is random.
+const CHECK_DELAY: Duration = Duration::from_millis(500);
+
+impl Queue {
+    /// Creates the queue, or adds the topics that it lacks. Every instance of a program can call this at its start.
+    ///
+    /// It removes no topic, and the configuration applies only to a new queue. A queue that has all topics is only read.
+    /// Adding a topic is not atomic: a setting that another client changes at the same time can be lost. If the future is
+    /// dropped, the change may still be made.
+    ///
+    /// ```no_run
+    /// # async fn example(client: carnax::Client) -> Result<(), carnax::RequestError> {
+    /// use carnax::admin::PutQueue;
+    ///
+    /// client.topic("signups").declare(4, &[]).await?;
+    /// client.queue("mail").declare(&PutQueue::new(["signups"]).set("deliveries.max", "8")).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// `Invalid` without topics; `conflict` if other clients keep removing the topics; those of
+    /// [`put_queue`](crate::Admin::put_queue).
+    pub async fn declare(&self, settings: &PutQueue) -> Result<(), RequestError> {
+        let declared = settings.document()?;
+        if declared.topics.is_empty() {
+            return Err(RequestError::invalid("queue without topics"));
+        }
+        let mut writes = 0;
+        let mut failure = None;
+        while let Some(document) = self.missing_change(&declared).await? {
+            if writes == WRITES_MAX {
+                let detail =
+                    format!("queue replaced by another client during {WRITES_MAX} attempts to add topics");
+                return Err(
+                    failure.unwrap_or_else(|| self.client.refusal(ErrorCode::Conflict, &detail, |_| ()))
+                );
+            }
+            writes += 1;
+            let request = queue_request(Method::PUT, &self.name, "")?.json(&document)?;
+            // A retry needs a new read: the same body could undo what others have changed meanwhile.
+            failure = match self.client.execute_once(&request).await {
+                Err(error) if !error.retryable() => return Err(error),
+                result => result.err(),
+            };
+            tokio::time::sleep(jitter(CHECK_DELAY * writes, self.client.random())).await;
+        }
+        Ok(())
+    }
+
+    /// The document to write, unless the queue has all declared topics.
+    async fn missing_change(
+        &self,
+        declared: &PutQueueRequest,
+    ) -> Result<Option<PutQueueRequest>, RequestError> {
+        let existing = match self.client.admin().queue_details(&self.name).await {
+            Err(error) if error.is(ErrorCode::QueueNotFound) => return Ok(Some(declared.clone())),
+            details => details?.queue,
+        };
+        let topics: BTreeSet<&TopicName> = existing.topics.iter().chain(&declared.topics).collect();
+        Ok((topics.len() > existing.topics.len()).then(|| PutQueueRequest {
+            topics: topics.into_iter().cloned().collect(),
+            start: declared.start.clone(),
+            config: existing.config.into_iter().map(|(name, value)| (name, ConfigValue(value))).collect(),
+        }))
+    }
+}

@@ -1,0 +1,13 @@
+//! One topic, and one key in it: read the key, follow it, and append if it is unchanged.
+
+mod conditional;
+mod handle;
+mod key;
+mod scan;
+mod stream;
+
+pub use carnax_core::id::TopicId;
+pub use carnax_core::topic::TopicName;
+
+pub use handle::Topic;
+pub use key::Key;

@@ -1,0 +1,69 @@
+//! The handle of a topic.
+
+use bytes::Bytes;
+use carnax_core::error_code::ErrorCode;
+use carnax_core::http::AtomicAppendResponse;
+
+use super::key::Key;
+use crate::client::Client;
+use crate::error::RequestError;
+use crate::record::Record;
+
+/// A topic: declares it, appends to it, and gives access to single keys. Clones are cheap.
+///
+/// ```no_run
+/// # async fn example(client: carnax::Client) -> anyhow::Result<()> {
+/// let prices = client.topic("prices");
+/// prices.declare(4, &[("cleanup.policy", "compact")]).await?;
+/// prices.append([carnax::Record::json(&12.5)?.with_key("hat")]).await?;
+/// if let Some(record) = prices.key("hat").latest().await? {
+///     println!("{}", record.json::<f64>()?);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+pub struct Topic {
+    client: Client,
+    name: String,
+}
+
+impl Client {
+    /// Returns the topic with this name, without a request.
+    pub fn topic(&self, name: impl Into<String>) -> Topic {
+        Topic { client: self.clone(), name: name.into() }
+    }
+}
+
+impl Topic {
+    /// Creates the topic if it is missing, and never changes an existing one. Every instance of a program can call this at
+    /// its start. If the future is dropped, the topic may still be created.
+    ///
+    /// # Errors
+    /// `invalid_value` for an invalid configuration; any other [`RequestError`].
+    pub async fn declare(&self, partitions: u32, config: &[(&str, &str)]) -> Result<(), RequestError> {
+        match self.client.admin().create_topic(&self.name, partitions, config).await {
+            Err(error) if error.is(ErrorCode::TopicExists) => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    /// Stores all records or none, in one [request](crate::append::AtomicAppend::send). For many appends, a
+    /// [`Producer`](crate::Producer) is faster. If the future is dropped, the records may still be stored.
+    ///
+    /// # Errors
+    /// Those of that request.
+    pub async fn append(
+        &self,
+        records: impl IntoIterator<Item = Record>,
+    ) -> Result<AtomicAppendResponse, RequestError> {
+        let append =
+            records.into_iter().fold(self.client.append(), |append, record| append.to(&self.name, record));
+        append.send().await
+    }
+
+    /// Returns a key of at most 4,096 bytes, without a request.
+    pub fn key(&self, key: impl AsRef<[u8]>) -> Key {
+        Key::new(self.client.clone(), self.name.clone(), Bytes::copy_from_slice(key.as_ref()))
+    }
+}

@@ -1,0 +1,115 @@
+//! The records of a key as a stream.
+
+use std::time::Duration;
+
+use carnax_core::offset::Offset;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use tokio::time::Instant;
+
+use super::key::Key;
+use super::scan::Scanner;
+use crate::consumer::ConsumedRecord;
+use crate::error::RequestError;
+
+/// Also the longest time until a follower notices that its key has moved.
+const FOLLOW_WAIT: Duration = Duration::from_secs(10);
+/// The header of the last record that followers of a key get.
+const END_HEADER: &str = "end";
+
+struct Cursor {
+    key: Key,
+    follows: bool,
+    /// None if the partition must be checked.
+    scanner: Option<Scanner>,
+    /// None for the log start.
+    next: Option<Offset>,
+    /// The high watermark of the first response.
+    end: Option<Offset>,
+    is_done: bool,
+}
+
+impl Key {
+    /// Returns the records that the key has now, the oldest first.
+    ///
+    /// The stream ends after an error: one of [`latest`](Self::latest), or `offset_below_log_start` if retention has
+    /// removed offsets that it has not read yet.
+    ///
+    /// ```no_run
+    /// # async fn example(client: carnax::Client) -> anyhow::Result<()> {
+    /// use futures::TryStreamExt;
+    ///
+    /// let mut balance = 0;
+    /// let mut transfers = client.topic("accounts").key("ada").records();
+    /// while let Some(transfer) = transfers.try_next().await? {
+    ///     balance += transfer.json::<i64>()?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn records(&self) -> BoxStream<'static, Result<ConsumedRecord, RequestError>> {
+        self.stream(None, false)
+    }
+
+    /// Like [`records`](Self::records), for those after an offset.
+    pub fn records_after(&self, offset: Offset) -> BoxStream<'static, Result<ConsumedRecord, RequestError>> {
+        self.stream(Some(offset), false)
+    }
+
+    /// Like [`records`](Self::records), and then waits for new ones. It ends after a record with a header named `end`.
+    pub fn follow(&self) -> BoxStream<'static, Result<ConsumedRecord, RequestError>> {
+        self.stream(None, true)
+    }
+
+    /// Like [`follow`](Self::follow), for the records after an offset.
+    pub fn follow_after(&self, offset: Offset) -> BoxStream<'static, Result<ConsumedRecord, RequestError>> {
+        self.stream(Some(offset), true)
+    }
+
+    fn stream(
+        &self,
+        after: Option<Offset>,
+        follows: bool,
+    ) -> BoxStream<'static, Result<ConsumedRecord, RequestError>> {
+        let next = after.map(|offset| Offset(offset.0.saturating_add(1)));
+        let cursor = Cursor { key: self.clone(), follows, scanner: None, next, end: None, is_done: false };
+        let pages = stream::try_unfold(cursor, |mut cursor| async move {
+            if cursor.is_done {
+                return Ok::<_, RequestError>(None);
+            }
+            let records = cursor.read().await?;
+            Ok(Some((stream::iter(records).map(Ok), cursor)))
+        });
+        pages.try_flatten().boxed()
+    }
+}
+
+impl Cursor {
+    async fn read(&mut self) -> Result<Vec<ConsumedRecord>, RequestError> {
+        let scanner = match self.scanner.take() {
+            Some(scanner) => scanner,
+            None => self.key.scanner().await?,
+        };
+        let started = Instant::now();
+        let mut page =
+            scanner.page(self.next, if self.follows { FOLLOW_WAIT } else { Duration::ZERO }).await?;
+        self.next = Some(page.next_offset);
+        let is_last = |record: &ConsumedRecord| record.headers.iter().any(|header| header.key == END_HEADER);
+        if !self.follows {
+            self.is_done =
+                page.next_offset >= page.high_watermark.min(*self.end.get_or_insert(page.high_watermark));
+        } else if let Some(index) = page.records.iter().position(is_last) {
+            page.records.truncate(index + 1);
+            self.is_done = true;
+        } else if page.records.is_empty() {
+            // Prevents a busy loop if the server does not wait.
+            if started.elapsed() < FOLLOW_WAIT / 2 {
+                tokio::time::sleep(scanner.client.backoff(2)).await;
+            }
+            // A key that has moved is silent, so the next read checks its partition.
+            return Ok(Vec::new());
+        }
+        self.scanner = Some(scanner);
+        Ok(page.records)
+    }
+}

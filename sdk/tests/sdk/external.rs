@@ -1,0 +1,188 @@
+//! Declarations, lost leases, stored reasons and ACLs on a real server.
+
+use std::time::Duration;
+
+use anyhow::anyhow;
+use carnax::admin::acl::{Acl, Operation, Principal, Resource};
+use carnax::admin::{MessageState, PutQueue};
+use carnax::error::ErrorCode;
+use carnax::queue::{MessageExt, ReceivedMessage, Reject, WorkOptions};
+use carnax::{Client, Record};
+use futures::future::try_join_all;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use crate::dev::{Dev, forward};
+use crate::server::{Received, Reply, Server, client, in_time};
+
+#[tokio::test]
+#[ignore = "needs the program carnax"]
+async fn declarations_add_what_is_missing_and_change_nothing_else() {
+    let dev = Dev::start();
+    let (client, admin) = (dev.client(), dev.client().admin());
+    for (name, partitions) in [("a", 2), ("a", 5), ("b", 1), ("c", 1)] {
+        in_time(client.topic(name).declare(partitions, &[])).await.unwrap();
+    }
+    assert_eq!(admin.topic_details("a").await.unwrap().partitions, 2);
+    assert!(client.topic("d").declare(1, &[("no.such", "1")]).await.unwrap_err().is(ErrorCode::InvalidValue));
+
+    let queue = client.queue("q");
+    in_time(queue.declare(&PutQueue::new(["a"]).set("deliveries.max", "3"))).await.unwrap();
+    let mut config = admin.queue_details("q").await.unwrap().queue.config;
+    for topics in [["b", "b"], ["a", "c"]] {
+        in_time(queue.declare(&PutQueue::new(topics).set("deliveries.max", "9"))).await.unwrap();
+    }
+    let declared = admin.queue_details("q").await.unwrap().queue;
+    assert!(declared.topics.iter().map(|topic| topic.as_str()).eq(["a", "b", "c"]));
+    assert_eq!(declared.config, config);
+    assert_eq!(config.remove("deliveries.max").unwrap(), "3");
+    assert!(queue.declare(&PutQueue::new(["missing"])).await.unwrap_err().is(ErrorCode::TopicNotFound));
+
+    // The first write is lost. It is repeated only after another read.
+    let (url, losses) = (dev.url.clone(), tokio::sync::Semaphore::new(1));
+    let proxy = Server::start(move |request: Received| {
+        let is_lost = request.method == "PUT" && losses.try_acquire().map(|permit| permit.forget()).is_ok();
+        let forwarded = forward(url.clone(), request);
+        async move { if is_lost { Reply::Disconnect } else { forwarded.await } }
+    })
+    .await;
+    let queue = crate::server::client(&proxy).queue("new");
+    for _ in 0..2 {
+        in_time(queue.declare(&PutQueue::new(["a"]))).await.unwrap();
+    }
+    let methods: Vec<_> = proxy.received().into_iter().map(|request| request.method).collect();
+    assert_eq!(methods, ["GET", "PUT", "GET", "PUT", "GET", "GET"]);
+}
+
+async fn queue_with(client: &Client, jobs: &[&str]) {
+    for topic in ["jobs", "results"] {
+        client.topic(topic).declare(1, &[]).await.unwrap();
+    }
+    client.admin().put_queue("q", &PutQueue::new(["jobs"]).set("deliveries.max", "1")).await.unwrap();
+    client.topic("jobs").append(jobs.iter().map(|job| Record::json(job).unwrap())).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs the program carnax"]
+async fn a_handler_is_cancelled_if_its_lease_is_lost_but_not_after_its_own_settlement() {
+    let dev = Dev::start();
+    in_time(queue_with(&dev.client(), &["append", "settle", "lose"])).await;
+    let url = dev.url.clone();
+    let proxy = Server::start(move |request| forward(url.clone(), request)).await;
+    let (sender, mut started) = mpsc::channel(3);
+    let (other, finish) = (dev.client(), CancellationToken::new());
+    let handler = {
+        let finish = finish.clone();
+        move |message: ReceivedMessage| {
+            let (other, sender, finish) = (other.clone(), sender.clone(), finish.clone());
+            async move {
+                let (job, ended) = (message.json::<String>()?, CancellationToken::new());
+                let _guard = ended.clone().drop_guard();
+                let settle = other.queue("q").settle().ack(&message.receipt);
+                let append = other.append().to("results", Record::new("done")).ack([&message.receipt]);
+                match job.as_str() {
+                    "append" => drop(tokio::spawn(append.send()).await??),
+                    "settle" => drop(settle.send().await?),
+                    _ => {}
+                }
+                sender.send((job, message.receipt, ended)).await?;
+                finish.cancelled().await;
+                anyhow::Ok(())
+            }
+        }
+    };
+    let options = WorkOptions::default().concurrency(3).lease(Duration::from_secs(9));
+    let (queue, options) = (client(&proxy).queue("q"), options.until(finish.clone().cancelled_owned()));
+    let worker = tokio::spawn(async move { queue.work(handler, options).await });
+    let mut handlers = Vec::new();
+    for _ in 0..3 {
+        handlers.push(in_time(started.recv()).await.unwrap());
+    }
+
+    // Another process ends the lease. The next renewal is then refused for all three messages.
+    let (_, receipt, ended) = handlers.iter().find(|(job, ..)| job == "lose").unwrap();
+    let request = Received {
+        method: http::Method::POST,
+        path: "/v1/queues/q/settle".to_owned(),
+        query: String::new(),
+        headers: [(http::header::CONTENT_TYPE, "application/json".parse().unwrap())].into_iter().collect(),
+        body: serde_json::json!({ "reject": [receipt] }).to_string().into(),
+    };
+    in_time(forward(dev.url.clone(), request)).await;
+    in_time(ended.cancelled()).await;
+    let requests = proxy.received_count();
+    assert!(handlers.iter().all(|(job, _, ended)| ended.is_cancelled() == (job == "lose")));
+    finish.cancel();
+    in_time(worker).await.unwrap().unwrap();
+    let later = proxy.received().split_off(requests);
+    assert!(
+        later.iter().all(|request| !String::from_utf8_lossy(&request.body).contains(receipt)),
+        "{later:?}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs the program carnax"]
+async fn stored_reasons_have_their_causes() {
+    let dev = Dev::start();
+    let client = dev.client();
+    in_time(queue_with(&client, &["fail", "reject"])).await;
+    let stop = CancellationToken::new();
+    let options = WorkOptions::default().until(stop.clone().cancelled_owned());
+    let handler = move |message: ReceivedMessage| {
+        let error = anyhow!("gateway is down").context("x".repeat(2_000));
+        std::future::ready(Err::<(), _>(if message.json::<&str>().unwrap() == "fail" {
+            error
+        } else {
+            stop.cancel();
+            Reject::new("no charge").with_cause(error).into()
+        }))
+    };
+    in_time(client.queue("q").work(handler, options)).await.unwrap();
+    let dead = client.admin().list_messages("q", MessageState::Dead, None).await.unwrap().messages;
+    let mut errors: Vec<_> =
+        dead.into_iter().map(|message| message.error.unwrap().replace('x', "")).collect();
+    errors.sort();
+    assert_eq!(errors, [": gateway is down", "no charge: : gateway is down"]);
+}
+
+#[tokio::test]
+#[ignore = "needs the program carnax"]
+async fn the_server_accepts_typed_acls_and_returns_them_unchanged() {
+    use Operation::{
+        Admin, All, Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
+        DescribeConfigs, DescribeTokens, IdempotentWrite, Read, TwoPhaseCommit, Write,
+    };
+
+    let dev = Dev::start();
+    let admin = dev.client().admin();
+    let (ada, staff) = (Principal::User("ada"), Principal::Group("k8s"));
+    let mut parts = vec![
+        (ada, Read, Resource::Topic("orders")),
+        (staff, Admin, Resource::Cluster),
+        (Principal::Everyone, Describe, Resource::Group("billing")),
+        (ada, TwoPhaseCommit, Resource::TransactionalId("shop")),
+    ];
+    let others = [All, Write, Create, Delete, Alter, ClusterAction, DescribeConfigs, AlterConfigs];
+    let others = others.into_iter().chain([IdempotentWrite, CreateTokens, DescribeTokens]);
+    parts.extend(others.map(|operation| (staff, operation, Resource::Cluster)));
+    let deny = Acl::denying(ada, Read, Resource::Topic("ord")).prefixed();
+    let mut acls: Vec<_> = parts.iter().map(|&(who, what, on)| Acl::allowing(who, what, on)).collect();
+    acls.push(deny.clone());
+    in_time(admin.add_acls(&acls)).await.unwrap();
+
+    let stored = admin.acls(None).await.unwrap();
+    assert_eq!(stored.len(), acls.len());
+    for acl in stored.iter().filter(|acl| **acl != deny) {
+        assert!(!acl.is_deny() && !acl.is_prefixed());
+        assert!(parts.contains(&(
+            acl.principal().unwrap(),
+            acl.operation().unwrap(),
+            acl.resource().unwrap()
+        )));
+    }
+    let asked = [Resource::Topic("orders"), Resource::Topic("other")].map(|on| admin.explain(ada, Read, on));
+    let explained = in_time(try_join_all(asked)).await.unwrap();
+    assert!(deny.is_deny() && deny.is_prefixed());
+    assert_eq!((&explained[0].acl, &explained[1].acl), (&Some(deny), &None));
+}
