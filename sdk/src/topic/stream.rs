@@ -14,8 +14,6 @@ use crate::error::RequestError;
 
 /// Also the longest time until a follower notices that its key has moved.
 const FOLLOW_WAIT: Duration = Duration::from_secs(10);
-/// The header of the last record that followers of a key get.
-const END_HEADER: &str = "end";
 
 struct Cursor {
     key: Key,
@@ -56,7 +54,7 @@ impl Key {
         self.stream(Some(offset), false)
     }
 
-    /// Like [`records`](Self::records), and then waits for new ones. It ends after a record with a header named `end`.
+    /// Like [`records`](Self::records), and then waits for new ones.
     pub fn follow(&self) -> BoxStream<'static, Result<ConsumedRecord, RequestError>> {
         self.stream(None, true)
     }
@@ -91,16 +89,11 @@ impl Cursor {
             None => self.key.scanner().await?,
         };
         let started = Instant::now();
-        let mut page =
-            scanner.page(self.next, if self.follows { FOLLOW_WAIT } else { Duration::ZERO }).await?;
+        let page = scanner.page(self.next, if self.follows { FOLLOW_WAIT } else { Duration::ZERO }).await?;
         self.next = Some(page.next_offset);
-        let is_last = |record: &ConsumedRecord| record.headers.iter().any(|header| header.key == END_HEADER);
         if !self.follows {
             self.is_done =
                 page.next_offset >= page.high_watermark.min(*self.end.get_or_insert(page.high_watermark));
-        } else if let Some(index) = page.records.iter().position(is_last) {
-            page.records.truncate(index + 1);
-            self.is_done = true;
         } else if page.records.is_empty() {
             // Prevents a busy loop if the server does not wait.
             if started.elapsed() < FOLLOW_WAIT / 2 {

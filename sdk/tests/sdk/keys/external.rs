@@ -217,13 +217,16 @@ async fn any_key_is_read_across_responses_and_followed_to_its_end() {
     for expected in [first, second] {
         assert_eq!(in_time(followed.try_next()).await.unwrap().unwrap().offset, expected);
     }
-    let last = Record::new("3").with_header(vec![0xfe], vec![0xfd]).with_header("end", "done");
-    let appending = key.append_if_unchanged([last, Record::new("4")], Some(second));
-    let (rest, appended) = in_time(async { tokio::join!(followed.try_collect::<Vec<_>>(), appending) }).await;
+    let with_headers = Record::new("3").with_header(vec![0xfe], vec![0xfd]).with_header("end", "done");
+    let appending = key.append_if_unchanged([with_headers, Record::new("4")], Some(second));
+    let following = followed.take(2).try_collect::<Vec<_>>();
+    let (rest, appended) = in_time(async { tokio::join!(following, appending) }).await;
     appended.unwrap();
     let rest = rest.unwrap();
     let mut consumer =
         dev.client().consumer("t").start(carnax::consumer::Start::Last(2)).build().await.unwrap();
-    assert_eq!(rest, [in_time(consumer.try_next()).await.unwrap().unwrap()]);
-    assert_eq!(in_time(key.follow_after(second).try_collect::<Vec<_>>()).await.unwrap(), rest);
+    for record in &rest {
+        assert_eq!(*record, in_time(consumer.try_next()).await.unwrap().unwrap());
+    }
+    assert_eq!(in_time(key.follow_after(second).take(2).try_collect::<Vec<_>>()).await.unwrap(), rest);
 }
