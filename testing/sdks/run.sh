@@ -30,7 +30,8 @@ check_python() {
   CARNAX_BIN_DIR=$programs python3 -m unittest discover --start-directory sdk/python/tests
   PATH=$scratch/wheel/bin:$PATH python3 testing/tutorials/main.py "$programs" docs/log/one-key.md
   install_client pytest "$scratch"/*.whl pytest==9.2.0
-  PATH=$programs:$PATH "$scratch/pytest/bin/pytest" --quiet -p no:cacheprovider sdk/python/examples
+  # A selection among the suites does not apply to these tests.
+  PYTEST_ADDOPTS="" PATH=$programs:$PATH "$scratch/pytest/bin/pytest" --quiet -p no:cacheprovider sdk/python/examples
 }
 
 check_streams() {
