@@ -138,7 +138,6 @@ pub struct MirroredPartition {
     pub first_new_offset: Option<Offset>,
 }
 
-/// Mirrors. An unknown name is `route_not_found`.
 impl Mirror {
     /// Returns the lag of the slowest topic.
     pub fn lag(&self) -> Duration {
@@ -153,6 +152,7 @@ impl MirroredTopic {
     }
 }
 
+/// Mirrors. An unknown name is `route_not_found`.
 impl Admin {
     /// Creates a mirror of the source with this name, or replaces its options.
     ///
