@@ -6,18 +6,20 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use tokio::net::TcpSocket;
 
 use crate::{carnax, failing_endpoint, text};
 
-/// An address where no server listens.
-fn closed_endpoint() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("free port");
-    format!("http://{}", listener.local_addr().expect("address"))
+/// An address where no server listens. Until the socket is dropped, no other test can get its port.
+fn closed_endpoint() -> (String, TcpSocket) {
+    let socket = TcpSocket::new_v4().expect("socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("free port");
+    (format!("http://{}", socket.local_addr().expect("address")), socket)
 }
 
 #[test]
 fn without_a_server_a_command_explains_what_it_tries_and_gives_up_soon() {
-    let endpoint = closed_endpoint();
+    let (endpoint, _socket) = closed_endpoint();
     let started = Instant::now();
     let output = carnax(&["--endpoint", &endpoint, "--connect-timeout", "3", "topic", "list"]);
     assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
