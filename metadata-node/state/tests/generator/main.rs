@@ -148,8 +148,10 @@ fn finds(fault: &str, rules: &[&str], cause: &str) {
 
 #[test]
 #[ignore = "slow"]
-fn slow_finds_that_a_checkpoint_of_level_1_loses_dead_jobs_at_level_13() {
-    finds("CheckpointOfLowerLevel", &["jobs vanished", "errors_have_messages"], "level: FeatureLevel(1),");
+fn slow_finds_that_a_checkpoint_of_level_1_damages_queues_or_groups_at_level_13() {
+    // The checkpoint continues any unfinished work under the wrong rules, so the first symptom depends on the seeds.
+    let rules = ["jobs vanished", "errors_have_messages", "kafka_members_are_valid"];
+    finds("CheckpointOfLowerLevel", &rules, "level: FeatureLevel(1),");
 }
 
 #[test]
