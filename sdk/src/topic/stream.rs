@@ -12,7 +12,7 @@ use super::scan::Scanner;
 use crate::consumer::ConsumedRecord;
 use crate::error::RequestError;
 
-/// Also the longest time until a follower notices that its key has moved.
+/// The wait of one request. A follower notices only after this time that its key has moved.
 const FOLLOW_WAIT: Duration = Duration::from_secs(10);
 
 struct Cursor {

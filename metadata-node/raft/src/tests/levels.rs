@@ -47,7 +47,7 @@ async fn a_checkpoint_has_the_feature_level_of_the_cluster() {
     assert_eq!(entries(raft, first, checkpoint).await.last().unwrap().level, LEVEL);
 }
 
-/// Whoever queues a command cannot know whether the node will lead when the command is written.
+/// A request handler cannot know whether its node will lead when the command is written.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_gets_nothing_of_a_higher_level_whatever_is_proposed() {
     let mut testbed = TestBed::new();
