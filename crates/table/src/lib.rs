@@ -12,6 +12,7 @@
 
 mod change;
 mod columns;
+mod condition;
 mod error;
 mod iceberg;
 mod json;
@@ -35,6 +36,7 @@ mod writer;
 
 pub use change::{Change, Reason};
 pub use columns::{Columns, Pin};
+pub use condition::{Doubt, Stop};
 pub use error::Error;
 pub use iceberg::manifest::{data_files, listed_runs};
 pub use iceberg::manifest_list::listed_manifests;

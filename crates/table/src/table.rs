@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::columns::{Columns, History, Stage};
+use crate::condition::Stop;
 use crate::error::Error;
 use crate::iceberg::manifest_list::Manifest;
 use crate::iceberg::metadata::{Metadata, Schema, Snapshot};
@@ -36,6 +37,8 @@ pub(crate) struct Progress {
     /// The plan time of the last export that reached the stable offsets.
     pub complete_at_ms: Option<i64>,
     pub skipped: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop: Option<Stop>,
     pub manifests: Vec<Manifest>,
     /// The paths of the manifests with the files that the current snapshot has deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

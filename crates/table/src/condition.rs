@@ -1,0 +1,62 @@
+//! Why a table may differ from its source, and why its export has stopped. Both follow from its metadata file.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::table::Table;
+
+/// A reason why rows may be wrong or missing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Doubt {
+    /// A stable name in snake case.
+    pub kind: &'static str,
+    /// The name in queries; `None` if whole rows are in doubt.
+    pub column: Option<String>,
+    /// What has happened, without names or values from the records.
+    pub message: String,
+    /// The command that removes the doubt.
+    pub repair: String,
+}
+
+/// A record that the export cannot pass.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stop {
+    /// The partition of the record.
+    pub partition: u32,
+    /// The stop ends when the export reaches this offset.
+    pub end: u64,
+    /// Whether the record can be read, but would make rows wrong. Otherwise it is damaged.
+    pub is_refused: bool,
+    /// What is wrong with the record. May name its fields.
+    pub message: String,
+}
+
+impl Table {
+    /// The reasons why the table may differ from its source, the most important first.
+    pub fn doubts(&self, _topic: &str) -> Vec<Doubt> {
+        let mut doubts = Vec::new();
+        // changes: doubts.extend(...)
+
+        // (keep these lines apart, so that both edits merge)
+
+        // values: doubts.extend(...)
+        doubts.sort_by_key(|doubt: &Doubt| doubt.column.is_some());
+        doubts
+    }
+
+    /// The record at which the export has stopped.
+    pub fn stop(&self) -> Option<&Stop> {
+        self.progress.stop.as_ref()
+    }
+
+    /// Notes or ends a stop.
+    pub fn set_stop(&mut self, stop: Option<Stop>) {
+        self.progress.stop = stop;
+    }
+
+    /// For each column that has any, the number of rows whose value it could not hold.
+    pub fn failed_values(&self) -> BTreeMap<String, u64> {
+        BTreeMap::new()
+    }
+}
