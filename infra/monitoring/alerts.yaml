@@ -138,6 +138,14 @@ groups:
           summary: "Table {{ $labels.topic }} falls behind"
           description: "Its export has been due for {{ $value | humanizeDuration }}. Retention waits for it, so the bucket grows."
 
+      - alert: CarnaxTableNotComplete
+        expr: max by (topic, state) (carnax_metadata_table_condition) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Table {{ $labels.topic }} is {{ $labels.state }}"
+          description: "`carnax table describe {{ $labels.topic }}` shows the cause, the failed values and the repair."
+
       - alert: CarnaxTableFailing
         expr: max by (topic) (carnax_metadata_table_failures) > 0
         for: 30m

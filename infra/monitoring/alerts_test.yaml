@@ -94,6 +94,21 @@ tests:
               summary: The maintenance of table stuck fails
               description: Files with erased rows may stay in the bucket. The logs of the workers have the reason.
 
+  - name: an uncertain table is reported until its repair
+    interval: 1m
+    input_series:
+      - series: carnax_metadata_table_condition{instance="node-1",topic="orders",state="uncertain"}
+        values: 1x4 stale
+    alert_rule_test:
+      - alertname: CarnaxTableNotComplete
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning, topic: orders, state: uncertain }
+            exp_annotations:
+              summary: Table orders is uncertain
+              description: "`carnax table describe orders` shows the cause, the failed values and the repair."
+      - { alertname: CarnaxTableNotComplete, eval_time: 6m }
+
   - name: a lost message is reported, also during a change of the leader
     interval: 1m
     input_series:

@@ -2,6 +2,7 @@
 
 mod findings;
 mod production;
+mod tables;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +87,10 @@ impl Doctor {
             } else {
                 findings.warn("cluster", reason, advice)?;
             }
+        }
+        if cluster.as_ref().is_ok_and(|cluster| cluster.metadata.leader.is_some()) {
+            tables::check(&global.with_timeout_max(READY_TIMEOUT_MAX).client()?.admin(), &mut findings)
+                .await?;
         }
         for notice in cluster.iter().flat_map(|cluster| &cluster.notices) {
             let (detail, advice) =

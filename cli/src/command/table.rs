@@ -1,7 +1,9 @@
 //! `carnax table`: list, describe, rewrite, rebuild, skip-damaged, drop.
 
+pub(crate) mod condition;
 mod readers;
 
+use carnax::admin::{ListedTable, TableDescription};
 use carnax::{RebuildPreview, TableDetailsResponse, TableResponse, TableRewrite};
 use carnax_core::time::Utc;
 use clap::Subcommand;
@@ -21,7 +23,7 @@ pub(crate) enum Table {
         #[arg(long, default_value = "")]
         prefix: String,
     },
-    /// Show the columns and the backlog of a table, and how to query it
+    /// Show the condition, the columns and the backlog of a table, and how to query it
     #[command(after_help = "Example: carnax table describe flights")]
     Describe {
         /// Name of the topic
@@ -72,14 +74,18 @@ impl Table {
         let admin = global.client()?.admin();
         match self {
             Self::List { prefix } => {
-                out.list(&["topic", "mode", "backlog"], &admin.list_tables(&prefix).await?, |table| {
-                    vec![table.topic.to_string(), table.mode.clone(), backlog(table)]
+                let tables = admin.list_table_states(&prefix).await?;
+                out.list(&["topic", "mode", "backlog"], &tables, |ListedTable { summary, .. }| {
+                    vec![summary.topic.to_string(), summary.mode.clone(), backlog(summary)]
                 })?;
+                out.flush()?;
+                tables.iter().filter_map(warning).for_each(|warning| message(&warning));
             }
             Self::Describe { topic } => {
                 let endpoint = global.endpoint.first().map_or("", String::as_str);
-                out.document(&admin.describe_table(&topic).await?, |table| {
-                    description(table) + &readers::examples(endpoint, &table.summary.topic, &table.location)
+                out.document(&admin.inspect_table(&topic).await?, |table| {
+                    let TableDetailsResponse { summary, location, .. } = &table.details;
+                    description(table) + &readers::examples(endpoint, &summary.topic, location)
                 })?;
             }
             Self::Rewrite { topic, status: true } => {
@@ -175,7 +181,13 @@ fn backlog(table: &TableResponse) -> String {
     }
 }
 
-fn description(details: &TableDetailsResponse) -> String {
+/// The mode already shows that a table is paused.
+fn warning(ListedTable { summary, state, .. }: &ListedTable) -> Option<String> {
+    let state = state.as_ref().filter(|state| *state != "complete" && summary.mode != "off")?;
+    Some(format!("warning: table {0} is {state}; see `carnax table describe {0}`", summary.topic))
+}
+
+fn description(TableDescription { details, condition, .. }: &TableDescription) -> String {
     let TableDetailsResponse { summary, reads, rows, errors, files, gap, .. } = details;
     let compacted = if details.compacted { ", the newest row of each key" } else { "" };
     let exported = details.updated.map_or("not yet".to_owned(), |time| Utc(time).to_string());
@@ -189,6 +201,7 @@ fn description(details: &TableDetailsResponse) -> String {
     if *gap > 0 {
         lines.push(format!("  missing: {gap} offsets were damaged, or deleted while the export was paused"));
     }
+    lines.extend(condition.iter().flat_map(condition::lines));
     let mut text = lines.join("\n") + "\n";
     if !details.columns.is_empty() {
         let columns = details.columns.iter().map(|column| {

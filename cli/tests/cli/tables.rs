@@ -17,9 +17,13 @@ fn a_table_is_enabled_described_rebuilt_and_dropped() {
     assert_eq!(run("table list"), "topic  mode     backlog\na.b    columns  0\n");
 
     let description = run("table describe a.b");
-    for part in
-        ["rows: 3, 1 with _error", r"long (field \u{1b}[2J)", r#"carnax.topics."a.b""#, &server.endpoint]
-    {
+    for part in [
+        "rows: 3, 1 with _error",
+        "condition: complete",
+        r"long (field \u{1b}[2J)",
+        r#"carnax.topics."a.b""#,
+        &server.endpoint,
+    ] {
         assert!(description.contains(part), "{part}: {description}");
     }
 

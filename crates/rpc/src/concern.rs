@@ -50,6 +50,7 @@ kinds! {
     DeadObjects = "dead_objects",
     Orphans = "orphans",
     Table = "table",
+    TableCondition = "table_condition",
     Wakeup = "wakeup",
     DeadLetters = "dead_letters",
     Schedule = "schedule",

@@ -50,7 +50,7 @@ pub use carnax_core::metadata::{
     AppendedSlice, AssignedTopic, Assignor, BatchStamp, BidirectionalCall, Call, Callers, CheckpointState,
     ClassicAssignment, ClassicDescription, ClassicGeneration, ClassicHeartbeat, ClassicJoin,
     ClassicMemberDescription, ClassicMetadata, ClassicPhase, ClassicProtocol, ClassicSync, ClusterStatus,
-    ClusterUpgraded, CommitEvent, CommitNotice, CommitTable, CommittedNow, CommittedOffset, CommittedRange,
+    ClusterUpgraded, CommitEvent, CommitNotice, CommittedNow, CommittedOffset, CommittedRange,
     CompactionFinished, CompactionPlan, CompactionRound, CompatibilityLevel, Condition, ConditionKind,
     CoveringPage, DeadForgotten, DeadList, DeadObject, DeadObjects, DeadPage, DeadRange, DeadReason,
     DeleteGroup, DeleteQueue, DeleteSchemas, DeleteTopic, DeleteWakeup, DeletedGroup, DeletedQueue,
@@ -132,7 +132,7 @@ pub use self::registry::{ConfigureSubject, RegisterSchema};
 pub use self::released::{CommitExtendedSegments, CreateScramToken, PutQueueWakeup, UnitExtension};
 pub use self::schedule::{RefillSchedule, ScheduleRefilled};
 pub use self::settings::ClusterSettings;
-pub use self::table::{ListTables, PlanTable, TablePage, TablePlan, TableSummary};
+pub use self::table::{CommitTable, ListTables, PlanTable, TableFault, TablePage, TablePlan, TableSummary};
 pub use self::token::{CreateToken, FindToken, TokenFound};
 pub use self::topic::{
     AlterTopic, CreateTopic, DeletedTopicPage, DeletedTopicSummary, DescribeTopic, ListDeletedTopics,

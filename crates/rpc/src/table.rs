@@ -1,11 +1,12 @@
 //! The tables of topics.
 
 use carnax_core::id::{Incarnation, TableId};
+use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableMode, TopicName};
 use serde::{Deserialize, Serialize};
 
-use crate::{TablePartition, TableSchedule, TableVersion, TopicDescription, TopicRef};
+use crate::{TableChanged, TablePartition, TableSchedule, TableVersion, TopicDescription, TopicRef};
 
 /// Returns a table and the offsets of its topic, from one state (linearizable read at the leader).
 ///
@@ -54,6 +55,41 @@ pub struct TableSummary {
     /// Whether the table was created with `table.mode=cdc`.
     #[serde(default)]
     pub is_cdc: bool,
+    /// Why the table is not complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<TableFault>,
+    /// Consecutive failed jobs.
+    #[serde(default)]
+    pub failures: u32,
+}
+
+/// Why a table is not complete. Its metadata file has the causes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TableFault {
+    /// Records have no rows, because an operator has skipped them or paused the export. This raises no concern.
+    Skipped,
+    /// Rows or values may differ from the source.
+    Uncertain,
+    /// The export cannot pass a record.
+    Stopped,
+}
+
+/// Makes an uploaded version the current one. [The released request](carnax_core::metadata::CommitTable) describes the
+/// other fields and the errors.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommitTable {
+    pub incarnation: Incarnation,
+    pub table: TableId,
+    pub version: TableVersion,
+    pub oldest_file: Timestamp,
+    pub offsets: Vec<Offset>,
+    pub restart: bool,
+    pub complete_at: Option<Timestamp>,
+    pub schedule: TableSchedule,
+    /// Why this version is not complete; from level 14 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<TableFault>,
 }
 
 /// Lists tables, also paused ones, in order of their topic names (linearizable read).
@@ -77,4 +113,5 @@ calls! {
     made by Frontends:
     PlanTable => TablePlan;
     ListTables => TablePage;
+    CommitTable => TableChanged;
 }

@@ -14,6 +14,7 @@
 
 mod commit;
 mod compacted;
+mod condition;
 mod convert;
 mod copy;
 mod current;
@@ -46,6 +47,7 @@ use carnax_platform::entropy::Entropy;
 
 use files::TableFiles;
 
+pub use condition::{Condition, TableState};
 pub use plan::{Plan, explain, list_tables};
 pub use turn::Turns;
 

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use carnax_metadata_state::answer::TableHealth;
 use carnax_platform::metrics::Register;
+use carnax_rpc::TableFault;
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Registry};
 
@@ -22,20 +23,28 @@ carnax_platform::metrics! {
         overdue: IntGaugeVec("carnax_metadata_table_overdue_seconds", ["topic"]);
         /// Consecutive failed jobs of the table. Measured while leading.
         failures: IntGaugeVec("carnax_metadata_table_failures", ["topic"]);
+        /// 1 for a table in the state `uncertain` or `stopped`; other tables have no series. Measured while leading.
+        condition: IntGaugeVec("carnax_metadata_table_condition", ["topic", "state"]);
     }
 }
 
-/// The series of the tables that are most overdue.
+/// The series of the tables that are not complete, and of those that are most overdue.
 pub(crate) fn families(mut tables: Vec<TableHealth>) -> Vec<MetricFamily> {
     let registry = Registry::new();
     let metrics = TableMetrics::register(&registry, "", ());
-    tables.sort_by_key(|table| Reverse((table.overdue, table.failures)));
+    tables.sort_by_key(|table| Reverse((table.summary.fault.is_some(), table.overdue, table.failures)));
     for TableHealth { summary, overdue, failures } in tables.iter().take(SERIES_MAX) {
         let labels = [summary.topic.as_str()];
         metrics.backlog.with_label_values(&labels).set(signed(summary.backlog));
         metrics.age.with_label_values(&labels).set(signed(summary.backlog_ms / 1_000));
         metrics.overdue.with_label_values(&labels).set(signed(overdue.as_secs()));
         metrics.failures.with_label_values(&labels).set(i64::from(*failures));
+        let state = match summary.fault {
+            Some(TableFault::Stopped) => "stopped",
+            Some(TableFault::Uncertain) => "uncertain",
+            Some(TableFault::Skipped) | None => continue,
+        };
+        metrics.condition.with_label_values(&[summary.topic.as_str(), state]).set(1);
     }
     registry.gather()
 }
@@ -58,6 +67,8 @@ mod tests {
                 topic: format!("t{overdue}").parse().unwrap(),
                 mode: TableMode::Raw,
                 is_cdc: false,
+                fault: (overdue == 2).then_some(TableFault::Uncertain),
+                failures: 4,
                 version: None,
                 published: None,
                 backlog: 2,
@@ -72,6 +83,7 @@ mod tests {
         {
             assert!(text.contains(&format!("_table_{name}{{topic=\"t1\"}} {value}\n")), "{name}");
         }
+        assert!(text.contains("_table_condition{state=\"uncertain\",topic=\"t2\"} 1\n"), "{text}");
         assert!(!text.contains("\"t0\""));
     }
 }

@@ -403,8 +403,8 @@ commands! {
     ConfigureSubject(ConfigureSubject { subject, revision, config, token }) -> [SubjectChanged], level(12, when(token.is_some(), 13)), rpc;
 
     /// Makes an uploaded version of a table the current one.
-    CommitTable(CommitTable { incarnation, table, version, oldest_file, offsets, restart, complete_at, schedule })
-        -> TableChanged(rpc::TableChanged), level(12), rpc;
+    CommitTable(CommitTable { incarnation, table, version, oldest_file, offsets, restart, complete_at, schedule, fault })
+        -> TableChanged(rpc::TableChanged), level(12, when(fault.is_some(), 14)), rpc;
 
     /// Removes the table of a topic.
     DropTable(DropTable { topic }) -> [TableChanged], level(12), rpc;

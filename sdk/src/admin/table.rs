@@ -1,6 +1,8 @@
 //! The Iceberg tables of topics.
 
-use carnax_core::http::{TableDetailsResponse, TableResponse, TablesResponse};
+use std::collections::BTreeMap;
+
+use carnax_core::http::{TableDetailsResponse, TableResponse};
 use carnax_core::topic::TopicName;
 use http::Method;
 use serde::{Deserialize, Serialize};
@@ -8,6 +10,62 @@ use serde::{Deserialize, Serialize};
 use super::Admin;
 use crate::error::RequestError;
 use crate::transport::{ApiRequest, parse, percent_encoded};
+
+/// A table, the progress of its export, and its state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ListedTable {
+    /// The table and the progress of its export.
+    #[serde(flatten)]
+    pub summary: TableResponse,
+    /// As in [`TableCondition::state`]; `None` from servers up to version 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<String>,
+}
+
+/// A table and its condition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableDescription {
+    /// The columns, files and backlog.
+    #[serde(flatten)]
+    pub details: TableDetailsResponse,
+    /// `None` from servers up to version 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<TableCondition>,
+}
+
+/// Whether the rows of a table can be trusted, as of its last export.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableCondition {
+    /// `complete`; `uncertain` if rows or values may be wrong or missing; or `stopped` if new records do not become rows.
+    pub state: String,
+    /// Why the table is not complete.
+    pub causes: Vec<TableCause>,
+    /// For each column that has any, the number of values that it could not hold.
+    pub failed_values: BTreeMap<String, u64>,
+}
+
+/// A reason why a table is not complete.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableCause {
+    /// A stable name, such as `damaged_record`. Later versions may add kinds.
+    pub kind: String,
+    /// The affected column; `None` if whole rows are affected, or if the caller may not read the topic.
+    pub column: Option<String>,
+    /// What has happened.
+    pub message: String,
+    /// The command or the steps that remove the cause.
+    pub repair: String,
+}
+
+#[derive(Deserialize)]
+struct TablePage {
+    tables: Vec<ListedTable>,
+    next_after: Option<TopicName>,
+}
 
 /// The effect that the rebuild of a table would have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,11 +101,19 @@ impl Admin {
     /// # Errors
     /// Any [`RequestError`].
     pub async fn list_tables(&self, prefix: &str) -> Result<Vec<TableResponse>, RequestError> {
+        Ok(self.list_table_states(prefix).await?.into_iter().map(|table| table.summary).collect())
+    }
+
+    /// Like [`list_tables`](Self::list_tables), with the state of each table.
+    ///
+    /// # Errors
+    /// Any [`RequestError`].
+    pub async fn list_table_states(&self, prefix: &str) -> Result<Vec<ListedTable>, RequestError> {
         let mut tables = Vec::new();
         let mut after = String::new();
         loop {
             let path = format!("/v1/tables?prefix={}{after}", percent_encoded(prefix));
-            let page: TablesResponse = self.send(&ApiRequest::new(Method::GET, path), true).await?.json()?;
+            let page: TablePage = self.send(&ApiRequest::new(Method::GET, path), true).await?.json()?;
             tables.extend(page.tables);
             match page.next_after {
                 Some(next) => after = format!("&after={next}"),
@@ -61,6 +127,14 @@ impl Admin {
     /// # Errors
     /// `topic_not_found`, `table_not_found`; any other [`RequestError`].
     pub async fn describe_table(&self, topic: &str) -> Result<TableDetailsResponse, RequestError> {
+        self.send(&table_request(Method::GET, topic, "")?, true).await?.json()
+    }
+
+    /// Like [`describe_table`](Self::describe_table), with the condition of the table.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `table_not_found`; any other [`RequestError`].
+    pub async fn inspect_table(&self, topic: &str) -> Result<TableDescription, RequestError> {
         self.send(&table_request(Method::GET, topic, "")?, true).await?.json()
     }
 

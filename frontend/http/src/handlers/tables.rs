@@ -1,6 +1,7 @@
 //! `/v1/tables`: the tables of topics, for operators. Query engines use the [`catalog`].
 
 pub(crate) mod catalog;
+mod condition;
 mod listing;
 pub(crate) mod rewrite;
 pub(crate) mod rows;
@@ -10,9 +11,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use carnax_core::http::{
-    DroppedTableResponse, TableColumn, TableDetailsResponse, TableResponse, TablesResponse,
-};
+use carnax_core::http::{DroppedTableResponse, TableColumn, TableDetailsResponse, TableResponse};
 use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -20,12 +19,13 @@ use carnax_core::topic::TableMode;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::{Deadline, Services};
 use carnax_frontend_tables::table::files::metadata_key;
-use carnax_frontend_tables::table::{Plan, Tables, explain};
+use carnax_frontend_tables::table::{Plan, TableState, Tables, explain};
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{DropTable, TABLE_MODE_CDC, TableSummary};
 use http::Uri;
 use serde::{Deserialize, Serialize};
 
+use self::condition::{ListedTable, TableDescription, TablesResponse};
 use super::topics::PathTopic;
 use crate::parameters;
 use crate::problem::Failure;
@@ -62,22 +62,24 @@ pub(crate) async fn list(
     let limit = parameters::limit(limit, limits::TABLES_PAGE_MAX, limits::TABLES_PAGE_MAX)? as usize;
     let after = after.as_deref().map(parameters::topic).transpose()?;
     let visible = listing::visible(&services.client, &caller, prefix, after, limit).await?;
-    let tables: Vec<_> = visible.iter().take(limit).map(summary).collect();
-    let next_after = tables.last().filter(|_| visible.len() > limit).map(|last| last.topic.clone());
+    let listed =
+        |table| ListedTable { summary: summary(table), state: TableState::of(table).as_str().to_owned() };
+    let tables: Vec<_> = visible.iter().take(limit).map(listed).collect();
+    let next_after = tables.last().filter(|_| visible.len() > limit).map(|last| last.summary.topic.clone());
     Ok(Json(TablesResponse { tables, next_after }))
 }
 
-/// Describes a table as of its last export. It has columns only for a caller that may read the topic.
+/// Describes a table as of its last export. It names columns only for a caller that may read the topic.
 #[utoipa::path(
     get, path = "/v1/tables/{topic}", operation_id = "describe_table", tag = "tables",
     params(("topic" = String, Path)),
-    responses((status = 200, description = "The table", body = TableDetailsResponse))
+    responses((status = 200, description = "The table", body = TableDescription))
 )]
 pub(crate) async fn describe(
     State(tables): State<Arc<Tables>>,
     PathTopic(topic): PathTopic,
     caller: Caller,
-) -> Result<Json<TableDetailsResponse>, Failure> {
+) -> Result<Json<TableDescription>, Failure> {
     let plan = tables.plan(&topic).await?;
     Ok(Json(details(&tables, &plan, &caller).await?))
 }
@@ -105,14 +107,14 @@ pub(crate) async fn preview_rebuild(
 #[utoipa::path(
     post, path = "/v1/tables/{topic}/rebuild", operation_id = "rebuild_table", tag = "tables",
     params(("topic" = String, Path)),
-    responses((status = 200, description = "The table", body = TableDetailsResponse))
+    responses((status = 200, description = "The table", body = TableDescription))
 )]
 pub(crate) async fn rebuild(
     State(tables): State<Arc<Tables>>,
     PathTopic(topic): PathTopic,
     caller: Caller,
     deadline: Option<Extension<Deadline>>,
-) -> Result<Json<TableDetailsResponse>, Failure> {
+) -> Result<Json<TableDescription>, Failure> {
     let deadline = deadline.map(|Extension(Deadline(at))| at);
     let plan = tables.rebuild(&topic, deadline).await?;
     Ok(Json(details(&tables, &plan, &caller).await?))
@@ -124,14 +126,14 @@ pub(crate) async fn rebuild(
 #[utoipa::path(
     post, path = "/v1/tables/{topic}/skip-damaged", operation_id = "skip_damaged_table_records", tag = "tables",
     params(("topic" = String, Path)),
-    responses((status = 200, description = "The table", body = TableDetailsResponse))
+    responses((status = 200, description = "The table", body = TableDescription))
 )]
 pub(crate) async fn skip_damaged(
     State(tables): State<Arc<Tables>>,
     PathTopic(topic): PathTopic,
     caller: Caller,
     deadline: Option<Extension<Deadline>>,
-) -> Result<Json<TableDetailsResponse>, Failure> {
+) -> Result<Json<TableDescription>, Failure> {
     let deadline = deadline.map(|Extension(Deadline(at))| at);
     let plan = tables.skip_damaged(&topic, deadline).await?;
     Ok(Json(details(&tables, &plan, &caller).await?))
@@ -165,7 +167,7 @@ fn summary(table: &TableSummary) -> TableResponse {
     }
 }
 
-async fn details(tables: &Tables, plan: &Plan, caller: &Caller) -> Result<TableDetailsResponse, Problem> {
+async fn details(tables: &Tables, plan: &Plan, caller: &Caller) -> Result<TableDescription, Problem> {
     let version = plan.table.published;
     let table = tables.metadata(plan, version).await?;
     let totals = table.visible_totals();
@@ -173,7 +175,7 @@ async fn details(tables: &Tables, plan: &Plan, caller: &Caller) -> Result<TableD
     let is_readable = caller.may(Operation::Read, Resource::Topic(plan.table.topic.as_str()));
     let columns = version.filter(|_| is_readable).map(|_| table.columns().describe()).unwrap_or_default();
     let columns = columns.into_iter().zip(table.columns().fields());
-    Ok(TableDetailsResponse {
+    let details = TableDetailsResponse {
         summary: summary(&plan.table),
         reads: plan.config.reads.as_str().to_owned(),
         compacted: plan.compacted,
@@ -188,5 +190,6 @@ async fn details(tables: &Tables, plan: &Plan, caller: &Caller) -> Result<TableD
         files: totals.files,
         bytes: totals.file_bytes,
         gap: table.skipped(),
-    })
+    };
+    Ok(TableDescription { details, condition: tables.condition(plan, is_readable).await?.into() })
 }

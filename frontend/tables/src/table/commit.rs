@@ -8,10 +8,12 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_frontend_base::metadata_client::CommandError;
-use carnax_rpc::{CommitTable, TableSchedule, TableVersion};
+use carnax_rpc::{CommitTable, LEVEL_0_5, TableSchedule, TableVersion};
 use carnax_table::{Change, Commit, Deletion, Reason, Table, Version};
 
 use super::Tables;
+use super::condition::fault;
+use super::damage::pending_stop;
 use super::files::metadata_key;
 use super::plan::{Plan, explain};
 use super::read::LogReader;
@@ -100,8 +102,9 @@ impl Tables {
         let deletes = Box::pin(self.write_deletes(plan, table, change, deletions, upload)).await?;
         let applied = compute(|| {
             let table = if plan.is_upgraded() { &table.clone().upgraded(plan.partitioning) } else { table };
-            let version =
+            let mut version =
                 table.apply(change, &deletes, &manifests, times, &mut || upload.new_id(plan).to_string())?;
+            version.table.set_stop(pending_stop(table, &offsets).cloned());
             Ok((version.table.to_json(), version))
         });
         let (json, Version { table, files, .. }) = match applied {
@@ -136,6 +139,7 @@ impl Tables {
             restart,
             complete_at,
             schedule,
+            fault: fault(plan, &table).filter(|_| plan.level >= LEVEL_0_5),
         };
         match self.client.idempotent_command(command).await.map_err(CommandError::into_problem) {
             Ok(_) => {

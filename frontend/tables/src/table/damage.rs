@@ -6,7 +6,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_rpc::TrimPartition;
-use carnax_table::{Change, OffsetRange, Table};
+use carnax_table::{Change, OffsetRange, Stop, Table};
 use tokio::time::Instant;
 
 use super::Tables;
@@ -70,6 +70,31 @@ impl Tables {
         }
         Ok(true)
     }
+
+    /// Commits a version that differs only in its stop. After a conflict, the next export finds the stop again.
+    pub(super) async fn store_stop(
+        &self,
+        plan: &Plan,
+        stored: &Table,
+        stop: Option<Stop>,
+    ) -> Result<(), Problem> {
+        let mut table = stored.clone();
+        table.set_stop(stop);
+        let progress = Progress::unchanged(plan);
+        self.commit(plan, &table, &Change::Progress, progress, &mut Upload::new(self)).await.map(drop)
+    }
+}
+
+impl Damage {
+    pub(super) fn stop(&self) -> Stop {
+        let is_refused = self.problem.code != ErrorCode::DamagedBatch;
+        Stop { partition: self.partition, end: self.end, is_refused, message: self.problem.detail.clone() }
+    }
+}
+
+/// The stop of a table, unless these exported offsets have passed it.
+pub(super) fn pending_stop<'a>(table: &'a Table, offsets: &[Offset]) -> Option<&'a Stop> {
+    table.stop().filter(|stop| offsets.get(stop.partition as usize).is_some_and(|offset| offset.0 < stop.end))
 }
 
 /// The error of an export that has reached a damaged batch.

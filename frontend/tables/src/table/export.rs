@@ -1,13 +1,14 @@
 //! Exports the next records of a topic.
 
 use carnax_core::problem::Problem;
+use carnax_rpc::LEVEL_0_5;
 use carnax_table::{Change, Table};
 
 use super::commit::{Outcome, Progress};
 use super::convert::{Converter, EXPORT_BYTES_MAX};
-use super::damage::stopped_at;
+use super::damage::{pending_stop, stopped_at};
 use super::plan::Plan;
-use super::read::LogReader;
+use super::read::{Damage, LogReader};
 use super::upload::{DataFiles, Upload};
 use super::{IsLate, Tables};
 
@@ -53,11 +54,19 @@ impl Tables {
             Box::pin(self.append(plan, &table, &mut converter, &mut upload, is_late)).await?
         };
         let Some((change, progress)) = written else { return Ok(false) };
+        // A stop is stored once, so that an export that fails again makes no version.
+        let is_new_stop = plan.level >= LEVEL_0_5 && pending_stop(&table, &progress.offsets).is_none();
+        let stop = converter.damage.as_ref().filter(|_| is_new_stop).map(Damage::stop);
         if converter.damage.is_none() || progress.has_moved(plan) {
+            if stop.is_some() {
+                table.set_stop(stop);
+            }
             let outcome = self.commit(plan, &table, &change, progress, &mut upload).await?;
             if outcome == Outcome::Committed && plan.gap() > 0 {
                 tracing::warn!(topic = %plan.topic.name, offsets = plan.gap(), "resumed table without the records that were deleted while it was paused");
             }
+        } else if stop.is_some() {
+            Box::pin(self.store_stop(plan, &stored, stop)).await?;
         }
         converter.damage.map_or(Ok(true), |damage| Err(stopped_at(plan, damage)))
     }

@@ -36,6 +36,7 @@ impl FakeMetadata {
             restart: false,
             complete_at: None,
             schedule: plan.schedule,
+            fault: plan.table.fault,
         };
         self.inner.apply(Command::CommitTable(commit)).unwrap();
         [former, version].map(|version| table_metadata(plan.table.id, version.number, version.file))

@@ -10,6 +10,7 @@ const OBJECT: &str =
     "start a frontend with the role `maintain`, or look for damage with `carnax cluster verify`";
 const LEADER: &str = "see the log of the leader";
 const QUEUE: &str = "create its SQS queue, let the metadata nodes send to it, or delete the wake-up";
+const TABLE: &str = "`carnax table describe` shows the cause and the repair";
 const MIRROR: &str = "see `carnax mirror status`";
 
 /// The concern about work that has waited too long.
@@ -45,6 +46,8 @@ fn wording(work: Work) -> (Kind, &'static str, &'static str) {
         Work::Purge => (Kind::Erasure, "its purge has been due", LEADER),
         Work::DeadObjects => (Kind::DeadObjects, "the deletion of dead objects has been due", "start a frontend with the role `maintain`, or check that it may delete objects and that the backup is written"),
         Work::Orphans => (Kind::Orphans, "the search for orphans has been due", WORKERS),
+        Work::StoppedTable => (Kind::TableCondition, "its table has been stopped", TABLE),
+        Work::UncertainTable => (Kind::TableCondition, "its table has been uncertain", TABLE),
         Work::FailedTable => (Kind::Table, "the jobs of a table have failed", "see the logs of the workers"),
         Work::TableExport => (Kind::Table, "the export to its table has been due", WORKERS),
         Work::TableJob => (Kind::Table, "the maintenance of a table has been due", WORKERS),

@@ -9,7 +9,7 @@ use carnax_core::name::{GroupName, WakeupName};
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_rpc::concern::Subject;
-use carnax_rpc::{AuditState, JobKind, QueueOrder};
+use carnax_rpc::{AuditState, JobKind, QueueOrder, TableFault};
 
 use super::audit::audit_state;
 use super::due::{DueWork, describe_job};
@@ -20,7 +20,7 @@ use super::key_erasure::pending_erasures;
 use super::merge::due_retention;
 use super::page::pages_to_page_in;
 use super::queue::first_scheduled;
-use super::table::table_health;
+use super::table::{exported_topic, table_health};
 use crate::State;
 use crate::feature_level::FeatureLevel;
 
@@ -69,6 +69,10 @@ pub enum Work {
     DeadObjects,
     /// Orphans are searched.
     Orphans,
+    /// An operator gets the export of a table past a record.
+    StoppedTable,
+    /// An operator repairs a table that may differ from its source.
+    UncertainTable,
     /// The job of a table, whose last attempt has failed.
     FailedTable,
     /// Records are exported to a table.
@@ -258,6 +262,15 @@ fn tables(state: &State, due: &DueWork, now: Timestamp) -> Vec<Pending> {
                 .of_topic(&table.summary.topic)
                 .since(now.saturating_sub(table.overdue)),
         );
+    }
+    for table in state.tables.by_id.values() {
+        let Some(topic) = exported_topic(state, table) else { continue };
+        let (work, since) = match table.current_fault(topic) {
+            Some((TableFault::Stopped, since)) => (Work::StoppedTable, since),
+            Some((TableFault::Uncertain, since)) => (Work::UncertainTable, since),
+            Some((TableFault::Skipped, _)) | None => continue,
+        };
+        pending.push(Pending::new(work).of_topic(&topic.name).since(since));
     }
     for (since, id) in due.tables.waiting() {
         let Some(table) = state.tables.by_id.get(id) else { continue };

@@ -209,7 +209,7 @@ fn due_sweep(
 }
 
 /// The topic of a table that is neither paused nor dropped.
-fn exported_topic<'a>(state: &'a State, table: &Table) -> Option<&'a Topic> {
+pub(super) fn exported_topic<'a>(state: &'a State, table: &Table) -> Option<&'a Topic> {
     state.topics.live(table.topic?).filter(|topic| topic.typed.table.mode != TableMode::Off)
 }
 
@@ -239,6 +239,8 @@ fn summary(id: TableId, table: &Table, topic: &Topic, now: Timestamp) -> TableSu
         version: table.current.version,
         published: table.published(),
         is_cdc: table.is_cdc,
+        fault: table.current_fault(topic).map(|(fault, _)| fault),
+        failures: table.failures,
         backlog,
         backlog_ms: table.behind_since.filter(|_| backlog > 0).map_or(0, |since| millis(now.since(since))),
     }

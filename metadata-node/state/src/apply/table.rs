@@ -44,6 +44,8 @@ impl Apply for CommitTable {
         let published = table.former.take().or(self.restart.then_some(replaced));
         table.former = published.filter(|published| !table.current.has_reached(published));
         table.schedule = self.schedule;
+        let unchanged = table.fault.filter(|(fault, _)| Some(*fault) == self.fault);
+        table.fault = unchanged.or(self.fault.map(|fault| (fault, at.time)));
         table.last_active = table.last_active.map(|last| last.max(self.version.file.time()));
         table.note_activity(&state.settings.typed, at);
         CHANGED

@@ -14,7 +14,7 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableMode, TopicName};
-use carnax_rpc::{ClusterSettings, TableSchedule, TableVersion};
+use carnax_rpc::{ClusterSettings, TableFault, TableSchedule, TableVersion};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +53,9 @@ pub(crate) struct Table {
     /// Whether it was created with `table.mode=cdc`, which a pause removes from the topic.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_cdc: bool,
+    /// From level 14 on: why the current version is not complete, and since when.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fault: Option<(TableFault, Timestamp)>,
 }
 
 /// A version and the offsets up to which it has the records of each partition.
@@ -140,6 +143,7 @@ impl Tables {
             swept_before: None,
             last_active: Some(at.time),
             is_cdc: topic.typed.table_cdc,
+            fault: None,
         };
         self.by_id.insert(id, Arc::new(table));
         self.by_topic.insert(topic.name.clone(), id);
@@ -153,6 +157,7 @@ impl Tables {
         table.current = Exported::default();
         table.former = None;
         table.behind_since = None;
+        table.fault = None;
         table.note_activity(settings, at);
     }
 
@@ -189,6 +194,15 @@ impl Table {
         partitions
             .map(|(partition, exported)| partition.stable_offset().since(exported))
             .fold(0, u64::saturating_add)
+    }
+
+    /// Why the table is not complete, and since when. Change data capture also stops if changes have left the topic.
+    pub(crate) fn current_fault(&self, topic: &Topic) -> Option<(TableFault, Timestamp)> {
+        let mut partitions = topic.partitions.iter().zip(self.current.each());
+        let has_gap = self.is_cdc
+            && self.current.version.is_some()
+            && partitions.any(|(partition, exported)| exported < partition.log_start);
+        self.behind_since.filter(|_| has_gap).map(|since| (TableFault::Stopped, since)).or(self.fault)
     }
 
     /// Whether all exported offsets are stable offsets of the topic, or lower.

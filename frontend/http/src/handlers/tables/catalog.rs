@@ -92,13 +92,23 @@ pub(crate) async fn load(
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     caller.check(Operation::Read, resource)?;
-    let (plan, version) = tables.load(&topic, deadline.map(|Extension(Deadline(at))| at)).await?;
+    let loaded = tables.load(&topic, deadline.map(|Extension(Deadline(at))| at)).await;
+    let (plan, version) = loaded.map_err(as_refusal)?;
     let table = tables.files.metadata(plan.table.id, version).await?;
     let location = tables.url(&metadata_key(plan.table.id, version));
     let config = signing::properties(&headers, &topic.name, &location);
     let mut body = json!({"metadata-location": location, "config": config});
     body["metadata"] = table.for_readers(plan.log_time.millis(), plan.grace_ms.cast_signed());
     Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
+}
+
+/// DuckDB repeats a request after a server error, and then shows only its status. A stopped table must show its reason.
+fn as_refusal(problem: Problem) -> Problem {
+    if problem.code == ErrorCode::DamagedBatch {
+        Problem { code: ErrorCode::Conflict, ..problem }
+    } else {
+        problem
+    }
 }
 
 /// Some clients split the name of a topic at its dots, and send the first parts as levels of the namespace.

@@ -11,10 +11,12 @@ const MODES = { columns: "a column for each field", cdc: "the current rows of De
 export const ROWS_OUTLIVE = "Rows of a table outlive deleted and expired records. To erase them, run carnax topic erase, or rebuild or drop the table.";
 
 /**
- * @typedef {{ topic: string, mode: string, backlog: number, backlog_ms: number }} Summary
+ * @typedef {{ topic: string, mode: string, backlog: number, backlog_ms: number, state?: string }} Summary
+ * @typedef {{ kind: string, column: string | null, message: string, repair: string }} Cause
+ * @typedef {{ state: string, causes: Cause[], failed_values: Record<string, number> }} Condition
  * @typedef {{ name: string, type: string, field?: string }} Column
  * @typedef {{ rows: number, errors: number, files: number, bytes: number, gap: number }} Totals
- * @typedef {Summary & Totals & { reads: string, compacted: boolean, location: string, updated?: number, columns: Column[] }} Details
+ * @typedef {Summary & Totals & { reads: string, compacted: boolean, location: string, updated?: number, columns: Column[], condition: Condition }} Details
  */
 
 /** @type {(table: Summary) => string} */
@@ -24,8 +26,16 @@ const mode = (table) => (table.mode === "off" ? "paused" : table.mode);
 const TABLE_COLUMNS = [
   { title: "Table", head: true, fixed: true, cell: ({ topic }) => h("a", { href: pageHref("tables", topic) }, topic) },
   { title: "Mode", cell: mode },
+  { title: "Condition", cell: ({ state }) => state ?? "" },
   { title: "Backlog", number: true, cell: ({ backlog }) => count(backlog) },
   { title: "Age", number: true, cell: (row) => duration(row.backlog > 0 ? row.backlog_ms : null) },
+];
+
+/** @type {import("./refresh.js").Columns<Cause>} */
+const CAUSE_COLUMNS = [
+  { title: "Affects", head: true, cell: ({ column }) => column ?? "all columns" },
+  { title: "Cause", cell: ({ message }) => message },
+  { title: "Repair", cell: ({ repair }) => repair },
 ];
 
 /** @type {import("./refresh.js").Columns<Column>} */
@@ -74,10 +84,13 @@ function enableForm(signal) {
 export async function table(page) {
   const summary = h("div", null);
   const columns = new Table("Columns", COLUMN_COLUMNS, (/** @type {Column} */ row) => row.name, "The first export finds the columns.");
+  const causes = new Table("Causes", CAUSE_COLUMNS, (/** @type {Cause} */ row) => JSON.stringify(row), "");
+  const repairs = h("section", { hidden: true }, h("h2", null, "Why the table is not complete"), causes.element);
   const query = h("pre", { tabindex: "0", "aria-label": "Query" });
   const folder = h("pre", { tabindex: "0", "aria-label": "Folder" });
   const content = [
     summary,
+    repairs,
     h("h2", null, "Rows"),
     rowPreview(page),
     h("h2", null, "Query with DuckDB"),
@@ -94,6 +107,8 @@ export async function table(page) {
     /** @type {Details} */
     const found = await get(["tables", page.name], null, page.signal);
     summary.replaceChildren(totals(found));
+    causes.update(found.condition.causes);
+    repairs.hidden = found.condition.causes.length === 0;
     columns.update(found.columns);
     // New text would end a selection.
     if (folder.textContent === found.location) return;
@@ -107,9 +122,12 @@ export async function table(page) {
  * @returns {HTMLElement}
  */
 function totals(found) {
+  const failed = Object.entries(found.condition.failed_values).map(([column, values]) => `${count(values)} in ${column}`);
   return definitions([
     [found.compacted ? "Rows, one per key" : "Rows", count(found.rows)],
+    ["Condition", found.condition.state],
     ["Rows with errors", count(found.errors)],
+    ...(failed.length > 0 ? [["Failed values", failed.join(", ")]] : []),
     ["Backlog", found.backlog > 0 ? `${count(found.backlog)} for ${duration(found.backlog_ms)}` : "0"],
     ...(found.gap > 0 ? [["Deleted while paused", count(found.gap)]] : []),
     ["Files", `${count(found.files)} with ${bytes(found.bytes)}`],

@@ -1,7 +1,7 @@
 //! Goal: a damaged or missing batch stops only the export of its partition, and one request gets past it.
 
 use carnax_object_store::{GetRange, ObjectStore, Payload};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::reader::{LOAD, append, describe, load, numbers, put, start_with_table, trim};
 use crate::frontend::jobs::maintenance::keys;
@@ -28,19 +28,54 @@ pub async fn start_with_damage(policy: &str) -> Frontend {
     frontend
 }
 
+/// The state and the kinds of its causes. The list of tables, which comes from the metadata nodes, has the same state.
+async fn condition(frontend: &Frontend) -> Value {
+    let condition = describe(frontend).await["condition"].take();
+    assert_eq!(frontend.get("/v1/tables").await.ok()["tables"][0]["state"], condition["state"]);
+    let kinds: Vec<_> = condition["causes"].as_array().unwrap().iter().map(|cause| &cause["kind"]).collect();
+    json!([condition["state"], kinds])
+}
+
+#[tokio::test]
+async fn a_stop_without_progress_is_stored_once_and_ends_when_the_object_returns() {
+    let writer = start_with_table(json!({})).await;
+    put(&writer, "a", Some(1)).await;
+    load(&writer).await;
+    let before = keys(&writer.store).await;
+    put(&writer, "b", Some(2)).await;
+    let key = keys(&writer.store).await.into_iter().find(|key| !before.contains(key)).unwrap();
+    let object = writer.store.get(&key, GetRange::WholeUpTo(1 << 20)).await.unwrap().0;
+    writer.store.delete_many(std::slice::from_ref(&key)).await.remove(0).unwrap();
+    let frontend = writer.start_another().await;
+    assert_eq!(condition(&frontend).await, json!(["complete", []]));
+    for _ in 0..2 {
+        frontend.get(LOAD).await;
+        assert_eq!(condition(&frontend).await, json!(["stopped", ["damaged_record"]]));
+        assert_eq!(describe(&frontend).await["version"], 2);
+    }
+    writer.store.put_if_absent(&key, Payload::new(vec![object])).await.unwrap();
+    let frontend = writer.start_another().await;
+    assert_eq!(numbers(&frontend).await, [1, 2]);
+    assert_eq!(condition(&frontend).await, json!(["complete", []]));
+}
+
 #[tokio::test]
 async fn the_error_of_a_query_names_the_command_that_skips_all_damage() {
     for policy in ["delete", "compact"] {
         let writer = start_with_damage(policy).await;
         let frontend = writer.start_another().await;
         for _ in 0..2 {
-            let error = frontend.get(LOAD).await.json().to_string();
+            let error = frontend.get(LOAD).await.json();
+            assert_eq!(error["error"]["code"], 409);
+            let error = error.to_string();
             assert!(error.contains("t/0") && error.contains("carnax table skip-damaged t"), "{error}");
             let table = describe(&frontend).await;
             assert_eq!([&table["rows"], &table["backlog"], &table["version"]], [2, 5, 1]);
+            assert_eq!(condition(&frontend).await, json!(["stopped", ["damaged_record"]]));
         }
         let table = frontend.call("POST", "/v1/tables/t/skip-damaged", &[], "").await.ok();
         assert_eq!([&table["gap"], &table["backlog"]], [3, 0]);
+        assert_eq!(condition(&frontend).await, json!(["uncertain", ["missing_records"]]));
         put(&frontend, "later", Some(6)).await;
         assert_eq!(numbers(&frontend).await, [0, 3, 5, 6, 9]);
     }

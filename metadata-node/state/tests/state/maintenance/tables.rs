@@ -98,6 +98,7 @@ impl Fixture {
             restart: false,
             complete_at: is_complete.then_some(plan.log_time),
             schedule: TableSchedule::default(),
+            fault: None,
         }
     }
 

@@ -90,6 +90,7 @@ async fn check_table(browser: &Browser) -> Result<()> {
     click(browser, ".buttons button:first-child").await?;
     click(browser, "dialog .danger").await?;
     expect(browser, "dl > :first-child, .success", "Rows4|The table is rebuilt.").await?;
+    expect(browser, "dl > :nth-child(2)", "Conditioncomplete").await?;
     click(browser, "#rows .main").await?;
     expect(browser, "#rows td[data-title=id]", &format!("{ID}|null|null|{ID}")).await?;
     expect(browser, "#rows td[data-title='<b>']", "null|1|null|null").await?;

@@ -1,0 +1,33 @@
+//! The causes and repairs of the tables that are not complete.
+
+use carnax::Admin;
+
+use super::findings::Findings;
+use crate::command::table::condition::{failed_values, sentence};
+use crate::output::printable;
+
+/// Each description may cost a request to the object store.
+const TABLES_MAX: usize = 10;
+
+/// Omits paused tables. Failed requests are ignored, because the other checks report their cause.
+pub(super) async fn check(admin: &Admin, findings: &mut Findings<'_>) -> anyhow::Result<()> {
+    let mut tables = admin.list_table_states("").await.unwrap_or_default();
+    tables.retain(|table| {
+        table.summary.mode != "off" && table.state.as_ref().is_some_and(|state| state != "complete")
+    });
+    for table in tables.iter().take(TABLES_MAX) {
+        let topic = table.summary.topic.as_str();
+        let Some(condition) = admin.inspect_table(topic).await.ok().and_then(|table| table.condition) else {
+            continue;
+        };
+        let Some(first) = condition.causes.first() else { continue };
+        let facts: Vec<_> = condition.causes.iter().map(sentence).chain(failed_values(&condition)).collect();
+        let detail = format!("is {}: {}", condition.state, facts.join("; "));
+        findings.warn(&format!("table {topic}"), &detail, &printable(&first.repair))?;
+    }
+    if tables.len() > TABLES_MAX {
+        let detail = format!("{} more are not complete", tables.len() - TABLES_MAX);
+        findings.warn("tables", &detail, "run `carnax table list`")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,29 @@
+//! The text of the condition of a table, for `table describe` and `doctor`.
+
+use carnax::admin::{TableCause, TableCondition};
+
+use crate::output::printable;
+
+/// The lines of `table describe`.
+pub(super) fn lines(condition: &TableCondition) -> Vec<String> {
+    let mut lines = vec![format!("  condition: {}", condition.state)];
+    // Causes with the same repair are listed above it.
+    for causes in condition.causes.chunk_by(|first, second| first.repair == second.repair) {
+        lines.extend(causes.iter().map(|cause| format!("    {}", sentence(cause))));
+        lines.push(format!("      repair: {}", printable(&causes[0].repair)));
+    }
+    lines.extend(failed_values(condition).map(|counts| format!("  {counts}")));
+    lines
+}
+
+pub(crate) fn sentence(cause: &TableCause) -> String {
+    let column = cause.column.as_ref().map(|column| format!("column {column}: ")).unwrap_or_default();
+    printable(&format!("{column}{}", cause.message))
+}
+
+/// `None` if no column has any.
+pub(crate) fn failed_values(condition: &TableCondition) -> Option<String> {
+    let counts = condition.failed_values.iter().map(|(column, count)| format!("{count} in {column}"));
+    let counts = printable(&counts.collect::<Vec<_>>().join(", "));
+    (!counts.is_empty()).then(|| format!("failed values: {counts}"))
+}

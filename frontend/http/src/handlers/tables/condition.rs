@@ -1,0 +1,77 @@
+//! The responses with the condition of a table. They extend the released ones.
+
+use std::collections::BTreeMap;
+
+use carnax_core::http::{TableDetailsResponse, TableResponse};
+use carnax_core::topic::TopicName;
+use carnax_frontend_tables::table::Condition;
+use carnax_table::Doubt;
+use serde::Serialize;
+
+/// `GET /v1/tables`.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct TablesResponse {
+    /// In order of their topic names.
+    pub(super) tables: Vec<ListedTable>,
+    /// Value of `after` for the next page; absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) next_after: Option<TopicName>,
+}
+
+/// A table, the progress of its export, and its state.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct ListedTable {
+    #[serde(flatten)]
+    pub(super) summary: TableResponse,
+    /// `complete`, `uncertain` or `stopped`.
+    pub(super) state: String,
+}
+
+/// A table and its condition.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct TableDescription {
+    #[serde(flatten)]
+    pub(super) details: TableDetailsResponse,
+    /// Whether the rows can be trusted.
+    pub(super) condition: TableCondition,
+}
+
+/// Whether the rows of a table can be trusted, as of its last export.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct TableCondition {
+    /// `complete`; `uncertain` if rows or values may be wrong or missing; or `stopped` if new records do not become rows.
+    state: String,
+    /// Why the table is not complete.
+    causes: Vec<TableCause>,
+    /// For each column that has any, the number of values that it could not hold.
+    failed_values: BTreeMap<String, u64>,
+}
+
+/// A reason why a table is not complete.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct TableCause {
+    /// A stable name, such as `damaged_record`. Later versions may add kinds.
+    kind: String,
+    /// The affected column; null if whole rows are affected, or if the caller may not read the topic.
+    column: Option<String>,
+    /// What has happened; for people.
+    message: String,
+    /// The command or the steps that remove the cause.
+    repair: String,
+}
+
+impl From<Condition> for TableCondition {
+    fn from(Condition { state, causes, failed_values }: Condition) -> Self {
+        let cause = |Doubt { kind, column, message, repair }| TableCause {
+            kind: kind.to_owned(),
+            column,
+            message,
+            repair,
+        };
+        Self {
+            state: state.as_str().to_owned(),
+            causes: causes.into_iter().map(cause).collect(),
+            failed_values,
+        }
+    }
+}
