@@ -1,5 +1,6 @@
 //! Tables: examples for each rule, and random schedules against a model of the bucket.
 
+mod faults;
 pub(crate) mod golden;
 mod jobs;
 mod model;
