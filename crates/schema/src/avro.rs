@@ -56,7 +56,15 @@ impl Avro {
         Ok(Decoded {
             name: self.name.clone(),
             kind: self.kind.clone(),
-            value: decode::decode(&self.graph, bytes)?,
+            value: decode::decode(&self.graph, bytes, false)?,
+        })
+    }
+
+    pub(crate) fn decode_row(&self, bytes: &[u8]) -> Result<Decoded, ValueError> {
+        Ok(Decoded {
+            name: decode::root_branch(&self.graph, bytes).map_or_else(|| self.name.clone(), Arc::from),
+            kind: self.kind.clone(),
+            value: decode::decode(&self.graph, bytes, true)?,
         })
     }
 

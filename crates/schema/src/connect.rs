@@ -60,8 +60,12 @@ impl Node {
             "float" => Type::Float,
             "double" => Type::Double,
             "bytes" => Type::Bytes,
+            "string" if self.name.is_none() => Type::String.meaning(self.source_meaning()),
             "string" => Type::String,
-            "array" => Type::List(self.items.as_ref()?.kind(fields_left)?.into()),
+            "array" => Type::List(Box::new(match self.items.as_ref()?.kind(fields_left)? {
+                Type::String => Type::String.meaning(self.source_meaning()),
+                other => other,
+            })),
             // Such a map is an array of pairs.
             "map" if self.keys.as_ref()?.kind != "string" => Type::Json,
             "map" => Type::Map(self.values.as_ref()?.kind(fields_left)?.into()),
@@ -79,6 +83,10 @@ impl Node {
             _ => return None,
         };
         Some(stored.meaning(self.meaning()))
+    }
+
+    fn source_meaning(&self) -> Option<Meaning> {
+        Meaning::of_source_column(|name| self.parameters.get(name).map(String::as_str))
     }
 
     fn meaning(&self) -> Option<Meaning> {

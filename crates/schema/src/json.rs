@@ -115,6 +115,23 @@ pub(crate) fn compact(text: &str) -> String {
         .collect()
 }
 
+/// Replaces each bare `NaN`, `Infinity` and `-Infinity`, which Python and MongoDB write. `None` if the text has none.
+pub fn replace_non_finite(text: &str, replacement: impl Fn(&str) -> String) -> Option<String> {
+    let (mut result, mut copied) = (String::new(), 0);
+    for ((start, _), (_, is_quoted)) in text.char_indices().zip(scan(text)) {
+        if !is_quoted
+            && start >= copied
+            && let Some(word) =
+                ["NaN", "Infinity", "-Infinity"].iter().find(|word| text[start..].starts_with(**word))
+        {
+            result.push_str(&text[copied..start]);
+            result.push_str(&replacement(word));
+            copied = start + word.len();
+        }
+    }
+    (copied > 0).then(|| result + &text[copied..])
+}
+
 /// The deepest nesting of brackets, in JSON or in Protobuf's text format.
 pub(crate) fn depth(text: &str) -> usize {
     let (mut depth, mut deepest) = (0_usize, 0);

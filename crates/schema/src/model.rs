@@ -80,6 +80,8 @@ pub enum Meaning {
     },
     /// A decimal number with its own scale.
     VariableDecimal,
+    /// A database's decimal number as text, which can also be `NaN`. Has the precision and scale, if they are declared.
+    DecimalText(Option<(u16, i32)>),
 }
 
 impl Type {

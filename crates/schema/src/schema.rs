@@ -124,11 +124,21 @@ impl Schema {
         })
     }
 
+    /// Decodes a value for a table. Unlike [`decode`](Self::decode), it names the branches of Avro's unions if they could be
+    /// confused, and accepts `NaN` and `Infinity` in JSON.
+    pub fn decode_row(&self, frame: &Frame<'_>) -> Result<Decoded, ValueError> {
+        guarded(|| match &self.0.parsed {
+            Parsed::Avro(schema) => schema.decode_row(frame.body),
+            Parsed::Protobuf(schema) => schema.decode(frame),
+            Parsed::Json(schema) => decode_leniently(schema, frame.body),
+        })
+    }
+
     /// Decodes a value that has no schema id: JSON, which is not validated, or the first Protobuf message. Fails for Avro.
     pub fn decode_plain(&self, value: &[u8]) -> Result<Decoded, ValueError> {
         guarded(|| match &self.0.parsed {
             Parsed::Protobuf(schema) => schema.decode_plain(value),
-            Parsed::Avro(_) | Parsed::Json(_) => self.json_schema()?.decode(json::parse_value(value)?),
+            Parsed::Avro(_) | Parsed::Json(_) => decode_leniently(self.json_schema()?, value),
         })
     }
 
@@ -208,6 +218,18 @@ impl Content {
 impl fmt::Debug for Schema {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_tuple("Schema").field(&self.format()).field(&self.text()).finish()
+    }
+}
+
+fn decode_leniently(schema: &JsonSchema, value: &[u8]) -> Result<Decoded, ValueError> {
+    match json::parse_value(value) {
+        Ok(json) => schema.decode(json),
+        Err(error) => {
+            let quote = |text| json::replace_non_finite(text, |word| format!("\"{word}\""));
+            schema.decode(json::parse_value(
+                str::from_utf8(value).ok().and_then(quote).ok_or(error)?.as_bytes(),
+            )?)
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod evolution;
 mod history;
 mod names;
 mod notes;
+mod paths;
 mod pin;
 mod primitive;
 
@@ -17,6 +18,7 @@ pub(crate) use evolution::Evolution;
 pub(crate) use history::{History, Retired};
 pub(crate) use names::{KEY_FIELD, SCHEMA_ID_FIELD, TYPE_FIELD};
 pub(crate) use notes::{Evidence, Source};
+pub(crate) use paths::Path;
 pub use pin::Pin;
 pub(crate) use primitive::Primitive;
 

@@ -1,7 +1,5 @@
 //! Why a table may differ from its source, and why its export has stopped. Both follow from its metadata file.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::table::Table;
@@ -34,13 +32,13 @@ pub struct Stop {
 
 impl Table {
     /// The reasons why the table may differ from its source, the most important first.
-    pub fn doubts(&self, _topic: &str) -> Vec<Doubt> {
+    pub fn doubts(&self, topic: &str) -> Vec<Doubt> {
         let mut doubts = Vec::new();
         // changes: doubts.extend(...)
 
         // (keep these lines apart, so that both edits merge)
 
-        // values: doubts.extend(...)
+        doubts.extend(self.value_doubts(topic));
         doubts.sort_by_key(|doubt: &Doubt| doubt.column.is_some());
         doubts
     }
@@ -53,10 +51,5 @@ impl Table {
     /// Notes or ends a stop.
     pub fn set_stop(&mut self, stop: Option<Stop>) {
         self.progress.stop = stop;
-    }
-
-    /// For each column that has any, the number of rows whose value it could not hold.
-    pub fn failed_values(&self) -> BTreeMap<String, u64> {
-        BTreeMap::new()
     }
 }

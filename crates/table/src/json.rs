@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use carnax_schema::{Value, replace_non_finite};
 use serde::Deserializer as _;
 use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -12,7 +13,8 @@ use crate::limits::JSON_FIELDS_MAX;
 /// Any decimal number with so many digits may be the text of a double.
 const DOUBLE_DIGITS: usize = 17;
 
-/// Returns the JSON text of each name and value, of at most [`JSON_FIELDS_MAX`] + 1 fields.
+/// Returns the JSON text of each name and value, of at most [`JSON_FIELDS_MAX`] + 1 fields. As in Python, numbers can be
+/// `NaN`, `Infinity` and `-Infinity`.
 pub(crate) fn fields(value: &[u8]) -> Result<Vec<(&str, &str)>, String> {
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{', 0, ..] | [0, b'{', ..] = value {
         return Err("value is UTF-16, expected UTF-8".to_owned());
@@ -22,9 +24,25 @@ pub(crate) fn fields(value: &[u8]) -> Result<Vec<(&str, &str)>, String> {
     if !text.trim_start().starts_with('{') {
         return Err("value is not a JSON object".to_owned());
     }
+    let fields = parse(text).or_else(|error| {
+        // The replacement has the same length, so each part has the same place in both texts.
+        let strict =
+            replace_non_finite(text, |word| format!("[{}]", " ".repeat(word.len() - 2))).ok_or(error)?;
+        let original = |part: &str| &text[part.as_ptr().addr() - strict.as_ptr().addr()..][..part.len()];
+        let fields = parse(&strict)?;
+        Ok(fields.into_iter().map(|(name, value)| (original(name), original(value))).collect())
+    });
+    fields.map_err(|error: serde_json::Error| format!("value is not JSON: {error}"))
+}
+
+fn parse(text: &str) -> serde_json::Result<Vec<(&str, &str)>> {
     let mut parser = serde_json::Deserializer::from_str(text);
-    let fields = parser.deserialize_map(Fields).and_then(|fields| parser.end().map(|()| fields));
-    fields.map_err(|error| format!("value is not JSON: {error}"))
+    parser.deserialize_map(Fields).and_then(|fields| parser.end().map(|()| fields))
+}
+
+/// The JSON of a value whose field has no declared type.
+pub(crate) fn text(value: &Value) -> Cow<'_, str> {
+    if let Value::Json(text) = value { text.into() } else { value.to_json().into() }
 }
 
 /// The content of a JSON string. `None` for other values, and for a lone surrogate, which UTF-8 cannot express.

@@ -8,11 +8,13 @@
 mod changes;
 mod deletes;
 mod event;
+mod failed_rows;
 pub(crate) mod index;
 mod source;
 
 pub use changes::{Changes, Donor};
 pub use deletes::{Deletes, Deletion, Positions};
 pub use event::{Event, RecordId};
+pub use failed_rows::FailedRows;
 pub use index::{Copied, KeyHash, KeyIndex, KeyKind, RowId};
 pub use source::{CdcSource, Refusal};

@@ -14,12 +14,15 @@ mod change;
 mod columns;
 mod condition;
 mod error;
+mod failed_values;
+mod failure;
 mod iceberg;
 mod json;
 mod keyed;
 pub mod limits;
 mod lookup;
 mod merge;
+mod numeral;
 mod period;
 mod preview;
 mod reader;
@@ -40,6 +43,7 @@ pub use condition::{Doubt, Stop};
 pub use error::Error;
 pub use iceberg::manifest::{data_files, listed_runs};
 pub use iceberg::manifest_list::listed_manifests;
+pub use keyed::FailedRows;
 pub use keyed::{
     CdcSource, Changes, Copied, Deletes, Deletion, Donor, Event, KeyHash, KeyIndex, KeyKind, Positions,
     RecordId, Refusal, RowId,

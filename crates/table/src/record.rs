@@ -1,6 +1,7 @@
 //! The input of both passes.
 
 mod connect;
+mod foreign;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -4,6 +4,7 @@
 //! replaces all files and the schema at once. Any change in between, other than an append, makes it start again.
 
 mod cast;
+mod repairs;
 mod source;
 mod strays;
 

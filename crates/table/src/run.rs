@@ -1,8 +1,10 @@
 //! A run: one Parquet file, and the offsets that it was made from.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::columns::Column;
+use crate::failure::Failure;
 use crate::keyed::index::{Copied, KeyIndex};
 use crate::limits::{MANIFEST_FILES_MAX, RUN_FILE_BYTES_MAX, RUN_RECORD_BYTES_MAX};
 use crate::period::{Partitioning, Periods};
@@ -14,15 +16,24 @@ pub struct Run {
     pub(crate) ranges: Vec<OffsetRange>,
     /// The sequence number of the snapshot that has added it; 0 for a new file.
     pub(crate) sequence: i64,
-    /// The ids of the primitive columns that have a value; only known for a new file.
+    /// The ids of the columns that have a value or a failure; only known for a new file.
     pub(crate) filled: Vec<i32>,
     /// The copied rows; empty unless this is a new file with a key index.
     pub(crate) copied: Vec<Copied>,
+    /// The bytes of its [`FailedRows`](crate::FailedRows); empty unless this is a new file with a key index.
+    pub(crate) failed_positions: Bytes,
 }
 
 impl Run {
     pub(crate) fn new(file: DataFile) -> Self {
-        Self { file, ranges: Vec::new(), sequence: 0, filled: Vec::new(), copied: Vec::new() }
+        Self {
+            file,
+            ranges: Vec::new(),
+            sequence: 0,
+            filled: Vec::new(),
+            copied: Vec::new(),
+            failed_positions: Bytes::new(),
+        }
     }
 
     /// A unique text by which stored files sort in the order of their addition.
@@ -125,6 +136,8 @@ pub(crate) struct DataFile {
     pub path: String,
     pub contents: Contents,
     pub statistics: Statistics,
+    /// For a delete file, those of the deleted rows. Version 0.4 has not counted them.
+    pub failures: Vec<Failure>,
 }
 
 /// What the planners need to know about one or more data files.

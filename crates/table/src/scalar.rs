@@ -1,16 +1,21 @@
-//! A value as Parquet stores it in a column of a primitive type. A conversion that would change the value gives `None`.
+//! A value as Parquet stores it in a column of a primitive type. A conversion gives `None` if the value does not fit.
+
+mod target;
 
 use std::borrow::Cow;
 
 use carnax_core::time::Syntax;
-use carnax_schema::{Meaning, Value, parse_decimal};
+use carnax_schema::{Meaning, Value};
 
-use crate::columns::{Column, Kind, Primitive};
+use self::target::Rounding;
+pub(crate) use self::target::Target;
+use crate::columns::{Column, Primitive};
 use crate::json;
+use crate::numeral::Numeral;
 
-/// The start of `_error` if a conversion fails. The name of the field follows.
-pub(crate) const MISFIT: &str = "value does not fit its column: ";
 const NANOS_PER_MICRO: i128 = 1_000;
+/// DuckDB fails a query that reads an earlier timestamp, other than `-infinity`.
+pub(crate) const TIMESTAMP_MICROS_MIN: i64 = -9_223_372_022_400_000_000;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Scalar<'a> {
@@ -31,26 +36,7 @@ pub(crate) struct Levels {
     pub repetition: i16,
 }
 
-/// The type of a primitive column, and what numbers stand for in it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Target {
-    pub kind: Primitive,
-    numbers: Option<Meaning>,
-}
-
-impl From<Primitive> for Target {
-    fn from(kind: Primitive) -> Self {
-        Self { kind, numbers: None }
-    }
-}
-
 impl Column {
-    /// The type to which values are converted. It is meaningful only for a primitive column.
-    pub(crate) fn target(&self) -> Target {
-        let kind = if let Kind::Primitive(kind) = self.kind { kind } else { Primitive::String };
-        Target { kind, numbers: self.notes.numbers.map(Meaning::from) }
-    }
-
     /// The name of a type, and the value for its records whose schema lacks the field.
     pub(crate) fn default_value(&self) -> Option<(&str, Scalar<'_>)> {
         let json = self.notes.default.as_ref().filter(|_| self.kind.children().is_empty())?;
@@ -67,6 +53,16 @@ impl<'a> Scalar<'a> {
     /// Converts a value other than null. A timestamp is rounded down to microseconds.
     pub(crate) fn from_value(value: &'a Value, to: Target) -> Option<Self> {
         use Primitive as P;
+        if let Some(sign) = value.infinity() {
+            return match to.kind {
+                P::Date => Some(Self::Integer((sign * i32::MAX).into())),
+                P::Timestamp { .. } => Some(Self::Integer(i64::from(sign) * i64::MAX)),
+                P::String | P::Binary => {
+                    Some(Self::Text(if sign > 0 { "infinity" } else { "-infinity" }.into()))
+                }
+                _ => None,
+            };
+        }
         Some(match (value, to.kind) {
             (Value::Boolean(value), P::Boolean) => Self::Integer((*value).into()),
             (Value::Int(value), P::Int | P::Long) | (Value::Date(value), P::Date) => {
@@ -74,6 +70,7 @@ impl<'a> Scalar<'a> {
             }
             (Value::Long(value), P::Long) | (Value::Time(value), P::Time) => Self::Integer(*value),
             (Value::Int(value), P::Double) => Self::Real((*value).into()),
+            (Value::Long(value), P::Double) if to.rounding == Rounding::Always => Self::Real(*value as f64),
             (Value::Long(value), P::Double) => Self::Real(exact_double(*value)?),
             (Value::Float(value), P::Float | P::Double) => Self::Real((*value).into()),
             (Value::Double(value), P::Double) => Self::Real(*value),
@@ -81,15 +78,15 @@ impl<'a> Scalar<'a> {
             (Value::Double(value), P::Long | P::Decimal { .. }) if value.fract() == 0.0 => {
                 Self::from_text(format!("{value:.0}").into(), to)?
             }
-            (Value::Decimal { unscaled, scale }, P::Decimal { .. }) => {
-                Self::exact(*unscaled, *scale, to.kind)?
+            (Value::Decimal { unscaled, scale }, P::Decimal { scale: wanted, .. }) if *scale <= wanted => {
+                Self::number(unscaled.checked_mul(10_i128.pow((wanted - scale).into()))?, to.kind)?
             }
             (Value::Timestamp { nanos, .. }, P::Timestamp { .. }) => Self::micros(*nanos)?,
             (Value::Bytes(value), P::Binary) => Self::Bytes(value),
             (Value::Bytes(_), kind) if kind != P::String => return None,
             (Value::String(text), _) => Self::from_text(text.into(), to)?,
             (Value::Json(json), _) => Self::from_json(json, to)?,
-            _ => Scalar::from_json(&value.to_json(), to)?.into_owned()?,
+            _ => Scalar::from_json(&value.to_json(), to.for_value(value))?.into_owned()?,
         })
     }
 
@@ -101,6 +98,8 @@ impl<'a> Scalar<'a> {
             (&Self::Integer(days), P::Date) => Value::Date(days.try_into().ok()?),
             (&Self::Integer(micros), P::Time) => Value::Time(micros),
             (&Self::Integer(micros), P::Timestamp { utc }) => {
+                // Version 0.4 has stored `-infinity` as a time that cannot be read.
+                let micros = if micros < TIMESTAMP_MICROS_MIN { -i64::MAX } else { micros };
                 Value::Timestamp { nanos: i128::from(micros) * NANOS_PER_MICRO, utc }
             }
             (&Self::Integer(digits), P::Decimal { scale, .. }) => {
@@ -126,8 +125,10 @@ impl<'a> Scalar<'a> {
                 return Scalar::from_value(&time, to.kind.into())?.into_owned();
             }
         }
-        let exact =
-            || parse_decimal(&text).and_then(|(unscaled, scale)| Self::exact(unscaled, scale, to.kind));
+        let scaled = |scale: u8, may_round: bool| {
+            let number = Numeral::parse(&text).filter(|number| may_round || number.scale() <= scale)?;
+            Self::number(number.rounded(scale)?, to.kind)
+        };
         match to.kind {
             Primitive::String | Primitive::Binary => Some(Self::Text(text)),
             Primitive::Boolean => {
@@ -136,18 +137,21 @@ impl<'a> Scalar<'a> {
                     .find(|(_, name)| name.eq_ignore_ascii_case(&text))
                     .map(|(value, _)| Self::Integer(value))
             }
-            Primitive::Long => text.parse().ok().map(Self::Integer).or_else(exact),
-            Primitive::Int | Primitive::Decimal { .. } => exact(),
-            Primitive::Double => double(&text).map(Self::Real),
-            Primitive::Float => {
-                let (float, double) = (text.parse::<f32>().ok()?, double(&text)?);
-                let is_kept =
-                    double.is_nan() || f64::from(float) == double || float.to_string().parse() == Ok(double);
-                is_kept.then_some(Self::Real(float.into()))
-            }
+            Primitive::Long => text.parse().ok().map(Self::Integer).or_else(|| scaled(0, false)),
+            Primitive::Int => scaled(0, false),
+            Primitive::Decimal { scale, .. } => scaled(scale, to.rounding != Rounding::Never),
+            Primitive::Double => double(&text).or_else(|| to.nearest::<f64>(&text)).map(Self::Real),
+            Primitive::Float => float(&text).or_else(|| to.nearest::<f32>(&text)).map(Self::Real),
             Primitive::Date => {
-                let days = Syntax::Complete.date(&text)? / (86_400_000_000 * NANOS_PER_MICRO);
-                Self::exact(days, 0, Primitive::Int)
+                let days = match &*text {
+                    "infinity" => i32::MAX,
+                    "-infinity" => -i32::MAX,
+                    text => {
+                        (Syntax::Complete.date(text)? / (86_400_000_000 * NANOS_PER_MICRO)).try_into().ok()?
+                    }
+                };
+                let date = Value::Date(days);
+                Scalar::from_value(&date, to.kind.into())?.into_owned()
             }
             Primitive::Time => Self::micros(Syntax::Typed.time(&text)?),
             Primitive::Timestamp { utc } => {
@@ -160,13 +164,8 @@ impl<'a> Scalar<'a> {
         }
     }
 
-    fn exact(unscaled: i128, from_scale: u8, to: Primitive) -> Option<Self> {
-        let scale = if let Primitive::Decimal { scale, .. } = to { scale } else { 0 };
-        let factor = 10_i128.checked_pow(scale.abs_diff(from_scale).into())?;
-        let unscaled = match scale >= from_scale {
-            true => unscaled.checked_mul(factor)?,
-            false => (unscaled % factor == 0).then_some(unscaled / factor)?,
-        };
+    /// `unscaled` has the scale of the column.
+    fn number(unscaled: i128, to: Primitive) -> Option<Self> {
         match to {
             Primitive::Decimal { precision, .. } => {
                 (unscaled.unsigned_abs() < 10_u128.pow(precision.into())).then_some(Self::Decimal(unscaled))
@@ -177,7 +176,8 @@ impl<'a> Scalar<'a> {
     }
 
     fn micros(nanos: i128) -> Option<Self> {
-        nanos.div_euclid(NANOS_PER_MICRO).try_into().ok().map(Self::Integer)
+        let micros = i64::try_from(nanos.div_euclid(NANOS_PER_MICRO)).ok()?;
+        (micros >= TIMESTAMP_MICROS_MIN).then_some(Self::Integer(micros))
     }
 
     /// `None` for bytes, which no conversion from another type gives.
@@ -192,29 +192,10 @@ impl<'a> Scalar<'a> {
     }
 }
 
-impl Target {
-    /// Whether a value loses its nanoseconds, or a spelling such as `007` or `+1`.
-    pub(crate) fn rounds(self, value: &Value) -> bool {
-        match value {
-            Value::Timestamp { nanos, .. } => nanos % NANOS_PER_MICRO != 0,
-            Value::String(text) | Value::Json(text) => self.rounds_text(text),
-            _ => false,
-        }
-    }
-
-    pub(crate) fn rounds_text(self, text: &str) -> bool {
-        match self.kind {
-            Primitive::Boolean | Primitive::Date | Primitive::String | Primitive::Binary => false,
-            Primitive::Time | Primitive::Timestamp { .. } => {
-                text.split_once(['.', ',']).is_some_and(|(_, fraction)| {
-                    fraction.bytes().take_while(u8::is_ascii_digit).skip(6).any(|digit| digit != b'0')
-                })
-            }
-            _ => {
-                matches!(text.trim_start_matches(['"', '-']).as_bytes(), [b'+', ..] | [b'0', b'0'..=b'9', ..])
-            }
-        }
-    }
+fn float(text: &str) -> Option<f64> {
+    let (float, double) = (text.parse::<f32>().ok()?, double(text)?);
+    let is_kept = double.is_nan() || f64::from(float) == double || float.to_string().parse() == Ok(double);
+    is_kept.then_some(float.into())
 }
 
 fn double(text: &str) -> Option<f64> {

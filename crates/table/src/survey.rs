@@ -28,6 +28,8 @@ pub struct Rules {
     pub pins: Vec<Pin>,
     /// Frontends of version 0.3 may export too, so there are only columns that they can fill.
     pub is_upgrading: bool,
+    /// Frontends of version 0.4 may export too, so MongoDB's wrappers stay text.
+    pub keeps_wrappers: bool,
 }
 
 /// Extends the columns of a table, so that they hold the records of a run.
@@ -58,6 +60,7 @@ struct Tallies {
     /// `None` until the field has a value.
     by_field: ByName<Option<Tally>>,
     new_fields: usize,
+    unwraps: bool,
 }
 
 impl Survey {
@@ -74,7 +77,11 @@ impl Survey {
             replaced: (columns.stage == Stage::Restarted).then(BTreeSet::new),
             types: ByType::new(),
             key_types: ByType::new(),
-            tallies: Tallies { by_field, new_fields: 0 },
+            tallies: Tallies {
+                by_field,
+                new_fields: 0,
+                unwraps: !rules.is_upgrading && !rules.keeps_wrappers,
+            },
             record_bytes: 0,
             rules,
         };
@@ -121,7 +128,13 @@ impl Survey {
             // A field that version 0.3 has split keeps its columns.
             let mut own = columns.iter_mut().filter(|column| column.takes(field));
             if let (Some(column), None) = (own.next(), own.next()) {
+                if self.replaced.is_some() {
+                    tally.reopen(column);
+                }
+                let was_undecided = column.is_undecided();
                 tally.apply(column, !self.rules.is_upgrading);
+                column.notes.unwraps |=
+                    self.tallies.unwraps && was_undecided && !column.is_undecided() && column.is_text();
             }
         }
         self.apply_pins();
@@ -160,7 +173,7 @@ impl Survey {
         for (field, value) in fields {
             match known.names.get(field) {
                 Some(()) => known.decimals.widen(columns, field, value),
-                None => self.tallies.add(field, &value.to_json()),
+                None => self.tallies.add(field, &json::text(value)),
             }
         }
     }
@@ -183,10 +196,10 @@ impl Tallies {
             return;
         }
         if let Some(tally) = self.by_field.get(field) {
-            tally.get_or_insert_default().add(json);
+            tally.get_or_insert_default().add(json, self.unwraps);
         } else if self.new_fields < COLUMNS_MAX && field.len() <= COLUMN_NAME_BYTES_MAX {
             self.new_fields += 1;
-            self.by_field.get_or_insert(field, None).get_or_insert_default().add(json);
+            self.by_field.get_or_insert(field, None).get_or_insert_default().add(json, self.unwraps);
         }
     }
 }

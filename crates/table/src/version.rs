@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::change::{Change, Reason, Remaining};
 use crate::error::Error;
+use crate::failure::Failure;
 use crate::iceberg::manifest::{self, Entry, Origin};
 use crate::iceberg::manifest_list::{self, Manifest, OpenRun};
 use crate::iceberg::metadata::{COMMITTED_KEY, Snapshot};
@@ -271,6 +272,7 @@ impl Version {
                 added_rows: added.rows,
                 contents: Contents::of(entries.iter().map(|entry| entry.file.contents)),
                 open: None,
+                failures: Failure::sum(entries.iter().flat_map(|entry| &entry.file.failures)),
             });
             self.files.push((path, file));
         }

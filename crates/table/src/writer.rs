@@ -5,6 +5,7 @@
 
 mod copy;
 mod envelope;
+mod failures;
 mod group;
 mod index;
 mod inherited;
@@ -16,8 +17,10 @@ mod typed;
 mod values;
 
 use bytes::Bytes;
+use parquet::errors::ParquetError;
 use parquet::file::writer::SerializedFileWriter;
 
+use self::failures::FailureCounter;
 use self::group::{RowGroup, with_leaves};
 use self::index::IndexWriter;
 pub use self::partitioned::PartitionedWriter;
@@ -46,6 +49,7 @@ pub struct Writer {
     /// The uncompressed size of the written row groups.
     group_bytes: u64,
     index: Option<IndexWriter>,
+    failures: FailureCounter,
 }
 
 impl Writer {
@@ -69,6 +73,7 @@ impl Writer {
             bounded,
             group_bytes: 0,
             index: None,
+            failures: FailureCounter::default(),
             columns: all,
             contents: Contents { retained_from_ms: i64::MIN, ..Contents::of([]) },
         })
@@ -109,10 +114,12 @@ impl Writer {
         if self.group.rows > 0 {
             self.flush()?;
         }
-        let mut copied = Vec::new();
+        let (mut copied, mut failed_positions) = (Vec::new(), Bytes::new());
         if let Some(index) = self.index.take() {
             self.contents.key_index = Some(self.file.bytes_written() as u64);
             copied = index.finish(&mut self.file)?;
+            failed_positions = self.failures.positions().into();
+            self.file.write_all(&failed_positions).map_err(ParquetError::from)?;
             // Merges by size would leave ever more gaps between them.
             ranges.clear();
         }
@@ -121,15 +128,17 @@ impl Writer {
         contents.totals.files = 1;
         contents.totals.file_bytes = bytes.len() as u64;
         let leaves = &group.leaves[..group.leaves.len() - self.retired.len()];
-        let filled = leaves.iter().filter(|leaf| leaf.has_values()).map(|leaf| leaf.id).collect();
+        let failures = self.failures.failures(leaves);
+        let filled = leaves.iter().filter(|leaf| leaf.has_values()).map(|leaf| leaf.id);
+        let filled = filled.chain(failures.iter().map(|failure| failure.column)).collect();
         contents.placement = leaves.iter().fold(0, |sum, leaf| leaf.placement().wrapping_add(sum));
         let mut statistics = Statistics::default();
         for leaf in bounded {
             group.leaves[leaf].add_statistics(contents.totals.rows, &mut statistics);
         }
         ranges.retain(|range| range.start < range.end);
-        let file = DataFile { path: format!("data/{id}.parquet"), contents, statistics };
-        Ok((Run { ranges, filled, copied, ..Run::new(file) }, bytes))
+        let file = DataFile { path: format!("data/{id}.parquet"), contents, statistics, failures };
+        Ok((Run { ranges, filled, copied, failed_positions, ..Run::new(file) }, bytes))
     }
 
     /// Counts rows whose cells follow.
@@ -155,6 +164,7 @@ impl Writer {
     }
 
     fn flush(&mut self) -> Result<(), Error> {
+        self.failures.add(&self.group, &self.columns);
         retired::fill(&self.retired, &mut self.group.leaves);
         let mut columns = self.file.next_row_group()?;
         for leaf in &mut self.group.leaves {

@@ -9,13 +9,17 @@ use crate::error::ValueError;
 use crate::model::{Type, Value};
 use crate::{decimal, json, varint};
 
-pub(super) fn decode(graph: &Graph, input: &[u8]) -> Result<Value, ValueError> {
+/// The member that names the branch of a union.
+const BRANCH_FIELD: &str = "_type";
+
+/// With `names_branches`, the values of different named types in a union never look the same.
+pub(super) fn decode(graph: &Graph, input: &[u8], names_branches: bool) -> Result<Value, ValueError> {
     // Confluent's serializers write a value of the schema "bytes" without its length.
     let root = &graph.nodes[graph.root];
     if matches!((&root.shape, root.logical), (Shape::Bytes, None)) {
         return Ok(Value::Bytes(input.to_vec()));
     }
-    let mut decoder = Decoder { graph, input, budget: Budget::new(input.len()) };
+    let mut decoder = Decoder { graph, input, budget: Budget::new(input.len()), names_branches };
     let value = decoder.value(graph.root, 0)?;
     match decoder.input.len() {
         0 => Ok(value),
@@ -23,10 +27,17 @@ pub(super) fn decode(graph: &Graph, input: &[u8]) -> Result<Value, ValueError> {
     }
 }
 
+/// The name of the value's type, if the whole schema is a union.
+pub(super) fn root_branch<'a>(graph: &'a Graph, mut input: &[u8]) -> Option<&'a str> {
+    let Shape::Union(branches) = &graph.nodes[graph.root].shape else { return None };
+    Some(&graph.nodes[*branches.get(varint::read_size(&mut input).ok()?)?].name)
+}
+
 struct Decoder<'a> {
     graph: &'a Graph,
     input: &'a [u8],
     budget: Budget,
+    names_branches: bool,
 }
 
 impl<'a> Decoder<'a> {
@@ -61,7 +72,14 @@ impl<'a> Decoder<'a> {
             }
             Shape::Union(branches) => {
                 let branch = self.choose(branches, "union branch")?;
-                self.value(*branch, depth)?
+                let value = self.value(*branch, depth)?;
+                if self.names_branches && self.graph.is_ambiguous(*branch, branches) {
+                    let name = &self.graph.nodes[*branch].name;
+                    self.budget.spend(name.len())?;
+                    with_branch(value, name)
+                } else {
+                    value
+                }
             }
             Shape::Array(item) => Value::List(self.blocks(|this| this.value(*item, depth + 1))?),
             Shape::Map(value) => {
@@ -139,6 +157,20 @@ impl<'a> Decoder<'a> {
         self.budget.spend(size)?;
         Ok(bytes)
     }
+}
+
+/// A record keeps its fields where they are, so that paths into it still work.
+fn with_branch(value: Value, name: &str) -> Value {
+    let mut fields = match value {
+        Value::Struct(fields) => fields,
+        other => vec![("value".into(), other)],
+    };
+    let mut field = BRANCH_FIELD.to_owned();
+    while fields.iter().any(|(own, _)| **own == *field) {
+        field.push('_');
+    }
+    fields.insert(0, (field.into(), Value::String(name.to_owned())));
+    Value::Struct(fields)
 }
 
 fn from_long(number: i64, logical: Option<Logical>) -> Result<Value, ValueError> {

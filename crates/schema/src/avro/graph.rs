@@ -134,6 +134,20 @@ impl Graph {
         others.next().copied().filter(|_| others.next().is_none())
     }
 
+    /// Whether a branch of a union is a named type whose JSON could also be that of another branch.
+    pub(super) fn is_ambiguous(&self, branch: usize, branches: &[usize]) -> bool {
+        let own = &self.nodes[branch];
+        let is_alike = |other: &usize| {
+            matches!(
+                (&own.shape, &self.nodes[*other].shape),
+                (Shape::Record(_), Shape::Record(_) | Shape::Map(_))
+                    | (Shape::Enum { .. }, Shape::Enum { .. })
+                    | (Shape::Fixed(_), Shape::Fixed(_))
+            )
+        };
+        !own.name.is_empty() && branches.iter().filter(|other| **other != branch).any(is_alike)
+    }
+
     fn expand(&self, id: usize, meaning: Option<Meaning>, expansion: &mut Expansion<usize>) -> Type {
         if let Some(logical) = self.nodes[id].logical {
             return logical.kind();

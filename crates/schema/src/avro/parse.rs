@@ -8,7 +8,9 @@ use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 
 use super::graph::{Graph, Logical, Node, RecordField, Shape, Unit, without_namespace};
-use super::rewrite::{HIDDEN_ALIASES, HIDDEN_CONNECT_NAME, HIDDEN_DEFAULT, prepare};
+use super::rewrite::{
+    HIDDEN_ALIASES, HIDDEN_CONNECT_NAME, HIDDEN_CONNECT_PARAMETERS, HIDDEN_DEFAULT, prepare,
+};
 use crate::error::SchemaError;
 use crate::limits::DECIMAL_DIGITS_MAX;
 use crate::model::Meaning;
@@ -103,7 +105,11 @@ impl Builder {
                 meaning: field
                     .custom_attributes
                     .get(HIDDEN_CONNECT_NAME)
-                    .and_then(|name| Meaning::of_connect(name.as_str()?)),
+                    .and_then(|name| Meaning::of_connect(name.as_str()?))
+                    .or_else(|| {
+                        let parameters = field.custom_attributes.get(HIDDEN_CONNECT_PARAMETERS)?;
+                        Meaning::of_source_column(|name| parameters.get(name)?.as_str())
+                    }),
                 node: self.add(&field.schema)?,
                 default: field
                     .custom_attributes

@@ -9,6 +9,7 @@ use crate::limits::{DEFINITIONS_MAX, NAME_BYTES_MAX};
 pub(super) const HIDDEN_DEFAULT: &str = "carnax.default";
 pub(super) const HIDDEN_ALIASES: &str = "carnax.aliases";
 pub(super) const HIDDEN_CONNECT_NAME: &str = "carnax.connect.name";
+pub(super) const HIDDEN_CONNECT_PARAMETERS: &str = "carnax.connect.parameters";
 const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 
 /// Sorts keys, qualifies names, and writes `{"type": "int"}` as `"int"`. Unlike Avro's canonical form, it keeps defaults and
@@ -32,6 +33,8 @@ pub(super) fn prepare(schema: &mut Value, types: &mut usize) -> Result<(), Schem
         for field in fields(object) {
             let name = field.get("type").and_then(connect_name).cloned();
             field.insert(HIDDEN_CONNECT_NAME.into(), name.unwrap_or_default());
+            let parameters = field.get("type").and_then(connect_parameters).cloned();
+            field.insert(HIDDEN_CONNECT_PARAMETERS.into(), parameters.unwrap_or_default());
         }
         if string(object, "type") == Some("error") && object.contains_key("fields") {
             object.insert("type".into(), "record".into());
@@ -46,6 +49,13 @@ fn connect_name(schema: &Value) -> Option<&Value> {
     match schema {
         Value::Array(branches) => branches.iter().find_map(connect_name),
         _ => schema.get("items").or(schema.get("values")).map_or(schema.get("connect.name"), connect_name),
+    }
+}
+
+fn connect_parameters(schema: &Value) -> Option<&Value> {
+    match schema {
+        Value::Array(branches) => branches.iter().find_map(connect_parameters),
+        _ => schema.get("connect.parameters"),
     }
 }
 

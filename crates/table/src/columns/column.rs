@@ -98,7 +98,7 @@ impl Column {
         }
     }
 
-    pub(super) fn is_text(&self) -> bool {
+    pub(crate) fn is_text(&self) -> bool {
         matches!(self.kind, Kind::Primitive(Primitive::String | Primitive::Binary))
     }
 
@@ -114,8 +114,7 @@ impl Column {
             | (Kind::Primitive(Primitive::Decimal { .. }), Type::VariableDecimal)
             | (Kind::Primitive(Primitive::Timestamp { .. }), Type::Timestamp { .. }) => true,
             // A later schema describes the same values in other terms.
-            (Kind::Primitive(Primitive::Double), Type::Decimal { .. } | Type::VariableDecimal)
-            | (Kind::Primitive(Primitive::Timestamp { .. }), Type::String) => {
+            (Kind::Primitive(Primitive::Timestamp { .. }), Type::String) => {
                 self.notes.inferred_from.is_some()
             }
             (Kind::Primitive(Primitive::String), _) => *kind != Type::Bytes,

@@ -30,6 +30,9 @@ pub(crate) struct Notes {
     /// It has values that a wider type would round or exclude.
     #[serde(skip_serializing_if = "is_default")]
     pub is_fixed: bool,
+    /// It has the values in MongoDB's wrappers, such as `{"$oid": …}`. Text columns of version 0.4 have the wrappers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unwraps: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

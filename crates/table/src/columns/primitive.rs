@@ -23,7 +23,10 @@ pub(crate) enum Primitive {
 
 const PRECISION_MAX: u8 = 38;
 /// A decimal without a declared scale starts with room for most amounts, because a larger scale needs a rewrite.
-const VARIABLE_DECIMAL: Primitive = Primitive::Decimal { precision: 18, scale: 6 };
+const VARIABLE_DECIMAL: Primitive =
+    Primitive::Decimal { precision: 18, scale: Primitive::VARIABLE_SCALE_MIN };
+/// PostgreSQL's quotients have up to this scale. A larger one would leave too few digits for sums.
+const VARIABLE_SCALE_MAX: u8 = 20;
 
 const NAMES: [(Primitive, &str); 11] = [
     (Primitive::Boolean, "boolean"),
@@ -40,6 +43,9 @@ const NAMES: [(Primitive, &str); 11] = [
 ];
 
 impl Primitive {
+    /// A decimal without a declared scale is never rounded to fewer digits after the point.
+    pub(crate) const VARIABLE_SCALE_MIN: u8 = 6;
+
     /// Nested values are JSON text in a primitive column.
     pub(crate) fn of(kind: &Type) -> Self {
         match kind {
@@ -90,12 +96,14 @@ impl Primitive {
 
     /// The narrowest type in which the values of both keep their order and their sum.
     pub(crate) fn join(self, other: Self) -> Option<Self> {
-        let is_binary_number = |kind| matches!(kind, Self::Int | Self::Long | Self::Float | Self::Double);
+        let is_integer = |kind| matches!(kind, Self::Int | Self::Long);
+        let is_real = |kind| matches!(kind, Self::Float | Self::Double);
+        let is_number = |kind| is_integer(kind) || is_real(kind) || matches!(kind, Self::Decimal { .. });
         if self.promotes_to(other) {
             Some(other)
         } else if other.promotes_to(self) {
             Some(self)
-        } else if is_binary_number(self) && is_binary_number(other) {
+        } else if is_number(self) && is_number(other) && (is_real(self) || is_real(other)) {
             Some(Self::Double)
         } else {
             let ([whole, scale], [other_whole, other_scale]) = (self.digits()?, other.digits()?);
@@ -106,12 +114,15 @@ impl Primitive {
         }
     }
 
-    /// For a decimal type, the narrowest one that also holds a number.
-    pub(crate) fn with_room_for(self, unscaled: i128, scale: u8) -> Option<Self> {
+    /// For a decimal type, a wider one for a number with these digits before and after the point. The fraction may have to
+    /// be rounded. `None` if the number is too large.
+    pub(crate) fn with_room_for(self, whole: u8, scale: u8) -> Option<Self> {
         let Self::Decimal { precision, scale: own_scale } = self else { return None };
-        let digits = u8::try_from(unscaled.unsigned_abs().checked_ilog10()? + 1).ok()?;
-        let whole = digits.saturating_sub(scale).max(precision - own_scale);
-        Self::decimal(whole.checked_add(scale.max(own_scale))?, scale.max(own_scale))
+        let scale_min = scale.min(Self::VARIABLE_SCALE_MIN).max(own_scale);
+        let whole_max = Some(PRECISION_MAX - scale_min).filter(|max| whole <= *max)?;
+        let whole = whole.max(precision - own_scale).min(whole_max);
+        let scale = scale.min(VARIABLE_SCALE_MAX).max(scale_min).min(PRECISION_MAX - whole);
+        Self::decimal(whole + scale, scale)
     }
 
     /// The digits of an exact number before and after the point.

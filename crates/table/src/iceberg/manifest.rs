@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::avro::{Decoder, encode_file};
 use super::relative_path;
 use crate::error::Error;
+use crate::failure::Failure;
 use crate::period::Partitioning;
 use crate::run::{Contents, DataFile, Run, Statistics};
 
@@ -26,6 +27,15 @@ pub(crate) struct Origin {
 pub(crate) struct Entry {
     pub origin: Origin,
     pub file: DataFile,
+}
+
+/// What the header has about a file.
+#[derive(Serialize, Deserialize)]
+struct Listed {
+    #[serde(flatten)]
+    contents: Contents,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    failures: Vec<Failure>,
 }
 
 /// Returns the paths of the data files in a manifest.
@@ -61,6 +71,9 @@ pub(crate) fn encode(
     let partitioning = contents.first().map_or(Partitioning::None, Contents::partitioning);
     // The only empty list is that of the partition's fields.
     let layout = include_str!("manifest.avsc").replace("[]", &partitioning.avro_fields().to_string());
+    let listed =
+        |Entry { file, .. }: &Entry| Listed { contents: file.contents, failures: file.failures.clone() };
+    let listed: Vec<_> = entries.iter().map(listed).collect();
     let header = [
         ("avro.schema", &*layout),
         ("schema", &schema.to_string()),
@@ -68,11 +81,11 @@ pub(crate) fn encode(
         ("partition-spec", &partitioning.spec_fields().to_string()),
         ("partition-spec-id", &partitioning.spec_id().to_string()),
         ("content", if contents.iter().any(|file| file.deleted_ms.is_some()) { "deletes" } else { "data" }),
-        (CONTENTS_KEY, &serde_json::to_string(&contents).expect("numbers are valid JSON")),
+        (CONTENTS_KEY, &serde_json::to_string(&listed).expect("numbers are valid JSON")),
     ];
     encode_file(&header, entries, |out, entry| {
         let Origin { snapshot_id, sequence } = entry.origin;
-        let DataFile { path, contents, statistics } = &entry.file;
+        let DataFile { path, contents, statistics, .. } = &entry.file;
         let (status, snapshot_id) = match (are_removed, entry.origin == origin) {
             (true, _) => (STATUS_DELETED, origin.snapshot_id),
             (false, true) => (STATUS_ADDED, snapshot_id),
@@ -103,9 +116,9 @@ pub(crate) fn encode(
 pub(crate) fn decode(manifest: &[u8]) -> Result<Vec<Entry>, Error> {
     let mismatch = || Error::invalid("manifest differs from its header");
     let (file, contents) = Decoder::open(manifest, CONTENTS_KEY)?;
-    let mut contents = serde_json::from_str::<Vec<Contents>>(contents).map_err(Error::invalid)?.into_iter();
+    let mut contents = serde_json::from_str::<Vec<Listed>>(contents).map_err(Error::invalid)?.into_iter();
     let entries = file.records(|input| {
-        let contents = contents.next().ok_or_else(mismatch)?;
+        let Listed { contents, failures } = contents.next().ok_or_else(mismatch)?;
         let status = input.long()?;
         let origin = Origin { snapshot_id: input.some()?.long()?, sequence: input.some()?.long()? };
         let (_file_sequence, _content) = (input.some()?.long()?, input.long()?);
@@ -122,7 +135,7 @@ pub(crate) fn decode(manifest: &[u8]) -> Result<Vec<Entry>, Error> {
         let mut bounds = || input.some()?.array(|input| Ok((input.number()?, input.bytes()?.to_vec())));
         let statistics = Statistics { values, nulls, lower: bounds()?, upper: bounds()? };
         Ok((status != STATUS_DELETED)
-            .then_some(Entry { origin, file: DataFile { path, contents, statistics } }))
+            .then_some(Entry { origin, file: DataFile { path, contents, statistics, failures } }))
     })?;
     contents.next().map_or(Ok(entries.into_iter().flatten().collect()), |_| Err(mismatch()))
 }

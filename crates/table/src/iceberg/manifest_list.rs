@@ -7,6 +7,7 @@ use super::avro::{Decoder, encode_file};
 use super::manifest::Origin;
 use super::relative_path;
 use crate::error::Error;
+use crate::failure::Failure;
 use crate::run::{Contents, OffsetRange};
 
 /// The header entry with the number of manifests. Its name has the version of the list's layout.
@@ -26,6 +27,8 @@ pub(crate) struct Manifest {
     pub contents: Contents,
     /// The open runs of one commit have a manifest of their own.
     pub open: Option<OpenRun>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<Failure>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -60,7 +60,7 @@ impl Changes {
             };
         }
         match (event.operation, key) {
-            (Operation::Ignore, _) => {}
+            (Operation::Ignore | Operation::Outdated | Operation::Unknown(_), _) => {}
             (Operation::Truncate, _) => *self = Self { is_truncated: true, ..Self::new(self.source.take()) },
             (_, None) => self.keyless.push(event.id),
             (Operation::Upsert, Some(key)) => self.upsert(key, event),

@@ -12,9 +12,11 @@ use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 
+use super::failed_rows::FailedRows;
 use super::index::{Copied, RowId};
 use crate::change::Change;
 use crate::error::Error;
+use crate::failure::Failure;
 use crate::iceberg::manifest::{self, Entry, Origin};
 use crate::iceberg::relative_path;
 use crate::reader::guarded;
@@ -101,6 +103,7 @@ impl Deletes {
         &mut self,
         deletion: Deletion,
         former: Positions,
+        failed: &FailedRows,
         id: &str,
     ) -> Result<Option<(String, Bytes)>, Error> {
         let Deletion { path: data, mut rows, mut since_ms } = deletion;
@@ -111,12 +114,15 @@ impl Deletes {
         let url = format!("{}/{data}", self.location);
         let entries = self.files.entry(data).or_default();
         let mut errors = rows.iter().filter(|row| row.has_error()).count() as u64;
+        let mut failures = failed.among(&rows);
         let mut positions: Vec<_> = rows.iter().map(|row| row.position().cast_signed()).collect();
         for absorbed in former.0.into_iter().rev() {
             if absorbed.len() > ABSORB_ROWS.max(ABSORB_FACTOR * positions.len()) {
                 break;
             }
-            let contents = entries.pop().expect("the positions are those of these files").file.contents;
+            let DataFile { contents, failures: earlier, .. } =
+                entries.pop().expect("the positions are those of these files").file;
+            failures.extend(earlier);
             errors += contents.totals.errors;
             since_ms = contents.deleted_ms.map_or(since_ms, |earlier| earlier.min(since_ms));
             positions.extend(absorbed);
@@ -131,6 +137,7 @@ impl Deletes {
             path: path.clone(),
             contents: Contents { totals, deleted_ms: Some(since_ms), ..Contents::of([]) },
             statistics: bounds(url),
+            failures: Failure::sum(&failures),
         };
         entries.push(Entry { origin: NEW, file });
         Ok(Some((path, bytes)))

@@ -74,7 +74,8 @@ impl RowId {
         (self.0 >> 1).into()
     }
 
-    pub(super) fn has_error(self) -> bool {
+    /// Whether its `_error` is set.
+    pub fn has_error(self) -> bool {
         self.0 & 1 == 1
     }
 }

@@ -40,6 +40,8 @@ pub enum Refusal {
         "unknown order of a truncate and a change in partition {0} at the same time; copy the source table again"
     )]
     SameTime(u32),
+    #[error("change not understood: {0}; send Debezium's events, or use table.mode=columns")]
+    NotUnderstood(&'static str),
 }
 
 impl CdcSource {
@@ -56,7 +58,8 @@ impl CdcSource {
             _ => {}
         }
         match operation {
-            Operation::Ignore => {}
+            Operation::Unknown(reason) => return Err(Refusal::NotUnderstood(reason)),
+            Operation::Ignore | Operation::Outdated => {}
             Operation::Delete => self.check_key(event)?,
             Operation::Upsert => {
                 self.check_key(event)?;

@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use carnax_schema::{ConnectSchema, Decoded, Field, Type, Value, ValueError};
 
+use super::foreign;
 use crate::json;
 use crate::limits::JSON_FIELDS_MAX;
 use crate::lookup::ByType;
@@ -43,6 +44,10 @@ pub enum Operation {
     Truncate,
     /// It is a message that changes no row.
     Ignore,
+    /// It says that the row of its key has changed, but not how.
+    Outdated,
+    /// Its effect is unknown, for this reason.
+    Unknown(&'static str),
 }
 
 /// A value of a table with `table.mode=cdc`.
@@ -111,17 +116,35 @@ impl Unwrapper {
         Some(untyped(Value::Struct(fields.collect::<Option<_>>()?)))
     }
 
-    /// Takes the row out of Debezium's envelope. Any other value is a row itself.
+    /// Takes the row out of Debezium's envelope. Any other value is a row itself, unless it is a known envelope of
+    /// another tool.
     pub fn change_event(&mut self, decoded: Decoded) -> ChangeEvent {
         let value = &decoded.value;
         let (operation, time_us, mut row) = if let Some(operation) = envelope_operation(value) {
             let time = |name| value.field(name)?.to_json().parse::<i64>().ok();
             let time_us = time("ts_us").or_else(|| time("ts_ms")?.checked_mul(1_000));
-            (operation, time_us, self.row(decoded, operation))
+            let is_update = matches!(value.field("op"), Some(Value::String(name)) if name == "u");
+            let row = self.row(decoded, operation);
+            let operation = match (operation, &row.value) {
+                (Operation::Upsert, Value::Struct(_)) => operation,
+                // MongoDB's connector finds no document if it was deleted after the update. Protobuf has no null text.
+                (Operation::Upsert, Value::Null) if is_update => Operation::Outdated,
+                (Operation::Upsert, Value::String(text)) if is_update && text.is_empty() => {
+                    Operation::Outdated
+                }
+                (Operation::Upsert, _) => {
+                    Operation::Unknown("its `after` is not an object within the limits")
+                }
+                _ => operation,
+            };
+            (operation, time_us, row)
+        } else if let Some(reason) = foreign::envelope(&decoded) {
+            (Operation::Unknown(reason), None, decoded)
         } else {
-            // Debezium's transformation ExtractNewRecordState adds this field.
-            let is_marked =
-                value.field("__deleted").is_some_and(|flag| flag.to_json().trim_matches('"') == "true");
+            // Debezium's transformation ExtractNewRecordState adds these fields.
+            let has =
+                |name, text| value.field(name).is_some_and(|own| own.to_json().trim_matches('"') == text);
+            let is_marked = has("__deleted", "true") || has("__op", "d");
             (
                 if is_marked || *value == Value::Null { Operation::Delete } else { Operation::Upsert },
                 None,
@@ -163,9 +186,13 @@ fn envelope_operation(value: &Value) -> Option<Operation> {
     let has_source = matches!(value.field("source"), Some(Value::Struct(_) | Value::Json(_)));
     match operation.as_str() {
         "c" | "r" | "u" if value.field("after").is_some() => Some(Operation::Upsert),
+        "c" | "r" | "u" if has_source && value.field("ts_ms").is_some() => Some(Operation::Upsert),
         "d" if has_source || value.field("before").is_some() => Some(Operation::Delete),
         "t" if has_source => Some(Operation::Truncate),
         "m" if has_source => Some(Operation::Ignore),
+        _ if has_source && value.field("after").or(value.field("before")).is_some() => {
+            Some(Operation::Unknown("its `op` is not one of Debezium's"))
+        }
         _ => None,
     }
 }

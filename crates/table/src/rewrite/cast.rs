@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::columns::{Column, Columns, History, Kind, Retired};
+use crate::columns::{Column, Columns, History, Kind, Path, Retired};
 use crate::limits::RETIRED_COLUMNS_MAX;
 use crate::rewrite_state::Rewrite;
 use crate::table::Table;
@@ -23,6 +23,8 @@ pub(super) struct CastLeaf {
     pub sources: Vec<Column>,
     /// The names of the columns around it, each followed by a dot.
     pub parents: String,
+    /// The paths by which errors name it, the current one first. The key of a map has none.
+    pub paths: Vec<String>,
 }
 
 impl Cast {
@@ -32,6 +34,9 @@ impl Cast {
         let history = History { last_id: old.last_id().max(rewrite.wanted.last_id()), ..old.history.clone() };
         let mut cast = Self { columns: Columns { history, ..Columns::default() }, leaves: BTreeMap::new() };
         cast.add(&old.values, &mut values, "");
+        for Path { column, fields, .. } in Path::all(&values) {
+            cast.leaves.entry(column.id).and_modify(|leaf| leaf.paths = fields);
+        }
         cast.columns.values = values;
         let retired = &mut cast.columns.history.retired;
         retired.drain(..retired.len().saturating_sub(RETIRED_COLUMNS_MAX));
@@ -60,8 +65,10 @@ impl Cast {
                 }
                 retired.push(Retired { id: source.id, kind: source.target().kind, successor: column.id });
             }
-            self.leaves
-                .insert(column.id, CastLeaf { column: column.clone(), sources, parents: parents.to_owned() });
+            self.leaves.insert(
+                column.id,
+                CastLeaf { column: column.clone(), sources, parents: parents.to_owned(), paths: Vec::new() },
+            );
         }
     }
 }
@@ -70,5 +77,16 @@ impl CastLeaf {
     /// Whether it gets values of another column.
     pub(super) fn converts(&self) -> bool {
         self.sources.iter().any(|source| source.id != self.column.id)
+    }
+
+    /// Whether a stored value may have been rounded for an earlier type.
+    pub(super) fn prefers_originals(&self) -> bool {
+        self.converts() || self.column.notes.is_pinned
+    }
+
+    /// The name of a value in `carnax.former`, with the position of a nested one in its row.
+    pub(super) fn former_name(&self, item: usize) -> String {
+        let field = self.column.field();
+        if self.parents.is_empty() { field.to_owned() } else { format!("{}{field}[{item}]", self.parents) }
     }
 }

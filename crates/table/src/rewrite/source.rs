@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use carnax_schema::Value;
 
 use super::cast::{Cast, CastLeaf};
+use super::repairs::{Repairs, join_lines};
 use super::strays::{Stray, bytes, with_former_values};
-use crate::columns::Column;
+use crate::columns::{Column, Primitive};
 use crate::error::Error;
+use crate::failure::Cause;
 use crate::reader::{Reader, StoredRow, VisitCell};
-use crate::scalar::{Levels, MISFIT, Scalar};
+use crate::scalar::{Levels, Scalar};
 
 /// Takes the index of a row, the levels of a null in this place, and the value.
 type VisitValue<'a> = dyn FnMut(usize, Levels, Option<Value>) + 'a;
@@ -20,8 +22,7 @@ pub struct Source<'a> {
     pub(crate) file: &'a Reader,
     pub(crate) group: usize,
     cast: Option<&'a Cast>,
-    /// A file with a row for each stray, which fills its nulls.
-    repairs: Option<(&'a [Stray], &'a Reader)>,
+    repairs: Option<Repairs<'a>>,
     /// The new `_error` of some rows.
     errors: BTreeMap<usize, Option<String>>,
     /// For some rows, the names and values, both as JSON, that move to `_value`.
@@ -48,8 +49,8 @@ impl<'a> Source<'a> {
         rows: &[StoredRow],
         repairs: Option<(&'a [Stray], &'a Reader)>,
     ) -> Result<Self, Error> {
-        (self.cast, self.repairs) = (Some(cast), repairs);
-        self.errors = self.repaired_errors(cast)?;
+        (self.cast, self.repairs) = (Some(cast), repairs.map(|(strays, file)| Repairs { strays, file }));
+        self.errors = self.repairs.map(|repairs| repairs.errors(cast)).transpose()?.unwrap_or_default();
         for leaf in cast.leaves.values().filter(|leaf| leaf.converts()) {
             self.find_misfits(leaf, rows)?;
         }
@@ -93,9 +94,14 @@ impl<'a> Source<'a> {
 
     /// The column, unless its cells are just those in the file.
     fn computed(&self, id: i32) -> Option<&'a CastLeaf> {
-        self.cast?.leaves.get(&id).filter(|leaf| match leaf.parents.is_empty() {
-            true => leaf.converts() || self.repairs.is_some() || leaf.sources.is_empty(),
-            false => leaf.converts() && self.stored(leaf).next().is_some(),
+        self.cast?.leaves.get(&id).filter(|leaf| {
+            // Version 0.4 has stored some infinite days and times as others.
+            let is_time = matches!(leaf.column.target().kind, Primitive::Date | Primitive::Timestamp { .. });
+            let may_change = leaf.converts() || self.repairs.is_some() || is_time;
+            match leaf.parents.is_empty() {
+                true => may_change || leaf.sources.is_empty(),
+                false => may_change && self.stored(leaf).next().is_some(),
+            }
         })
     }
 
@@ -110,9 +116,17 @@ impl<'a> Source<'a> {
             let mut cells = 0..;
             self.read(source, &mut |_, _, value| others.extend(cells.next().zip(value)))?;
         }
-        let mut cell = 0;
-        let mut visit = |row, null, value: Option<Value>| {
-            visit(row, null, value.or_else(|| others.remove(&cell)));
+        let mut originals =
+            self.repairs.map(|repairs| repairs.originals(leaf)).transpose()?.unwrap_or_default();
+        let (target, mut cell, mut item) = (leaf.column.target(), 0, 0);
+        let mut visit = |row, null: Levels, value: Option<Value>| {
+            item = if null.repetition == 0 { 0 } else { item + 1 };
+            let value = originals.choose((row, item), null, value.or_else(|| others.remove(&cell)));
+            let unwrapped = match &value {
+                Some(Value::String(text)) if leaf.converts() => target.unwrapped(text),
+                _ => None,
+            };
+            visit(row, null, unwrapped.map(|(value, _)| value).or(value));
             cell += 1;
         };
         match self.stored(leaf).next() {
@@ -130,7 +144,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// The values for rows that have none in a top-level column: the default of a new field, and repaired values.
+    /// The values for rows that have none in a top-level column: the default of a new field.
     fn fallbacks(
         &self,
         CastLeaf { column, sources, .. }: &CastLeaf,
@@ -146,42 +160,11 @@ impl<'a> Source<'a> {
                 }
             })?;
         }
-        self.repaired(column.id, |stray, value| {
-            values.extend(Some(stray.index).zip(value.and_then(|value| value.to_value(kind))));
-        })?;
         Ok(values)
     }
 
-    /// Nested values are not repaired, so a row that may lack one keeps its error.
-    fn repaired_errors(&self, cast: &Cast) -> Result<BTreeMap<usize, Option<String>>, Error> {
-        let (top, nested): (Vec<_>, Vec<_>) = cast.leaves.values().partition(|leaf| leaf.parents.is_empty());
-        let mut errors = BTreeMap::new();
-        if !nested.into_iter().any(CastLeaf::converts) {
-            let fields: BTreeSet<_> = top.iter().flat_map(|leaf| leaf.column.fields()).collect();
-            self.repaired(Column::ERROR, |stray, error| {
-                let error = bytes(error.as_ref()).map(|error| String::from_utf8_lossy(error).into_owned());
-                if fields.contains(&*stray.field)
-                    && error.as_ref().is_none_or(|error| error.starts_with(MISFIT))
-                {
-                    errors.insert(stray.index, error);
-                }
-            })?;
-        }
-        Ok(errors)
-    }
-
-    fn repaired(&self, id: i32, mut visit: impl FnMut(&Stray, Option<Scalar<'_>>)) -> Result<(), Error> {
-        let Some((strays, file)) = self.repairs else { return Ok(()) };
-        let mut strays = strays.iter();
-        (0..file.groups()).try_for_each(|group| {
-            file.cells(group, id, &mut |_, _, value| {
-                visit(strays.next().expect("each row is a stray"), value)
-            })
-        })
-    }
-
     fn find_misfits(&mut self, leaf: &CastLeaf, rows: &[StoredRow]) -> Result<(), Error> {
-        let (target, field) = (leaf.column.target(), leaf.column.field());
+        let target = leaf.column.target();
         let (mut found, mut item) = (Vec::new(), 0);
         self.values(leaf, &mut |row, null, value| {
             item = if null.repetition == 0 { 0 } else { item + 1 };
@@ -194,9 +177,11 @@ impl<'a> Source<'a> {
             }
         })?;
         for (row, item, json, fits) in found {
-            let path = format!("{}{field}", leaf.parents);
-            if !fits && !self.has_error(row) {
-                self.errors.insert(row.index, Some(format!("{MISFIT}{path:.100}")));
+            if let Some(path) = leaf.paths.first().filter(|_| !fits) {
+                let stored = self.repairs.as_ref().and_then(|repairs| repairs.error(row.index));
+                let earlier = self.errors.get(&row.index).map_or(stored, Option::as_deref);
+                let lines = earlier.unwrap_or_default().lines().map(str::to_owned);
+                self.errors.insert(row.index, join_lines(lines.chain([Cause::Misfit.line(path)])));
             }
             if !fits && !leaf.column.notes.is_pinned {
                 self.lossy_columns.extend(
@@ -206,7 +191,7 @@ impl<'a> Source<'a> {
                         .map(|old| old.id),
                 );
             }
-            let name = if leaf.parents.is_empty() { path } else { format!("{path}[{item}]") };
+            let name = leaf.former_name(item);
             self.former_values.entry(row.index).or_default().push([Value::String(name).to_json(), json]);
         }
         Ok(())

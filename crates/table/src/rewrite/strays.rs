@@ -1,30 +1,43 @@
-//! Rows with a value that does not fit its column. `_value` has their record, or what a rewrite took out of columns.
+//! Rows with a value that has failed or was rounded. `_value` has their record, or what a rewrite took out of columns.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use carnax_schema::{KEY_HEADER, VALUE_HEADER};
 
+use super::cast::{Cast, CastLeaf};
 use crate::columns::Column;
 use crate::error::Error;
+use crate::failure::Cause;
 use crate::json;
 use crate::reader::Reader;
-use crate::scalar::{MISFIT, Scalar};
+use crate::scalar::Scalar;
 
 /// The start of a `_value` that is not a record.
 const FORMER_VALUES: &str = r#"{"carnax.former":"#;
 
-/// A row whose value may fit the columns of a rewrite.
+/// A row whose original values may fit the columns of a rewrite.
 #[derive(Debug, Default)]
 pub struct Stray {
     /// The record's value, or else a JSON object.
     pub value: Bytes,
     /// Whether `value` is the record's.
     pub is_record: bool,
-    /// The record's header with the id of its schema.
-    pub schema_header: Option<Bytes>,
+    /// The record's key.
+    pub key: Option<Bytes>,
+    /// The record's headers with the ids of its schemas.
+    pub schema_headers: Vec<(&'static str, Bytes)>,
     /// The position in its row group.
     pub(super) index: usize,
-    pub(super) field: String,
+    /// `_error`, or empty.
+    pub(super) error: String,
+}
+
+impl Stray {
+    /// The labels of its values that did not fit.
+    pub(super) fn misfits(&self) -> impl Iterator<Item = &str> {
+        misfits(&self.error)
+    }
 }
 
 impl Reader {
@@ -33,38 +46,58 @@ impl Reader {
     /// # Errors
     ///
     /// [`Error::Invalid`] if the file is damaged.
-    pub fn strays(&self, group: usize) -> Result<Vec<Stray>, Error> {
-        let mut strays = BTreeMap::new();
+    pub fn strays(&self, group: usize, cast: &Cast) -> Result<Vec<Stray>, Error> {
+        let takes_all = cast.leaves.values().any(CastLeaf::prefers_originals);
+        let mut errors = BTreeMap::new();
         self.cells(group, Column::ERROR, &mut |index, _, error| {
-            if let Some(field) = bytes(error.as_ref()).and_then(|error| error.strip_prefix(MISFIT.as_bytes()))
-            {
-                strays.insert(
-                    index,
-                    Stray { index, field: String::from_utf8_lossy(field).into(), ..Stray::default() },
-                );
-            }
+            let error = bytes(error.as_ref()).map(String::from_utf8_lossy);
+            let error = error.filter(|error| takes_all || misfits(error).next().is_some());
+            errors.extend(error.map(|error| (index, error.into_owned())));
         })?;
-        if strays.is_empty() {
+        if errors.is_empty() && !takes_all {
             return Ok(Vec::new());
         }
+        let mut strays = BTreeMap::new();
         self.cells(group, Column::VALUE, &mut |index, _, value| {
-            if let (Some(stray), Some(value)) = (strays.get_mut(&index), bytes(value.as_ref())) {
-                stray.is_record = former_values(value).is_none();
-                stray.value = Bytes::copy_from_slice(former_values(value).unwrap_or(value));
+            let error = errors.remove(&index);
+            if let Some(value) = bytes(value.as_ref()).filter(|_| takes_all || error.is_some()) {
+                let is_record = former_values(value).is_none();
+                let value = Bytes::copy_from_slice(former_values(value).unwrap_or(value));
+                let error = error.unwrap_or_default();
+                strays.insert(index, Stray { value, is_record, index, error, ..Stray::default() });
             }
         })?;
-        let mut are_schema_headers = Vec::new();
-        self.cells(group, Column::HEADER_KEY, &mut |_, _, key| {
-            are_schema_headers.push(bytes(key.as_ref()) == Some(carnax_schema::VALUE_HEADER.as_ref()));
-        })?;
-        let mut are_schema_headers = are_schema_headers.into_iter();
-        self.cells(group, Column::HEADER_VALUE, &mut |index, _, value| {
-            if let (Some(true), Some(stray)) = (are_schema_headers.next(), strays.get_mut(&index)) {
-                stray.schema_header = bytes(value.as_ref()).map(Bytes::copy_from_slice);
-            }
-        })?;
+        if !strays.is_empty() {
+            self.read_envelopes(group, &mut strays)?;
+        }
         Ok(strays.into_values().collect())
     }
+
+    fn read_envelopes(&self, group: usize, strays: &mut BTreeMap<usize, Stray>) -> Result<(), Error> {
+        self.cells(group, Column::KEY, &mut |index, _, key| {
+            if let Some(stray) = strays.get_mut(&index) {
+                stray.key = bytes(key.as_ref()).map(Bytes::copy_from_slice);
+            }
+        })?;
+        let mut names = Vec::new();
+        self.cells(group, Column::HEADER_KEY, &mut |_, _, name| {
+            let is_named = |known: &&str| bytes(name.as_ref()) == Some(known.as_bytes());
+            names.push([KEY_HEADER, VALUE_HEADER].into_iter().find(is_named));
+        })?;
+        let mut names = names.into_iter();
+        self.cells(group, Column::HEADER_VALUE, &mut |index, _, value| {
+            if let (Some(Some(name)), Some(stray)) = (names.next(), strays.get_mut(&index)) {
+                stray
+                    .schema_headers
+                    .extend(bytes(value.as_ref()).map(|id| (name, Bytes::copy_from_slice(id))));
+            }
+        })
+    }
+}
+
+/// The labels of the values that did not fit, in `_error`.
+pub(super) fn misfits(error: &str) -> impl Iterator<Item = &str> {
+    error.lines().filter_map(Cause::of).filter(|(cause, _)| *cause == Cause::Misfit).map(|(_, label)| label)
 }
 
 /// Adds the members of a JSON object to the `_value` of a row; `None` if that is the record, which has them all.

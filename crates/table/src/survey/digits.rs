@@ -1,9 +1,10 @@
 //! Widens columns of decimal numbers for which the schema declares no scale.
 
-use carnax_schema::{Field, Meaning, Type, Value, parse_decimal};
+use carnax_schema::{Field, Meaning, Type, Value};
 
-use crate::columns::{Column, Kind};
+use crate::columns::{Column, Kind, Primitive};
 use crate::lookup::ByName;
+use crate::numeral::Numeral;
 
 /// The fields of a struct that contain such numbers, with the positions of their columns.
 #[derive(Debug)]
@@ -63,8 +64,9 @@ impl Part {
         match (self, &mut column.kind, value) {
             (Self::Number(meaning), Kind::Primitive(current), _) => {
                 let json = meaning.interpret(value).as_ref().unwrap_or(value).to_json();
-                if let Some((unscaled, scale)) = parse_decimal(json.trim_matches('"')) {
-                    *current = current.with_room_for(unscaled, scale).unwrap_or(*current);
+                if let Some(number) = Numeral::parse(json.trim_matches('"')) {
+                    let whole = number.whole_digits(Primitive::VARIABLE_SCALE_MIN);
+                    *current = current.with_room_for(whole, number.scale()).unwrap_or(*current);
                 }
             }
             (Self::Struct(fields), Kind::Struct(siblings), Value::Struct(values)) => {

@@ -1,17 +1,21 @@
 //! Infers the type of a JSON field from all its values in a run, so that a stray value does not decide it.
 
 use carnax_core::time::Syntax;
-use carnax_schema::Type;
+use carnax_schema::{Type, Value, unwrap_extended_json};
 
-use crate::columns::{Column, Kind, Primitive};
+use crate::columns::{Column, Evidence, Kind, Primitive};
 use crate::json;
+use crate::numeral::Numeral;
 use crate::scalar::exact_double;
 
 /// Texts that stand for a missing value of any type.
 const PLACEHOLDERS: [&str; 9] = ["", "-", "?", "NA", "N/A", "NaN", "None", "null", "unknown"];
-const HUGE_INTEGER: Type = Type::Decimal { precision: 38, scale: 0 };
+const DIGITS_MAX: u8 = 38;
+const HUGE_INTEGER: Type = Type::Decimal { precision: DIGITS_MAX, scale: 0 };
+/// No column of decimals without a declared scale holds a larger number.
+const DECIMAL_END: f64 = 1e32;
 
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default)]
 pub(super) struct Tally {
     booleans: u64,
     integers: u64,
@@ -20,66 +24,142 @@ pub(super) struct Tally {
     /// Beyond 64 bits.
     huge_integers: u64,
     fractions: u64,
+    decimals: u64,
     local_times: u64,
     zoned_times: u64,
     texts: u64,
+    binaries: u64,
+    /// Pandas also writes `NaN` for missing text, so it does not count as a number.
+    has_non_finite: bool,
+    has_wrappers: bool,
+    /// The largest magnitude that a decimal could hold, and the largest scale of a decimal.
+    magnitude: f64,
+    scale: u8,
 }
 
 impl Tally {
-    /// Counts JSON other than `null`.
-    pub(super) fn add(&mut self, json: &str) {
-        let count = match json.as_bytes().first() {
-            Some(b't' | b'f') => &mut self.booleans,
-            Some(b'{' | b'[') => &mut self.texts,
-            Some(b'"') => return self.add_text(json.trim_matches('"')),
+    /// Counts JSON other than `null`. With `unwraps`, MongoDB's wrappers count as their values.
+    pub(super) fn add(&mut self, json: &str, unwraps: bool) {
+        if unwraps && let Some((kind, value)) = unwrap_extended_json(json) {
+            return self.add_unwrapped(&kind, &value);
+        }
+        match json.as_bytes() {
+            [b't' | b'f', ..] => self.booleans += 1,
+            [b'{' | b'[', ..] => self.texts += 1,
+            [b'"', ..] => self.add_text(json.trim_matches('"')),
+            [b'N' | b'I', ..] | [b'-', b'I', ..] => self.has_non_finite = true,
             _ => match json.parse() {
-                Ok(long) if exact_double(long).is_some() => &mut self.integers,
-                Ok(_) => &mut self.large_integers,
-                Err(_) if json.len() <= 38 && json.parse::<i128>().is_ok() => &mut self.huge_integers,
-                Err(_) if json::double(json).is_some() => &mut self.fractions,
-                Err(_) => &mut self.texts,
+                Ok(long) => self.add_long(long),
+                Err(_) if json.len() <= DIGITS_MAX.into() && json.parse::<i128>().is_ok() => {
+                    self.huge_integers += 1;
+                }
+                Err(_) => match json::double(json) {
+                    Some(double) => self.add_double(double),
+                    None => self.texts += 1,
+                },
             },
-        };
-        *count += 1;
-    }
-
-    /// The type of a new column: that of most values.
-    fn kind(&self, infers_times: bool) -> Type {
-        let numbers = self.integers + self.large_integers + self.huge_integers + self.fractions;
-        let times = self.local_times + self.zoned_times;
-        let strings = self.texts + times;
-        if numbers > 0 && numbers >= strings.max(self.booleans) {
-            self.number()
-        } else if self.booleans > 0 && self.booleans >= strings {
-            Type::Boolean
-        } else if infers_times && times > self.texts {
-            Type::Timestamp { utc: self.zoned_times > 0 }
-        } else {
-            Type::String
         }
     }
 
-    /// After its first real values, only a column of inferred integers gets another type.
+    /// Lets a rebuild decide again about a text column that has MongoDB's wrappers.
+    pub(super) fn reopen(&self, column: &mut Column) {
+        let is_text = column.kind == Kind::Primitive(Primitive::String);
+        if self.has_wrappers && is_text && column.notes.source.is_none() && !column.notes.is_pinned {
+            column.notes.inferred_from = Some(Evidence::Placeholders);
+        }
+    }
+
+    /// After its first real values, only a column of inferred numbers gets another type.
     pub(super) fn apply(&self, column: &mut Column, infers_times: bool) {
-        if *self != Self::default() {
-            column.decide(&self.kind(infers_times));
+        if let Some(kind) = self.kind(infers_times) {
+            column.decide(&kind);
         }
-        if column.kind == Kind::Primitive(Primitive::Long) && column.notes.source.is_none() {
+        if column.notes.source.is_some() || column.notes.is_pinned {
+            return;
+        }
+        if column.kind == Kind::Primitive(Primitive::Long) {
             let wanted = Primitive::of(&self.number());
             if !column.widen(wanted) && self.huge_integers > 0 {
                 column.widen(Primitive::of(&HUGE_INTEGER));
             }
             column.notes.is_fixed |= self.large_integers > 0 && wanted == Primitive::Long;
         }
+        if let Kind::Primitive(kind @ Primitive::Decimal { scale, .. }) = column.kind
+            && (scale > 0 || self.decimals > 0)
+        {
+            // One more digit covers the rounding of the double.
+            let whole = (1..DIGITS_MAX).find(|digits| self.magnitude < 10_f64.powi((digits - 1).into()));
+            let whole_max = DIGITS_MAX - scale.max(Primitive::VARIABLE_SCALE_MIN);
+            let wider = kind.with_room_for(whole.unwrap_or(whole_max).min(whole_max), self.scale);
+            // Digits before the point are only lost if integers beyond 64 bits meet a fraction.
+            let wider = wider.filter(|_| scale > 0 || !column.notes.is_fixed);
+            column.kind = Kind::Primitive(wider.unwrap_or(kind));
+        }
+    }
+
+    /// The type of a new column: that of most values. `None` if there were only placeholders.
+    fn kind(&self, infers_times: bool) -> Option<Type> {
+        let numbers =
+            self.integers + self.large_integers + self.huge_integers + self.fractions + self.decimals;
+        let times = self.local_times + self.zoned_times;
+        let strings = self.texts + times;
+        let most =
+            Some(numbers.max(self.booleans).max(strings).max(self.binaries)).filter(|most| *most > 0)?;
+        Some(if numbers == most {
+            self.number()
+        } else if self.booleans == most {
+            Type::Boolean
+        } else if strings < most {
+            Type::Bytes
+        } else if infers_times && times > self.texts {
+            Type::Timestamp { utc: self.zoned_times > 0 }
+        } else {
+            Type::String
+        })
     }
 
     fn number(&self) -> Type {
-        if self.fractions > 0 && self.fractions >= self.large_integers + self.huge_integers {
+        let fractions = self.fractions + u64::from(self.has_non_finite);
+        if self.decimals > 0 && self.decimals >= fractions {
+            Type::VariableDecimal
+        } else if fractions > 0 && fractions >= self.large_integers + self.huge_integers {
             Type::Double
         } else if self.huge_integers > 0 {
             HUGE_INTEGER
         } else {
             Type::Long
+        }
+    }
+
+    fn add_unwrapped(&mut self, kind: &Type, value: &Value) {
+        self.has_wrappers = true;
+        match (kind, value) {
+            (_, Value::Long(long)) => self.add_long(*long),
+            (_, Value::Double(double)) => self.add_double(*double),
+            (_, Value::Timestamp { .. }) => self.zoned_times += 1,
+            (_, Value::Bytes(_)) => self.binaries += 1,
+            (Type::VariableDecimal, Value::String(text)) => {
+                self.decimals += 1;
+                self.note_magnitude(text.parse().unwrap_or(0.0));
+                self.scale = self.scale.max(Numeral::parse(text).map_or(0, |number| number.scale()));
+            }
+            _ => self.texts += 1,
+        }
+    }
+
+    fn add_long(&mut self, long: i64) {
+        *(if exact_double(long).is_some() { &mut self.integers } else { &mut self.large_integers }) += 1;
+        self.note_magnitude(long as f64);
+    }
+
+    fn add_double(&mut self, double: f64) {
+        self.fractions += 1;
+        self.note_magnitude(double);
+    }
+
+    fn note_magnitude(&mut self, number: f64) {
+        if number.abs() <= DECIMAL_END {
+            self.magnitude = self.magnitude.max(number.abs());
         }
     }
 

@@ -14,7 +14,7 @@ const KEY: usize = 3;
 const HEADER_KEY: usize = 4;
 const HEADER_VALUE: usize = 5;
 const VALUE: usize = 6;
-const ERROR: usize = 7;
+pub(super) const ERROR: usize = 7;
 pub(super) const LEAVES: usize = 8;
 
 /// The definition level of a header: the list, its repeated group, and the struct.
@@ -51,7 +51,8 @@ pub(super) fn start_row(group: &mut RowGroup, record: &Record<'_>) {
 
 /// Returns whether the row has an error.
 pub(super) fn end_row(group: &mut RowGroup, record: &Record<'_>) -> bool {
-    let row = std::mem::take(&mut group.row);
+    let mut row = std::mem::take(&mut group.row);
+    row.error = row.error.into_iter().chain(row.failures).reduce(|lines, line| lines + "\n" + &line);
     // A value that fills no column, such as `{}`, would look like a tombstone.
     if let Some(value) = record.value
         && (row.cells == 0 || row.is_rounded || row.error.is_some())

@@ -1,10 +1,12 @@
 //! The buffered row group, and what is known about its last row.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 
 use super::leaf::Leaf;
 use crate::columns::{Column, Kind};
+use crate::failure::{Cause, label};
 use crate::scalar::{Levels, Scalar};
 
 /// The levels of a value in a top-level primitive column.
@@ -24,9 +26,11 @@ pub(super) struct RowGroup {
 pub(super) struct Row {
     /// Values and nulls.
     pub cells: usize,
-    /// The first error.
+    /// The first error that is not the failure of a column.
     pub error: Option<String>,
-    /// A value lost its nanoseconds or leading zeros, or empty text became null.
+    /// The further lines of `_error`.
+    pub failures: BTreeSet<String>,
+    /// A value lost digits or its spelling, or empty text became null.
     pub is_rounded: bool,
 }
 
@@ -60,7 +64,11 @@ impl RowGroup {
     }
 
     pub(super) fn fail_field(&mut self, reason: impl fmt::Display, field: &str) {
-        self.fail(format_args!("{reason}: {field:.100}"));
+        self.fail(format_args!("{reason}: {}", label(field)));
+    }
+
+    pub(super) fn fail_value(&mut self, cause: Cause, path: &str) {
+        self.row.failures.insert(cause.line(path));
     }
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Leaf {
     pub id: i32,
     pub kind: Primitive,
     buffer: Buffer,
-    values: u64,
+    pub values: u64,
     integer_bounds: Option<[i128; 2]>,
     real_bounds: Option<[f64; 2]>,
 }

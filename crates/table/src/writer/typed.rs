@@ -6,15 +6,18 @@ use carnax_schema::{Field, Meaning, Type, Value};
 
 use super::group::{RowGroup, with_leaves};
 use crate::columns::{Column, Kind, Primitive};
+use crate::failure::Cause;
 use crate::limits::ROW_CELLS_MAX;
 use crate::lookup::ByName;
-use crate::scalar::{Levels, MISFIT, Scalar, Target};
+use crate::scalar::{Levels, Scalar, Target};
 
 /// Where the values of one type go.
 #[derive(Debug)]
 pub(super) struct Route {
     /// The position of its column among its siblings.
     position: usize,
+    /// Names its field in errors.
+    path: String,
     leaves: Range<usize>,
     shape: Shape,
 }
@@ -42,6 +45,11 @@ pub(super) struct Place {
 
 /// Selects for each field the first of `columns` that holds its type.
 pub(super) fn routes(fields: &[Field], columns: &[Column], first_leaf: usize) -> ByName<Route> {
+    routes_in("", fields, columns, first_leaf)
+}
+
+/// `parents` is the path of the struct, with a final dot.
+fn routes_in(parents: &str, fields: &[Field], columns: &[Column], first_leaf: usize) -> ByName<Route> {
     let mut kinds = ByName::new();
     for field in fields {
         kinds.get_or_insert(&field.name, &field.kind);
@@ -50,7 +58,8 @@ pub(super) fn routes(fields: &[Field], columns: &[Column], first_leaf: usize) ->
     for (position, (column, leaves)) in with_leaves(columns, first_leaf).enumerate() {
         for field in column.fields() {
             if let Some(kind) = kinds.get(field).filter(|kind| column.holds(kind)) {
-                routes.get_or_insert(field, Route { position, ..Route::new(kind, column, leaves.clone()) });
+                let route = Route::new(&format!("{parents}{}", column.field()), kind, column, leaves.clone());
+                routes.get_or_insert(field, Route { position, ..route });
             }
         }
     }
@@ -58,50 +67,56 @@ pub(super) fn routes(fields: &[Field], columns: &[Column], first_leaf: usize) ->
 }
 
 impl Route {
-    fn new(kind: &Type, column: &Column, leaves: Range<usize>) -> Self {
+    fn new(path: &str, kind: &Type, column: &Column, leaves: Range<usize>) -> Self {
         let Range { start, end } = leaves;
         let shape = match (kind, &column.kind) {
             (Type::Logical { stored, .. }, _) if column.stores(stored) => {
-                return Self::new(stored, column, leaves);
+                return Self::new(path, stored, column, leaves);
             }
             (Type::Logical { meaning, .. }, _) => {
-                Shape::Logical(*meaning, Self::new(&meaning.kind(), column, start..end).into())
+                Shape::Logical(*meaning, Self::new(path, &meaning.kind(), column, start..end).into())
             }
             (Type::Struct(fields), Kind::Struct(columns)) => Shape::Struct {
-                fields: routes(fields, columns, start),
+                fields: routes_in(&format!("{path}."), fields, columns, start),
                 columns: with_leaves(columns, start).map(|(_, leaves)| (leaves, false)).collect(),
             },
             (Type::List(kind), Kind::List(element)) => {
-                Shape::List(Self::new(kind, element, start..end).into())
+                Shape::List(Self::new(path, kind, element, start..end).into())
             }
             (Type::Map(kind), Kind::Map(entry)) => {
-                Shape::Map(Self::new(kind, &entry[1], start + 1..end).into())
+                Shape::Map(Self::new(path, kind, &entry[1], start + 1..end).into())
             }
             (Type::Json, Kind::Primitive(Primitive::String | Primitive::Binary)) => Shape::JsonText,
-            _ => Shape::Scalar(column.target()),
+            _ => Shape::Scalar(column.target().for_type(kind)),
         };
-        Self { position: 0, leaves, shape }
+        Self { position: 0, path: path.to_owned(), leaves, shape }
     }
 
     pub(super) fn is_text(&self) -> bool {
         matches!(self.shape, Shape::Scalar(Target { kind: Primitive::String, .. }))
     }
 
-    /// Writes the value of `field`. A part that does not fit becomes null and an error of the row.
-    pub(super) fn write(&mut self, group: &mut RowGroup, field: &str, value: &Value, place: Place) {
+    /// Writes a value. A part that does not fit becomes null and an error of the row.
+    pub(super) fn write(&mut self, group: &mut RowGroup, value: &Value, place: Place) {
         let (leaf, leaves) = (self.leaves.start, self.leaves.clone());
         let present = Levels { definition: place.null.definition + 1, ..place.null };
         let inside = Place { null: present, ..place };
         let refuse = |group: &mut RowGroup| {
-            refuse(group, field, matches!(value, Value::String(text) if text.is_empty()));
+            refuse(group, &self.path, matches!(value, Value::String(text) if text.is_empty()));
             group.push_nulls(leaves.clone(), place.null);
         };
         match (&mut self.shape, value) {
             (_, Value::Null) => group.push_nulls(leaves, place.null),
             (Shape::JsonText, _) => group.push(leaf, present, &Scalar::Text(value.to_json().into())),
-            (Shape::Logical(meaning, route), _) => {
-                route.write(group, field, meaning.interpret(value).as_ref().unwrap_or(value), place)
-            }
+            (Shape::Logical(meaning, route), _) => match meaning.interpret(value) {
+                Some(interpreted) => route.write(group, &interpreted, place),
+                // A text column would take the stored form for the value.
+                None if is_stored_form(*meaning, value) => {
+                    group.fail_value(Cause::Invalid, &self.path);
+                    group.push_nulls(leaves, place.null);
+                }
+                None => route.write(group, value, place),
+            },
             (Shape::Scalar(target), _) => {
                 let Some(scalar) = Scalar::from_value(value, *target) else {
                     return refuse(group);
@@ -117,7 +132,7 @@ impl Route {
                         }
                         Some(route) => {
                             columns[route.position].1 = true;
-                            route.write(group, field, value, inside);
+                            route.write(group, value, inside);
                         }
                         None => group.fail_field("nested field is undeclared or exceeds a limit", field),
                     }
@@ -131,12 +146,12 @@ impl Route {
             (Shape::List(_), Value::List(items)) if items.is_empty() => group.push_nulls(leaves, present),
             (Shape::Map(_), Value::Map(entries)) if entries.is_empty() => group.push_nulls(leaves, present),
             (Shape::List(route), Value::List(items)) => {
-                repeat(group, items, inside, |group, item, place| route.write(group, field, item, place));
+                repeat(group, items, inside, |group, item, place| route.write(group, item, place));
             }
             (Shape::Map(route), Value::Map(entries)) => {
                 repeat(group, entries, inside, |group, (key, value), place| {
                     group.push(leaf, place.null, &Scalar::Text(key.into()));
-                    route.write(group, field, value, place);
+                    route.write(group, value, place);
                 })
             }
             _ => refuse(group),
@@ -149,7 +164,17 @@ pub(super) fn refuse(group: &mut RowGroup, field: &str, is_empty_text: bool) {
     if is_empty_text {
         group.row.is_rounded = true;
     } else {
-        group.fail(format_args!("{MISFIT}{field:.100}"));
+        group.fail_value(Cause::Misfit, field);
+    }
+}
+
+fn is_stored_form(meaning: Meaning, value: &Value) -> bool {
+    match value {
+        Value::Bytes(_) | Value::Struct(_) => true,
+        Value::Int(_) | Value::Long(_) => {
+            matches!(meaning, Meaning::Date | Meaning::Time { .. } | Meaning::Timestamp { .. })
+        }
+        _ => false,
     }
 }
 

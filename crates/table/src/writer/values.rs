@@ -10,6 +10,7 @@ use super::envelope;
 use super::group::{RowGroup, TOP_LEVEL, with_leaves};
 use super::typed::{Place, Route, refuse, routes};
 use crate::columns::{Column, KEY_FIELD, Kind, SCHEMA_ID_FIELD, TYPE_FIELD};
+use crate::failure::Cause;
 use crate::json;
 use crate::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, JSON_FIELDS_MAX};
 use crate::lookup::{ByName, ByType};
@@ -82,8 +83,8 @@ impl ValueColumns {
         }
         record.inherited.iter().for_each(|value| value.write(group));
         let is_missing = |field: &&String| record.inherited.iter().all(|value| value.field != **field);
-        if let Some(field) = record.unchanged_fields.iter().find(is_missing) {
-            group.fail_field("unchanged value is missing", field);
+        for field in record.unchanged_fields.iter().filter(is_missing) {
+            group.fail_value(Cause::Missing, field);
         }
     }
 
@@ -110,7 +111,7 @@ impl ValueColumns {
                 )
             });
             if let Some(route) = routes.get(KEY_FIELD) {
-                route.write(group, KEY_FIELD, value, Place::default());
+                route.write(group, value, Place::default());
             }
         }
         // They say nothing about whether the value is in its columns.
@@ -153,8 +154,12 @@ impl ValueColumns {
                 return field.write_json(group, name, json);
             }
             match route {
-                Some(route) => route.write(group, name, value, Place::default()),
-                None => field.write_json(group, name, &value.to_json()),
+                Some(route) => route.write(group, value, Place::default()),
+                // Only CSV writes a null as empty text, and it is always plain.
+                None if plain.is_none() && field.refuses_empty(value) => {
+                    group.fail_value(Cause::Misfit, name)
+                }
+                None => field.write_json(group, name, &json::text(value)),
             }
         };
         match (&**kind, value) {
@@ -215,8 +220,13 @@ impl Fields {
 impl Field {
     fn write_json(&self, group: &mut RowGroup, name: &str, json: &str) {
         for &(leaf, target) in &self.leaves {
-            if let Some(scalar) = Scalar::from_json(json, target) {
-                group.row.is_rounded |= target.rounds_text(json);
+            let unwrapped = target.unwrapped(json);
+            let (scalar, is_rounded) = match &unwrapped {
+                Some((value, target)) => (Scalar::from_value(value, *target), target.rounds(value)),
+                None => (Scalar::from_json(json, target), target.rounds_text(json) || target.respells(json)),
+            };
+            if let Some(scalar) = scalar {
+                group.row.is_rounded |= is_rounded;
                 return group.push(leaf, TOP_LEVEL, &scalar);
             }
         }
@@ -224,6 +234,11 @@ impl Field {
             group.fail_field("lone surrogate in field", name);
         }
         refuse(group, name, json == r#""""#);
+    }
+
+    fn refuses_empty(&self, value: &Value) -> bool {
+        matches!(value, Value::String(text) if text.is_empty())
+            && self.leaves.iter().all(|(_, target)| Scalar::from_value(value, *target).is_none())
     }
 
     fn write_value(&self, group: &mut RowGroup, value: &Value) {

@@ -48,7 +48,7 @@ fn plain_json_changes_no_declared_type() {
 fn columns_that_version_0_3_could_fill_keep_the_stored_form_of_logical_types() {
     let kind = Arc::new(Type::Logical { meaning: Meaning::Date, stored: Type::Int.into() });
     let (log, mut bucket) = (decoded(&kind, &[Value::Int(7)]), Bucket::new());
-    let mut survey = Survey::new(bucket.table.columns(), Rules { is_upgrading: true, pins: Vec::new() });
+    let mut survey = Survey::new(bucket.table.columns(), Rules { is_upgrading: true, ..Rules::default() });
     survey.add(&Record { type_name: "Day", schema_id: Some(1), ..log[0] });
     bucket.commit(&Change::Append { columns: survey.finish(), runs: Vec::new(), skipped: 0 });
     assert_eq!(bucket.append(&log).types(), ["value int"]);

@@ -10,7 +10,6 @@ use carnax_core::record::{Header, Record};
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_frontend_log::fetch::newest::NewestOffsets;
-use carnax_schema::VALUE_HEADER;
 use carnax_table::{
     Columns, Content, Inherited, OffsetRange, Reader, RecordId, Run, StoredRow, Stray, Survey, Totals, Writer,
 };
@@ -25,6 +24,7 @@ use super::{IsLate, Tables};
 pub(super) const EXPORT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Records between two checks of the time.
 pub(super) const TIME_CHECK_RECORDS: u64 = 64;
+const NO_TIMESTAMP: Timestamp = Timestamp::from_millis(-1);
 
 /// Takes the record of a row, or breaks before it.
 type VisitRow<'a> = dyn FnMut(&carnax_table::Record<'_>) -> Result<ControlFlow<()>, Problem> + Send + 'a;
@@ -111,13 +111,13 @@ impl<'a> Converter<'a> {
         strays: &[Stray],
         columns: &Columns,
     ) -> Result<Reader, Problem> {
-        let header = |id| Header { key: VALUE_HEADER.into(), value: Some(id) };
+        let header = |(name, id): (&str, _)| Header { key: name.to_owned().into(), value: Some(id) };
         let records = Vec::from_iter(strays.iter().map(|stray| Record {
             offset_delta: 0,
             timestamp: Timestamp::EPOCH,
-            key: None,
+            key: stray.key.clone(),
             value: Some(stray.value.clone()),
-            headers: Vec::from_iter(stray.schema_header.clone().map(header)),
+            headers: stray.schema_headers.iter().cloned().map(header).collect(),
         }));
         self.schemas.look_up_all(&records).await?;
         let convert = || {
@@ -174,8 +174,11 @@ impl<'a> Converter<'a> {
         loop {
             let mut lacks_schema = false;
             let mut convert = |partition: PartitionIndex, offset: Offset, record: &Record| {
+                // Retention and partitions need a time, so a record without one gets that of its export.
+                let timestamp =
+                    if record.timestamp == NO_TIMESTAMP { self.plan.log_time } else { record.timestamp };
                 if !self.selection.selects(partition, offset, record)
-                    || record.timestamp.millis() < expired_before_ms
+                    || timestamp.millis() < expired_before_ms
                 {
                     return Ok(Continue(()));
                 }
@@ -185,6 +188,7 @@ impl<'a> Converter<'a> {
                     visit(&carnax_table::Record {
                         partition: partition.0,
                         offset: offset.0,
+                        timestamp_ms: timestamp.millis(),
                         headers: &headers,
                         inherited: self.inherited.get(&(partition.0, offset.0)).map_or(&[], Vec::as_slice),
                         ..row

@@ -83,8 +83,8 @@ impl RowGroup<'_> {
         compute(|| preview.add(self.file, self.index, &self.rows)).map_err(|error| damaged(self.key, error))
     }
 
-    pub(super) fn strays(&self) -> Result<Vec<Stray>, Problem> {
-        compute(|| self.file.strays(self.index)).map_err(|error| damaged(self.key, error))
+    pub(super) fn strays(&self, cast: &Cast) -> Result<Vec<Stray>, Problem> {
+        compute(|| self.file.strays(self.index, cast)).map_err(|error| damaged(self.key, error))
     }
 
     /// Copies the rows into the columns of a rewrite, and returns the [lossy](Source::lossy_columns) ones.

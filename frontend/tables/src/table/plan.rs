@@ -106,7 +106,11 @@ impl Plan {
     }
 
     pub(super) fn rules(&self) -> Rules {
-        Rules { pins: self.pins.clone(), is_upgrading: !self.is_upgraded() }
+        Rules {
+            pins: self.pins.clone(),
+            is_upgrading: !self.is_upgraded(),
+            keeps_wrappers: self.level < carnax_rpc::LEVEL_0_5,
+        }
     }
 
     /// `None` unless the table has key indexes and position deletes.

@@ -130,7 +130,7 @@ impl Tables {
         while let Some(group) = reader.next_group().await? {
             // A file can take longer than a request or a lease, whose timers are in the same task.
             tokio::task::yield_now().await;
-            let strays = group.strays()?;
+            let strays = group.strays(cast)?;
             let repairs = match strays.is_empty() {
                 true => None,
                 false => {

@@ -101,6 +101,14 @@ impl<'a> ValueSchemas<'a> {
                 unchanged_fields = event.unchanged_fields;
                 Reading::Decoded(event.row)
             }
+            reading if self.is_cdc => {
+                row.operation = Operation::Unknown(match (value_frame, row.schema_id) {
+                    (None, _) => "it is not a JSON object within the limits, or does not match its schema",
+                    (Some(_), None) => "its schema is not in the registry",
+                    (Some(_), Some(_)) => "it does not match its schema",
+                });
+                reading
+            }
             reading => reading,
         };
         row.unchanged_fields = &unchanged_fields;
@@ -152,7 +160,7 @@ impl<'a> ValueSchemas<'a> {
 
     fn read_frame(&self, frame: &Frame<'_>) -> Reading {
         match (self.resolved.get(frame.id), frame.id) {
-            (Some(found), _) => found.schema.decode(frame).map_or_else(Reading::from, Reading::Decoded),
+            (Some(found), _) => found.schema.decode_row(frame).map_or_else(Reading::from, Reading::Decoded),
             (None, SchemaId::Id(id)) => Reading::Error(format!("schema not found: id {id}")),
             (None, SchemaId::Guid(guid)) => {
                 Reading::Error(format!("schema not found: GUID {:032x}", u128::from_be_bytes(guid)))

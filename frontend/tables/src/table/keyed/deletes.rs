@@ -2,7 +2,7 @@
 
 use carnax_core::problem::Problem;
 use carnax_frontend_base::cpu_bound::compute;
-use carnax_table::{Change, Deletes, Deletion, Table};
+use carnax_table::{Change, Deletes, Deletion, FailedRows, Run, Table};
 use futures::future::try_join_all;
 
 use super::lookup::{CONCURRENT_FILES, Found};
@@ -50,15 +50,26 @@ impl Tables {
             }
             deletions.extend((!moved.rows.is_empty()).then_some(moved));
         }
+        let has_errors = |deletion: &Deletion| deletion.rows.iter().any(|row| row.has_error());
+        let stored = match deletions.iter().any(has_errors) {
+            true => self.files.cached_runs(id, table).await?,
+            false => Vec::new(),
+        };
         while !deletions.is_empty() {
             let next = deletions.split_off(deletions.len().saturating_sub(CONCURRENT_FILES));
             let former =
                 try_join_all(next.iter().map(|deletion| self.files.positions(id, &deletes, &deletion.path)))
                     .await?;
-            for (deletion, former) in next.into_iter().zip(former) {
+            let failed = next.iter().map(|deletion| {
+                let run =
+                    stored.iter().find(|run| run.path() == deletion.path).filter(|_| has_errors(deletion));
+                self.failed_rows(plan, run, FailedRows::of_new_file(change, &deletion.path))
+            });
+            let failed = try_join_all(Vec::from_iter(failed)).await?;
+            for ((deletion, former), failed) in next.into_iter().zip(former).zip(failed) {
                 let name = upload.new_id(plan).to_string();
                 if let Some((path, bytes)) =
-                    compute(|| deletes.add(deletion, former, &name)).map_err(internal)?
+                    compute(|| deletes.add(deletion, former, &failed, &name)).map_err(internal)?
                 {
                     self.files.keep(id, &path, &bytes);
                     upload.add(plan, &path, bytes);
@@ -66,5 +77,19 @@ impl Tables {
             }
         }
         Ok(deletes)
+    }
+
+    async fn failed_rows(
+        &self,
+        plan: &Plan,
+        stored: Option<&Run>,
+        new: Option<FailedRows>,
+    ) -> Result<FailedRows, Problem> {
+        let Some(run) = stored else { return Ok(new.unwrap_or_default()) };
+        let positions = match FailedRows::range(run) {
+            Some(range) => Some(self.files.get_part(plan.table.id, run.path(), range).await?),
+            None => None,
+        };
+        Ok(FailedRows::new(run, positions))
     }
 }
