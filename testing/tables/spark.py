@@ -21,7 +21,7 @@ HOUR_MS = 3_600_000
 
 def spark(deployment: Deployment) -> str:
     deployment.create("SparkEvents")
-    with running(deployment) as session:
+    with running(deployment, "SparkEvents") as session:
         for check in [stream, changelog, not_a_number, partitions]:
             check(deployment, session)
         count = deployment.compare_all("Spark", lambda sql: session.sql(sql).collect())
@@ -30,7 +30,8 @@ def spark(deployment: Deployment) -> str:
 
 
 @contextlib.contextmanager
-def running(deployment: Deployment) -> Iterator[Any]:
+def running(deployment: Deployment, topic: str) -> Iterator[Any]:
+    """Takes its settings from the description of a topic's table. The catalog `narrow` may only read that table."""
     sys.path += map(str, [jvm.ENGINES, *jvm.ENGINES.glob("pyspark/python/lib/py4j-*.zip")])
     os.environ.update(SPARK_HOME=f"{jvm.ENGINES}/pyspark", SPARK_LOCAL_IP="127.0.0.1", SPARK_LOCAL_HOSTNAME="localhost")
     from pyspark.sql import SparkSession
@@ -48,8 +49,8 @@ def running(deployment: Deployment) -> Iterator[Any]:
     store = {"endpoint": deployment.access.store, "path-style-access": "true", "access-key-id": "wrong", "secret-access-key": "wrong"}
     # The default factory needs the clients of other AWS services too.
     store["client-factory-impl"] = "org.apache.iceberg.aws.s3.DefaultS3FileIOAwsClientFactory"
-    for catalog, topics in [("carnax", "*"), ("narrow", "SparkEvents")]:
-        printed = deployment.printed_settings("SparkEvents", "Spark", deployment.token(topics))
+    for catalog, topics in [("carnax", "*"), ("narrow", topic)]:
+        printed = deployment.printed_settings(topic, "Spark", deployment.token(topics))
         settings |= {name.replace("carnax", catalog): value for name, value in printed.items()}
         settings |= {f"spark.sql.catalog.{catalog}.s3.{name}": value for name, value in store.items()}
     with SparkSession.builder.master("local[4]").config(map=settings).getOrCreate() as session:

@@ -1,5 +1,7 @@
 """Goal: Trino reads all tables with the settings and statements that `carnax table describe` prints."""
 
+import contextlib
+from collections.abc import Iterator
 from typing import Any
 
 from trino import dbapi
@@ -15,10 +17,18 @@ PORT = 11881
 def trino(deployment: Deployment) -> str:
     deployment.create("OrderEvents")
     deployment.append("OrderEvents", [{"value": {"orderId": 1}}])
+    with running(deployment, "OrderEvents") as connection:
+        count = deployment.compare_all("Trino", lambda sql: connection.cursor().execute(sql).fetchall())
+    return f"{count} tables equal those of DuckDB"
+
+
+@contextlib.contextmanager
+def running(deployment: Deployment, topic: str) -> Iterator[Any]:
+    """Takes its settings from the description of a topic's table."""
     cluster, access = deployment.cluster, deployment.access
     host = cluster.store.address
     store = {"s3.endpoint": access.store, "s3.region": REGION, "s3.path-style-access": "true"}
-    jvm.properties(cluster.folder / "etc/catalog/carnax.properties", deployment.printed_settings("OrderEvents", "Trino", access.token) | store)
+    jvm.properties(cluster.folder / "etc/catalog/carnax.properties", deployment.printed_settings(topic, "Trino", access.token) | store)
     (cluster.folder / "plugin").mkdir()
     (cluster.folder / "plugin/iceberg").symlink_to(jvm.TRINO / "plugin/iceberg")
     settings = {
@@ -34,6 +44,5 @@ def trino(deployment: Deployment) -> str:
     wait_for("start of Trino", lambda: server.running() and "SERVER STARTED" in server.log.read_text())
     connect: Any = dbapi.connect
     with connect(host=host, port=PORT, user="test", timezone="UTC") as connection:
-        count = deployment.compare_all("Trino", lambda sql: connection.cursor().execute(sql).fetchall())
+        yield connection
     server.kill()
-    return f"{count} tables equal those of DuckDB"

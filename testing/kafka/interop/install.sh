@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Installs the Kafka clients of testing/kafka/run.sh into target/ci-clients, and kcat and a JDK with apt-get if they are missing.
+# Installs the Kafka clients of testing/kafka/run.sh into target/ci-clients, and kcat, a JDK and PostgreSQL with apt-get if they are missing.
 # Each part is installed once. A part that cannot be installed is reported, and the others are still installed.
 #
-#   install.sh [PART...]       all parts but `engines` and `peers` by default
+#   install.sh [PART...]       all parts but `engines`, `databases` and `peers` by default
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$here/../../.."
@@ -47,11 +47,23 @@ install_java() {
   # For testing/tables: Confluent's converters and the S3 client of Iceberg, with their dependencies.
   unpack_jars converters 3.6.3.0 "$hash" 'kafka-(?!clients)|common-utils|avro-|commons-(compress|io)|gson|guava|kotlin-stdlib|okio|wire-|protobuf-java-util'
   unpack_jars aws 3.6.3.0 "$hash" '(?!netty).*-2\.26\.30|reactive-streams|eventstream'
+  # For testing/tables/differential: a later Debezium with three connectors and their drivers.
+  unpack_jars debezium 3.6.3.0 "$hash" 'debezium-(api|config|connect-|connector-(binlog|common|mongodb|mysql|postgres)|ddl|openlineage|sink|storage-kafka|util)|antlr4|bson|mongodb|mysql|postgresql|sketches'
+}
+
+# For Debezium.
+install_postgres() {
+  command -v initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' || apt_install postgresql
+}
+
+# For testing/tables/differential: the other sources of Debezium.
+install_databases() {
+  micromamba create --quiet --yes --prefix "$PWD/conda" --override-channels --channel conda-forge mysql-server=9.6.0 mongodb=8.3.7
 }
 
 # For testing/tables: PostgreSQL, Trino, and Spark with Iceberg.
 install_engines() {
-  command -v initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' || apt_install postgresql
+  install_postgres
   micromamba create --quiet --yes --prefix "$PWD/conda" --override-channels --channel conda-forge --no-deps trino-server=434 pyspark=3.5.5
   ln --symbolic "$(dirname "$(find conda -path '*/pyspark/jars')")" pyspark
   echo snowpark-connect-deps-iceberg==1.0.3 --hash=sha256:4f280e3677ab8d3a89f16647fc392ab2a3d48369f0c48873fe07bc1e74e06ffc >"$scratch/requirements.txt"
@@ -115,7 +127,7 @@ PYTHON
 }
 
 parts=("$@")
-((${#parts[@]})) || parts=(python python_old kcat node java go)
+((${#parts[@]})) || parts=(python python_old kcat node java go postgres)
 version=$(cat "$here/install.sh" "$here/requirements.txt" <(python3 --version) | cksum)
 mkdir -p "$clients"
 for part in "${parts[@]}"; do

@@ -1,0 +1,1 @@
+"""The differential test of change data capture: see __main__.py."""

@@ -1,0 +1,31 @@
+"""Reads the guide, so that the test uses exactly its settings and excuses only what it lists."""
+
+import pathlib
+import re
+
+PAGE = pathlib.Path(__file__).resolve().parents[3] / "docs/tables/change-data-capture.md"
+
+
+def blocks() -> list[dict[str, str]]:
+    texts = re.findall(r"(?s)```properties\n(.*?)```", PAGE.read_text())
+    return [dict(re.findall(r"(?m)^([^#=\n]+)=(.*)$", text)) for text in texts]
+
+
+def connector(connector_class: str) -> dict[str, str]:
+    """The configuration of a database, with the blocks that follow it and add to it."""
+    settings: dict[str, dict[str, str]] = {}
+    current = None
+    for block in blocks():
+        current = block.get("connector.class", current)
+        if current and "value.converter.schema.registry.url" not in block:
+            settings.setdefault(current, {}).update(block)
+    return settings[connector_class]
+
+
+def avro() -> dict[str, str]:
+    (block,) = (block for block in blocks() if "value.converter.schema.registry.url" in block)
+    return block
+
+
+def lists(words: str) -> bool:
+    return words in " ".join(PAGE.read_text().split())

@@ -1,0 +1,109 @@
+"""Compares a table with its database, and decides which differences Carnax has reported."""
+
+import collections
+from dataclasses import dataclass, field
+from typing import Any
+
+import duckdb
+
+from deployment import Deployment
+from differential import equality, guide, values
+from differential.source import NUMBER, Seed
+from differential.values import Row
+from engines import quoted
+
+# The doubts about single values. They are right in any seed that has such a value.
+VALUE_DOUBTS = {"failed_values": equality.is_out_of_range, "invalid_values": equality.destroyed}
+
+
+@dataclass(frozen=True)
+class Difference:
+    # None for a whole row.
+    column: str | None
+    text: str
+    is_surplus_row: bool = False
+
+
+@dataclass
+class Tally:
+    values: int = 0
+    comparisons: int = 0
+    # Seeds by what happened to them.
+    outcomes: dict[str, set[int]] = field(default_factory=lambda: collections.defaultdict(set))
+    failures: dict[int, list[str]] = field(default_factory=dict)
+
+
+class Judge:
+    def __init__(self, deployment: Deployment) -> None:
+        self.deployment, self.tally = deployment, Tally()
+        # A stopped table fails for good.
+        deployment.duckdb.connection.execute("SET http_retries = 0")
+
+    def read(self, seed: Seed) -> tuple[list[Row] | str, Any]:
+        """Returns the rows or the error of a query, and then the condition of the table."""
+        rows: list[Row] | str
+        try:
+            rows = values.rows_of(self.deployment.duckdb.connection.execute(f"FROM carnax.topics.{quoted(seed.topic)}").to_arrow_table())
+        except duckdb.Error as error:
+            rows = str(error)
+        # Version 0.4 reports nothing.
+        return rows, self.deployment.describe(seed.topic).get("condition", {"state": "complete", "causes": []})
+
+    def check(self, seed: Seed, phase: str, must_be_complete: bool, allows_value_doubts: bool = True) -> None:
+        expected, (actual, condition) = seed.rows(), self.read(seed)
+        self.tally.comparisons += 1
+        problems = []
+        for cause in condition["causes"]:
+            is_justified = any(VALUE_DOUBTS[cause["kind"]](row.get(cause["column"])) for row in expected) if cause["kind"] in VALUE_DOUBTS else False
+            self.note(seed, f"reported as {condition['state']}: {cause['kind']}{' (out of range)' * is_justified}")
+            if must_be_complete and not (is_justified and allows_value_doubts):
+                problems.append(f"needless report: {cause}")
+        if isinstance(actual, str):
+            problems += [] if condition["state"] == "stopped" else [f"query failed: {actual}"]
+        else:
+            doubted = {cause.get("column") for cause in condition["causes"] if cause["kind"] not in VALUE_DOUBTS}
+            failing = {cause["column"] for cause in condition["causes"] if cause["kind"] in VALUE_DOUBTS}
+            for difference in self.differences(seed, expected, actual, failing):
+                if None in doubted or difference.column in doubted:
+                    self.note(seed, "differed where reported")
+                elif words := seed.unseen.deletes if difference.is_surplus_row else seed.unseen.columns.get(difference.column or ""):
+                    self.excuse(seed, "differed without an event", words)
+                else:
+                    problems.append(difference.text)
+        if problems:
+            self.fail(seed, phase, problems)
+
+    def differences(self, seed: Seed, expected: list[Row], actual: list[Row], failing: set[str]) -> list[Difference]:
+        """A value of a failing column may be null if its row has an error."""
+        found, numbered = [], collections.defaultdict(list)
+        for row in actual:
+            numbered[row.get(NUMBER)].append(row)
+        for wanted in expected:
+            if not (candidates := numbered[wanted[NUMBER]]):
+                found.append(Difference(None, f"missing row {wanted[NUMBER]}"))
+                continue
+            row = candidates.pop(max(range(len(candidates)), key=lambda index: candidates[index]["_offset"]))
+            for name, value in wanted.items():
+                self.tally.values += 1
+                for words in equality.destroyed(value):
+                    self.excuse(seed, "destroyed by Debezium", words)
+                has_failed = name in failing and name in (row["_error"] or "")
+                if not equality.is_equal(value, row.get(name), name in seed.retyped) and not (has_failed and is_emptied(row.get(name))):
+                    text = f"`{name}` of row {wanted[NUMBER]} (offset {row['_offset']}): expected {value!r:.300}, actual {row.get(name)!r:.300}"
+                    found.append(Difference(name, f"{text}; _error: {row['_error']!r:.200}" if row["_error"] else text))
+        surplus = [row for rows in numbered.values() for row in rows]
+        return found + [Difference(None, f"surplus row {row.get(NUMBER)} (offset {row['_offset']})", is_surplus_row=True) for row in surplus]
+
+    def note(self, seed: Seed, outcome: str) -> None:
+        self.tally.outcomes[outcome].add(seed.number)
+
+    def excuse(self, seed: Seed, outcome: str, words: str) -> None:
+        assert f"{outcome}: {words}" in self.tally.outcomes or guide.lists(words), f"the guide does not list: {words}"
+        self.note(seed, f"{outcome}: {words}")
+
+    def fail(self, seed: Seed, phase: str, problems: list[str]) -> None:
+        self.tally.failures.setdefault(seed.number, []).extend(f"{phase}: {problem}" for problem in problems)
+
+
+def is_emptied(value: Any) -> bool:
+    return value is None or (isinstance(value, list) and None in value)

@@ -1,0 +1,124 @@
+"""MySQL as a source."""
+
+import contextlib
+from typing import Any
+
+import pymysql
+
+from differential import mysql_kinds, servers
+from differential.connect import LOGIN
+from differential.kinds import Kind
+from differential.relational import Column, Table
+from differential.source import Seed, Source
+from differential.values import Row
+from harness.servers import Cluster
+
+PARTITIONS = 3
+# Null, a duplicate key, and values that their type or its default cannot hold.
+REFUSALS = {1048, 1062, 1067, 1138, 1264, 1265, 1292, 1364, 1366, 1406, 1416, 3140, 3144}
+
+
+class MySql(Source):
+    connector_class = "io.debezium.connector.mysql.MySqlConnector"
+
+    def __init__(self, cluster: Cluster, cleanup: contextlib.ExitStack) -> None:
+        servers.start_mysql(cluster)
+        host, port = cluster.store.address, servers.MYSQL_PORT
+        connection = pymysql.connect(host=host, port=port, user="debezium", password="secret", database="shop", autocommit=True, conv={})
+        self.cursor = cleanup.enter_context(connection).cursor()
+        # Zero dates are allowed, as in many old databases.
+        self.cursor.execute("SET sql_mode = 'STRICT_ALL_TABLES', time_zone = '+00:00'")
+        self.cursor.execute("CREATE TABLE marks (id serial PRIMARY KEY)")
+        self.address = {
+            "database.hostname": host,
+            "database.port": str(port),
+            "schema.history.internal.kafka.bootstrap.servers": cluster.bootstrap_servers(),
+        }
+        self.address |= {f"schema.history.internal.{client}.sasl.jaas.config": LOGIN["sasl.jaas.config"] for client in ["producer", "consumer"]}
+
+    def seed(self, number: int) -> Seed:
+        return MySqlTable(self, number)
+
+    def query(self, query: str) -> list[tuple[Any, ...]]:
+        self.cursor.execute(query)
+        return list(self.cursor.fetchall())
+
+    def mark(self) -> tuple[str, int]:
+        [(file, position, *_)] = self.query("SHOW BINARY LOG STATUS")
+        self.cursor.execute("INSERT INTO marks VALUES ()")
+        return file, int(position)
+
+    def position(self, offset: dict[str, Any]) -> tuple[str, int]:
+        return offset["file"], offset["pos"]
+
+    def forget_connector(self) -> None:
+        """MySQL keeps nothing."""
+
+
+class MySqlTable(Table):
+    kinds, integer, long, text = mysql_kinds.KINDS, mysql_kinds.INT, mysql_kinds.BIGINT, mysql_kinds.TEXT
+
+    def __init__(self, source: MySql, number: int) -> None:
+        super().__init__("mysql", number)
+        self.source, self.name, self.topic = source, f"seed{number}", f"shop.shop.seed{number}"
+        # MySQL cannot partition a table with a geometry.
+        self.is_partitioned &= all(column.kind.write == "{}" for column in self.columns)
+        self.kinds = [kind for kind in self.kinds if kind.write == "{}" or not self.is_partitioned]
+
+    def create(self) -> None:
+        while (
+            self.run(f"CREATE TABLE {self.name} ({self.layout()}){f' PARTITION BY HASH (id) PARTITIONS {PARTITIONS}' * self.is_partitioned}") is None
+        ):
+            pass
+
+    def execute(self, statement: str) -> int | None:
+        try:
+            return int(self.source.cursor.execute(statement))
+        except pymysql.MySQLError as error:
+            assert error.args[0] in REFUSALS, f"{statement}: {error}"
+            return None
+
+    def quoted(self, name: str) -> str:
+        return f"`{name}`"
+
+    def literal(self, value: object) -> str:
+        if isinstance(value, bytes):
+            return f"x'{value.hex()}'"
+        return repr(value) if isinstance(value, int | float) else "'" + str(value).replace("\\", "\\\\").replace("'", "''") + "'"
+
+    def default(self, column: Column) -> str:
+        """Some types only take an expression."""
+        default = super().default(column)
+        needs_expression = any(word in column.kind.sql for word in ["text", "blob", "json", "geometry", "point", "vector"])
+        return f"DEFAULT ({default.removeprefix('DEFAULT ')})" if needs_expression else default
+
+    def output(self, kind: Kind, literal: str) -> object:
+        return kind.parse(literal.strip("'")) if kind.family == "time" else literal
+
+    def rows(self) -> list[Row]:
+        selected = ", ".join(column.kind.read.format(self.quoted(column.name)) for column in self.columns)
+        return [
+            {column.name: None if raw is None else column.kind.parse(raw) for column, raw in zip(self.columns, row, strict=True)}
+            for row in self.source.query(f"SELECT {selected} FROM {self.name}")
+        ]
+
+    def truncate_partition(self, may_hide: bool) -> None:
+        if may_hide:
+            self.alter(f"TRUNCATE PARTITION p{self.rng.randrange(PARTITIONS)}")
+            self.unseen.deletes = "`TRUNCATE PARTITION`"
+
+    def may_update_key(self, may_hide: bool) -> bool:
+        return True
+
+    def conversion(self, column: Column, kind: Kind) -> str:
+        return f"MODIFY {self.quoted(column.name)} {kind.sql} {'NOT NULL' if column.name in self.key else 'NULL'}"
+
+    def rewrite(self) -> None:
+        """Moves a column."""
+        column = self.rng.choice(self.others())
+        if self.alter(f"{self.conversion(column, column.kind)} FIRST"):
+            self.columns.remove(column)
+            self.columns.insert(0, column)
+
+    def drop_key(self) -> str:
+        return "DROP PRIMARY KEY"

@@ -1,0 +1,145 @@
+"""The course of a test. All seeds of a database pass each phase together, through one connector."""
+
+import subprocess
+import time
+from collections.abc import Callable
+
+from deployment import Deployment
+from differential import equality
+from differential.connect import Connect
+from differential.judge import Judge
+from differential.source import EMPTY_SNAPSHOT, NUMBER, Seed, Source, Unseen
+from harness.servers import TOKEN
+from harness.waiting import DEADLINE_SECONDS, wait_for
+
+
+class Run:
+    def __init__(self, deployment: Deployment, source: Source, connect: Connect, numbers: list[int]) -> None:
+        self.deployment, self.source, self.connect = deployment, source, connect
+        self.seeds, self.judge = [source.seed(number) for number in numbers], Judge(deployment)
+
+    def run(self, settings: dict[str, str]) -> None:
+        # These tables are created while the connector runs, so they have no snapshot.
+        late = [seed for seed in self.seeds if seed.number % 7 == 5]
+        early = [seed for seed in self.seeds if seed not in late]
+        self.create(early)
+        self.connect.create(settings)
+        self.catch_up()
+        self.create(late)
+        self.compare("snapshot", lambda seed: True, share=0.5)
+        for phase in ["first changes", "second changes"]:
+            self.change()
+            self.compare(phase, lambda seed: seed.is_steady, share=0.8)
+        self.lose_position()
+        # A second snapshot repeats the rows of a table without a key.
+        self.compare("new snapshot", lambda seed: seed.is_steady and seed.has_key, share=0.8)
+        self.change()
+        self.compare("third changes", lambda seed: seed.is_steady and seed.has_key)
+        self.repair()
+        for seed in self.seeds:
+            self.judge.check(seed, "repair", must_be_complete=True, allows_value_doubts=False)
+            self.write(seed, may_hide=False)
+        self.compare("changes after the repair", lambda seed: True)
+
+    def create(self, seeds: list[Seed]) -> None:
+        for seed in seeds:
+            seed.create()
+            for _ in range(seed.rng.choice([1, 4, 6, 8])):
+                seed.insert()
+
+    def write(self, seed: Seed, may_hide: bool, may_delete: bool = True) -> None:
+        for _ in range(seed.rng.randint(1, 5)):
+            seed.write(may_delete, may_hide)
+
+    def change(self) -> None:
+        for seed in self.seeds:
+            self.write(seed, may_hide=not seed.is_steady)
+            if not seed.is_steady and seed.rng.random() < 0.6:
+                for _ in range(seed.rng.choice([1, 1, 2, 3])):
+                    seed.migrate()
+                # Carnax learns of a migration from the next event.
+                seed.insert()
+                self.write(seed, may_hide=True)
+
+    def lose_position(self) -> None:
+        """The connector misses changes, and takes a new snapshot. Steady tables lose no delete, so the snapshot repairs them."""
+        self.connect.stop()
+        for seed in self.seeds:
+            seed.is_captured = False
+            self.write(seed, may_hide=False, may_delete=not seed.is_steady and seed.rng.random() < 0.5)
+            if not seed.is_steady and seed.rng.random() < 0.2:
+                seed.migrate()
+            seed.is_captured = True
+            if seed.rows():
+                seed.note_event()
+                # The snapshot sends all values, and shows which rows are gone.
+                seed.unseen = Unseen()
+            else:
+                seed.unseen.deletes = EMPTY_SNAPSHOT
+        self.snapshot()
+
+    def snapshot(self) -> None:
+        self.source.forget_connector()
+        self.connect.forget_position()
+        self.connect.resume()
+
+    def repair(self) -> None:
+        """Does what each report advises. The user knows of the changes without events, and repairs those tables too."""
+        causes = {seed: self.judge.read(seed)[1]["causes"] for seed in self.seeds}
+        chosen = [
+            seed
+            for seed in self.seeds
+            if seed.unseen != Unseen() or not seed.has_key or any("table repair" in cause["repair"] for cause in causes[seed])
+        ]
+        self.connect.stop()
+        for seed in chosen:
+            seed.prepare_repair()
+            self.command(seed, f"carnax table repair {seed.topic} --begin")
+        self.snapshot()
+        self.catch_up()
+        for seed in chosen:
+            self.command(seed, f"carnax table repair {seed.topic} --allow-empty")
+            self.judge.note(seed, "repaired with a snapshot")
+            seed.note_event()
+            seed.unseen = Unseen()
+        for seed in self.seeds:
+            self.repair_values(seed, self.judge.read(seed)[1]["causes"] if seed in chosen else causes[seed])
+        self.catch_up()
+
+    def repair_values(self, seed: Seed, causes: list[dict[str, str]]) -> None:
+        for cause in causes:
+            if cause["kind"] == "invalid_values" and (
+                numbers := [row[NUMBER] for row in seed.rows() if equality.destroyed(row.get(cause["column"]))]
+            ):
+                seed.delete(numbers)
+        if failed := [cause for cause in causes if cause["kind"] == "failed_values"]:
+            self.command(seed, failed[0]["repair"])
+            self.judge.note(seed, "repaired with a rewrite")
+            seed.retyped |= {cause["column"] for cause in failed}
+
+    def command(self, seed: Seed, line: str) -> None:
+        cluster = self.deployment.cluster
+        variables = {"PATH": str(cluster.programs), "CARNAX_ENDPOINT": f"http://{cluster.frontends[0].http_address}", "CARNAX_TOKEN": TOKEN}
+        result = subprocess.run(line, shell=True, env=variables, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_SECONDS)
+        seed.history.append(f"-- {line}")
+        if result.returncode != 0:
+            self.judge.fail(seed, "repair", [f"`{line}` failed: {result.stderr:.400}"])
+
+    def catch_up(self) -> None:
+        """Waits until Carnax has all events."""
+        target = self.source.mark()
+
+        def has_arrived() -> bool:
+            # Debezium only advances its position with an event.
+            self.source.mark()
+            time.sleep(0.3)
+            return (offset := self.connect.position()) is not None and bool(self.source.position(offset) >= target)
+
+        wait_for("events of Debezium", has_arrived, seconds=DEADLINE_SECONDS + 3 * len(self.seeds))
+
+    def compare(self, phase: str, must_be_complete: Callable[[Seed], bool], share: float = 1.0) -> None:
+        """A query starts an export. Some tables are left out, so that their next export spans several phases."""
+        self.catch_up()
+        for seed in self.seeds:
+            if seed.rng.random() < share:
+                self.judge.check(seed, phase, must_be_complete(seed))

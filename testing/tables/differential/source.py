@@ -1,0 +1,96 @@
+"""What the test needs from a database, and from the generator of one table."""
+
+import abc
+import random
+from dataclasses import dataclass, field
+from typing import Any
+
+from differential.values import Row
+
+# Each row has a different number in this column, which no migration changes.
+NUMBER = "n"
+# Changes for which Debezium sends nothing, in the words of the guide.
+HIDDEN_MIGRATION = "a migration that keeps the names, order and types of the columns"
+EMPTY_SNAPSHOT = "the snapshot of an empty table"
+
+
+@dataclass
+class Unseen:
+    """The changes since the last repair that no event shows, each with the words of the guide."""
+
+    columns: dict[str, str] = field(default_factory=dict)
+    deletes: str | None = None
+
+
+class Seed(abc.ABC):
+    """One table, and its random history. It depends on its number alone."""
+
+    def __init__(self, database: str, number: int) -> None:
+        self.number, self.rng = number, random.Random(f"{database} {number}")
+        # A steady table has no migration and loses no change, so Carnax must never doubt it.
+        self.is_steady = number % 3 == 0
+        self.topic = ""
+        self.has_key = self.is_captured = True
+        self.history: list[str] = []
+        self.unseen = Unseen()
+        # These columns may have an earlier type in Carnax.
+        self.retyped: set[str] = set()
+        self.last_number = 0
+
+    def next_number(self) -> int:
+        self.last_number += 1
+        return self.last_number
+
+    @abc.abstractmethod
+    def create(self) -> None:
+        """Creates the table, without rows."""
+
+    @abc.abstractmethod
+    def insert(self) -> None:
+        """Adds one row."""
+
+    @abc.abstractmethod
+    def write(self, may_delete: bool = True, may_hide: bool = False) -> None:
+        """Inserts, updates, deletes or truncates. `may_hide` allows changes that events describe incompletely."""
+
+    @abc.abstractmethod
+    def migrate(self) -> None:
+        """Changes columns or the key."""
+
+    @abc.abstractmethod
+    def rows(self) -> list[Row]:
+        """Reads the table from the database."""
+
+    @abc.abstractmethod
+    def note_event(self) -> None:
+        """Notes that Debezium sends a row with the current columns."""
+
+    @abc.abstractmethod
+    def delete(self, numbers: list[int]) -> None: ...
+
+    @abc.abstractmethod
+    def prepare_repair(self) -> None:
+        """Does what the guide asks of the source before a repair."""
+
+
+class Source(abc.ABC):
+    """A running database."""
+
+    # The settings of the connector that name the server and its user.
+    address: dict[str, str]
+    connector_class: str
+
+    @abc.abstractmethod
+    def seed(self, number: int) -> Seed: ...
+
+    @abc.abstractmethod
+    def mark(self) -> Any:
+        """Writes to a table of no seed. Returns a position in the log that is after all earlier changes, and not after this one."""
+
+    @abc.abstractmethod
+    def position(self, offset: dict[str, Any]) -> Any:
+        """The position in an offset of the connector."""
+
+    @abc.abstractmethod
+    def forget_connector(self) -> None:
+        """Removes what the database keeps for a stopped connector."""
