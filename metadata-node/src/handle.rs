@@ -33,7 +33,9 @@ use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::{RaftNode, ReadBacks, StateView};
-use carnax_metadata_state::{Command, CommandRequest, FeatureLevel, Reply, State, is_time_known};
+use carnax_metadata_state::{
+    Command, CommandRequest, FeatureLevel, Reply, State, check_fence, is_time_known,
+};
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
 use carnax_rpc::Call;
@@ -203,7 +205,10 @@ impl Handle {
         self.counted(self.disk_space().check())?;
         // A follower may not know the latest state. It only has to return the leader's address.
         if self.raft().leadership().leads {
-            self.counted(check_time(&command, self.raft().state().state.log_time()))?;
+            let state = &self.raft().state().state;
+            self.counted(check_time(&command, state.log_time()))?;
+            // Refused retries would only fill the log.
+            self.counted(check_fence(state, &command))?;
         }
         let timer = self.metrics().commit.start_timer();
         let proposed = self.raft().propose(command, DEADLINE).await;

@@ -21,6 +21,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use prometheus::TextEncoder;
+use prometheus::proto::MetricFamily;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -46,8 +47,17 @@ struct Ready {
 }
 
 /// Serves until `shutdown`, then closes idle connections and waits for responses in progress.
-pub(crate) async fn serve(mut listener: Box<dyn Listener>, joined: Joined, shutdown: CancellationToken) {
-    let service = TowerToHyperService::new(router(joined));
+pub(crate) async fn serve(listener: Box<dyn Listener>, joined: Joined, shutdown: CancellationToken) {
+    serve_routes(listener, router(joined), shutdown).await;
+}
+
+/// As [`serve`], with other routes.
+pub(crate) async fn serve_routes(
+    mut listener: Box<dyn Listener>,
+    routes: Router,
+    shutdown: CancellationToken,
+) {
+    let service = TowerToHyperService::new(routes);
     let connections = TaskTracker::new();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
@@ -147,7 +157,11 @@ async fn metrics(State(joined): State<Joined>) -> Response {
     let Some(handle) = joined.get() else {
         return problem(&Problem::new(ErrorCode::Unavailable, NOT_JOINED));
     };
-    match TextEncoder::new().encode_to_string(&handle.scrape().await) {
+    encode_metrics(&handle.scrape().await)
+}
+
+pub(crate) fn encode_metrics(metrics: &[MetricFamily]) -> Response {
+    match TextEncoder::new().encode_to_string(metrics) {
         Ok(text) => ([("content-type", prometheus::TEXT_FORMAT)], text).into_response(),
         Err(error) => {
             problem(&Problem::new(ErrorCode::Internal, format!("failed to encode metrics: {error}")))

@@ -31,9 +31,10 @@ mod tasks;
 mod tls;
 
 pub use config::{ADMIN_TOKEN_VARIABLE, AdminTokenError, LogLength, Settings};
+pub use restore::standby;
 pub use restore::{
-    Copied, CopyOptions, CopyTarget, Named, RestoreComponents, RestoreError, RestoreOptions, RestoreSettings,
-    Restored, SkippedOffsets, WithoutBackup, restore, restore_copy, restore_with,
+    Copied, CopyOptions, CopyTarget, Named, Promoted, RestoreComponents, RestoreError, RestoreOptions,
+    RestoreSettings, Restored, SkippedOffsets, WithoutBackup, restore, restore_copy, restore_with,
 };
 pub use run::{Listening, RunError, run};
 pub use startup::bootstrap::BootstrapError;

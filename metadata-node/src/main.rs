@@ -1,5 +1,7 @@
 //! The `carnax-metadata-node` binary.
 
+mod standby_command;
+
 use std::io::Write;
 use std::sync::Arc;
 
@@ -21,6 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 const RESTORE: &str = "restore";
+const STANDBY: &str = "standby";
 const SERVICE: &str = "carnax-metadata-node";
 /// openraft logs every failed message. The node reports changes of the cluster and fatal errors itself.
 const LOG_FILTER: &str = "info,openraft=off";
@@ -33,7 +36,8 @@ const RESTORE_EXAMPLE: &str = "Example:
 
 /// Run a metadata node of Carnax, which assigns offsets and tracks where records are stored.
 ///
-/// To create a new cluster from the bucket after the loss of all disks, see `carnax-metadata-node restore --help`.
+/// To create a new cluster from the bucket after the loss of all disks, see `carnax-metadata-node restore --help`. To
+/// keep a copy in another region, see `carnax-metadata-node standby --help`.
 #[derive(Debug, Parser)]
 #[command(name = "carnax-metadata-node", version, after_help = RUN_EXAMPLE)]
 struct Arguments {
@@ -88,6 +92,16 @@ enum Output {
     Json,
 }
 
+impl Output {
+    fn print(self, report: &(impl std::fmt::Display + serde::Serialize)) -> anyhow::Result<()> {
+        let text = match self {
+            Self::Text => report.to_string(),
+            Self::Json => serde_json::to_string(report)?,
+        };
+        writeln!(std::io::stdout(), "{text}").context("failed to write the report")
+    }
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     if carnax_rpc::DELIBERATE_BUGS {
@@ -99,6 +113,12 @@ async fn main() -> anyhow::Result<()> {
         let arguments =
             carnax_platform::arguments::try_parse_from(arguments).unwrap_or_else(|error| error.exit());
         return Box::pin(restore(arguments)).await;
+    }
+    if arguments.get(1).is_some_and(|argument| argument == STANDBY) {
+        arguments.remove(0);
+        let command =
+            carnax_platform::arguments::try_parse_from(arguments).unwrap_or_else(|error| error.exit());
+        return Box::pin(standby_command::run(command)).await;
     }
     let arguments: Arguments = carnax_platform::arguments::parse();
     let _telemetry = arguments.log.start_with_spans(SERVICE, LOG_FILTER)?;
@@ -155,11 +175,7 @@ async fn restore(arguments: RestoreArguments) -> anyhow::Result<()> {
         Box::pin(carnax_metadata_node::restore_copy(&settings, options, &components, until, target)).await
     };
     let restored = restored.context("restore failed")?;
-    let text = match arguments.output {
-        Output::Text => restored.to_string(),
-        Output::Json => serde_json::to_string(&restored)?,
-    };
-    writeln!(std::io::stdout(), "{text}").context("failed to write the report")?;
+    arguments.output.print(&restored)?;
     anyhow::ensure!(restored.complete || !restored.dry_run, "the bucket is incomplete");
     Ok(())
 }
@@ -199,5 +215,9 @@ mod tests {
     fn documented_settings_are_current() {
         carnax_tidy::check_settings(Arguments::command());
         carnax_tidy::check_settings(RestoreArguments::command());
+        for command in standby_command::Command::command().get_subcommands() {
+            let name = format!("carnax-metadata-node standby {}", command.get_name());
+            carnax_tidy::check_settings(command.clone().name(&*name.leak()));
+        }
     }
 }

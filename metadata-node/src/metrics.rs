@@ -4,6 +4,7 @@ pub(crate) mod concerns;
 pub(crate) mod group_lag;
 pub(crate) mod mirrors;
 pub(crate) mod queues;
+pub(crate) mod standby;
 pub(crate) mod tables;
 
 use std::time::Duration;

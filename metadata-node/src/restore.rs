@@ -11,7 +11,8 @@
 //! A restore can be interrupted at any point and repeated with the same folder. Each run takes a new incarnation and
 //! reads the newest one that has a backup.
 //!
-//! A restore into another place ([`restore_copy`]) makes the same plan, and copies the objects before it writes.
+//! A restore into another place ([`restore_copy`]) makes the same plan, and copies the objects before it writes. A
+//! [`standby`] copies continuously, and its promotion is a restore.
 
 mod copy;
 mod error;
@@ -23,6 +24,7 @@ mod pages;
 mod report;
 mod settings;
 mod skip;
+pub mod standby;
 mod survey;
 mod tail;
 
@@ -41,7 +43,7 @@ use carnax_platform::network::{Network, TcpNetwork};
 
 pub use copy::{CopyTarget, restore_copy};
 pub use error::RestoreError;
-pub use report::{Copied, Named, Restored, SkippedOffsets, WithoutBackup};
+pub use report::{Copied, Named, Promoted, Restored, SkippedOffsets, WithoutBackup};
 pub use settings::{CopyOptions, RestoreOptions, RestoreSettings};
 
 use self::load::Loaded;
@@ -90,9 +92,13 @@ pub async fn restore_with(
     if !options.dry_run && !disk.can_restore()? {
         return Err(RestoreError::NotEmpty);
     }
+    if !options.dry_run && fence::is_standby(&**object_store).await? {
+        return Err(RestoreError::Standby);
+    }
     let cluster = ClusterId::from_parts(clock.wall(), entropy.next_u128());
     let (fence, replaced) = fence::next_incarnation(&**object_store, cluster).await?;
-    let restore = Restore { settings, options, components, fence, disk_id: entropy.next_u128() };
+    let restore =
+        Restore { settings, options, components, fence, disk_id: entropy.next_u128(), is_fenced: false };
     let (vault, loaded) = load_newest(object_store, &restore.fence, None).await?;
     check_sound(&restore.begin(&loaded)?.state)?;
     if options.dry_run {
@@ -121,6 +127,8 @@ struct Restore<'a> {
     components: &'a RestoreComponents,
     fence: IncarnationDocument,
     disk_id: u128,
+    /// Whether the backup reaches the fence of its cluster, so that no tail is lost.
+    is_fenced: bool,
 }
 
 /// The state of the new cluster without its gaps.
@@ -155,7 +163,8 @@ impl Restore<'_> {
             address: self.settings.address().to_owned(),
             disk: self.disk_id,
         };
-        let node = state_restore::begin(&mut state, &new)?;
+        let begin = if self.is_fenced { state_restore::take_over } else { state_restore::begin };
+        let node = begin(&mut state, &new)?;
         let repaired = repair(&mut state).map_err(|error| RestoreError::Unsound(vec![error.to_string()]))?;
         let dropped = || loaded.dropped.iter().chain(&repaired);
         let deciding = Named::of(dropped().filter(|rows| rows.decides));
@@ -185,7 +194,8 @@ impl Restore<'_> {
                 "the backup has a gap after entry {last}: {unused} later objects of it cannot be used"
             ));
         }
-        let tail = survey::survey(&**object_store, &loaded.state, &incarnations).await?;
+        let with_tail = if self.is_fenced { &[] } else { &incarnations[..] };
+        let tail = survey::survey(&**object_store, &loaded.state, with_tail).await?;
         tracing::info!(
             objects = tail.objects,
             bytes = tail.bytes,
@@ -194,8 +204,12 @@ impl Restore<'_> {
 
         let Begun { mut state, node, dropped } = self.begin(&loaded)?;
         let missing = Missing::find(&**object_store, &state, &tail).await?;
-        let inline = state_restore::lost_inline_offsets(&loaded.state, loaded.unused);
-        let gaps = plan_gaps(&mut state, &tail, later, self.settings.offset_margin, inline);
+        let (mut inline, mut aborted_records, mut gaps) = (0, 0, Vec::new());
+        if !self.is_fenced {
+            inline = state_restore::lost_inline_offsets(&loaded.state, loaded.unused);
+            aborted_records = state_restore::open_records(&loaded.state);
+            gaps = plan_gaps(&mut state, &tail, later, self.settings.offset_margin, inline);
+        }
         let offsets = gaps.iter().map(|gap| (gap.end.on, gap.offsets)).collect();
         let has_whole_log = loaded.unused == 0 && without_backup.is_empty();
         let needs_tail = !has_whole_log || !tail.missing.is_empty();
@@ -226,7 +240,7 @@ impl Restore<'_> {
             tail_records: tail_records.max(records_of_known_topics),
             tail_records_of_unknown_topics: tail_records.saturating_sub(records_of_known_topics),
             inline_records: inline,
-            aborted_records: state_restore::open_records(&loaded.state),
+            aborted_records,
             tail_unreadable: tail.unreadable,
             unreferenced_merged_objects: tail.merged_objects,
             missing_objects: Named::of(&tail.missing),
@@ -243,6 +257,7 @@ impl Restore<'_> {
             complete: has_whole_log && missing.records.is_empty() && missing.table_files.is_empty(),
             dry_run: self.options.dry_run,
             copy: None,
+            promotion: None,
         };
         Ok(Box::new(Plan { state, gaps: offsets, missing, tail_keys: tail.keys, needs_tail, report }))
     }

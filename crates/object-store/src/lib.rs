@@ -47,7 +47,7 @@ pub use fault::{Failure, Fault, FaultRates, FaultStore};
 pub use folder::FolderStore;
 pub use key::{KEY_BYTES_MAX, KEY_SEGMENT_BYTES_MAX, check_key};
 pub use memory::MemoryStore;
-pub use open::{ObjectStoreSettings, location, open};
+pub use open::{ObjectStoreSettings, location, open, open_prefixed};
 pub use payload::Payload;
 pub use requests::RequestCounter;
 pub use s3::{S3Settings, S3Store};

@@ -7,7 +7,7 @@ use crate::error::ObjectStoreError;
 use crate::folder::FolderStore;
 use crate::memory::MemoryStore;
 use crate::remote::RequestLimits;
-use crate::s3::{S3Settings, S3Store};
+use crate::s3::{Overrides, S3Settings, S3Store};
 use crate::store::ObjectStore;
 use crate::url::{Cloud, ObjectStoreUrl};
 
@@ -29,18 +29,46 @@ pub async fn open(
     url: &ObjectStoreUrl,
     settings: &ObjectStoreSettings,
 ) -> Result<Arc<dyn ObjectStore>, ObjectStoreError> {
+    open_with(url, settings, Vec::new()).await
+}
+
+/// As [`open`], for a second store of a process. Environment variables with the `prefix` replace those without it. For S3,
+/// these are `AWS_ENDPOINT_URL`, `AWS_REGION`, `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`.
+///
+/// # Errors
+/// As [`open`].
+pub async fn open_prefixed(
+    url: &ObjectStoreUrl,
+    settings: &ObjectStoreSettings,
+    prefix: &str,
+) -> Result<Arc<dyn ObjectStore>, ObjectStoreError> {
+    let set = variables().into_iter().filter(|(_, value)| !value.is_empty());
+    let own = set.filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value)));
+    open_with(url, settings, own.collect()).await
+}
+
+async fn open_with(
+    url: &ObjectStoreUrl,
+    settings: &ObjectStoreSettings,
+    own: Vec<(String, String)>,
+) -> Result<Arc<dyn ObjectStore>, ObjectStoreError> {
     match url {
         ObjectStoreUrl::S3 { bucket, prefix } => {
             let settings = S3Settings {
                 path_style: settings.s3_path_style,
                 hedging: settings.s3_hedging,
+                overrides: Overrides::of(&own)?,
                 ..S3Settings::default()
             };
             Ok(Arc::new(S3Store::open(bucket, prefix, settings).await))
         }
         ObjectStoreUrl::Cloud { cloud, bucket, prefix } => {
             let limits = RequestLimits { hedging: settings.s3_hedging, ..RequestLimits::DEFAULT };
-            Ok(Arc::new(cloud::open(*cloud, bucket, prefix, limits, &variables())?))
+            // A key of one account must not be combined with the name of another.
+            let family = if *cloud == Cloud::Azure { "AZURE_" } else { "GOOGLE_" };
+            let variables =
+                if own.iter().any(|(name, _)| name.starts_with(family)) { own } else { variables() };
+            Ok(Arc::new(cloud::open(*cloud, bucket, prefix, limits, &variables)?))
         }
         ObjectStoreUrl::Folder(path) => Ok(Arc::new(FolderStore::open(path).await?)),
         ObjectStoreUrl::Memory { name } => Ok(MemoryStore::named(name)),

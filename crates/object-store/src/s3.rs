@@ -17,6 +17,7 @@ use crate::requests::RequestCounter;
 use crate::verb::Verb;
 use crate::version::NoncurrentVersions;
 use bucket::Bucket;
+pub(crate) use connect::Overrides;
 pub use connect::S3Settings;
 
 /// Stores objects in a bucket, with an optional key prefix.

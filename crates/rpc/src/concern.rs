@@ -40,6 +40,7 @@ kinds! {
     Backup = "backup",
     Slices = "slices",
     OldFrontend = "old_frontend",
+    Fenced = "fenced",
     Audit = "audit",
     Flush = "flush",
     Merge = "merge",

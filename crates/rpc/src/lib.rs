@@ -38,6 +38,7 @@ mod registry;
 pub mod released;
 pub mod schedule;
 mod settings;
+pub mod standby;
 mod table;
 mod token;
 mod topic;

@@ -68,6 +68,7 @@ macro_rules! settings {
 settings! {
     "audit.enabled" => audit_enabled: u64 = 1, level 13, 0..=1;
     "audit.retention.ms" => audit_retention: Duration = hours(90 * 24), level 13, 7 * DAY..=3_660 * DAY;
+    "backup.heartbeat.ms" => backup_heartbeat: Duration = Duration::ZERO, level 14, 0..=DAY / 24;
     "commit.deadline.ms" => commit_deadline: Duration = limits::COMMIT_DEADLINE, level 4, 1_000..=limits::COMMIT_DEADLINE.as_secs() * 1_000;
     "compact.interval.ms" => compact_interval: Duration = limits::COMPACT_INTERVAL, level 5, 1_000..=366 * DAY;
     "delete.grace.ms" => delete_grace: Duration = limits::DELETE_GRACE, level 5, 1_000..=366 * DAY;

@@ -1,10 +1,12 @@
 //! Moves a version to another location. All files but the data files contain URLs, and are written anew under the same paths.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::error::Error;
 use crate::iceberg::manifest::{self, Origin};
-use crate::iceberg::manifest_list;
+use crate::iceberg::manifest_list::{self, Manifest};
 use crate::run::Contents;
 use crate::table::Table;
 
@@ -27,14 +29,45 @@ impl Table {
         for (entry, deletes) in entries.iter_mut().zip(delete_files) {
             files.push((entry.file.path.clone(), entry.file.relocate_deletes(location, deletes)?));
         }
-        let mut listed = self.progress.manifests.iter_mut().chain(&mut self.progress.deletes);
-        let listed = listed.find(|listed| listed.path == path).ok_or(Error::Stale)?;
         let schema = serde_json::json!(self.metadata.schema());
+        let listed = self.listed(path).ok_or(Error::Stale)?;
         let file = manifest::encode(location, listed.origin, &schema, &entries, false);
         listed.bytes = file.len() as u64;
         listed.contents = Contents::of(entries.iter().map(|entry| entry.file.contents));
         files.push((path.to_owned(), file));
         Ok(files)
+    }
+
+    /// Uses a manifest that is in the new location already. It may have been written with other columns, and so another size.
+    ///
+    /// # Errors
+    ///
+    /// As [`relocate_manifest`](Self::relocate_manifest).
+    pub fn adopt_manifest(&mut self, path: &str, file: &[u8]) -> Result<(), Error> {
+        let entries = manifest::decode(file)?;
+        let listed = self.listed(path).ok_or(Error::Stale)?;
+        listed.bytes = file.len() as u64;
+        listed.contents = Contents::of(entries.iter().map(|entry| entry.file.contents));
+        Ok(())
+    }
+
+    /// Uses the manifests that this version shares with one that was moved before.
+    pub fn adopt_manifests(&mut self, moved: &Self) {
+        let moved = moved.progress.manifests.iter().chain(&moved.progress.deletes);
+        let moved: BTreeMap<_, _> = moved.map(|listed| (&listed.path, listed)).collect();
+        for listed in self.progress.manifests.iter_mut().chain(&mut self.progress.deletes) {
+            if let Some(moved) = moved.get(&listed.path) {
+                (listed.bytes, listed.contents) = (moved.bytes, moved.contents);
+            }
+        }
+    }
+
+    fn listed(&mut self, path: &str) -> Option<&mut Manifest> {
+        self.progress
+            .manifests
+            .iter_mut()
+            .chain(&mut self.progress.deletes)
+            .find(|listed| listed.path == path)
     }
 
     /// Completes a move after all manifests, and returns the manifest list. Earlier snapshots are dropped.

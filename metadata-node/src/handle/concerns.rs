@@ -53,6 +53,11 @@ impl Handle {
                 format!("a frontend on {first}{others} is refused: it does not support the feature level");
             Concern::new(Kind::OldFrontend, problem, "upgrade or stop it")
         }));
+        if self.raft().state().state.fence().is_closed {
+            let problem = "the cluster is fenced for the promotion of a standby, and refuses all writes";
+            let remedy = "use the promoted cluster, or run `carnax-metadata-node standby cancel`";
+            concerns.push(Concern::new(Kind::Fenced, problem.to_owned(), remedy));
+        }
         let (term, checked) = &self.findings().checked;
         concerns.extend(checked.iter().filter(|_| *term == status.term).cloned());
         concerns

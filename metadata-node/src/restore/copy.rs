@@ -1,6 +1,6 @@
 //! Restores into another place, optionally to an earlier time. The original bucket is only read, and no node is contacted.
 
-mod objects;
+pub(super) mod objects;
 
 use std::sync::Arc;
 
@@ -93,7 +93,8 @@ pub async fn restore_copy(
         log_time: loaded.state.log_time(),
     };
 
-    let restore = Restore { settings, options, components, fence, disk_id: entropy.next_u128() };
+    let restore =
+        Restore { settings, options, components, fence, disk_id: entropy.next_u128(), is_fenced: false };
     let mut plan = Box::pin(restore.plan(&vault, loaded, Some(&newest.state))).await?;
     for file in std::mem::take(&mut plan.missing.table_files) {
         restart_table(&mut plan.state, file.topic_id);
@@ -111,8 +112,7 @@ pub async fn restore_copy(
         return Err(RestoreError::NotEmpty);
     }
     plan.missing.skip(&*target.store, &**entropy, &mut plan.state, restore.fence.incarnation).await?;
-    let copier =
-        Copier::new(&**object_store, &*target.store, carnax_object_store::location(&target.url)).await?;
+    let mut copier = Copier::new(&**object_store, &*target.store, carnax_object_store::location(&target.url));
     Box::pin(copier.copy_all(&plan.state, &newest.state)).await?;
     let (objects, bytes) = copier.written();
     plan.report.copy = Some(Copied { into: Some(target.url.to_string()), objects, bytes, ..copied });
@@ -172,12 +172,12 @@ async fn claim(
     incarnation: &IncarnationDocument,
 ) -> Result<(), RestoreError> {
     let replaced = match found {
-        None => fence::swap(store, UNFINISHED, None, &wanted).await.map(|()| None)?,
+        None => fence::swap(store, UNFINISHED, None, &wanted).await.map(|_| None)?,
         Some(found) if found == wanted => fence::read::<IncarnationDocument>(store, INCARNATION).await?,
         Some(found) if found.original == wanted.original => {
             return Err(RestoreError::OtherCopy(found.log_time));
         }
         Some(_) => return Err(RestoreError::TargetNotEmpty),
     };
-    fence::swap(store, INCARNATION, replaced.map(|(_, version)| version), incarnation).await
+    fence::swap(store, INCARNATION, replaced.map(|(_, version)| version), incarnation).await.map(drop)
 }

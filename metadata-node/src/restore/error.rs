@@ -60,6 +60,11 @@ pub enum RestoreError {
     /// The place for a copy has a part of another one.
     #[error("--into has an unfinished copy of another time: continue it with --until {:.3}, or choose a new place", Utc(*.0))]
     OtherCopy(Timestamp),
+    /// A follower may still write to the bucket.
+    #[error(
+        "this bucket is a standby: use `carnax-metadata-node standby promote`, or add --into for a drill"
+    )]
+    Standby,
     /// Another restore is running.
     #[error("another restore has started meanwhile: let it finish, or run this one again")]
     Overtaken,

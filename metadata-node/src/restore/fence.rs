@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::RestoreError;
-use crate::startup::bootstrap::{BootstrapDocument, BootstrapError, parse_document};
+use crate::startup::bootstrap::{BootstrapDocument, BootstrapError, STANDBY_DISK, parse_document};
 
 /// Returns the document of the next incarnation, which lists all former ones, newest first, and the version that it replaces.
 pub(super) async fn next_incarnation(
@@ -31,7 +31,7 @@ pub(super) async fn take_incarnation(
     wanted: &IncarnationDocument,
     replaced: Version,
 ) -> Result<(), RestoreError> {
-    swap(store, object_key::INCARNATION, Some(replaced), wanted).await
+    swap(store, object_key::INCARNATION, Some(replaced), wanted).await.map(drop)
 }
 
 /// The addresses with which the current cluster was created.
@@ -57,7 +57,13 @@ pub(super) async fn replace_bootstrap(
     wanted: &BootstrapDocument,
 ) -> Result<(), RestoreError> {
     let version = read::<BootstrapDocument>(store, object_key::BOOTSTRAP).await?.map(|(_, version)| version);
-    swap(store, object_key::BOOTSTRAP, version, wanted).await
+    swap(store, object_key::BOOTSTRAP, version, wanted).await.map(drop)
+}
+
+/// Whether the bucket belongs to a standby whose promotion is not complete.
+pub(super) async fn is_standby(store: &dyn ObjectStore) -> Result<bool, RestoreError> {
+    let found = read::<BootstrapDocument>(store, object_key::BOOTSTRAP).await?;
+    Ok(found.is_some_and(|(document, _)| document.disk == STANDBY_DISK))
 }
 
 pub(super) async fn swap<T: Serialize + DeserializeOwned + PartialEq>(
@@ -65,13 +71,13 @@ pub(super) async fn swap<T: Serialize + DeserializeOwned + PartialEq>(
     key: &'static str,
     expected: Option<Version>,
     wanted: &T,
-) -> Result<(), RestoreError> {
+) -> Result<Version, RestoreError> {
     let bytes = Bytes::from(serde_json::to_vec(wanted).expect("the document is plain data"));
     match store.compare_and_swap(key, expected, bytes).await {
-        Ok(_) => Ok(()),
+        Ok(version) => Ok(version),
         Err(ObjectStoreError::VersionMismatch { .. }) => Err(RestoreError::Overtaken),
         Err(unknown @ ObjectStoreError::OutcomeUnknown { .. }) => match read::<T>(store, key).await? {
-            Some((found, _)) if found == *wanted => Ok(()),
+            Some((found, version)) if found == *wanted => Ok(version),
             _ => Err(unknown.into()),
         },
         Err(error) => Err(error.into()),

@@ -116,11 +116,18 @@ impl Missing {
     }
 }
 
-/// The missing files of a table, and its damaged metadata files and manifests.
-async fn missing_files(
+/// The keys that a version of a table uses.
+#[derive(Debug, Default)]
+pub(super) struct TableFiles {
+    pub(super) used: BTreeSet<String>,
+    /// Its missing or damaged metadata file and manifests. With any of these, `used` is incomplete.
+    pub(super) unreadable: Vec<String>,
+}
+
+pub(super) async fn table_files(
     store: &dyn ObjectStore,
     used: &UsedTable,
-) -> Result<BTreeSet<String>, ObjectStoreError> {
+) -> Result<TableFiles, ObjectStoreError> {
     let folder = table_folder(used.id);
     let key = |path: String| format!("{folder}{path}");
     let metadata = table_metadata(used.id, used.version.number, used.version.file);
@@ -128,21 +135,30 @@ async fn missing_files(
         .await?
         .and_then(|bytes| carnax_table::Table::parse(&bytes).ok())
     else {
-        return Ok(BTreeSet::from([metadata]));
+        return Ok(TableFiles { unreadable: vec![metadata], ..TableFiles::default() });
     };
-    let mut absent = BTreeSet::from_iter(table.manifest_list().map(key));
-    let mut unreadable = Vec::new();
+    let mut found = TableFiles::default();
+    found.used.extend(table.manifest_list().map(key).into_iter().chain([metadata]));
     for path in table.used_manifests() {
         let manifest = key(path);
         match get_small(store, &manifest, TABLE_FILE_BYTES_MAX)
             .await?
             .and_then(|bytes| carnax_table::data_files(&bytes).ok())
         {
-            Some(files) => absent.extend(files.into_iter().map(key)),
-            None => unreadable.push(manifest),
+            Some(files) => found.used.extend(files.into_iter().map(key).chain([manifest])),
+            None => found.unreadable.push(manifest),
         }
     }
-    list_each(store, &folder, &mut |object| {
+    Ok(found)
+}
+
+/// The missing files of a table, and its damaged metadata files and manifests.
+async fn missing_files(
+    store: &dyn ObjectStore,
+    used: &UsedTable,
+) -> Result<BTreeSet<String>, ObjectStoreError> {
+    let TableFiles { used: mut absent, unreadable } = table_files(store, used).await?;
+    list_each(store, &table_folder(used.id), &mut |object| {
         absent.remove(&object.key);
     })
     .await?;

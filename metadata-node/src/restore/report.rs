@@ -93,6 +93,18 @@ pub struct Restored {
     /// The report of the copy; present only with `--into` or `--until`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copy: Option<Copied>,
+    /// Present only if a standby was promoted. The numbers of lost records then include only what it had begun to copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Promoted>,
+}
+
+/// What the promotion of a standby adds to the report.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub struct Promoted {
+    /// Whether the primary was fenced, so that nothing is lost.
+    pub planned: bool,
+    /// The new cluster has everything that the primary had acknowledged at this time.
+    pub moment: Timestamp,
 }
 
 /// What a restore into another place adds to the report.
@@ -191,19 +203,18 @@ impl fmt::Display for Restored {
             Utc(self.last_archived_log_time),
             self.last_archived_age_seconds
         )?;
-        writeln!(
-            f,
-            "  lost         at most {} records in {} later objects ({} bytes), {} of them in unknown topics",
-            self.tail_records, self.tail_objects, self.tail_bytes, self.tail_records_of_unknown_topics
-        )?;
-        let kept = if self.tail_objects_deleted > 0 { "deleted" } else { "kept in the bucket" };
-        writeln!(f, "               these objects are {kept}")?;
-        if self.inline_records > 0 {
-            writeln!(
-                f,
-                "               at most {} records of small appends, which have no object (append.durability=quorum)",
-                self.inline_records
-            )?;
+        match self.promotion {
+            None => self.write_tail(f)?,
+            Some(Promoted { planned: true, .. }) => {
+                writeln!(f, "  lost         nothing: the former primary is fenced, and refuses all writes")?;
+            }
+            Some(Promoted { moment, .. }) => {
+                writeln!(f, "  lost         what the former primary acknowledged after {:.3}", Utc(moment))?;
+                writeln!(
+                    f,
+                    "               it is not fenced: stop it, or run `standby fence` when its bucket is back"
+                )?;
+            }
         }
         if self.aborted_records > 0 {
             writeln!(
@@ -232,6 +243,24 @@ impl fmt::Display for Restored {
 }
 
 impl Restored {
+    fn write_tail(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "  lost         at most {} records in {} later objects ({} bytes), {} of them in unknown topics",
+            self.tail_records, self.tail_objects, self.tail_bytes, self.tail_records_of_unknown_topics
+        )?;
+        let kept = if self.tail_objects_deleted > 0 { "deleted" } else { "kept in the bucket" };
+        writeln!(f, "               these objects are {kept}")?;
+        if self.inline_records > 0 {
+            writeln!(
+                f,
+                "               at most {} records of small appends, which have no object (append.durability=quorum)",
+                self.inline_records
+            )?;
+        }
+        Ok(())
+    }
+
     fn write_skipped(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let offsets: u64 = self.skipped.iter().map(|skipped| skipped.to.since(skipped.from)).sum();
         writeln!(f, "  skipped      {offsets} offsets in {} partitions", self.skipped.len())?;

@@ -192,6 +192,9 @@ pub(crate) fn restored_document(
     }
 }
 
+/// The `disk` in the document of a standby, which keeps nodes from creating a cluster in its bucket.
+pub(crate) const STANDBY_DISK: &str = "standby";
+
 /// The pause before the bucket is read again.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
 
@@ -199,7 +202,7 @@ fn claim_of(found: BootstrapDocument, disk: u128) -> Claim {
     if found.disk == disk.to_string() { Claim::Won(found) } else { Claim::Taken(found) }
 }
 
-async fn read_document<T: serde::de::DeserializeOwned>(
+pub(crate) async fn read_document<T: serde::de::DeserializeOwned>(
     store: &dyn ObjectStore,
     key: &'static str,
 ) -> Result<Option<T>, BootstrapError> {

@@ -42,6 +42,9 @@ impl NewNode<'_> {
             let entropy = &*self.components.entropy;
             let reason = match bootstrap::claim(store, entropy, wanted.clone(), self.disk).await {
                 Ok(Claim::Won(document)) => return self.create_cluster(document).await,
+                Ok(Claim::Taken(document)) if document.disk == bootstrap::STANDBY_DISK => {
+                    "this object store belongs to a standby that is not promoted".to_owned()
+                }
                 Ok(Claim::Taken(document)) => match self.join(&document).await {
                     Ok(identity) => return Ok(identity),
                     Err(reason) => reason,

@@ -18,8 +18,8 @@ use std::time::Duration;
 use carnax_core::id::TopicId;
 use carnax_core::name::WakeupName;
 use carnax_core::time::Backoff;
-use carnax_metadata_state::Command;
 use carnax_metadata_state::answer::{self, Announcement};
+use carnax_metadata_state::{Command, State};
 use carnax_platform::log_repeated;
 use carnax_queue::{OutgoingMessage, Queues, send_one};
 use carnax_rpc::CommitEvent;
@@ -184,7 +184,9 @@ impl Sender {
     }
 
     async fn pending_when_permitted(&self, topic: TopicId, name: &WakeupName) -> Option<Announcement> {
-        while answer::is_wakeup_stopped(&self.handle.raft().state().state, topic, name) {
+        // A fenced cluster cannot record what it has sent, and would send it again and again.
+        let waits = |state: &State| state.fence().is_closed || answer::is_wakeup_stopped(state, topic, name);
+        while waits(&self.handle.raft().state().state) {
             tokio::time::sleep(STOPPED_INTERVAL).await;
         }
         self.pending(topic, name)

@@ -15,8 +15,9 @@
 //!
 //! The incarnation is checked before and after each write. If a restore has replaced it, the write does not count, and
 //! the node stops permanently, because its cluster no longer exists. A leader also stops if the backup is ahead of its log.
-//! While there are no new entries, the bucket receives no requests.
+//! While there are no new entries, the bucket receives no requests, except for the [heartbeat] that a standby needs.
 
+pub(crate) mod heartbeat;
 mod history;
 mod off;
 mod settings;
@@ -68,6 +69,7 @@ pub(crate) struct Backup {
     next_write: Instant,
     /// After a failure, an urgent write has to wait as well.
     retry_at: Instant,
+    last_heartbeat: Option<Instant>,
 }
 
 /// The progress of a leader in one term.
@@ -128,6 +130,7 @@ impl Backup {
             waiting_since: None,
             next_write: Instant::now(),
             retry_at: Instant::now(),
+            last_heartbeat: None,
         }
     }
 
@@ -141,8 +144,13 @@ impl Backup {
 
     async fn write_periodically(&mut self) -> BootstrapError {
         loop {
-            if let Some(progress) = self.due() {
-                match self.write(progress).await {
+            let (due, heartbeat) = (self.due(), self.due_heartbeat());
+            if let Some(progress) = due.or(heartbeat.and(self.progress)) {
+                let written = match heartbeat {
+                    Some(period) => self.write_with_heartbeat(progress, period).await,
+                    None => self.write(progress).await,
+                };
+                match written {
                     Ok(()) => {
                         self.last_success = Some(Instant::now());
                         self.next_write = Instant::now() + self.settings.interval();

@@ -50,7 +50,7 @@ pub(crate) async fn run(handle: Handle, queues: Arc<dyn Queues>, shutdown: Cance
             () = shutdown.cancelled() => return,
             () = tokio::time::sleep(PERIOD) => {}
         }
-        if handle.raft().leadership().leads {
+        if handle.raft().leadership().leads && !handle.raft().state().state.fence().is_closed {
             announcer.finish_sends();
             announcer.start_sends(&handle, &queues);
         } else {

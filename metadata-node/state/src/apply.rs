@@ -8,6 +8,7 @@ mod cleanup;
 mod cluster;
 mod commit;
 mod erasure;
+mod fence;
 mod group;
 mod inline;
 mod key_erasure;
@@ -35,6 +36,7 @@ use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 
+pub use self::fence::check_fence;
 use crate::budget::Budget;
 use crate::command::{Command, Outcome};
 use crate::deliberate_bugs::{self, DeliberateBug};
@@ -108,6 +110,7 @@ impl State {
         if !matches!(command, Command::Bootstrap { .. }) {
             self.cluster()?;
         }
+        check_fence(self, command)?;
         self.protect_audit_log(at, command)?;
         self.hold_for_mirrors(at, command)?;
         let outcome = self.dispatch_within_shares(at, command);

@@ -43,7 +43,8 @@ mod token;
 mod usage;
 mod wakeup;
 
-pub use apply::{check_level, due, is_time_known};
+pub use apply::{check_fence, check_level, due, is_time_known};
+pub use cluster::fence::Fence;
 pub use command::{Command, CommandRequest, Outcome, Reply, RequestVisitor, visit_requests};
 pub use entry::{Entry, EntryError};
 pub use feature_level::FeatureLevel;

@@ -17,7 +17,10 @@
 //! Topics, slices, other producers, keys, committed offsets, wake-ups, settings and log time are kept. Segments keep the
 //! incarnation in their object key. Queues are kept without their members, and their leases end.
 //! Tables continue from their restored versions and offsets. Tokens, ACLs and users are kept. Mirrors are paused.
+//!
+//! The log of a fenced cluster has no tail, so [`take_over`] replaces only its nodes and what belongs to its servers.
 
+pub mod added;
 pub mod copy;
 pub mod missing;
 pub mod repair;
@@ -46,6 +49,8 @@ use crate::log::page::Page;
 use crate::log::partition::NewSlice;
 use crate::log::segment::{Moment, Segment};
 use crate::log::topic::PartitionRef;
+use crate::producer::kafka::ids;
+pub use crate::producer::kafka::ids::successor;
 
 /// Maximum number of log entries in the lost tail.
 const INDEXES_SKIPPED: u64 = 1 << 32;
@@ -178,6 +183,39 @@ pub fn open_records(state: &State) -> u64 {
 /// `invalid_value` for an address or a number of voters out of range, `unavailable` if the cluster was never
 /// bootstrapped, `stale_incarnation` if the incarnation is not higher than before. Then the state is unchanged.
 pub fn begin(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
+    let (node, at) = replace_cluster(state, new)?;
+    state.forget_transactions(at);
+    state.work_off_backlog(at, Budget::UNLIMITED);
+    state.kafka_producers.cluster_restored(at.level);
+    let queues = state.groups.queues.restored(&state.topics, state.log_time);
+    state.groups = Groups { queues, ..without_members(&state.groups, state.log_time) };
+    state.mirrors.cluster_restored(state.log_time);
+    forget_servers(state, at);
+    Ok(node)
+}
+
+/// As [`begin`], for a state that includes the whole log of its cluster. Everything that clients have stays valid, if the new
+/// cluster has the id of a [`successor`].
+///
+/// # Errors
+/// As [`begin`].
+pub fn take_over(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
+    let former = state.cluster()?.incarnation;
+    let (node, at) = replace_cluster(state, new)?;
+    // Producer ids have eight bits of the incarnation, so they start again after 256 of them.
+    if !ids::follows(state.cluster()?, state.kafka_producers.last_id()) {
+        state.forget_transactions(at);
+        state.kafka_producers.cluster_restored(at.level);
+    }
+    state.work_off_backlog(at, Budget::UNLIMITED);
+    // These incarnations have lost no schema ids.
+    let registered = &mut state.registry.head.incarnation;
+    registered.0 = registered.0.saturating_add(new.incarnation.0 - former.0);
+    forget_servers(state, at);
+    Ok(node)
+}
+
+fn replace_cluster(state: &mut State, new: &NewCluster) -> Result<(NodeId, Moment), Problem> {
     let former = state.cluster()?;
     if new.incarnation <= former.incarnation {
         let detail = format_args!(
@@ -196,19 +234,18 @@ pub fn begin(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
     let at = Moment { index: applied, time: state.log_time, level: cluster.level };
     state.cluster = Some(cluster);
     state.applied = applied;
-    state.forget_transactions(at);
-    state.work_off_backlog(at, Budget::UNLIMITED);
+    Ok((node, at))
+}
+
+/// Removes what belongs to the frontends, the workers and the backup of the former cluster.
+fn forget_servers(state: &mut State, at: Moment) {
     let last_session = state.sessions.last_id();
     state.sessions = Sessions::default();
     state.sessions.restore_last_id(last_session);
-    state.kafka_producers.cluster_restored(at.level);
-    let queues = state.groups.queues.restored(&state.topics, state.log_time);
-    state.groups = Groups { queues, ..without_members(&state.groups, state.log_time) };
     if state.tokens.principals.revision > 0 {
-        state.tokens.principals.raise_revision(applied);
+        state.tokens.principals.raise_revision(at.index);
     }
     state.jobs.cluster_restored(state.log_time);
-    state.mirrors.cluster_restored(state.log_time);
     state.tables.cluster_restored(&state.settings.typed, at);
     let has_small_appends = state.erases() && state.topics.quorum_count > 0;
     state.erasure.cluster_restored(has_small_appends, state.log_time);
@@ -216,7 +253,6 @@ pub fn begin(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
     state.inline_window = InlineWindow::default();
     state.count_shares(None);
     state.shares = state.recounted_shares();
-    Ok(node)
 }
 
 /// Adds partitions to a topic up to `last`, for which a segment has records. Returns the number of partitions; none if

@@ -55,7 +55,7 @@
 //! | `deletion`, `closed_before` and `namesakes` in `topic`; `queue_bookmark` | 13 |
 //! | `configured_tokens`, `idle_transactional_ids`, `mirrors`, `owners` | 13 |
 //! | `queue_bookmark` with `rows_stay`, after `queue_positions`; an append time at the end of the rows of slices and pages | 14 |
-//! | `once_keys`, after `keys` | 14 |
+//! | `once_keys`, after `keys`; `fence` in `head` | 14 |
 //! | `queue_endings`, `queue_bitmaps`, `queue_moved` and `queue_letters`, after `queue_errors`; `removed` in `queue_bookmark` | 14 |
 //! | `end` | 1 |
 //!

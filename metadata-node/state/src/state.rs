@@ -8,6 +8,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 
 use crate::backlog::Backlog;
+use crate::cluster::fence::Fence;
 use crate::cluster::node::Cluster;
 use crate::cluster::session::Sessions;
 use crate::cluster::settings::Settings;
@@ -116,6 +117,11 @@ impl State {
     /// The entry before which the Raft log and its snapshots must be removed, because they contain records.
     pub fn log_cut(&self) -> Option<LogCut> {
         self.erasure.cut
+    }
+
+    /// Whether the cluster is closed for writes.
+    pub fn fence(&self) -> Fence {
+        self.cluster.as_ref().map(|cluster| cluster.fence).unwrap_or_default()
     }
 
     /// The node with a disk, if it is registered.

@@ -14,6 +14,7 @@ use aws_sdk_s3::config::{RequestChecksumCalculation, ResponseChecksumValidation,
 use aws_smithy_runtime_api::client::http::{HttpClient, SharedHttpConnector, http_client_fn};
 use carnax_platform::outbound::{self, CONNECT_TIME_MAX};
 
+use crate::error::ObjectStoreError;
 use crate::remote::count::CountingConnector;
 use crate::remote::{IDLE_CONNECTIONS_MAX, RequestLimits};
 use crate::requests::RequestCounter;
@@ -34,12 +35,40 @@ pub struct S3Settings {
     pub hedging: bool,
     /// Endpoint and credentials that replace those of the environment.
     pub(crate) fixed: Option<(String, Credentials)>,
+    pub(crate) overrides: Overrides,
+}
+
+/// The values that replace single ones of the environment.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Overrides {
+    endpoint: Option<String>,
+    region: Option<Region>,
+    credentials: Option<Credentials>,
+}
+
+impl Overrides {
+    pub(crate) fn of(variables: &[(String, String)]) -> Result<Self, ObjectStoreError> {
+        let get = |name: &str| variables.iter().find(|(it, _)| it == name).map(|(_, value)| value.clone());
+        let credentials = match (get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY")) {
+            (Some(id), Some(secret)) => {
+                Some(Credentials::new(id, secret, get("AWS_SESSION_TOKEN"), None, "prefixed"))
+            }
+            (None, None) => None,
+            _ => {
+                let detail = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY need the same prefix".to_owned();
+                return Err(ObjectStoreError::Misconfigured { detail, source: None });
+            }
+        };
+        let endpoint = get("AWS_ENDPOINT_URL_S3").or_else(|| get("AWS_ENDPOINT_URL"));
+        let region = get("AWS_REGION").or_else(|| get("AWS_DEFAULT_REGION")).map(Region::new);
+        Ok(Self { endpoint, region, credentials })
+    }
 }
 
 impl Default for S3Settings {
     fn default() -> Self {
         let RequestLimits { tries_max, try_time, hedging } = RequestLimits::DEFAULT;
-        Self { path_style: false, tries_max, try_time, hedging, fixed: None }
+        Self { path_style: false, tries_max, try_time, hedging, fixed: None, overrides: Overrides::default() }
     }
 }
 
@@ -64,7 +93,7 @@ pub(super) async fn client(settings: &S3Settings, counter: &Arc<RequestCounter>)
     });
     let shared = match &settings.fixed {
         Some((endpoint, credentials)) => fixed(http, endpoint, credentials.clone()),
-        None => environment(http).await,
+        None => environment(http, settings.overrides.clone()).await,
     };
     let config = aws_sdk_s3::config::Builder::from(&shared)
         .http_client(counted)
@@ -79,8 +108,18 @@ pub(super) async fn client(settings: &S3Settings, counter: &Arc<RequestCounter>)
     Client::from_conf(config)
 }
 
-async fn environment(http: SharedHttpClient) -> SdkConfig {
-    let found = aws_config::defaults(BehaviorVersion::latest()).http_client(http).load().await;
+async fn environment(http: SharedHttpClient, overrides: Overrides) -> SdkConfig {
+    let mut loader = aws_config::defaults(BehaviorVersion::latest()).http_client(http);
+    if let Some(endpoint) = overrides.endpoint {
+        loader = loader.endpoint_url(endpoint);
+    }
+    if let Some(region) = overrides.region {
+        loader = loader.region(region);
+    }
+    if let Some(credentials) = overrides.credentials {
+        loader = loader.credentials_provider(credentials);
+    }
+    let found = loader.load().await;
     match found.region() {
         Some(_) => found,
         None => found.into_builder().region(Region::from_static(REGION_DEFAULT)).build(),

@@ -8,6 +8,7 @@ use carnax_core::object_key::{
     ArchiveKey, BOOTSTRAP, BackupOffKey, INCARNATION, PageKey, SegmentKey, SnapshotKey, SnapshotPartKey,
 };
 use carnax_rpc::MissingObjects;
+use carnax_rpc::standby::{FENCE, HEARTBEAT, STANDBY};
 
 /// The objects in the manifests and manifest pages. Uses about 70 bytes per object.
 #[derive(Debug)]
@@ -109,7 +110,9 @@ impl KnownObjects {
     }
 
     fn classify_other(&self, text: &str) -> Verdict {
-        if [BOOTSTRAP, INCARNATION].contains(&text) || text.starts_with(MissingObjects::KEY_PREFIX) {
+        if [BOOTSTRAP, INCARNATION, HEARTBEAT, FENCE, STANDBY].contains(&text)
+            || text.starts_with(MissingObjects::KEY_PREFIX)
+        {
             return Verdict::Cluster;
         }
         if let Ok(key) = text.parse::<PageKey>() {

@@ -60,6 +60,16 @@ impl SnapshotIndex {
 }
 
 impl Vault {
+    /// Writes a snapshot, reads it back, and returns its size.
+    pub(crate) async fn put_snapshot(
+        &self,
+        last: LogIndex,
+        state: State,
+        attempt: u64,
+    ) -> Result<u64, VaultError> {
+        self.complete_snapshot(&self.upload_snapshot(PART_BYTES, last, state, attempt).await?).await
+    }
+
     /// Writes the parts of a state whose last entry is `last`. Unless the snapshot is [completed](Self::complete_snapshot), they
     /// are deleted after later snapshots.
     pub(super) async fn upload_snapshot(

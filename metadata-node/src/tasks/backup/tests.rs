@@ -22,17 +22,6 @@ pub(crate) fn vault() -> (Store, Vault) {
     (store, vault)
 }
 
-impl Vault {
-    pub(crate) async fn put_snapshot(
-        &self,
-        last: LogIndex,
-        state: State,
-        attempt: u64,
-    ) -> Result<u64, VaultError> {
-        self.complete_snapshot(&self.upload_snapshot(PART_BYTES, last, state, attempt).await?).await
-    }
-}
-
 /// An entry of a log that begins with the bootstrap and continues with sessions. Every third entry has no commands.
 pub(crate) fn entry(index: u64) -> ArchivedEntry {
     let command = match index {

@@ -122,7 +122,7 @@ impl Vault {
     }
 
     /// Returns the number of deleted objects. The index of a snapshot is deleted before its parts.
-    pub(super) async fn delete_superseded(&self, gone: Superseded) -> Result<usize, ObjectStoreError> {
+    pub(crate) async fn delete_superseded(&self, gone: Superseded) -> Result<usize, ObjectStoreError> {
         let Some(parts_before) = gone.parts_before else { return Ok(0) };
         let snapshots = gone.snapshots.iter().map(|last| self.snapshot_key(*last).to_string()).collect();
         let mut deleted = self.delete(snapshots).await?;
@@ -143,7 +143,7 @@ impl Vault {
     }
 
     /// Deletes the backups of earlier incarnations.
-    pub(super) async fn delete_former(&self) -> Result<(), ObjectStoreError> {
+    pub(crate) async fn delete_former(&self) -> Result<(), ObjectStoreError> {
         for former in (1..self.incarnation.0).map(Incarnation) {
             for folder in
                 [SnapshotKey::folder(former), SnapshotPartKey::folder(former), ArchiveKey::folder(former)]

@@ -9,6 +9,7 @@ use carnax_core::problem::Problem;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::fence::Fence;
 use crate::feature_level::FeatureLevel;
 
 /// A bootstrapped cluster.
@@ -24,6 +25,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: OrdMap<NodeId, Node>,
     /// The highest id that was ever assigned.
     pub(crate) last_node: NodeId,
+    pub(crate) fence: Fence,
 }
 
 /// A registered metadata node.
@@ -65,6 +67,7 @@ impl Cluster {
             appends_open: voters_wanted <= 1,
             nodes: OrdMap::unit(Self::FIRST_NODE, first),
             last_node: Self::FIRST_NODE,
+            fence: Fence::default(),
         })
     }
 

@@ -20,7 +20,7 @@
 //!
 //! In a full table, a new producer takes the place of the oldest one without batches, which is unknown from then on.
 
-mod ids;
+pub(crate) mod ids;
 mod sequences;
 
 use std::collections::BTreeSet;

@@ -34,15 +34,24 @@ pub fn restart_table(state: &mut State, topic: TopicId) {
     table.schedule = TableSchedule::default();
 }
 
-/// Removes the references to anything outside the copy. Returns a line for each one that the operator may want back.
-pub fn detach(state: &mut State) -> Vec<String> {
+/// How often the leader writes a heartbeat for a standby; none if it does not.
+pub fn heartbeat_period(state: &State) -> Option<Duration> {
+    Some(state.settings.typed.backup_heartbeat).filter(|period| !period.is_zero())
+}
+
+/// Replaces the marks of tables, which have versions that are not copied.
+pub fn renew_table_marks(state: &mut State) {
     let at = now(state);
     for id in state.tables.by_id.clone().keys() {
         let Some(table) = state.tables.get_mut(*id) else { continue };
-        // The former mark has versions that are not copied.
         table.mark = None;
         table.note_activity(&state.settings.typed, at);
     }
+}
+
+/// Removes the references to anything outside the copy. Returns a line for each one that the operator may want back.
+pub fn detach(state: &mut State) -> Vec<String> {
+    renew_table_marks(state);
     // Even a paused mirror forwards writes to its source, and can fence it.
     let mirrors = state.mirrors.by_id.clone();
     mirrors.keys().for_each(|id| state.delete_mirror(*id));

@@ -33,6 +33,7 @@ use super::token::{ConfiguredRow, OwnerRow, PrincipalRow, TokenRow};
 use super::transaction::{OpenRangeRow, PartRow, PendingOffsetRow, TransactionRow};
 use super::usage::{self, UsageRow};
 use super::wakeup::WakeupRow;
+use crate::cluster::fence::Fence;
 use crate::cluster::node::Node;
 use crate::feature_level::FeatureLevel;
 use crate::group::TopicChange;
@@ -163,6 +164,9 @@ pub(super) struct ClusterHead {
     /// Absent up to [`FeatureLevel::UNRECORDED`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) level: Option<FeatureLevel>,
+    /// Introduced with level 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) fence: Option<Fence>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -189,6 +189,7 @@ fn begin(head: &Head) -> State {
         appends_open: cluster.appends_open,
         nodes: imbl::OrdMap::new(),
         last_node: cluster.last_node,
+        fence: cluster.fence.unwrap_or_default(),
     });
     state.sessions.restore_last_id(head.last_session);
     state.segments.restore_next(head.next_segment);

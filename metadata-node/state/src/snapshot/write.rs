@@ -131,6 +131,7 @@ fn write_head(state: &State, frames: &mut Frames<'_>) -> io::Result<()> {
         appends_open: cluster.appends_open,
         last_node: cluster.last_node,
         level: Some(cluster.level).filter(|level| *level > FeatureLevel::UNRECORDED),
+        fence: Some(cluster.fence).filter(|fence| fence.number > 0),
     });
     frames.put(&Frame::Head(Head {
         applied: state.applied,

@@ -142,6 +142,7 @@ generators! {
     ReportUsage: access::report_usage, Access, 4;
 
     ChangeMirror: mirrors::change, Mirrors, 30;
+    SetFence: cluster::set_fence, Nodes, 1;
 }
 
 /// The generators of a seed, each with the sum of the weights up to it.
@@ -166,6 +167,12 @@ impl Mix {
 
     /// A command in the form in which the leader proposes it. Few need a higher level than that of the entry.
     pub(crate) fn command(&self, draw: &Draw) -> Command {
+        // A fenced cluster decides little.
+        if let Some(opening) =
+            cluster::set_fence(draw).filter(|_| draw.state.fence().is_closed && draw.chance(50))
+        {
+            return opening;
+        }
         loop {
             let point = draw.within(1..=self.0.last().unwrap().0);
             let (_, generator) = self.0[self.0.partition_point(|(sum, _)| *sum < point)];

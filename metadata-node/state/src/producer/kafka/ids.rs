@@ -6,11 +6,11 @@
 //! | 8 | the incarnation | a restored cluster reuses no id of a lost tail |
 //! | 40 | a counter, with a random start from level 13 on | two clusters may have the same prefix |
 //!
-//! The random bits are those of the cluster id, which each restore draws again.
+//! The random bits are those of the cluster id, which each restore draws again. A planned promotion keeps them.
 
 use std::ops::RangeInclusive;
 
-use carnax_core::id::KafkaProducerId;
+use carnax_core::id::{ClusterId, KafkaProducerId};
 
 use crate::cluster::node::Cluster;
 use crate::feature_level::FeatureLevel;
@@ -34,6 +34,18 @@ pub(crate) fn is_foreign(cluster: &Cluster, id: KafkaProducerId) -> bool {
         return range(cluster).is_none_or(|ids| !ids.contains(&id.0));
     }
     u64::try_from(origin).is_ok_and(|incarnation| (1..cluster.incarnation.0).contains(&incarnation))
+}
+
+/// Whether a cluster can continue after the last id of its predecessor.
+pub(crate) fn follows(cluster: &Cluster, last: KafkaProducerId) -> bool {
+    next(cluster, last).is_some()
+}
+
+/// The id of a cluster whose producer ids follow those of `former`: `new` with the bits that choose the prefix.
+pub fn successor(former: ClusterId, new: ClusterId) -> ClusterId {
+    let mut bytes = new.to_bytes();
+    bytes[8..].copy_from_slice(&former.to_bytes()[8..]);
+    ClusterId::from_bytes(bytes)
 }
 
 fn range(cluster: &Cluster) -> Option<RangeInclusive<i64>> {

@@ -2,7 +2,7 @@
 
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::{Command, FeatureLevel, answer};
+use carnax_metadata_state::{Command, FeatureLevel, Fence, answer};
 use carnax_rpc::AlterSettings;
 
 use crate::draw::Draw;
@@ -80,4 +80,10 @@ pub(crate) fn alter_settings(draw: &Draw) -> Option<Command> {
 
 pub(crate) fn expire_sessions(_: &Draw) -> Option<Command> {
     Some(Command::ExpireSessions)
+}
+
+pub(crate) fn set_fence(draw: &Draw) -> Option<Command> {
+    let Fence { number, is_closed } = draw.state.fence();
+    let command = Command::SetFence { fence: Fence { number: number + 1, is_closed: !is_closed } };
+    Some(command).filter(|command| command.level() <= draw.level)
 }

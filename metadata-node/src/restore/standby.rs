@@ -1,0 +1,65 @@
+//! A standby: a second bucket that follows the backup of a cluster, and can be promoted to replace it.
+//!
+//! ```text
+//!  bucket of the primary                        bucket of the standby
+//!  heartbeat ─▶ new archive objects ─▶ apply ─▶ the objects that they add ─▶ then the entries
+//!  absent objects ────────────────────────────▶ deleted, unless the state needs them
+//!  fence ◀───────────────────────────────────── planned promotion: waits for the entry that closes it
+//! ```
+//!
+//! The two sides communicate only through the buckets. Invariants:
+//!
+//! - The standby's bucket is a backup whose end has all its objects. A promotion and a drill are restores from it.
+//! - One process owns the standby, by compare-and-swap on its document. A process that has lost it may still add objects for a
+//!   moment, but deletes only those that no later state needs.
+//! - Nothing but the fence is written to the primary's bucket.
+
+mod advance;
+mod claim;
+mod document;
+mod error;
+mod follow;
+mod follower;
+mod lease;
+mod lineage;
+mod port;
+mod promote;
+mod request;
+mod settings;
+mod sweep;
+
+use std::sync::Arc;
+
+use carnax_object_store::ObjectStore;
+use carnax_platform::clock::Clock;
+use carnax_platform::entropy::Entropy;
+
+pub use document::{Phase, Status, status};
+pub use error::StandbyError;
+pub use follow::follow;
+pub use promote::promote;
+pub use request::{cancel, fence};
+pub use settings::{FollowSettings, PromoteSettings};
+
+/// The bucket of a standby, and the environment of its commands.
+#[derive(Debug, Clone)]
+pub struct Standby {
+    pub bucket: Bucket,
+    /// The wall clock.
+    pub clock: Arc<dyn Clock>,
+    /// The source of random numbers.
+    pub entropy: Arc<dyn Entropy>,
+}
+
+/// An object store.
+#[derive(Debug, Clone)]
+pub struct Bucket {
+    pub store: Arc<dyn ObjectStore>,
+    pub url: carnax_object_store::ObjectStoreUrl,
+}
+
+impl Bucket {
+    fn location(&self) -> String {
+        carnax_object_store::location(&self.url)
+    }
+}

@@ -1,0 +1,284 @@
+//! One round of a follower: it brings the standby's backup to the end of the primary's.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use carnax_core::cluster_document::{Former, IncarnationDocument};
+use carnax_core::id::{ClusterId, LogIndex};
+use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
+use carnax_core::time::Timestamp;
+use carnax_metadata_state::archive::Holdings;
+use carnax_metadata_state::restore::copy::heartbeat_period;
+use carnax_rpc::standby::HEARTBEAT;
+use tokio::time::Instant;
+
+use super::advance::{Batch, Route};
+use super::document::Progress;
+use super::error::StandbyError;
+use super::lease::Lease;
+use super::lineage::{self, Remains};
+use super::settings::FollowSettings;
+use crate::restore::load::Loaded;
+use crate::restore::{RestoreError, fence, load_newest};
+use crate::startup::bootstrap::{self, BootstrapDocument, STANDBY_DISK};
+use crate::tasks::backup::Vault;
+use crate::tasks::backup::heartbeat::Heartbeat;
+
+/// The intervals between two listings of the backup while no heartbeat announces entries.
+const LISTING_INTERVALS: u32 = 30;
+/// The same for a primary without heartbeats.
+const LISTING_INTERVALS_WITHOUT_HEARTBEAT: u32 = 5;
+/// The intervals between two reports during a long copy.
+const REPORT_INTERVALS: u32 = 15;
+
+pub(super) struct Follower {
+    route: Route,
+    settings: FollowSettings,
+    pub(super) lease: Lease,
+    /// The end of the standby's backup. None until it is read, and before the first copy.
+    pub(super) position: Option<Position>,
+    /// The cluster that the other documents of the bucket are known to name.
+    announced: Option<Former>,
+    /// The snapshots of the primary when the standby's backup was last shortened.
+    pruned_for: Option<BTreeSet<LogIndex>>,
+    heartbeat: Option<Heartbeat>,
+    /// The last listing of the primary's backup; none after a failure.
+    listed: Option<Instant>,
+    caught_up_at: Timestamp,
+}
+
+pub(super) struct Position {
+    pub(super) vault: Vault,
+    pub(super) loaded: Box<Loaded>,
+}
+
+impl Follower {
+    pub(super) fn new(route: Route, settings: FollowSettings, lease: Lease) -> Self {
+        let document = lease.document();
+        let caught_up_at = document.progress.map_or(document.created, |progress| progress.current_at);
+        Self {
+            route,
+            settings,
+            lease,
+            position: None,
+            announced: None,
+            pruned_for: None,
+            heartbeat: None,
+            listed: None,
+            caught_up_at,
+        }
+    }
+
+    /// If `must_list` and this succeeds, the standby has all that the primary had archived at the call, and this process owned it
+    /// afterwards. Dropping the future leaves the last complete state.
+    pub(super) async fn round(&mut self, must_list: bool) -> Result<(), StandbyError> {
+        let started = self.route.standby.clock.wall();
+        let heartbeat =
+            fence::read::<Heartbeat>(&*self.route.primary.store, HEARTBEAT).await?.map(|(found, _)| found);
+        let has_changed = heartbeat != self.heartbeat;
+        let has_news = has_changed && heartbeat.is_some_and(|heartbeat| !self.includes(heartbeat));
+        let has_heartbeat = self.lease.document().heartbeat;
+        let intervals = if has_heartbeat { LISTING_INTERVALS } else { LISTING_INTERVALS_WITHOUT_HEARTBEAT };
+        let is_due = self.listed.is_none_or(|at| at.elapsed() >= self.settings.interval * intervals);
+        let lists = must_list || has_news || is_due;
+        if lists {
+            self.listed = None;
+            Box::pin(self.follow_backup()).await?;
+            self.listed = Some(Instant::now());
+        }
+        (self.heartbeat, self.caught_up_at) = (heartbeat, started);
+        if lists || has_changed {
+            self.note_progress(
+                heartbeat.filter(|heartbeat| self.includes(*heartbeat)).map(|heartbeat| heartbeat.time),
+            );
+            self.lease.note(|document| (document.behind_since, document.problem) = (None, None));
+            self.lease.write().await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the next round list the backup, and stores the reason.
+    pub(super) async fn report_failure(&mut self, problem: String) -> Result<(), StandbyError> {
+        self.listed = None;
+        self.lease.note(|document| document.problem = Some(problem));
+        self.lease.write().await
+    }
+
+    fn includes(&self, heartbeat: Heartbeat) -> bool {
+        self.last_of(heartbeat.cluster).is_some_and(|last| last >= heartbeat.index)
+    }
+
+    fn last_of(&self, cluster: ClusterId) -> Option<LogIndex> {
+        self.position
+            .as_ref()
+            .filter(|position| position.vault.cluster == cluster)
+            .map(|position| position.loaded.last)
+    }
+
+    async fn follow_backup(&mut self) -> Result<(), StandbyError> {
+        if self.position.is_none() && self.lease.document().progress.is_some() {
+            self.position = self.lease.hold(self.report_period(), read_position(&self.route)).await?;
+        }
+        let following = self.follow_incarnation().await?;
+        let source = lineage::vault(&self.route.primary, following);
+        let inventory = source.inventory().await?;
+        let end = inventory.holdings.end();
+        while self.last_of(following.cluster).unwrap_or(LogIndex(0)) < end {
+            let since = self.caught_up_at;
+            self.lease.note(|document| document.behind_since = Some(since));
+            self.lease.check().await?;
+            if !self.copy_batch(&source, &inventory.holdings).await? {
+                self.catch_up(&source, following).await?;
+            }
+            self.note_progress(None);
+        }
+        match inventory.marks.first() {
+            Some(mark) => Err(StandbyError::BackupOff(mark.applied)),
+            None if end == LogIndex(0) => Err(StandbyError::NoBackup),
+            None => self.prune(&inventory.holdings).await,
+        }
+    }
+
+    /// Returns the cluster to follow, which changes when the primary is restored or replaced.
+    async fn follow_incarnation(&mut self) -> Result<Former, StandbyError> {
+        let Route { standby, primary, .. } = &self.route;
+        let lineage = lineage::of_primary(primary).await?;
+        let (own, newest) = (self.lease.document().following, lineage::current(&lineage));
+        if own != newest {
+            if !lineage.former.contains(&own) {
+                return Err(StandbyError::OtherCluster { own: own.cluster, found: newest.cluster });
+            }
+            if self.position.is_some()
+                && lineage::vault(primary, newest).inventory().await?.holdings.end() == LogIndex(0)
+            {
+                return Ok(own);
+            }
+            if let Some(Position { vault, loaded }) =
+                self.position.as_ref().filter(|_| !self.settings.discard_tail)
+            {
+                let former = Former { cluster: vault.cluster, incarnation: vault.incarnation };
+                lineage::check_no_tail(
+                    primary,
+                    former,
+                    Remains { last: Some(loaded.last), fence: loaded.state.fence() },
+                )
+                .await?;
+            }
+            tracing::info!(cluster = %newest.cluster, incarnation = %newest.incarnation, "following a new incarnation");
+            self.lease.note(|document| document.following = newest);
+            self.pruned_for = None;
+        }
+        if self.announced != Some(newest) {
+            // Read before the write of the lease, so that the swaps fail after a promotion.
+            let store = &*standby.bucket.store;
+            let incarnation = fence::read::<IncarnationDocument>(store, INCARNATION).await?;
+            let replaced =
+                fence::read::<BootstrapDocument>(store, BOOTSTRAP).await?.map(|(_, version)| version);
+            self.lease.write().await?;
+            if incarnation.as_ref().is_none_or(|(found, _)| *found != lineage) {
+                let document = bootstrap::restored_document(
+                    newest.cluster,
+                    newest.incarnation,
+                    "",
+                    standby.clock.wall(),
+                );
+                let document =
+                    BootstrapDocument { disk: STANDBY_DISK.to_owned(), voters: Vec::new(), ..document };
+                fence::swap(store, BOOTSTRAP, replaced, &document).await?;
+                fence::swap(store, INCARNATION, incarnation.map(|(_, version)| version), &lineage).await?;
+            }
+            self.announced = Some(newest);
+        }
+        Ok(newest)
+    }
+
+    /// Returns false if the entries of the primary do not lead further.
+    async fn copy_batch(&mut self, source: &Vault, holdings: &Holdings) -> Result<bool, StandbyError> {
+        let period = self.report_period();
+        let position = self.position.as_mut().filter(|position| position.vault.cluster == source.cluster);
+        let Some(Position { vault, loaded }) = position else { return Ok(false) };
+        let Some(batch) = self.lease.hold(period, self.route.next_batch(source, holdings, loaded)).await?
+        else {
+            return Ok(false);
+        };
+        // This also reports the previous step, if there are several.
+        self.lease.write().await?;
+        let Batch { entries, state, last } = *batch;
+        loaded.archive_bytes += vault.put_entries(&entries).await?;
+        loaded.archive_objects += 1;
+        loaded.entries += entries.len() as u64;
+        (loaded.state, loaded.last) = (state, last);
+        Ok(true)
+    }
+
+    /// A snapshot makes the new state visible at once. Until then, the bucket keeps the previous one.
+    async fn catch_up(&mut self, source: &Vault, following: Former) -> Result<(), StandbyError> {
+        let last = self.last_of(source.cluster).unwrap_or(LogIndex(0));
+        let is_first = self.lease.document().progress.is_none();
+        let loaded = self.lease.hold(self.report_period(), self.route.newest(source, last, is_first)).await?;
+        let vault = lineage::vault(&self.route.standby.bucket, following);
+        let position =
+            Position { vault, loaded: Box::new(Loaded { damaged: Vec::new(), unused: 0, ..*loaded }) };
+        self.lease.check().await?;
+        self.lease.hold(self.report_period(), put_snapshot(&self.route, &position)).await?;
+        tracing::info!(last = %position.loaded.last, "standby has a complete state");
+        self.position = Some(position);
+        Ok(())
+    }
+
+    /// Writes a snapshot for each one of the primary, and deletes what is older than the primary's oldest. So records that the
+    /// primary has erased from its backup leave this one too.
+    async fn prune(&mut self, source: &Holdings) -> Result<(), StandbyError> {
+        let Some(position) =
+            self.position.as_ref().filter(|_| self.pruned_for.as_ref() != Some(&source.snapshots))
+        else {
+            return Ok(());
+        };
+        let mut own = position.vault.inventory().await?.holdings;
+        if own.base() < source.base() {
+            self.lease.check().await?;
+            self.lease.hold(self.report_period(), put_snapshot(&self.route, position)).await?;
+            own.snapshots.insert(position.loaded.last);
+        }
+        self.lease.check().await?;
+        if let Some(kept) = source.snapshots.first().and_then(|oldest| own.snapshots.range(oldest..).next()) {
+            position.vault.delete_superseded(own.before(*kept)).await?;
+        }
+        position.vault.delete_former().await?;
+        self.pruned_for = Some(source.snapshots.clone());
+        Ok(())
+    }
+
+    /// `heartbeat` is the time of one whose entries the standby has.
+    fn note_progress(&mut self, heartbeat: Option<Timestamp>) {
+        let Some(Position { loaded, .. }) = &self.position else { return };
+        self.lease.note(|document| {
+            let log_time = loaded.state.log_time();
+            let earlier = document.progress.map(|progress| progress.current_at);
+            let current_at = heartbeat.max(earlier).map_or(log_time, |time| time.max(log_time));
+            document.progress = Some(Progress { last: loaded.last, log_time, current_at });
+            document.heartbeat = heartbeat_period(&loaded.state).is_some();
+        });
+    }
+
+    fn report_period(&self) -> Duration {
+        self.settings.interval * REPORT_INTERVALS
+    }
+}
+
+/// None if the standby's own backup is damaged. A new snapshot then replaces it.
+async fn read_position(route: &Route) -> Result<Option<Position>, StandbyError> {
+    let store = &route.standby.bucket.store;
+    let (next, _) = fence::next_incarnation(&**store, ClusterId::from_bytes([0; 16])).await?;
+    match load_newest(store, &next, None).await {
+        Ok((vault, loaded)) => {
+            Ok((loaded.unused == 0 && loaded.damaged.is_empty()).then_some(Position { vault, loaded }))
+        }
+        Err(RestoreError::NoBackup | RestoreError::Unusable(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn put_snapshot(route: &Route, Position { vault, loaded }: &Position) -> Result<u64, StandbyError> {
+    Ok(vault.put_snapshot(loaded.last, loaded.state.clone(), route.standby.entropy.next_u64()).await?)
+}

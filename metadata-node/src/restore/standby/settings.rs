@@ -1,0 +1,67 @@
+//! The settings of a follower and of a promotion.
+
+use std::time::Duration;
+
+use carnax_platform::quantity;
+use clap::Args;
+
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// The settings of `carnax-metadata-node standby follow`.
+#[derive(Debug, Clone, Args)]
+pub struct FollowSettings {
+    /// Time between two reads of the primary's heartbeat, from 10ms to 1m.
+    #[arg(long, env = "CARNAX_STANDBY_INTERVAL", default_value = "2s", value_name = "DURATION", value_parser = interval)]
+    pub interval: Duration,
+
+    /// Delete what a former primary in this bucket has acknowledged, but the current primary lacks.
+    #[arg(long)]
+    pub discard_tail: bool,
+}
+
+/// The settings of `carnax-metadata-node standby promote`.
+#[derive(Debug, Clone, Args)]
+pub struct PromoteSettings {
+    /// Listen address of the first node for other nodes and frontends.
+    #[arg(long, env = "CARNAX_NODE_LISTEN", value_name = "HOST:PORT")]
+    pub node_listen: String,
+
+    /// Address at which other nodes and frontends connect, if it differs from --node-listen.
+    #[arg(long, env = "CARNAX_NODE_ADVERTISE", value_name = "HOST:PORT")]
+    pub node_advertise: Option<String>,
+
+    /// Number of voters that the new cluster needs before it accepts appends [default: as many as the primary]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=carnax_core::limits::NODES_MAX as i64))]
+    pub voters: Option<u32>,
+
+    /// Time to wait for the primary to close its fence.
+    #[arg(long, default_value = "2m", value_name = "DURATION", value_parser = quantity::duration)]
+    pub timeout: Duration,
+
+    /// Promote without the primary, and lose what the standby lacks.
+    #[arg(long)]
+    pub force: bool,
+
+    /// With --force: minimum number of offsets to skip in each partition.
+    #[arg(long, default_value_t = 1_000_000_000, value_name = "OFFSETS")]
+    pub offset_margin: u32,
+
+    /// With --force: delete the objects that were copied without their log entries, instead of keeping them.
+    #[arg(long)]
+    pub discard_tail: bool,
+
+    /// Permanently give up the records of missing segments and manifest pages, so that consumers continue after them.
+    #[arg(long)]
+    pub skip_missing: bool,
+
+    /// Drop inconsistent rows of queues, groups, producers, wake-ups and maintenance, and list them. Never drops a topic.
+    #[arg(long)]
+    pub drop_inconsistent: bool,
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    let interval = quantity::duration(text)?;
+    let is_valid = (INTERVAL_MIN..=INTERVAL_MAX).contains(&interval);
+    if is_valid { Ok(interval) } else { Err("expected 10ms to 1m".to_owned()) }
+}

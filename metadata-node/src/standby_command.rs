@@ -1,0 +1,187 @@
+//! `carnax-metadata-node standby`.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use carnax_metadata_node::Disk;
+use carnax_metadata_node::standby::{self, Bucket, FollowSettings, Phase, PromoteSettings, Standby};
+use carnax_object_store::{ObjectStoreSettings, ObjectStoreUrl};
+use carnax_platform::clock::SystemClock;
+use carnax_platform::entropy::SystemEntropy;
+use carnax_platform::network::{Network, TcpNetwork};
+use carnax_platform::quantity;
+use carnax_platform::telemetry::LogSettings;
+use clap::{Args, Parser};
+use tokio_util::sync::CancellationToken;
+
+use crate::{LOG_FILTER, Output, cancel_on_signal};
+
+/// Variables with this prefix replace the usual ones for the primary's bucket.
+const PRIMARY_PREFIX: &str = "CARNAX_PRIMARY_";
+const EXAMPLE: &str = "Example:
+  carnax-metadata-node standby follow --primary s3://east/prod --object-store s3://west/prod
+
+For the primary's bucket, variables such as CARNAX_PRIMARY_AWS_REGION, CARNAX_PRIMARY_AWS_ENDPOINT_URL,
+CARNAX_PRIMARY_AWS_ACCESS_KEY_ID and CARNAX_PRIMARY_AWS_SECRET_ACCESS_KEY replace those without the prefix.";
+
+/// Keep a complete copy of a cluster in a second bucket, and promote it to replace that cluster.
+#[derive(Debug, Parser)]
+#[command(name = "carnax-metadata-node standby", bin_name = "carnax-metadata-node standby", version, after_help = EXAMPLE)]
+pub(crate) enum Command {
+    /// Copy the primary's backup and objects continuously, until the standby is promoted.
+    #[command(after_help = EXAMPLE)]
+    Follow {
+        #[command(flatten)]
+        buckets: Buckets,
+        #[command(flatten)]
+        settings: FollowSettings,
+        /// Listen address for HTTP requests: /healthz, /readyz and /metrics.
+        #[arg(
+            long,
+            env = "CARNAX_STANDBY_HTTP_LISTEN",
+            default_value = "127.0.0.1:7102",
+            value_name = "HOST:PORT"
+        )]
+        http_listen: String,
+    },
+    /// Show how current the standby is.
+    Status {
+        #[command(flatten)]
+        own: OwnBucket,
+        /// Exit with 1 if the standby is older than this, or has no complete state.
+        #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = quantity::duration)]
+        age_max: Duration,
+        /// Format of the status.
+        #[arg(long, default_value = "text", value_name = "text|json")]
+        output: Output,
+    },
+    /// Fence the primary, copy its last changes, and write the folder of the new cluster's first node.
+    Promote {
+        #[command(flatten)]
+        buckets: Buckets,
+        /// Empty folder for the first node of the new cluster.
+        #[arg(long, env = "CARNAX_NODE_DIR", value_name = "DIR")]
+        dir: PathBuf,
+        #[command(flatten)]
+        settings: PromoteSettings,
+        /// Format of the report.
+        #[arg(long, default_value = "text", value_name = "text|json")]
+        output: Output,
+    },
+    /// Abandon a promotion that has not finished, so that the primary accepts writes again.
+    Cancel {
+        #[command(flatten)]
+        buckets: Buckets,
+        /// Open the fence without reading the standby, if that is lost. If it was promoted, both clusters accept writes.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Make the former primary refuse writes, after a forced promotion.
+    Fence {
+        #[command(flatten)]
+        buckets: Buckets,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OwnBucket {
+    /// Object store of the standby: s3://bucket/prefix, gs://…, az://… or file:///dir.
+    #[arg(long, env = "CARNAX_OBJECT_STORE", value_name = "URL")]
+    object_store: ObjectStoreUrl,
+
+    /// Use path-style S3 URLs, which most S3-compatible servers require.
+    #[arg(long, env = "CARNAX_S3_PATH_STYLE")]
+    s3_path_style: bool,
+
+    #[command(flatten)]
+    log: LogSettings,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Buckets {
+    /// Object store of the primary. Only `promote --force` works without it.
+    #[arg(long, env = "CARNAX_PRIMARY", value_name = "URL")]
+    primary: Option<ObjectStoreUrl>,
+
+    /// Use path-style S3 URLs for the primary. Implied by --s3-path-style, unless the primary has its own endpoint.
+    #[arg(long, env = "CARNAX_PRIMARY_S3_PATH_STYLE")]
+    primary_s3_path_style: bool,
+
+    #[command(flatten)]
+    own: OwnBucket,
+}
+
+pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Follow { buckets, settings, http_listen } => {
+            let (standby, primary) = (buckets.own.open().await?, buckets.open_primary().await?);
+            let listener = TcpNetwork
+                .listen(&http_listen)
+                .await
+                .with_context(|| format!("cannot listen on {http_listen}"))?;
+            tracing::info!(http = %listener.local_address()?, "listening");
+            let shutdown = CancellationToken::new();
+            tokio::spawn(cancel_on_signal(shutdown.clone()));
+            Box::pin(standby::follow(&settings, &standby, &primary, listener, shutdown))
+                .await
+                .context("cannot follow the primary")
+        }
+        Command::Status { own, age_max, output } => {
+            let status = standby::status(&own.open().await?).await?;
+            output.print(&status)?;
+            anyhow::ensure!(status.complete, "the standby has no complete state");
+            let is_current = status.phase == Phase::Promoted || status.age_seconds <= age_max.as_secs();
+            anyhow::ensure!(is_current, "the standby is older than {age_max:?} (--age-max)");
+            Ok(())
+        }
+        Command::Promote { buckets, dir, settings, output } => {
+            let standby = buckets.own.open().await?;
+            let primary = if settings.force || buckets.primary.is_none() {
+                None
+            } else {
+                Some(buckets.open_primary().await?)
+            };
+            let promoting = standby::promote(&settings, &standby, primary.as_ref(), Disk::Directory(dir));
+            output.print(&Box::pin(promoting).await.context("promotion failed")?)
+        }
+        Command::Cancel { buckets, force } => {
+            let was_fenced =
+                standby::cancel(&buckets.own.open().await?, &buckets.open_primary().await?, force).await?;
+            let primary =
+                if was_fenced { "accepts writes again from its next heartbeat on" } else { "was not fenced" };
+            Ok(writeln!(std::io::stdout(), "cancelled: the primary {primary}")?)
+        }
+        Command::Fence { buckets } => {
+            standby::fence(&buckets.own.open().await?, &buckets.open_primary().await?).await?;
+            Ok(writeln!(
+                std::io::stdout(),
+                "fence requested: the former primary refuses writes from its next heartbeat on"
+            )?)
+        }
+    }
+}
+
+impl OwnBucket {
+    /// Also starts the log.
+    async fn open(&self) -> anyhow::Result<Standby> {
+        self.log.start(LOG_FILTER)?;
+        let settings = ObjectStoreSettings { s3_path_style: self.s3_path_style, s3_hedging: false };
+        let store = carnax_object_store::open(&self.object_store, &settings).await?;
+        let bucket = Bucket { store, url: self.object_store.clone() };
+        Ok(Standby { bucket, clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) })
+    }
+}
+
+impl Buckets {
+    async fn open_primary(&self) -> anyhow::Result<Bucket> {
+        let url = self.primary.clone().context("--primary is required")?;
+        let has_endpoint =
+            std::env::var_os(format!("{PRIMARY_PREFIX}AWS_ENDPOINT_URL")).is_some_and(|url| !url.is_empty());
+        let s3_path_style = self.primary_s3_path_style || self.own.s3_path_style && !has_endpoint;
+        let settings = ObjectStoreSettings { s3_path_style, s3_hedging: false };
+        Ok(Bucket { store: carnax_object_store::open_prefixed(&url, &settings, PRIMARY_PREFIX).await?, url })
+    }
+}

@@ -1,0 +1,97 @@
+//! The leader's part in a standby. Once per `backup.heartbeat.ms`, it follows the fence that the bucket requests, completes
+//! the archive, and writes a heartbeat. Without that, a standby could not tell an idle cluster from a dead one.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use carnax_core::cluster_document::FORMAT_VERSION;
+use carnax_core::id::{ClusterId, LogIndex};
+use carnax_core::time::Timestamp;
+use carnax_metadata_state::restore::copy::heartbeat_period;
+use carnax_metadata_state::{Command, Fence};
+use carnax_object_store::ObjectStoreError;
+use carnax_platform::log_repeated;
+use carnax_rpc::standby::{FENCE, HEARTBEAT};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::{Backup, Progress, WriteError};
+use crate::startup::bootstrap::read_document;
+
+/// [`HEARTBEAT`]: the backup has the entries up to `index`, and with them all that was acknowledged before `time`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    pub(crate) format_version: u32,
+    pub(crate) cluster: ClusterId,
+    pub(crate) index: LogIndex,
+    pub(crate) time: Timestamp,
+    pub(crate) period_ms: u64,
+}
+
+/// [`FENCE`], which only the commands of a standby write. Its deletion changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FenceRequest {
+    pub(crate) format_version: u32,
+    pub(crate) cluster: ClusterId,
+    pub(crate) fence: Fence,
+    /// The location of the standby that asks.
+    pub(crate) standby: String,
+}
+
+impl Backup {
+    /// The period, if this node leads and a heartbeat is due.
+    pub(super) fn due_heartbeat(&self) -> Option<Duration> {
+        self.progress?;
+        let period = heartbeat_period(&self.handle.raft().state().state)?;
+        self.last_heartbeat.is_none_or(|last| last.elapsed() >= period).then_some(period)
+    }
+
+    /// Fails only if the archive does: the backup must not depend on the documents of a standby.
+    pub(super) async fn write_with_heartbeat(
+        &mut self,
+        progress: Progress,
+        period: Duration,
+    ) -> Result<(), WriteError> {
+        self.last_heartbeat = Some(Instant::now());
+        let heartbeat = self.prepare_heartbeat(period).await;
+        self.write(progress).await?;
+        let written = match heartbeat {
+            Ok(heartbeat) => self.put_heartbeat(heartbeat).await.map_err(anyhow::Error::from),
+            Err(error) => Err(error.into()),
+        };
+        if let Err(error) = written {
+            self.handle.metrics().backup.failures.inc();
+            log_repeated!(warn, error = format!("{error:#}"), "failed to write heartbeat, retrying");
+        }
+        Ok(())
+    }
+
+    /// A leader that cannot read the fence writes no heartbeat, so that the alert comes before a promotion needs it.
+    async fn prepare_heartbeat(&self, period: Duration) -> Result<Heartbeat, WriteError> {
+        let cluster = self.vault.cluster;
+        let request: Option<FenceRequest> = read_document(&*self.vault.store, FENCE).await?;
+        let current = self.handle.raft().state().state.fence();
+        if let Some(FenceRequest { fence, standby, .. }) =
+            request.filter(|request| request.cluster == cluster && request.fence.number > current.number)
+        {
+            self.handle.propose(Command::SetFence { fence }).await.map_err(WriteError::Unconfirmed)?;
+            tracing::warn!(standby, refuses_writes = fence.is_closed, "fence changed");
+        }
+        let time = self.handle.log_time();
+        // A deposed leader lacks entries that its successor has acknowledged.
+        self.handle.linearizable().await.map_err(WriteError::Unconfirmed)?;
+        let index = self.handle.raft().watch_archivable().borrow().worth;
+        let period_ms = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
+        Ok(Heartbeat { format_version: FORMAT_VERSION, cluster, index, time, period_ms })
+    }
+
+    async fn put_heartbeat(&self, heartbeat: Heartbeat) -> Result<(), ObjectStoreError> {
+        let store = &self.vault.store;
+        let replaced = match store.head(HEARTBEAT).await {
+            Err(ObjectStoreError::NotFound { .. }) => None,
+            found => Some(found?.version),
+        };
+        let bytes = Bytes::from(serde_json::to_vec(&heartbeat).expect("the document is plain data"));
+        store.compare_and_swap(HEARTBEAT, replaced, bytes).await.map(drop)
+    }
+}

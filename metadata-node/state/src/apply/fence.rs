@@ -1,0 +1,41 @@
+//! Closes a cluster for writes. Each write is a command, so none that follows the fence in the log is acknowledged.
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+
+use crate::command::{self, Apply, Command, Outcome, Reply};
+use crate::log::segment::Moment;
+use crate::state::State;
+
+impl Apply for command::SetFence<'_> {
+    fn apply(&self, state: &mut State, _: Moment) -> Outcome {
+        let fence = &mut state.cluster_mut()?.fence;
+        if self.fence.number > fence.number {
+            *fence = *self.fence;
+        }
+        Ok(Reply::FenceSet)
+    }
+}
+
+/// Checks that the cluster is open, or that the command only keeps its nodes running.
+///
+/// # Errors
+/// `unavailable`, so that clients retry until their address leads to the promoted standby.
+pub fn check_fence(state: &State, command: &Command) -> Result<(), Problem> {
+    let is_exempt = matches!(
+        command,
+        Command::SetFence { .. }
+            | Command::Bootstrap { .. }
+            | Command::RegisterNode { .. }
+            | Command::DeregisterNode { .. }
+            | Command::SetVoters { .. }
+            | Command::NoteArchived { .. }
+            | Command::ExpireSessions
+            | Command::ReportUsage(_)
+    );
+    if is_exempt || !state.fence().is_closed {
+        return Ok(());
+    }
+    let detail = "the cluster is fenced, because its standby takes over: write to the promoted cluster";
+    Err(Problem::new(ErrorCode::Unavailable, detail).with(|facts| facts.retry_after_seconds = Some(1)))
+}
