@@ -1,7 +1,7 @@
 //! The other direction, for mirrors: encodes requests and decodes responses.
 //!
 //! A client needs other fields than a broker, so these messages have their own types. Each call starts with the version of
-//! Kafka 2.1, if that has it, and ends with the last one that adds something we use. Kafka 4 still supports them all.
+//! Kafka 1.0, which Event Hubs offers, or else with that of Kafka 2.1. It ends with the last one that adds something we use.
 
 pub mod cluster;
 pub mod groups;

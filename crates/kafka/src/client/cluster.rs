@@ -12,8 +12,8 @@ calls! {
     ListVersions: ApiVersions 0..=0 => Versions;
     SaslHandshake: SaslHandshake 1..=1 => Mechanisms;
     SaslAuthenticateRequest: SaslAuthenticate 0..=1 => Challenge;
-    DescribeTopics: Metadata 7..=10 => Metadata;
-    DescribeConfigs: DescribeConfigs 2..=2 => Configs;
+    DescribeTopics: Metadata 5..=10 => Metadata;
+    DescribeConfigs: DescribeConfigs 1..=2 => Configs;
     AlterConfigs: IncrementalAlterConfigs 0..=0 => AlteredConfigs;
     AclFilter: DescribeAcls 1..=1 => Acls;
     CreateAcls: CreateAcls 1..=1 => CreatedAcls;
@@ -154,7 +154,8 @@ received! {
         pub partition: i32,
         /// −1 for none.
         pub leader_id: i32,
-        pub leader_epoch: i32,
+        /// −1 if the source has no epochs.
+        pub leader_epoch: i32 [7..] = -1,
         (replicas: Vec<i32>),
         (in_sync_replicas: Vec<i32>),
         (offline_replicas: Vec<i32>),

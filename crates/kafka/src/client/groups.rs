@@ -7,11 +7,11 @@ use crate::Uuid;
 use crate::error_code::Code;
 
 calls! {
-    FindCoordinator: FindCoordinator 2..=2 => Coordinator;
-    ListGroups: ListGroups 2..=5 => ListedGroups;
-    DescribeGroups: DescribeGroups 2..=2 => DescribedGroups;
-    FetchOffsets: OffsetFetch 5..=7 => GroupOffsets;
-    CommitOffsets: OffsetCommit 6..=6 => CommittedOffsets;
+    FindCoordinator: FindCoordinator 1..=2 => Coordinator;
+    ListGroups: ListGroups 1..=5 => ListedGroups;
+    DescribeGroups: DescribeGroups 1..=2 => DescribedGroups;
+    FetchOffsets: OffsetFetch 3..=7 => GroupOffsets;
+    CommitOffsets: OffsetCommit 3..=6 => CommittedOffsets;
     FetchShareOffsets: DescribeShareGroupOffsets 0..=0 => ShareOffsets;
 }
 
@@ -43,13 +43,14 @@ sent! {
         pub group_id: String,
         (generation_id: i32 = -1),
         (member_id: &str = ""),
+        (retention_time_ms: i64 [..5] = -1),
         pub topics: Vec<(String, Vec<NewOffset>)>,
     }
 
     pub struct NewOffset {
         pub partition: i32,
         pub offset: i64,
-        (leader_epoch: i32 = -1),
+        (leader_epoch: i32 [6..] = -1),
         pub metadata: String,
     }
 
@@ -115,7 +116,7 @@ received! {
         pub partition: i32,
         /// −1 for none.
         pub offset: i64,
-        (leader_epoch: i32),
+        (leader_epoch: i32 [5..]),
         pub metadata: Option<String>,
         pub error: Code,
     }

@@ -14,9 +14,9 @@ const CONSUMER: i32 = -1;
 const READ_COMMITTED: i8 = 1;
 
 calls! {
-    ListOffsets: ListOffsets 4..=5 => ListedOffsets;
+    ListOffsets: ListOffsets 2..=5 => ListedOffsets;
     FindEpochEnds: OffsetForLeaderEpoch 2..=3 => EpochEnds;
-    Produce: Produce 7..=8 => Produced;
+    Produce: Produce 5..=8 => Produced;
 }
 
 sent! {
@@ -27,10 +27,10 @@ sent! {
         (min_bytes: i32 = 1),
         pub max_bytes: i32,
         (isolation_level: i8 = READ_COMMITTED),
-        (session_id: i32 = 0),
-        (session_epoch: i32 = -1),
+        (session_id: i32 [7..] = 0),
+        (session_epoch: i32 [7..] = -1),
         pub topics: Vec<FetchTopic>,
-        (forgotten_topics: Vec<i32> = Vec::new()),
+        (forgotten_topics: Vec<i32> [7..] = Vec::new()),
         pub rack_id: String [11..],
     }
 
@@ -43,7 +43,7 @@ sent! {
     pub struct FetchPartition {
         pub partition: i32,
         /// A broker with another epoch refuses the request; −1 for any.
-        pub current_leader_epoch: i32,
+        pub current_leader_epoch: i32 [9..],
         pub fetch_offset: i64,
         (last_fetched_epoch: i32 [12..] = -1),
         (log_start_offset: i64 = -1),
@@ -58,7 +58,7 @@ sent! {
 
     pub struct WantedOffset {
         pub partition: i32,
-        pub current_leader_epoch: i32,
+        pub current_leader_epoch: i32 [4..],
         pub timestamp: i64,
     }
 
@@ -86,8 +86,8 @@ sent! {
 received! {
     pub struct Fetched {
         pub throttle_time_ms: i32,
-        pub error: Code,
-        (session_id: i32),
+        pub error: Code [7..],
+        (session_id: i32 [7..]),
         pub topics: Vec<FetchedTopic>,
     }
 
@@ -121,7 +121,7 @@ received! {
         pub error: Code,
         (timestamp: i64),
         pub offset: i64,
-        (leader_epoch: i32),
+        (leader_epoch: i32 [4..]),
     }
 
     pub struct EpochEnds {
@@ -157,7 +157,7 @@ received! {
 
 impl Call for Fetch {
     const API: ApiKey = ApiKey::Fetch;
-    const FIRST_VERSION: i16 = 10;
+    const FIRST_VERSION: i16 = 6;
     const LAST_VERSION: i16 = TOPIC_IDS_VERSION;
     type Response = Fetched;
 
