@@ -57,13 +57,14 @@ def run(programs: pathlib.Path, source: clusters.Source, _short: bool) -> None:
         check(new, source.settings, "exists")
 
 
-def check(new: Cluster, settings: clusters.Settings, failure: str | None = None, *options: str) -> None:
+def check(new: Cluster, settings: clusters.Settings, failure: str | None = None, *options: str) -> str:
     name = f"source-{secrets.token_hex(4)}"
     clusters.describe(new, name, {key: value for key, value in settings.items() if value is not None})
     code, output = clusters.attempt(new, "mirror", "check", name, "--topics", "logins", *options)
     assert code == (1 if failure else 0) and (failure or "2 partitions") in output, (failure, code, output)
     for secret in [WRONG, clusters.PASSWORD, settings.get("sasl.password") or WRONG]:
         assert secret not in output + new.frontends[0].log.read_text(), output
+    return output
 
 
 def mistakes(new: Cluster, settings: clusters.Settings) -> None:
@@ -71,7 +72,7 @@ def mistakes(new: Cluster, settings: clusters.Settings) -> None:
     check(new, settings)
     check(new, settings, "no topic", "--exclude", "log*")
     check(new, settings | {"security.protocol": None}, "has no effect")
-    check(new, settings | {"sasl.jaas.config": WRONG}, "use sasl.username")
+    check(new, settings | {"sasl.jaas.config": WRONG}, "expected one `MODULE required")
     check(new, settings | {"sasl.mechanism": "GSSAPI"}, "sasl.mechanism is not supported")
     check(new, settings | {"security.protocol": "SASL_SSL"}, "TLS handshake")
     check(new, settings | {"bootstrap.servers": frontend.http_address}, "the port is for HTTP")

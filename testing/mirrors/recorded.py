@@ -64,7 +64,7 @@ def invalid_responses_are_refused(broker: replay.Broker, new: Cluster) -> None:
         "message truncated": lambda frame: frame[:10] + b"\x7f" + frame[11:],
         "Kafka 2.1 or later": lambda frame: frame,
     }
-    broker.versions = KAFKA_2_1 | {"Metadata": 6}
+    broker.versions = KAFKA_2_1 | {"Metadata": 4}
     clusters.describe(new, "invalid", broker.settings)
     for expected, broker.change_frame in changes.items():
         code, output = clusters.attempt(new, "mirror", "check", "invalid", "--topics", "*")

@@ -4,6 +4,7 @@ mod check;
 mod findings;
 mod records;
 mod schemas;
+mod vendors;
 mod verify;
 
 pub use check::check;

@@ -7,6 +7,7 @@
 //! Invariants: a request is sent at most once, and has a deadline. A call can be dropped at any time, which closes its
 //! connection. Secrets appear in no error and no `Debug` output.
 
+mod aws;
 mod client;
 mod connection;
 mod error;
@@ -17,6 +18,7 @@ mod partitions;
 mod properties;
 mod registry;
 mod settings;
+mod stores;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -83,8 +85,12 @@ impl Sources {
         Box::pin(async move {
             let now = self.clock.monotonic();
             let known = lock(&self.loaded).get(name).cloned();
-            if let Some(known) = known.filter(|known| now < known.read_at + REREAD_AFTER) {
-                return Ok(known.source);
+            if let Some(known) = known {
+                if now < known.read_at + REREAD_AFTER {
+                    return Ok(known.source);
+                }
+                // Decrypting a key store is slow, so other callers keep the client meanwhile.
+                lock(&self.loaded).entry(name.to_owned()).and_modify(|known| known.read_at = now);
             }
             let invalid = |reason| Cause::File(reason).of(name);
             let settings = self.read(name).await;
@@ -92,6 +98,9 @@ impl Sources {
             let source = match (loaded.remove(name), settings.map_err(invalid)?) {
                 (Some(known), settings) if known.source.settings == settings => known.source,
                 (_, settings) => {
+                    for warning in &settings.warnings {
+                        tracing::warn!(source = name, warning, "loaded a source file with a warning");
+                    }
                     let Self { network, clock, entropy, .. } = self.clone();
                     Arc::new(Source::new(name, settings, network, clock, entropy).map_err(invalid)?)
                 }

@@ -42,6 +42,7 @@ pub fn check<'a>(
         let mut findings = Findings::default();
         let checking = Box::pin(async {
             let source = mirrors.sources.get(name).await?;
+            super::vendors::connection(&source, &mut findings).await?;
             Check { mirrors, source: &source, options, findings: &mut findings }.run(name).await?;
             schemas::compare(&source, &fetch.schemas, false, &mut findings).await
         });

@@ -25,6 +25,7 @@ pub(super) async fn compare(
     let own = BTreeMap::from_iter(own.map(|(subject, one)| ((subject.to_string(), one.version), one.id.0)));
     let mut rest = source.schema_versions(false).await?;
     findings.note("", format!("the registry of the source has {} versions", rest.len()));
+    super::vendors::registry(source, &rest, findings).await;
     while !rest.is_empty() {
         let found = schemas.find(rest.iter().map(|one| SchemaKey::Id(SchemaId(one.id)))).await?;
         for theirs in rest.drain(..found.ids.len()) {

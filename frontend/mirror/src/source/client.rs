@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use carnax_kafka::KafkaError;
@@ -16,12 +16,13 @@ use carnax_platform::network::Network;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 
+use super::aws::Signer;
 use super::connection::Connection;
 use super::error::{Cause, SourceError, printable};
 use super::http::HttpClient;
 use super::login::{self, Token};
-use super::settings::{Endpoint, Sasl, Settings};
-use super::transport::Transport;
+use super::settings::{AwsLogin, Endpoint, Sasl, Settings};
+use super::transport::{Transport, host};
 
 /// Requests in flight, and also idle connections.
 const CONNECTIONS_MAX: usize = 256;
@@ -72,6 +73,8 @@ struct State {
     idle: Vec<Session>,
     /// An OAuth token, and until when it is used.
     token: Option<(String, Duration)>,
+    /// The same for AWS.
+    signer: Option<(Signer, Duration)>,
 }
 
 struct Leaders {
@@ -123,6 +126,21 @@ impl Source {
             }
             Err(cause) => Err(self.fail_at(&session.connection.address, cause)),
         }
+    }
+
+    /// Whether the source has any version of a call. Services such as Event Hubs have only those of applications.
+    pub(crate) async fn knows<C: Call>(&self) -> Result<bool> {
+        let _permit = self.in_flight.acquire().await;
+        let session = self.session(None).await?;
+        let knows = session.connection.knows::<C>();
+        // No request was sent, so the connection stays as old as it is.
+        lock(&self.state).idle.push(session);
+        Ok(knows)
+    }
+
+    /// What the file has to say to an operator: its warnings, and the names of its unrelated entries.
+    pub(crate) fn remarks(&self) -> (&[String], &[String]) {
+        (&self.settings.warnings, &self.settings.ignored)
     }
 
     /// Turns the error code for `subject` into an error.
@@ -301,14 +319,39 @@ impl Source {
     async fn log_in(&self, connection: &mut Connection) -> Result<Option<Challenge>, Cause> {
         let accepted = match &self.settings.sasl {
             None => return Ok(None),
-            Some(Sasl::Password { mechanism, user, password }) => {
-                login::with_password(connection, mechanism, user, password, self.entropy.next_u128()).await
+            Some(Sasl::Password { mechanism, user, password, is_delegation_token }) => {
+                let nonce = self.entropy.next_u128();
+                login::with_password(connection, mechanism, user, password, *is_delegation_token, nonce).await
             }
             Some(Sasl::Bearer { scope, extensions, .. }) => {
                 login::with_token(connection, &self.token(scope.as_deref()).await?, extensions).await
             }
+            Some(Sasl::Aws(aws)) => {
+                let message = Box::pin(self.signed_message(aws, host(&connection.address))).await?;
+                login::with_signature(connection, message).await
+            }
         };
-        accepted.map(Some).inspect_err(|_| lock(&self.state).token = None)
+        accepted.map(Some).inspect_err(|_| {
+            let mut state = lock(&self.state);
+            (state.token, state.signer) = (None, None);
+        })
+    }
+
+    async fn signed_message(&self, aws: &AwsLogin, host: &str) -> Result<String, Cause> {
+        let wall =
+            || SystemTime::UNIX_EPOCH + Duration::from_millis(self.clock.wall().millis().unsigned_abs());
+        let now = self.clock.monotonic();
+        let known = lock(&self.state).signer.clone().filter(|(_, until)| now < *until);
+        let signer = if let Some((signer, _)) = known {
+            signer
+        } else {
+            let found = tokio::time::timeout(self.settings.timeout, Signer::find(aws, host)).await;
+            let found = found.unwrap_or_else(|_| Err("the search for AWS credentials timed out".to_owned()));
+            let signer = found.map_err(|reason| login::failure(&reason))?;
+            lock(&self.state).signer = Some((signer.clone(), now + signer.reuse_time(wall())));
+            signer
+        };
+        signer.message(host, wall()).map_err(|error| login::failure(&error.to_string()))
     }
 
     async fn token(&self, scope: Option<&str>) -> Result<String, Cause> {

@@ -53,6 +53,11 @@ impl Connection {
         Some(newest.min(last)).filter(|version| *version >= first.max(C::FIRST_VERSION))
     }
 
+    /// Whether the broker has any version of the call.
+    pub(super) fn knows<C: Call>(&self) -> bool {
+        self.versions.contains_key(&C::API.key())
+    }
+
     pub(super) async fn call<C: Call>(&mut self, request: &C) -> Result<C::Response, Cause> {
         let api = C::API.name();
         let version = self.version::<C>(request.last_version());

@@ -20,7 +20,7 @@ pub(super) enum Cause {
     File(String),
     #[error("failed to connect to {address}: {reason}; frontends must reach this address")]
     Unreachable { address: String, reason: String },
-    #[error("TLS handshake with {address} failed: {reason}; check security.protocol and the ssl entries")]
+    #[error("TLS handshake with {address} failed: {reason}; {}", tls_advice(reason))]
     Tls { address: String, reason: String },
     #[error("login failed: {0}; check the sasl entries")]
     Login(String),
@@ -31,7 +31,9 @@ pub(super) enum Cause {
     NoResponse { address: String, api: &'static str, reason: String },
     #[error("invalid response to {api}: {reason}")]
     Invalid { api: &'static str, reason: String },
-    #[error("{api} version {version} is not supported; mirrors need Kafka 2.1 or later")]
+    #[error(
+        "the source lacks {api} version {version}: upgrade it to Kafka 2.1 or later, or copy it with MirrorMaker 2"
+    )]
     Unsupported { api: &'static str, version: i16 },
     #[error("{subject}: {code}{}", advice(*code))]
     Refused { subject: String, code: Code },
@@ -67,6 +69,17 @@ impl Cause {
 /// Text of a source, made fit for a log or a terminal.
 pub(super) fn printable(text: &str) -> String {
     text.chars().take(FOREIGN_CHARS_MAX).map(|char| if char.is_control() { ' ' } else { char }).collect()
+}
+
+/// Java accepts some certificates that rustls refuses.
+fn tls_advice(reason: &str) -> &'static str {
+    if reason.contains("UnsupportedCertVersion") || reason.contains("CaUsedAsEndEntity") {
+        "give the broker a certificate of X.509 version 3 that is not an authority"
+    } else if reason.contains("not valid for name") {
+        "add the host to the alternative names of the certificate, or set ssl.endpoint.identification.algorithm=none"
+    } else {
+        "check security.protocol and the ssl entries"
+    }
 }
 
 fn advice(code: Code) -> &'static str {

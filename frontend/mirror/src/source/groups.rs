@@ -117,6 +117,9 @@ impl Source {
 
     /// `None` if the source has no authorizer.
     pub async fn acls(&self, target: Target<'_>, filter: AclFilter) -> Result<Option<Vec<Acl>>> {
+        if !self.knows::<AclFilter>().await? {
+            return Ok(None);
+        }
         let described = self.call(target, &filter).await?;
         if described.outcome.error == KafkaError::SecurityDisabled {
             return Ok(None);

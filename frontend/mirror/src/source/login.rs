@@ -1,4 +1,4 @@
-//! The client's side of SASL: PLAIN (RFC 4616), SCRAM (RFC 5802) and OAUTHBEARER (RFC 7628).
+//! The client's side of SASL: PLAIN (RFC 4616), SCRAM (RFC 5802), OAUTHBEARER (RFC 7628) and AWS_MSK_IAM.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -46,13 +46,15 @@ pub(super) async fn with_password(
     mechanism: &'static str,
     user: &str,
     password: &str,
+    is_delegation_token: bool,
     nonce: u128,
 ) -> Result<Challenge, Cause> {
     handshake(connection, mechanism).await?;
     if mechanism == "PLAIN" {
         return send(connection, format!("\0{user}\0{password}")).await;
     }
-    let first = format!("n={},r={nonce:032x}", user.replace('=', "=3D").replace(',', "=2C"));
+    let extension = if is_delegation_token { ",tokenauth=true" } else { "" };
+    let first = format!("n={},r={nonce:032x}{extension}", user.replace('=', "=3D").replace(',', "=2C"));
     let challenge = send(connection, format!("n,,{first}")).await?.auth_bytes;
     let proven = run_blocking(|| scram_proof(mechanism, password, &first, str::from_utf8(&challenge).ok()?));
     let (last, signature) = proven.ok_or_else(|| failure("invalid SCRAM challenge"))?;
@@ -79,6 +81,11 @@ pub(super) async fn with_token(
     }
 }
 
+pub(super) async fn with_signature(connection: &mut Connection, message: String) -> Result<Challenge, Cause> {
+    handshake(connection, "AWS_MSK_IAM").await?;
+    send(connection, message).await
+}
+
 /// The client's last message, and the one with which the server must answer.
 pub(super) fn scram_proof(
     mechanism: &str,
@@ -87,7 +94,7 @@ pub(super) fn scram_proof(
     challenge: &str,
 ) -> Option<(String, String)> {
     let hash = if mechanism == "SCRAM-SHA-256" { ScramHash::Sha256 } else { ScramHash::Sha512 };
-    let own_nonce = first.rsplit_once(",r=")?.1;
+    let own_nonce = first.split(',').find_map(|part| part.strip_prefix("r="))?;
     let ServerFirst { nonce, salt, iterations } = ServerFirst::parse(challenge)?;
     if !nonce.starts_with(own_nonce) || !SCRAM_ITERATIONS.contains(&iterations) {
         return None;
@@ -119,6 +126,6 @@ async fn send(connection: &mut Connection, message: String) -> Result<Challenge,
     Err(failure(&reply.outcome.error_message.unwrap_or_else(|| reply.outcome.error.to_string())))
 }
 
-fn failure(reason: &str) -> Cause {
+pub(super) fn failure(reason: &str) -> Cause {
     Cause::Login(printable(reason))
 }

@@ -124,8 +124,13 @@ impl Source {
         Ok(end)
     }
 
-    /// The effective values, including the defaults of the brokers.
+    /// The effective values, including the defaults of the brokers. If the source does not tell them, a copy keeps all records.
     pub(crate) async fn topic_configs(&self, topics: &[String]) -> Result<Vec<Result<Vec<ConfigEntry>>>> {
+        if !topics.is_empty() && !self.knows::<DescribeConfigs>().await? {
+            let unlimited =
+                ConfigEntry { name: "retention.ms".to_owned(), value: Some("-1".to_owned()), source: 1 };
+            return Ok(vec![Ok(vec![unlimited]); topics.len()]);
+        }
         let mut configs = Vec::new();
         for names in topics.chunks(CONFIGS_PER_REQUEST) {
             let wanted =

@@ -1,18 +1,20 @@
 //! The entries of a source file. These types hold secrets, and so have no `Debug`.
 
+mod endpoint;
+mod jaas;
+mod sasl;
+mod tls;
+mod unused;
+
 use std::path::Path;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use http::Uri;
 use http::uri::Authority;
 
-use super::properties::{Properties, read_file};
-
-/// Entries for consumers and producers, which cloud providers put into their client files.
-const IGNORED: &[&str] =
-    &["acks", "auto.offset.reset", "client.dns.lookup", "group.id", "session.timeout.ms"];
+use super::properties::{Properties, split};
+pub(super) use endpoint::Endpoint;
+pub(super) use sasl::{AwsLogin, Sasl};
+pub(super) use tls::Tls;
 
 #[derive(PartialEq, Eq)]
 pub(super) struct Settings {
@@ -23,56 +25,36 @@ pub(super) struct Settings {
     pub(super) tls: Option<Tls>,
     pub(super) sasl: Option<Sasl>,
     pub(super) registry: Option<Endpoint>,
-}
-
-/// The contents of PEM files.
-#[derive(PartialEq, Eq)]
-pub(super) struct Tls {
-    /// `None` for those of the operating system.
-    pub(super) authorities: Option<Vec<u8>>,
-    /// A certificate and its key.
-    pub(super) identity: Option<(Vec<u8>, Vec<u8>)>,
-}
-
-#[derive(PartialEq, Eq)]
-pub(super) enum Sasl {
-    Password { mechanism: &'static str, user: String, password: String },
-    Bearer { provider: Endpoint, scope: Option<String>, extensions: Vec<String> },
-}
-
-/// A schema registry or an identity provider.
-#[derive(PartialEq, Eq)]
-#[expect(missing_debug_implementations, reason = "contains secrets, which must not be logged")]
-pub struct Endpoint {
-    pub(super) url: String,
-    pub(super) authorization: Option<String>,
-    pub(super) tls: Option<Tls>,
+    /// About security entries that have no effect, or that weaken a check.
+    pub(super) warnings: Vec<String>,
+    /// The other entries without an effect.
+    pub(super) ignored: Vec<String>,
 }
 
 impl Settings {
     /// Parses a properties file, and reads the certificates that it names, relative to `folder`.
     pub(super) fn parse(bytes: &[u8], folder: &Path) -> Result<Self, String> {
         let mut file = Properties::parse(bytes)?;
+        let has_protocol = file.has("security.protocol");
         let protocol =
             file.choose("security.protocol", &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"])?;
-        file.choose("ssl.endpoint.identification.algorithm", &["https"])?;
-        file.choose("basic.auth.credentials.source", &["USER_INFO"])?;
         let timeout = file.take("socket.timeout.ms").map_or(Some(30_000), |text| text.parse().ok());
         let timeout = timeout.filter(|ms| (1_000..=300_000).contains(ms));
-        let settings = Self {
-            bootstrap: addresses(&file.require("bootstrap.servers")?, protocol)?,
+        let bootstrap = addresses(&file.require("bootstrap.servers")?, protocol)?;
+        let tls = protocol.ends_with("SSL").then(|| Tls::parse(&mut file, "ssl", folder)).transpose()?;
+        let sasl = protocol.starts_with("SASL").then(|| Sasl::parse(&mut file, folder)).transpose()?;
+        let registry = Endpoint::registry(&mut file, sasl.as_ref().and_then(Sasl::user_info), folder)?;
+        Ok(Self {
+            bootstrap,
             client_id: file.take("client.id").unwrap_or_else(|| "carnax-mirror".to_owned()),
             rack: file.take("client.rack").unwrap_or_default(),
             timeout: Duration::from_millis(timeout.ok_or("socket.timeout.ms: expected 1000 to 300000")?),
-            tls: protocol.ends_with("SSL").then(|| tls(&mut file, "ssl", folder)).transpose()?,
-            sasl: protocol.starts_with("SASL").then(|| sasl(&mut file, folder)).transpose()?,
-            registry: registry(&mut file, folder)?,
-        };
-        for name in IGNORED {
-            file.take(name);
-        }
-        file.finish()?;
-        Ok(settings)
+            tls,
+            sasl,
+            registry,
+            ignored: unused::review(&mut file, has_protocol)?,
+            warnings: file.warnings,
+        })
     }
 }
 
@@ -93,60 +75,4 @@ fn addresses(list: &str, protocol: &str) -> Result<Vec<String>, String> {
         });
     }
     if addresses.is_empty() { Err(invalid()) } else { Ok(addresses) }
-}
-
-fn tls(file: &mut Properties, prefix: &str, folder: &Path) -> Result<Tls, String> {
-    let mut read = |part: &str| {
-        file.take(&format!("{prefix}.{part}.location")).map(|path| read_file(&folder.join(path))).transpose()
-    };
-    let (certificate, key) = (read("certificate")?, read("key")?);
-    if certificate.is_some() != key.is_some() {
-        return Err(format!("set both {prefix}.certificate.location and {prefix}.key.location, or neither"));
-    }
-    Ok(Tls { authorities: read("ca")?, identity: certificate.zip(key) })
-}
-
-fn sasl(file: &mut Properties, folder: &Path) -> Result<Sasl, String> {
-    let mechanism =
-        file.choose("sasl.mechanism", &["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER"])?;
-    if mechanism != "OAUTHBEARER" {
-        let (user, password) = (file.require("sasl.username")?, file.require("sasl.password")?);
-        return Ok(Sasl::Password { mechanism, user, password });
-    }
-    file.choose("sasl.oauthbearer.method", &["oidc"])?;
-    let url = file.require("sasl.oauthbearer.token.endpoint.url")?;
-    let id = file.require("sasl.oauthbearer.client.id")?;
-    let authorization = Some(basic(&format!("{id}:{}", file.require("sasl.oauthbearer.client.secret")?)));
-    let is_https = is_https("sasl.oauthbearer.token.endpoint.url", &url)?;
-    let tls = is_https.then(|| tls(file, "https", folder)).transpose()?;
-    let extensions = file.take("sasl.oauthbearer.extensions").unwrap_or_default();
-    Ok(Sasl::Bearer {
-        provider: Endpoint { url, authorization, tls },
-        scope: file.take("sasl.oauthbearer.scope"),
-        extensions: split(&extensions).map(str::to_owned).collect(),
-    })
-}
-
-fn registry(file: &mut Properties, folder: &Path) -> Result<Option<Endpoint>, String> {
-    let Some(url) = file.take("schema.registry.url") else { return Ok(None) };
-    let is_https = is_https("schema.registry.url", &url)?;
-    let tls = is_https.then(|| tls(file, "schema.registry.ssl", folder)).transpose()?;
-    let authorization = file.take("basic.auth.user.info").as_deref().map(basic);
-    Ok(Some(Endpoint { url: url.trim_end_matches('/').to_owned(), authorization, tls }))
-}
-
-fn is_https(name: &str, url: &str) -> Result<bool, String> {
-    let uri = url.parse::<Uri>().ok().filter(|_| !url.contains(['@', ',']));
-    match uri.as_ref().and_then(Uri::scheme_str) {
-        Some(scheme @ ("http" | "https")) => Ok(scheme == "https"),
-        _ => Err(format!("{name}: expected one http or https URL without credentials")),
-    }
-}
-
-fn basic(credentials: &str) -> String {
-    format!("Basic {}", BASE64_STANDARD.encode(credentials))
-}
-
-fn split(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }

@@ -4,13 +4,17 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use carnax_platform::network::{Connection, Network};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_rustls::TlsConnector;
 
 use super::error::{Cause, printable};
 use super::settings::Tls;
+use super::stores::Identity;
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -20,6 +24,13 @@ static SYSTEM_AUTHORITIES: LazyLock<Vec<CertificateDer<'static>>> =
 pub(super) struct Transport {
     network: Arc<dyn Network>,
     tls: Option<TlsConnector>,
+}
+
+/// Checks the issuers of a certificate, but not its names.
+#[derive(Debug)]
+struct AnyHost {
+    roots: RootCertStore,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Transport {
@@ -35,8 +46,8 @@ impl Transport {
             let stream =
                 self.network.connect(address).await.map_err(|error| unreachable(error.to_string()))?;
             let Some(tls) = &self.tls else { return Ok(stream) };
-            let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-            let name = ServerName::try_from(host.to_owned()).map_err(|error| refused(error.to_string()))?;
+            let name =
+                ServerName::try_from(host(address).to_owned()).map_err(|error| refused(error.to_string()))?;
             tls.connect(name, stream).await.map(Connection::new).map_err(|error| refused(error.to_string()))
         };
         let connected = tokio::time::timeout(CONNECT_TIME_MAX, Box::pin(connecting)).await;
@@ -44,31 +55,67 @@ impl Transport {
     }
 }
 
-pub(super) fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(match &tls.authorities {
-        Some(pem) => certificates(pem, "ca.location")?,
-        None => SYSTEM_AUTHORITIES.clone(),
-    });
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default versions")
-        .with_root_certificates(roots);
-    let config = match &tls.identity {
-        None => builder.with_no_client_auth(),
-        Some((certificate, key)) => {
-            let key = PrivateKeyDer::from_pem_slice(key)
-                .map_err(|_| "the file in key.location has no unencrypted private key in PEM format")?;
-            builder
-                .with_client_auth_cert(certificates(certificate, "certificate.location")?, key)
-                .map_err(|error| format!("the client certificate cannot be used with its key: {error}"))?
-        }
-    };
-    Ok(config)
+pub(super) fn host(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }
 
-fn certificates(pem: &[u8], entry: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().ok();
-    let found = found.filter(|found| !found.is_empty());
-    found.ok_or_else(|| format!("the file in {entry} has no certificates in PEM format"))
+pub(super) fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(
+        tls.authorities.as_ref().unwrap_or_else(|| &SYSTEM_AUTHORITIES).iter().cloned(),
+    );
+    let mut provider = rustls::crypto::ring::default_provider();
+    provider.cipher_suites.retain(|suite| tls.suites.contains(&suite.suite()));
+    let mut versions = rustls::ALL_VERSIONS.to_vec();
+    versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));
+    let algorithms = provider.signature_verification_algorithms;
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(&versions)
+        .map_err(|error| error.to_string())?;
+    let builder = if tls.checks_host {
+        builder.with_root_certificates(roots)
+    } else {
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyHost { roots, algorithms }))
+    };
+    let Some(Identity { chain, key }) = &tls.identity else { return Ok(builder.with_no_client_auth()) };
+    builder.with_client_auth_cert(chain.clone(), key.clone_key()).map_err(|error| {
+        format!("the client certificate cannot be used with its key: {error}; it must be of X.509 version 3")
+    })
+}
+
+impl ServerCertVerifier for AnyHost {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, issuers, now, self.algorithms.all)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
 }
