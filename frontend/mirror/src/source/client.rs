@@ -73,7 +73,7 @@ struct State {
     idle: Vec<Session>,
     /// An OAuth token, and until when it is used.
     token: Option<(String, Duration)>,
-    /// The same for AWS.
+    /// Credentials of AWS, and until when they are used.
     signer: Option<(Signer, Duration)>,
 }
 
@@ -138,7 +138,7 @@ impl Source {
         Ok(knows)
     }
 
-    /// What the file has to say to an operator: its warnings, and the names of its unrelated entries.
+    /// The warnings about the file, and the names of its unrelated entries.
     pub(crate) fn remarks(&self) -> (&[String], &[String]) {
         (&self.settings.warnings, &self.settings.ignored)
     }

@@ -25,7 +25,7 @@ pub(super) struct Settings {
     pub(super) tls: Option<Tls>,
     pub(super) sasl: Option<Sasl>,
     pub(super) registry: Option<Endpoint>,
-    /// About security entries that have no effect, or that weaken a check.
+    /// The warnings about security entries that have no effect, or that weaken a check.
     pub(super) warnings: Vec<String>,
     /// The other entries without an effect.
     pub(super) ignored: Vec<String>,

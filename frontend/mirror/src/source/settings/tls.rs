@@ -111,7 +111,7 @@ impl Entries<'_> {
         self.file.choose(&format!("{}.{part}", self.prefix), &["JKS", "PKCS12", "PEM"]).map(drop)
     }
 
-    /// Of entries that exclude each other.
+    /// Reads the one entry that is set among alternatives.
     fn content(&mut self, parts: &[&str]) -> Result<Option<Content>, String> {
         let mut found: Option<Content> = None;
         for part in parts {

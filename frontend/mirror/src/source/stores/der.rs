@@ -47,7 +47,7 @@ impl<'a> Der<'a> {
         Ok((sequence.take(OID)?, sequence))
     }
 
-    /// Saturates.
+    /// Reads an integer, which saturates.
     pub(super) fn number(&mut self) -> Result<u32, StoreError> {
         let bytes = self.take(INTEGER)?;
         Ok(bytes.iter().fold(0_u32, |number, byte| number.saturating_mul(256).saturating_add((*byte).into())))

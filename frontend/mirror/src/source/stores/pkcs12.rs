@@ -6,6 +6,8 @@ use super::entries::{Key, Store, StoreError};
 
 /// Each part costs the derivation of a key. Java and OpenSSL write two.
 const PARTS_MAX: usize = 8;
+/// Each key costs a search for its chain, and a copy of it.
+const KEYS_MAX: usize = 16;
 const CHAIN_MAX: usize = 10;
 
 const DATA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
@@ -43,7 +45,11 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
         }
     }
     let certificates = Vec::from_iter(bags.iter().filter(|bag| bag.kind == CERTIFICATE_BAG));
-    let keys = bags.iter().filter(|bag| [KEY_BAG, ENCRYPTED_KEY_BAG].contains(&bag.kind)).map(|bag| Key {
+    let keys = Vec::from_iter(bags.iter().filter(|bag| [KEY_BAG, ENCRYPTED_KEY_BAG].contains(&bag.kind)));
+    if keys.len() > KEYS_MAX {
+        return Err(StoreError::Keys(keys.len()));
+    }
+    let keys = keys.into_iter().map(|bag| Key {
         bytes: bag.bytes.to_vec(),
         is_encrypted: bag.kind == ENCRYPTED_KEY_BAG,
         chain: chain(bag, &certificates),
