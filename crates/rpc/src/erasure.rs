@@ -1,5 +1,6 @@
 //! The erasure of keys from a topic. The names in these types are also part of the snapshot format.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use carnax_core::id::{Incarnation, PartitionIndex, SegmentNumber, TopicId};
@@ -22,6 +23,8 @@ pub const ERASURE_SEARCHES_MAX: usize = 200;
 pub const TOPIC_ERASURES_MAX: usize = 1_000;
 /// The same in the cluster.
 pub const ERASURES_MAX: usize = 10_000;
+/// Erasures in the cluster that keep a count for each key. The oldest one loses them for a new one.
+pub const COUNTED_ERASURES_MAX: usize = 500;
 /// Bytes of a text in a report.
 pub const ERASURE_TEXT_BYTES_MAX: usize = 2_048;
 
@@ -42,6 +45,18 @@ pub struct EraseKeys {
     pub digests: Arc<[u128]>,
     /// Whether records and rows are only counted.
     pub dry_run: bool,
+    /// From feature level 14 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given: Option<GivenKeys>,
+}
+
+/// The keys that the digests of an erasure stand for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GivenKeys {
+    /// For each digest, the position of its key in the request. A digest of several keys is repeated.
+    pub positions: Arc<[u16]>,
+    /// Whether a key is more than its bytes, so that the keys of records must be decoded.
+    pub need_decoding: bool,
 }
 
 /// The stages of an erasure, in order. A dry run has only the first two and the last.
@@ -70,6 +85,24 @@ pub struct ErasureCounts {
     pub skipped_offsets: u64,
 }
 
+/// What an erasure has found for one key.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyCounts {
+    pub records: u64,
+    pub rows: u64,
+}
+
+/// What a step has learned about the keys of its records or rows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyFindings {
+    /// The counted records or rows, by the position of their key in the request.
+    pub found: BTreeMap<u16, u64>,
+    /// Those that stay because their keys could not be decoded.
+    pub undecodable: u64,
+    /// Where one of them is, and why.
+    pub reason: Option<String>,
+}
+
 /// Requests the next step of an erasure (linearizable read at the leader).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanErasure {}
@@ -89,8 +122,14 @@ pub struct ErasurePlan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ErasureTask {
-    /// Removes the records below `end`, and counts those from `counted` on.
-    Log { part: MergePart, counted: Offset, end: Offset },
+    /// Removes the records below `end`, and counts those from `counted` on. The search has reached `searched`.
+    Log {
+        part: MergePart,
+        counted: Offset,
+        end: Offset,
+        #[serde(default)]
+        searched: Option<Offset>,
+    },
     /// Removes the rows below the end of their partition. `cursor` is that of the last report.
     Table { ends: Arc<[Offset]>, cursor: Option<String> },
 }
@@ -102,6 +141,9 @@ pub struct ReportErasure {
     pub id: ErasureId,
     pub step: u64,
     pub progress: ErasureProgress,
+    /// Present if the request has [`GivenKeys`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub findings: Option<KeyFindings>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +190,12 @@ pub struct ErasureDescription {
     /// The time of the last report or change of the stage.
     pub updated: Timestamp,
     pub counts: ErasureCounts,
+    /// For each key of the request; only in the description of a single erasure that has kept them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<KeyCounts>,
+    /// The part of the skipped offsets whose keys could not be decoded.
+    #[serde(default)]
+    pub undecodable: u64,
     /// The share of the offsets that was searched.
     pub percent: u64,
     pub waits_for: Option<ErasureWait>,

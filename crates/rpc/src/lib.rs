@@ -93,10 +93,11 @@ pub use self::acl::{ChangeAcls, SetDisabled};
 pub use self::audit::{AUDIT_TOPIC, AuditState, DescribeAudit, OpenAudit, audit_topic_id};
 pub use self::commit::{AppendFound, CommitSegments, FindAppend, SegmentCommit, UnitCommit};
 pub use self::erasure::{
-    ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_SEARCHES_MAX, ERASURE_TEXT_BYTES_MAX, ERASURES_MAX,
-    EraseKeys, ErasureCounts, ErasureDescription, ErasureId, ErasureList, ErasurePlan, ErasureProgress,
-    ErasureReported, ErasureStage, ErasureTask, ErasureWait, ListErasures, PlanErasure, ReportErasure,
-    TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX,
+    COUNTED_ERASURES_MAX, ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_SEARCHES_MAX,
+    ERASURE_TEXT_BYTES_MAX, ERASURES_MAX, EraseKeys, ErasureCounts, ErasureDescription, ErasureId,
+    ErasureList, ErasurePlan, ErasureProgress, ErasureReported, ErasureStage, ErasureTask, ErasureWait,
+    GivenKeys, KeyCounts, KeyFindings, ListErasures, PlanErasure, ReportErasure, TOPIC_ERASURE_SEARCHES_MAX,
+    TOPIC_ERASURES_MAX,
 };
 pub use self::fetch::{FetchPlans, PlanFetches};
 pub use self::frontend::{

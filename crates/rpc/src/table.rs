@@ -35,6 +35,9 @@ pub struct TablePlan {
     /// The feature level; 0 from nodes of version 0.3.
     #[serde(default)]
     pub level: u32,
+    /// No record of the backlog became readable later. `None` without a backlog, and from nodes up to version 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backlog_until: Option<Timestamp>,
 }
 
 /// A table and its backlog.

@@ -46,7 +46,7 @@ pub(super) async fn erase(
         let Some(plan) = plan else { return Ok(Outcome::Finished) };
         let ErasurePlan { incarnation, id, step, .. } = plan;
         let progress = match &plan.task {
-            ErasureTask::Log { part, counted, end } => {
+            ErasureTask::Log { part, counted, end, .. } => {
                 let time = PlanTime::new(plan.log_time);
                 LogStep { maintenance, plan: &plan, time, counted: *counted, end: *end }
                     .run(part.clone())
@@ -64,7 +64,7 @@ pub(super) async fn erase(
             maintenance.metrics.maintenance.failures.inc();
             reason.truncate(reason.floor_char_boundary(ERASURE_TEXT_BYTES_MAX));
         }
-        let report = ReportErasure { incarnation, id, step, progress };
+        let report = ReportErasure { incarnation, id, step, progress, findings: None };
         maintenance.client.idempotent_command(report).await.map_err(CommandError::into_problem)?;
     }
     Ok(Outcome::Interrupted)

@@ -434,11 +434,12 @@ commands! {
     RecordLogin(RecordLogin { principal, groups }) -> LoginRecorded(rpc::user::LoginRecorded), level(13), rpc;
 
     /// Starts the erasure of keys.
-    EraseKeys(EraseKeys { topic, salt, digests, dry_run }) -> ErasureStarted(rpc::ErasureId), level(13), rpc;
+    EraseKeys(EraseKeys { topic, salt, digests, dry_run, given })
+        -> ErasureStarted(rpc::ErasureId), level(13, when(given.is_some(), 14)), rpc;
 
     /// Records a step of an erasure.
-    ReportErasure(ReportErasure { incarnation, id, step, progress })
-        -> ErasureReported(rpc::ErasureReported), level(13), rpc;
+    ReportErasure(ReportErasure { incarnation, id, step, progress, findings })
+        -> ErasureReported(rpc::ErasureReported), level(13, when(findings.is_some(), 14)), rpc;
 
     /// Ends a stage of an erasure. Proposed by the leader when [it is over](crate::answer::erasures_to_advance).
     AdvanceErasure {

@@ -47,7 +47,8 @@ pub fn plan_erasure(state: &State, now: Timestamp) -> Option<ErasurePlan> {
             let stored = following
                 .take_while(|slice| slice.base < end && !state.segments.inline().contains(slice.segment));
             let part = first_part(state, of, &stored.collect::<Vec<_>>())?;
-            ErasureTask::Log { part, counted: search.counted.max((of.on.partition, from)).1, end }
+            let counted = search.counted.max((of.on.partition, from)).1;
+            ErasureTask::Log { part, counted, end, searched: Some(from) }
         }
         Need::Rows => {
             ErasureTask::Table { ends: Arc::clone(&search.ends), cursor: search.table_cursor.clone() }
@@ -59,6 +60,7 @@ pub fn plan_erasure(state: &State, now: Timestamp) -> Option<ErasurePlan> {
         salt: erasure.salt,
         digests: Arc::clone(&search.digests),
         dry_run: erasure.dry_run,
+        given: search.given.clone(),
     };
     let incarnation = state.cluster.as_ref()?.incarnation;
     Some(ErasurePlan { log_time: now, incarnation, id, step: search.step, request, task })
@@ -108,6 +110,8 @@ pub fn list_erasures(
             stage: erasure.stage,
             updated: erasure.updated,
             counts: erasure.counts,
+            keys: erasure.keys.as_deref().filter(|_| request.number.is_some()).unwrap_or_default().to_vec(),
+            undecodable: erasure.undecodable.unwrap_or(0),
             percent: search
                 .filter(|_| erasure.stage == ErasureStage::Log)
                 .map_or(100, |search| percent(search, topic)),

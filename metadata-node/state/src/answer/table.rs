@@ -66,7 +66,19 @@ pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<
         commit_deadline_ms: millis(state.settings.typed.commit_deadline),
         schedule: table.schedule,
         level: state.cluster()?.level.0,
+        backlog_until: backlog_until(state, table, topic, now),
     })
+}
+
+fn backlog_until(state: &State, table: &Table, topic: &Topic, now: Timestamp) -> Option<Timestamp> {
+    let partitions = topic.partitions.iter().zip(table.current.each());
+    let behind = partitions.filter(|(partition, exported)| *exported < partition.stable_offset());
+    let times = behind.map(|(partition, _)| {
+        let appended = partition.slices.last().and_then(|slice| slice.append_time(&state.segments));
+        let released = partition.releases.0.last().map_or(Timestamp::EPOCH, |(_, time)| *time);
+        appended.unwrap_or(now).max(released)
+    });
+    times.max()
 }
 
 /// Lists tables in order of their topic names.

@@ -7,9 +7,9 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{
-    ERASURE_DIGESTS_MAX, ERASURE_SEARCHES_MAX, ERASURE_TEXT_BYTES_MAX, ERASURES_MAX, EraseKeys,
-    ErasureCounts, ErasureId, ErasureProgress, ErasureReported, ErasureStage, ReportErasure,
-    TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX,
+    ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, ERASURE_SEARCHES_MAX, ERASURE_TEXT_BYTES_MAX, ERASURES_MAX,
+    EraseKeys, ErasureCounts, ErasureId, ErasureProgress, ErasureReported, ErasureStage, KeyCounts,
+    KeyFindings, ReportErasure, TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX,
 };
 
 use super::commit::stale_incarnation;
@@ -19,6 +19,7 @@ use crate::maintenance::key_erasure::{KeyErasure, Remaining, Search};
 use crate::state::State;
 
 const REPORTED: Outcome = Ok(Reply::ErasureReported(ErasureReported {}));
+const OLD_WORKER: &str = "a worker of version 0.4 cannot decode keys: upgrade it";
 
 impl Apply for EraseKeys {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
@@ -27,7 +28,13 @@ impl Apply for EraseKeys {
         if let Some((id, _)) = erasures.of(topic_id).find(|(_, known)| known.salt == self.salt) {
             return Ok(Reply::ErasureStarted(*id));
         }
-        if self.digests.len() > ERASURE_DIGESTS_MAX || !self.digests.is_sorted() {
+        let positions = self.given.as_ref().map(|given| &given.positions);
+        let keys = positions.and_then(|positions| positions.iter().max()).map(|last| usize::from(*last) + 1);
+        if self.digests.len() > ERASURE_DIGESTS_MAX
+            || !self.digests.is_sorted()
+            || positions.is_some_and(|positions| positions.len() != self.digests.len())
+            || keys > Some(ERASURE_KEYS_MAX)
+        {
             return Err(Problem::of(ErrorCode::InvalidValue));
         }
         let of_topic = make_room(erasures.of(topic_id), TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX)?;
@@ -38,9 +45,13 @@ impl Apply for EraseKeys {
         if let Some(forgotten) = of_topic.or(of_cluster) {
             erasures.0.remove(&forgotten);
         }
+        if keys.is_some() {
+            erasures.forget_oldest_key_counts();
+        }
         let start = (PartitionIndex(0), Offset::ZERO);
         let search = Search {
             digests: Arc::clone(&self.digests),
+            given: self.given.clone(),
             ends: topic.partitions.iter().map(|partition| partition.end).collect(),
             step: 0,
             searched: start,
@@ -55,6 +66,8 @@ impl Apply for EraseKeys {
             stage: ErasureStage::Log,
             updated: at.time,
             counts: ErasureCounts::default(),
+            keys: keys.map(|keys| vec![KeyCounts::default(); keys].into()),
+            undecodable: None,
             damage: None,
             search: Some(search),
             copied_until: at.time,
@@ -72,7 +85,12 @@ impl Apply for ReportErasure {
         if self.incarnation != incarnation {
             return Err(stale_incarnation(self.incarnation, incarnation));
         }
-        if text_bytes(&self.progress) > ERASURE_TEXT_BYTES_MAX {
+        let is_too_large = |KeyFindings { found, reason, .. }: &KeyFindings| {
+            found.len() > ERASURE_KEYS_MAX || reason.as_ref().map_or(0, String::len) > ERASURE_TEXT_BYTES_MAX
+        };
+        if text_bytes(&self.progress) > ERASURE_TEXT_BYTES_MAX
+            || self.findings.as_ref().is_some_and(is_too_large)
+        {
             return Err(Problem::of(ErrorCode::TooLarge));
         }
         let known = state.erasure.keys.0.get_mut(&self.id).zip(state.topics.get(self.id.topic));
@@ -84,6 +102,11 @@ impl Apply for ReportErasure {
         search.step = search.step.saturating_add(1);
         search.failure = None;
         erasure.updated = at.time;
+        // Such a worker would pass over records of the keys.
+        if search.given.is_some() && self.findings.is_none() {
+            search.failure = Some(OLD_WORKER.to_owned());
+            return REPORTED;
+        }
         let counts = &mut erasure.counts;
         match &self.progress {
             ErasureProgress::Found { partition, until, records } => {
@@ -113,8 +136,27 @@ impl Apply for ReportErasure {
             }
             ErasureProgress::Failed { reason } => search.failure = Some(reason.clone()),
         }
+        if let Some(findings) = &self.findings {
+            erasure.add(findings, matches!(self.progress, ErasureProgress::Rows { .. }));
+        }
         state.end_finished_search(self.id, at);
         REPORTED
+    }
+}
+
+impl KeyErasure {
+    fn add(&mut self, KeyFindings { found, undecodable, reason }: &KeyFindings, are_rows: bool) {
+        if let Some(keys) = self.keys.as_mut().filter(|_| !found.is_empty()) {
+            for (position, key) in (0..).zip(Arc::make_mut(keys).iter_mut()) {
+                let count = if are_rows { &mut key.rows } else { &mut key.records };
+                *count = count.saturating_add(found.get(&position).copied().unwrap_or(0));
+            }
+        }
+        if *undecodable > 0 {
+            self.undecodable = Some(self.undecodable.unwrap_or(0).saturating_add(*undecodable));
+            self.counts.skipped_offsets = self.counts.skipped_offsets.saturating_add(*undecodable);
+            self.damage.clone_from(reason);
+        }
     }
 }
 

@@ -14,12 +14,14 @@ fields! {
     ClassicProtocol { name, metadata }
     Condition { on, kind }
     CreateTopic { name, partitions, config, token }
+    GivenKeys { positions, need_decoding }
     GroupOffset { on, from, to }
     GroupOffsets { group, member, offsets }
     HeldLeases { holder, partitions }
     IdempotencyStamp { principal, key, body_hash, arrived }
     KafkaHeartbeat { owned }
     KafkaJoin { epoch, instance, host, rebalance_timeout_millis, same_topics, same_patterns }
+    KeyFindings { found, undecodable, reason }
     KeyHashes { range, records }
     MessageRange { on, from, to }
     OffsetCommit { on, offset, from, metadata }

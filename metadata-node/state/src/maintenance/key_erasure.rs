@@ -7,7 +7,7 @@ use std::sync::Arc;
 use carnax_core::id::{LogIndex, PartitionIndex, TopicId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
-use carnax_rpc::{ErasureCounts, ErasureId, ErasureStage};
+use carnax_rpc::{COUNTED_ERASURES_MAX, ErasureCounts, ErasureId, ErasureStage, GivenKeys, KeyCounts};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,13 @@ pub(crate) struct KeyErasure {
     /// The time of the last report or change of the stage.
     pub(crate) updated: Timestamp,
     pub(crate) counts: ErasureCounts,
-    /// Why the last slice was skipped.
+    /// For each given key; only the newest erasures have them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) keys: Option<Arc<[KeyCounts]>>,
+    /// The part of the skipped offsets whose keys could not be decoded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) undecodable: Option<u64>,
+    /// Why the last offset was skipped.
     pub(crate) damage: Option<String>,
     /// The state of the search; present up to the stage `Table`.
     pub(crate) search: Option<Search>,
@@ -36,6 +42,8 @@ pub(crate) struct KeyErasure {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Search {
     pub(crate) digests: Arc<[u128]>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) given: Option<GivenKeys>,
     /// The ends of the partitions at the start. Later records stay.
     pub(crate) ends: Arc<[Offset]>,
     /// The number of reports.
@@ -63,6 +71,19 @@ impl KeyErasures {
     /// Oldest first.
     pub(crate) fn of(&self, topic: TopicId) -> impl Iterator<Item = (&ErasureId, &KeyErasure)> {
         self.0.range(ErasureId { topic, number: 0 }..=ErasureId { topic, number: u64::MAX })
+    }
+
+    /// Makes room for the counts of one more erasure.
+    pub(crate) fn forget_oldest_key_counts(&mut self) {
+        let counted = || self.0.iter().filter(|(_, erasure)| erasure.keys.is_some());
+        if counted().count() < COUNTED_ERASURES_MAX {
+            return;
+        }
+        let searched = counted().filter(|(_, erasure)| erasure.search.is_none());
+        let oldest = searched.min_by_key(|(_, erasure)| erasure.started).map(|(id, _)| *id);
+        if let Some(erasure) = oldest.and_then(|id| self.0.get_mut(&id)) {
+            erasure.keys = None;
+        }
     }
 
     /// All records of a deleted topic are erased anyway.
@@ -109,11 +130,12 @@ impl KeyErasure {
     }
 
     pub(crate) fn is_valid_for(&self, topic: &Topic) -> bool {
-        let Some(Search { digests, ends, .. }) = &self.search else {
+        let Some(Search { digests, given, ends, .. }) = &self.search else {
             return self.stage == ErasureStage::Done || (self.stage > ErasureStage::Table && !self.dry_run);
         };
         self.stage <= ErasureStage::Table
             && digests.is_sorted()
+            && given.as_ref().is_none_or(|given| given.positions.len() == digests.len())
             && ends.len() <= topic.partitions.len()
             && topic.partitions.iter().zip(&**ends).all(|(partition, end)| *end <= partition.end)
     }

@@ -121,7 +121,7 @@ pub(crate) async fn start(
     };
     let (salt, dry_run) = (services.entropy.next_u128(), request.dry_run);
     let digests = compute(|| digests(&request, Salt(salt), &schemas))?;
-    let erase = EraseKeys { topic: topic.clone(), salt, digests, dry_run };
+    let erase = EraseKeys { topic: topic.clone(), salt, digests, dry_run, given: None };
     let id =
         services.client.idempotent_command(erase).await.map_err(|error| error.into_problem().described())?;
     tracing::info!(topic = %topic.name, erasure = id.number, keys, dry_run, "started erasure");

@@ -6,11 +6,11 @@ use carnax_core::id::{LogIndex, PageId, TopicPartition};
 use carnax_core::manifest_page::ManifestPage;
 use carnax_core::offset::ByteRange;
 use carnax_metadata_state::invariant::{Records, Stored};
-use carnax_metadata_state::{Command, answer};
+use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::{
     AfterReport, EraseKeys, ErasureProgress, ErasureTask, FetchFrom, FindDead, FinishCompaction, ForgetDead,
-    JobKind, ListPages, MergePart, PlanCompaction, PlanFetch, PlanMerge, ReplaceByPage, ReplaceSlices,
-    ReplacedPart, ReportErasure, ReportJob, TakeJob, UnitSlice,
+    GivenKeys, JobKind, KeyFindings, ListPages, MergePart, PlanCompaction, PlanFetch, PlanMerge,
+    ReplaceByPage, ReplaceSlices, ReplacedPart, ReportErasure, ReportJob, TakeJob, UnitSlice,
 };
 
 use crate::draw::Draw;
@@ -142,7 +142,9 @@ pub(crate) fn finish_compaction(draw: &Draw) -> Option<Command> {
 
 pub(crate) fn erase_keys(draw: &Draw) -> Option<Command> {
     let (topic, salt, dry_run) = (draw.topic()?, draw.within(0..=2).into(), draw.chance(20));
-    Some(Command::EraseKeys(EraseKeys { topic, salt, digests: [1, 2].into(), dry_run }))
+    let given = draw.maybe(30, || GivenKeys { positions: [1, 0].into(), need_decoding: true });
+    let given = given.filter(|_| draw.state.feature_level() >= Some(FeatureLevel::V0_5));
+    Some(Command::EraseKeys(EraseKeys { topic, salt, digests: [1, 2].into(), dry_run, given }))
 }
 
 pub(crate) fn report_erasure(draw: &Draw) -> Option<Command> {
@@ -161,7 +163,12 @@ pub(crate) fn report_erasure(draw: &Draw) -> Option<Command> {
         }
     };
     let (incarnation, id, step) = (plan.incarnation, plan.id, plan.step);
-    Some(Command::ReportErasure(ReportErasure { incarnation, id, step, progress }))
+    let findings = plan.request.given.filter(|_| draw.chance(95)).map(|_| KeyFindings {
+        found: [(1, 1)].into(),
+        undecodable: draw.chance(10).into(),
+        reason: Some("unknown schema".to_owned()),
+    });
+    Some(Command::ReportErasure(ReportErasure { incarnation, id, step, progress, findings }))
 }
 
 pub(crate) fn advance_erasure(draw: &Draw) -> Option<Command> {

@@ -6,9 +6,9 @@ use carnax_core::object_key::SEGMENT_FOLDERS;
 use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
 use carnax_rpc::{
-    AfterReport, EraseKeys, ErasureDescription, ErasureId, ErasureProgress, ErasureStage, ErasureWait,
-    FetchFrom, FindDead, ForgetDead, JobKind, ListErasures, ReportErasure, ReportJob,
-    TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX, TakeJob,
+    AfterReport, COUNTED_ERASURES_MAX, EraseKeys, ErasureDescription, ErasureId, ErasureProgress,
+    ErasureStage, ErasureWait, FetchFrom, FindDead, ForgetDead, GivenKeys, JobKind, KeyCounts, KeyFindings,
+    ListErasures, ReportErasure, ReportJob, TOPIC_ERASURE_SEARCHES_MAX, TOPIC_ERASURES_MAX, TakeJob,
 };
 
 use crate::maintenance::retention::{DAY, Log, MINUTE};
@@ -27,11 +27,12 @@ fn erase(topic: &str, salt: usize, dry_run: bool) -> Command {
         salt: salt as u128,
         digests: [7].into(),
         dry_run,
+        given: None,
     })
 }
 
 fn report(id: ErasureId, step: u64, progress: ErasureProgress) -> Command {
-    Command::ReportErasure(ReportErasure { incarnation: INCARNATION, id, step, progress })
+    Command::ReportErasure(ReportErasure { incarnation: INCARNATION, id, step, progress, findings: None })
 }
 
 fn damaged(segment: u64) -> ErasureProgress {
@@ -82,6 +83,44 @@ fn an_erasure_waits_for_the_copy_that_an_earlier_merge_has_left_and_for_failed_u
     }));
     let ErasureDescription { stage, counts, .. } = log.erasures().remove(0);
     assert_eq!((stage, counts.records, counts.skipped_offsets), (ErasureStage::Done, 3, 0));
+}
+
+#[test]
+fn the_newest_erasures_count_each_key_and_wait_for_a_worker_that_decodes() {
+    let mut log = Log::shared(14, &[-1]);
+    let start = |log: &mut Log, salt| {
+        let given = Some(GivenKeys { positions: [1, 0].into(), need_decoding: true });
+        let erase = EraseKeys { topic: topic_ref("t"), salt, digests: [7, 8].into(), dry_run: true, given };
+        let Ok(Reply::ErasureStarted(id)) = log.writer.cluster.apply(Command::EraseKeys(erase)) else {
+            panic!("refused")
+        };
+        id
+    };
+    let step = |id, step, progress, findings| {
+        Command::ReportErasure(ReportErasure { incarnation: INCARNATION, id, step, progress, findings })
+    };
+    let describe = |log: &Log, id: ErasureId| {
+        let request = ListErasures { topic: topic_ref("t"), number: Some(id.number) };
+        answer::list_erasures(&log.writer.cluster.state, &request, at(START), ALL).unwrap().erasures.remove(0)
+    };
+    let id = start(&mut log, 0);
+    log.run(report(id, 0, SEARCHED));
+    assert!(describe(&log, id).error.unwrap().contains("version 0.4"));
+    assert_eq!(describe(&log, id).stage, ErasureStage::Log);
+
+    log.run(step(id, 1, FOUND, Some(KeyFindings { found: [(1, 3)].into(), ..KeyFindings::default() })));
+    let lost = KeyFindings { undecodable: 2, reason: Some("lost".to_owned()), ..KeyFindings::default() };
+    log.run(step(id, 2, SEARCHED, Some(lost)));
+    let ErasureDescription { keys, undecodable, counts, error, .. } = describe(&log, id);
+    assert_eq!(keys, [0, 3].map(|records| KeyCounts { records, rows: 0 }));
+    assert_eq!((undecodable, counts.skipped_offsets, error.as_deref()), (2, 2, Some("lost")));
+
+    for salt in 1..=COUNTED_ERASURES_MAX as u128 {
+        assert_eq!(describe(&log, id).keys.len(), 2);
+        let next = start(&mut log, salt);
+        log.run(step(next, 0, SEARCHED, Some(KeyFindings::default())));
+    }
+    assert!(describe(&log, id).keys.is_empty());
 }
 
 /// An erasure in `t` whose search is over, and whose earlier uploads have ended.

@@ -25,7 +25,13 @@ impl StartedErasure {
 impl LogSimulation {
     pub(super) fn start_erasure(&mut self, key: u8) {
         let salt = self.cluster.index.into();
-        let request = EraseKeys { topic: topic_ref("t"), salt, digests: [key.into()].into(), dry_run: false };
+        let request = EraseKeys {
+            topic: topic_ref("t"),
+            salt,
+            digests: [key.into()].into(),
+            dry_run: false,
+            given: None,
+        };
         if let Ok(Reply::ErasureStarted(id)) = self.cluster.apply(Command::EraseKeys(request)) {
             let ends = self.appended.iter().map(|records| records.len() as u64).collect();
             self.erasures.push(StartedErasure { number: id.number, key, ends });
@@ -57,7 +63,13 @@ impl LogSimulation {
                 == [true]
             {
                 self.cluster
-                    .apply(Command::ReportErasure(ReportErasure { incarnation, id, step, progress }))
+                    .apply(Command::ReportErasure(ReportErasure {
+                        incarnation,
+                        id,
+                        step,
+                        progress,
+                        findings: None,
+                    }))
                     .unwrap();
             }
         }
