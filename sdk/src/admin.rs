@@ -49,7 +49,7 @@ pub use carnax_core::quota::Quotas;
 pub use carnax_core::usage::{Prices, StoreRequests, Traffic};
 
 pub use deleted_topic::DeletedTopic;
-pub use erasure::{EraseKeys, Erasure, ErasureState};
+pub use erasure::{EraseKeys, ErasedKey, Erasure, ErasureState};
 pub use jobs::{JobChange, JobDetails, JobState, QueuePosition};
 pub use login::{Identity, Login, SignIn, TokenExplanation};
 pub use mirror::inspect::{MirrorFinding, MirrorSeverity};

@@ -51,6 +51,11 @@ impl<'a> Frame<'a> {
         })
     }
 
+    /// The bytes after a prefix.
+    pub fn body(&self) -> &'a [u8] {
+        self.body
+    }
+
     pub(crate) fn prefix(id: u32) -> Vec<u8> {
         [&[0][..], &id.to_be_bytes()].concat()
     }

@@ -78,6 +78,8 @@ pub enum Reason {
     Compaction,
     /// Rows are removed, also from the history: all snapshots that have more rows than the new one are dropped.
     Erasure,
+    /// No file changes, but the table has lost columns. All earlier snapshots and manifests name them, and are dropped.
+    DroppedColumns,
 }
 
 /// The manifests of a table after a change.
@@ -121,7 +123,8 @@ impl Change {
         for old in manifests {
             let has_room = old.open.is_none() && old.contents.totals.files < MANIFEST_FILES_MAX as u64;
             let sequences = old.sequence_min..=old.origin.sequence;
-            let may_lose_files = self.removes(&old.contents)
+            let may_lose_files = self.drops_columns()
+                || self.removes(&old.contents)
                 || self.replaced().iter().any(|run| sequences.contains(&run.sequence));
             if merged.contains(&old.path) {
                 remaining.dropped.push(old);
@@ -150,6 +153,10 @@ impl Change {
             Self::Replace { reason: Reason::Erasure, removed, .. } => !removed.is_empty(),
             _ => true,
         }
+    }
+
+    pub(crate) fn drops_columns(&self) -> bool {
+        matches!(self, Self::Replace { reason: Reason::DroppedColumns, .. })
     }
 
     pub(crate) fn operation(&self) -> &'static str {

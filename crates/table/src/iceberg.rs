@@ -1,6 +1,7 @@
 //! The files of Iceberg's format version 2, other than data files.
 
 mod avro;
+pub(crate) mod bounds;
 pub(crate) mod manifest;
 pub(crate) mod manifest_list;
 pub(crate) mod metadata;

@@ -13,6 +13,7 @@
 mod change;
 mod columns;
 mod condition;
+mod emptied;
 mod error;
 mod failed_values;
 mod failure;
@@ -52,7 +53,7 @@ pub use merge::Merge;
 pub use period::Partitioning;
 pub use preview::Preview;
 pub use reader::{Reader, StoredRow};
-pub use record::{ChangeEvent, Content, Inherited, Operation, Record, Unwrapper};
+pub use record::{ChangeEvent, Content, Inherited, KeyValue, Operation, Record, Undecodable, Unwrapper};
 pub use rewrite::{Cast, Source, Stray};
 pub use rewrite_state::Rewrite;
 pub use run::{OffsetRange, Run, Totals};

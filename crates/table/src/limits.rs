@@ -32,5 +32,7 @@ pub const SNAPSHOTS_MAX: usize = 100;
 pub const SCHEMAS_MAX: usize = 10;
 /// Data files in a manifest.
 pub const MANIFEST_FILES_MAX: usize = 1_000;
+/// The bounds of a text column in a manifest. Longer texts are shortened.
+pub const TEXT_BOUND_BYTES_MAX: usize = 64;
 /// Columns with counts and bounds in a manifest.
 pub const BOUNDED_COLUMNS_MAX: usize = 100;

@@ -1,6 +1,6 @@
 //! Reads the data files of a table, one column of one row group at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -47,8 +47,8 @@ pub struct StoredRow {
     pub timestamp_ms: i64,
     /// `_key`.
     pub key: Option<Box<[u8]>>,
-    /// Whether `_headers` names a schema for the key.
-    pub has_key_schema: bool,
+    /// The value of the last header that names a schema for the key; empty if it is null.
+    pub key_header: Option<Box<[u8]>>,
     /// Whether `_error` is set.
     pub has_error: bool,
     /// The position in its file.
@@ -109,14 +109,7 @@ impl Reader {
             ..StoredRow::default()
         };
         let mut rows: Vec<_> = (0..self.groups[group]).map(empty).collect();
-        for id in [
-            Column::PARTITION,
-            Column::OFFSET,
-            Column::TIMESTAMP,
-            Column::KEY,
-            Column::HEADER_KEY,
-            Column::ERROR,
-        ] {
+        for id in [Column::PARTITION, Column::OFFSET, Column::TIMESTAMP, Column::KEY, Column::ERROR] {
             self.cells(group, id, &mut |index, _, value| {
                 let (Some(row), Some(value)) = (rows.get_mut(index), value) else { return };
                 match (id, value) {
@@ -126,14 +119,50 @@ impl Reader {
                     (Column::OFFSET, Scalar::Integer(offset)) => row.offset = offset.cast_unsigned(),
                     (Column::TIMESTAMP, Scalar::Integer(micros)) => row.timestamp_ms = micros / 1_000,
                     (Column::KEY, Scalar::Bytes(key)) => row.key = Some(key.into()),
-                    (Column::HEADER_KEY, name) => {
-                        row.has_key_schema |= name == Scalar::Bytes(KEY_HEADER.as_bytes())
-                    }
                     _ => row.has_error = true,
                 }
             })?;
         }
+        self.read_key_headers(group, &mut rows)?;
         Ok(rows)
+    }
+
+    /// The ids of its primitive columns.
+    pub fn column_ids(&self) -> BTreeSet<i32> {
+        self.leaves.keys().copied().collect()
+    }
+
+    /// Those of some primitive columns that have a value in a row group.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Invalid`] if the file is damaged.
+    pub fn filled(&self, group: usize, columns: &BTreeSet<i32>) -> Result<BTreeSet<i32>, Error> {
+        let mut filled = BTreeSet::new();
+        for id in columns.iter().copied().filter(|id| self.has_leaf(*id)) {
+            let mut has_value = false;
+            self.cells(group, id, &mut |_, _, value| has_value |= value.is_some())?;
+            filled.extend(has_value.then_some(id));
+        }
+        Ok(filled)
+    }
+
+    /// The columns of names and values have their cells in the same order.
+    fn read_key_headers(&self, group: usize, rows: &mut [StoredRow]) -> Result<(), Error> {
+        let mut are_wanted = Vec::new();
+        self.cells(group, Column::HEADER_KEY, &mut |_, _, name| {
+            are_wanted.push(name == Some(Scalar::Bytes(KEY_HEADER.as_bytes())));
+        })?;
+        if !are_wanted.contains(&true) {
+            return Ok(());
+        }
+        let mut are_wanted = are_wanted.into_iter();
+        self.cells(group, Column::HEADER_VALUE, &mut |index, _, value| {
+            if let (Some(true), Some(row)) = (are_wanted.next(), rows.get_mut(index)) {
+                row.key_header =
+                    Some(if let Some(Scalar::Bytes(value)) = value { value.into() } else { Box::default() });
+            }
+        })
     }
 
     pub(crate) fn has_leaf(&self, id: i32) -> bool {

@@ -2,14 +2,16 @@
 
 mod connect;
 mod foreign;
+mod key;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use carnax_schema::{Decoded, Field, Meaning, Type, Value};
+use carnax_schema::{Decoded, Field, Type, Value};
 
 pub use self::connect::{ChangeEvent, Operation, Unwrapper};
+use self::key::identity;
+pub use self::key::{KeyValue, Undecodable};
 use crate::scalar::{Levels, Scalar};
 
 /// The column for a decoded value that is not a struct.
@@ -119,28 +121,4 @@ pub(crate) fn root_fields(kind: &Type) -> Cow<'_, [Field]> {
         Type::Struct(fields) => fields.into(),
         other => vec![Field::new(ROOT_FIELD, other.clone())].into(),
     }
-}
-
-/// JSON with sorted fields, in which a decimal is a number without final zeros.
-fn identity(key: &Decoded) -> String {
-    let Value::Struct(values) = &key.value else { return key.value.to_json() };
-    let mut parts = BTreeMap::from_iter(values.iter().cloned());
-    for field in root_fields(&key.kind).iter() {
-        let Some(value) = parts.get_mut(&field.name) else { continue };
-        if let Type::Logical { meaning, .. } = field.kind
-            && let Some(interpreted) = meaning.interpret(value)
-        {
-            *value = interpreted;
-        }
-        if let Type::Decimal { .. }
-        | Type::Logical { meaning: Meaning::Decimal { .. } | Meaning::VariableDecimal, .. } = field.kind
-        {
-            let json = value.to_json();
-            let text = json.trim_matches('"');
-            let text =
-                if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text };
-            *value = Value::Json(text.to_owned());
-        }
-    }
-    Value::Struct(parts.into_iter().collect()).to_json()
 }

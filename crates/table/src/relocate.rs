@@ -29,9 +29,10 @@ impl Table {
         for (entry, deletes) in entries.iter_mut().zip(delete_files) {
             files.push((entry.file.path.clone(), entry.file.relocate_deletes(location, deletes)?));
         }
+        let has_sizes = self.progress.has_sizes;
         let schema = serde_json::json!(self.metadata.schema());
         let listed = self.listed(path).ok_or(Error::Stale)?;
-        let file = manifest::encode(location, listed.origin, &schema, &entries, false);
+        let file = manifest::encode(location, listed.origin, &schema, &entries, false, has_sizes);
         listed.bytes = file.len() as u64;
         listed.contents = Contents::of(entries.iter().map(|entry| entry.file.contents));
         files.push((path.to_owned(), file));

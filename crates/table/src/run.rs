@@ -213,6 +213,9 @@ impl Contents {
 pub(crate) struct Statistics {
     pub values: Vec<(i32, u64)>,
     pub nulls: Vec<(i32, u64)>,
+    /// Compressed bytes. Manifests of the first layout store neither these nor `nans`.
+    pub sizes: Vec<(i32, u64)>,
+    pub nans: Vec<(i32, u64)>,
     pub lower: Vec<(i32, Vec<u8>)>,
     pub upper: Vec<(i32, Vec<u8>)>,
 }

@@ -50,6 +50,9 @@ pub(crate) struct Progress {
     pub cdc_source: Option<CdcSource>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewrite: Option<Rewrite>,
+    /// Whether new manifests have the sizes of columns.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_sizes: bool,
     #[serde(skip)]
     pub is_v2: bool,
 }
@@ -90,6 +93,12 @@ impl Table {
         self
     }
 
+    /// Returns this table with the sizes of columns in its new manifests, which version 0.4 cannot read.
+    pub fn with_column_sizes(mut self, has_sizes: bool) -> Self {
+        self.progress.has_sizes |= has_sizes;
+        self
+    }
+
     /// Reads a metadata file.
     ///
     /// # Errors
@@ -124,9 +133,13 @@ impl Table {
         file.to_string().into_bytes()
     }
 
-    /// Returns the metadata for the catalog, without the snapshots whose files may be deleted.
-    pub fn for_readers(&self, now_ms: i64, grace_ms: i64) -> serde_json::Value {
+    /// Returns the metadata for the catalog, without the snapshots whose files may be deleted. Each has the time from
+    /// which it is valid.
+    ///
+    /// `query_start_ms` is for readers that select a snapshot by the start of their query, and is the earliest such time.
+    pub fn for_readers(&self, now_ms: i64, grace_ms: i64, query_start_ms: Option<i64>) -> serde_json::Value {
         let mut metadata = self.metadata.clone();
+        metadata.date_snapshots(query_start_ms.unwrap_or(i64::MAX));
         metadata.drop_snapshots(now_ms.saturating_sub(grace_ms));
         metadata.to_json()
     }

@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::failure::Failure;
 use crate::iceberg::manifest::{self, Entry, Origin};
 use crate::iceberg::manifest_list::{self, Manifest, OpenRun};
-use crate::iceberg::metadata::{COMMITTED_KEY, Snapshot};
+use crate::iceberg::metadata::{COMMITTED_KEY, Snapshot, VALID_FROM_KEY};
 use crate::keyed::Deletes;
 use crate::limits::MANIFEST_FILES_MAX;
 use crate::rewrite_state::Rewrite;
@@ -18,6 +18,8 @@ use crate::table::Table;
 
 /// Room for the snapshots between two complete exports, each of which needs a millisecond of its own.
 const INTERMEDIATE_SNAPSHOTS_MS: i64 = 1_000;
+/// How far the clock of a reader may be behind, if it selects a snapshot by the start of its query.
+const CLOCK_SKEW_MS: i64 = 1_000;
 
 /// The times of a commit.
 #[derive(Debug, Clone, Copy)]
@@ -28,6 +30,8 @@ pub struct Commit {
     pub grace_ms: i64,
     /// The time of the plan, if the table now has all records below the stable offsets of that plan.
     pub complete_at_ms: Option<i64>,
+    /// For an export: its records were appended between these times.
+    pub appended_ms: Option<[i64; 2]>,
 }
 
 /// A version that is not yet uploaded.
@@ -76,6 +80,9 @@ impl Table {
         }
         if let Change::Replace { reason: Reason::Erasure, .. } = change {
             next.table.metadata.drop_removed_rows();
+        }
+        if change.drops_columns() {
+            next.table.metadata.drop_snapshots(i64::MAX);
         }
         next.table.metadata.drop_snapshots(commit.now_ms.saturating_sub(commit.grace_ms));
         Ok(next)
@@ -138,7 +145,7 @@ impl Table {
         next.table.progress.manifests = live;
         let deleted = removed.iter().map(|entry| entry.file.contents.totals).sum();
         next.removed = removed.iter().map(|entry| entry.file.path.clone()).collect();
-        if let Some(entries) = deletes.entries(origin, &next.removed) {
+        if let Some(entries) = deletes.entries(origin, &next.removed, change.drops_columns()) {
             next.table.progress.deletes = next.write_manifests(origin, entries, false, new_path);
         }
         removed.retain(|_| self.progress.is_v2);
@@ -186,7 +193,21 @@ impl Table {
         let Some(parent) = self.metadata.snapshots.last() else { return self.progress.created_ms };
         let lead = if commit.complete_at_ms.is_some() { 0 } else { INTERMEDIATE_SNAPSHOTS_MS };
         let complete_at_ms = self.progress.complete_at_ms.unwrap_or(i64::MIN);
-        complete_at_ms.saturating_sub(lead).max(parent.timestamp_ms).saturating_add(1)
+        let first_ms = match (self.progress.complete_at_ms.and(commit.complete_at_ms), commit.appended_ms) {
+            (Some(_), Some([first_ms, _])) => first_ms.saturating_sub(CLOCK_SKEW_MS),
+            _ => i64::MIN,
+        };
+        complete_at_ms.saturating_sub(lead).max(first_ms).max(parent.timestamp_ms).saturating_add(1)
+    }
+
+    /// A snapshot with the content of its parent follows it at once, so that it does not delay the next export.
+    fn valid_from_ms(&self, change: &Change, next: &Self, commit: Commit) -> i64 {
+        let parent = self.metadata.snapshots.last();
+        let is_same = parent.is_some_and(|parent| parent.schema_id == next.metadata.schema().schema_id)
+            && (change.operation() == "replace" || matches!(change, Change::Progress));
+        let changed_ms = commit.appended_ms.map_or(commit.now_ms, |[_, last_ms]| last_ms);
+        let earliest_ms = parent.map_or(i64::MIN, |parent| parent.valid_from_ms().saturating_add(1));
+        if is_same { earliest_ms } else { earliest_ms.max(changed_ms) }
     }
 
     fn summary(
@@ -214,6 +235,7 @@ impl Table {
         let mut summary = BTreeMap::from(counts.map(|(key, count)| (key.to_owned(), count.to_string())));
         summary.insert("operation".to_owned(), change.operation().to_owned());
         summary.insert(COMMITTED_KEY.to_owned(), commit.now_ms.to_string());
+        summary.insert(VALID_FROM_KEY.to_owned(), self.valid_from_ms(change, next, commit).to_string());
         summary
     }
 }
@@ -256,7 +278,9 @@ impl Version {
         for entries in groups.flat_map(|group| group.chunks(MANIFEST_FILES_MAX)) {
             self.table.metadata.add_spec(partitioning(&entries[0]));
             let schema = serde_json::json!(self.table.metadata.schema());
-            let file = manifest::encode(self.table.location(), origin, &schema, entries, are_removed);
+            let has_sizes = self.table.progress.has_sizes;
+            let file =
+                manifest::encode(self.table.location(), origin, &schema, entries, are_removed, has_sizes);
             let added = entries.iter().filter(|entry| entry.origin == origin);
             let added: Totals = added.map(|entry| entry.file.contents.totals).sum();
             let path = new_path();

@@ -16,6 +16,8 @@ mod retired;
 mod typed;
 mod values;
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use parquet::errors::ParquetError;
 use parquet::file::writer::SerializedFileWriter;
@@ -100,6 +102,11 @@ impl Writer {
         self.flush_full_group()
     }
 
+    /// The ids of the primitive columns in its file.
+    pub fn column_ids(&self) -> BTreeSet<i32> {
+        self.group.leaves.iter().map(|leaf| leaf.id).collect()
+    }
+
     /// Whether the run has reached a limit. The file grows by whole row groups.
     pub fn is_full(&self) -> bool {
         self.contents.totals.is_full()
@@ -172,7 +179,9 @@ impl Writer {
             leaf.flush(self.group.rows, column.untyped())?;
             column.close()?;
         }
-        columns.close()?;
+        for (leaf, chunk) in self.group.leaves.iter_mut().zip(columns.close()?.columns()) {
+            leaf.file_bytes += chunk.compressed_size().cast_unsigned();
+        }
         self.group_bytes += self.group.bytes as u64;
         // Copied rows were counted with the average size in their file.
         self.contents.totals.record_bytes = self.contents.totals.record_bytes.max(self.group_bytes);

@@ -48,6 +48,7 @@ use carnax_platform::entropy::Entropy;
 use files::TableFiles;
 
 pub use condition::{Condition, TableState};
+pub use erasure::{ErasedRows, KeySearch, RowErasure, StoredKey, Verdict};
 pub use plan::{Plan, explain, list_tables};
 pub use turn::Turns;
 

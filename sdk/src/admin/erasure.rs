@@ -18,13 +18,13 @@ pub struct EraseKeys {
 }
 
 impl EraseKeys {
-    /// Adds a key as text. For a key with a schema, this is its JSON, and covers all versions of the subject `<topic>-key`.
+    /// Adds a key as text. For a key with a schema, this is its JSON, and covers all spellings and encodings.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.keys.push(key.into());
         self
     }
 
-    /// Adds the key with exactly these bytes.
+    /// Adds the key with these bytes. If they are JSON or name their schema, this covers all its spellings and encodings.
     pub fn key_bytes(mut self, key: impl AsRef<[u8]>) -> Self {
         self.keys_base64.push(BASE64_STANDARD.encode(key));
         self
@@ -54,8 +54,14 @@ pub struct Erasure {
     pub records: u64,
     /// The rows of the table that were found so far.
     pub rows: u64,
+    /// For each text key, and then for each key of bytes. Empty in lists, for old erasures, and below feature level 14.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<ErasedKey>,
     /// Offsets that could not be searched or rewritten.
     pub skipped_offsets: u64,
+    /// The records and rows whose keys could not be decoded. They stay, and are included in `skipped_offsets`.
+    #[serde(default)]
+    pub undecodable: u64,
     /// A human-readable description of what the erasure waits for.
     pub waits_for: Option<String>,
     /// In the state [`Copies`](ErasureState::Copies): when the last copy is due for deletion at the latest.
@@ -66,6 +72,16 @@ pub struct Erasure {
     pub error: Option<String>,
     /// Human-readable descriptions of the places in which copies are not erased.
     pub not_reached: Vec<String>,
+}
+
+/// What an erasure has found so far for one key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ErasedKey {
+    /// In the topic.
+    pub records: u64,
+    /// In its table.
+    pub rows: u64,
 }
 
 /// The states of an erasure, in order.

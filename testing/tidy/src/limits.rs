@@ -136,6 +136,7 @@ fn cluster() -> Vec<Limit> {
         ),
         ("erasures that search one topic at the same time", count(carnax_rpc::TOPIC_ERASURE_SEARCHES_MAX)),
         ("erasures that search at the same time in the cluster", count(carnax_rpc::ERASURE_SEARCHES_MAX)),
+        ("erasures of all topics that keep a count for each key", count(carnax_rpc::COUNTED_ERASURES_MAX)),
         ("listed erasures of a topic", count(carnax_rpc::TOPIC_ERASURES_MAX)),
         ("listed erasures of all topics", count(carnax_rpc::ERASURES_MAX)),
         (

@@ -14,9 +14,10 @@ use crate::exit::UsageError;
 use crate::output::{Output, message, printable};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const NO_MATCH: &str = "no record or row has these keys. Unless they were deleted before, check their spelling: JSON without a \
-    schema must have the same spaces, and keys whose subject is not TOPIC-key need --key-base64, as \
-    `carnax consume --output json --encoding base64` shows them";
+const NO_MATCH: &str = "no record or row has these keys. Unless they were deleted before, compare them with the keys that \
+    `carnax consume --output json` shows";
+const NOT_DECODED: &str = "warning: below feature level 14, an erasure does not decode keys, and can miss some of their encodings; \
+    erase them again after `carnax cluster upgrade`";
 
 #[derive(Debug, Args)]
 pub(crate) struct Erase {
@@ -25,7 +26,7 @@ pub(crate) struct Erase {
     /// Erase this key: its text, or its JSON if it has a schema; repeatable
     #[arg(long, required_unless_present = "key_base64", allow_negative_numbers = true, value_parser = NonEmptyStringValueParser::new())]
     key: Vec<String>,
-    /// Erase the key with exactly these bytes; repeatable
+    /// Erase the key with these bytes; repeatable
     #[arg(long, value_name = "BASE64")]
     key_base64: Vec<String>,
     /// Count the records and rows without erasing them
@@ -77,7 +78,11 @@ impl Erase {
             "started; `carnax topic erasures {topic} {}` shows the progress at any time",
             erasure.id
         ));
-        watch(admin, topic, erasure, self.wait, out).await
+        if erasure.keys.is_empty() {
+            message(NOT_DECODED);
+        }
+        let names: Vec<_> = self.key.iter().chain(&self.key_base64).map(|key| printable(key)).collect();
+        watch(admin, topic, erasure, &names, self.wait, out).await
     }
 }
 
@@ -85,7 +90,7 @@ impl Erasures {
     pub(crate) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
         if let Some(id) = self.id {
             let erasure = admin.describe_erasure(&self.topic, id).await?;
-            return watch(admin, &self.topic, erasure, self.wait.unwrap_or(Wait::Started), out).await;
+            return watch(admin, &self.topic, erasure, &[], self.wait.unwrap_or(Wait::Started), out).await;
         }
         let erasures = admin.list_erasures(&self.topic).await?;
         Ok(out.list(&["id", "started", "records", "rows", "state"], &erasures, |erasure| {
@@ -101,11 +106,12 @@ impl Erasures {
     }
 }
 
-/// Prints each change until a point is reached, and then the result.
+/// Prints each change until a point is reached, and then the result. Keys without `names` are numbered.
 async fn watch(
     admin: &Admin,
     topic: &str,
     mut erasure: Erasure,
+    names: &[String],
     wait: Wait,
     out: &mut Output,
 ) -> anyhow::Result<()> {
@@ -125,9 +131,19 @@ async fn watch(
             .await
             .context("cannot read the progress of the erasure")?;
     }
-    out.document(&erasure, summary)?;
+    out.document(&erasure, |erasure| summary(erasure, names))?;
     out.flush()?;
-    let skipped = erasure.skipped_offsets;
+    let missing = erasure.keys.iter().enumerate().filter(|(_, key)| key.records == 0 && key.rows == 0);
+    for (position, _) in missing.filter(|_| has_searched(&erasure) && !is_without_match(&erasure)) {
+        message(&format!("warning: no record or row has the key {}", name(names, position)));
+    }
+    let (skipped, undecodable) = (erasure.skipped_offsets, erasure.undecodable);
+    ensure!(
+        undecodable == 0,
+        "{undecodable} records and rows stay because their keys could not be decoded ({}): import the schema with its \
+         former id and erase again, or give the bytes of the keys with --key-base64",
+        printable(erasure.error.as_deref().unwrap_or_default())
+    );
     ensure!(
         skipped == 0,
         "{skipped} offsets were skipped: restore their objects and erase again, or delete their records"
@@ -171,8 +187,15 @@ fn progress(erasure: &Erasure) -> String {
     text
 }
 
-fn summary(erasure: &Erasure) -> String {
+fn name(names: &[String], position: usize) -> String {
+    names.get(position).cloned().unwrap_or_else(|| format!("number {}", position + 1))
+}
+
+fn summary(erasure: &Erasure, names: &[String]) -> String {
     let mut text = progress(erasure) + "\n";
+    for (position, key) in erasure.keys.iter().enumerate().filter(|_| erasure.keys.len() > 1) {
+        text += &format!("  key {}: {} records and {} rows\n", name(names, position), key.records, key.rows);
+    }
     text.extend(
         erasure.expected_by.map(Utc).map(|time| format!("  the last copy is due for deletion by {time}\n")),
     );

@@ -1,6 +1,7 @@
 //! A manifest: data files with their counts and bounds.
 
 use bytes::Bytes;
+use carnax_schema::AvroWriter;
 use serde::{Deserialize, Serialize};
 
 use super::avro::{Decoder, encode_file};
@@ -12,6 +13,12 @@ use crate::run::{Contents, DataFile, Run, Statistics};
 
 /// The header entry with the [`Contents`] of each file. Its name has the version of the manifest's layout.
 const CONTENTS_KEY: &str = "carnax.files.v1";
+/// The layout that also has [`SIZE_FIELDS`]. Version 0.4 cannot read it.
+const CONTENTS_WITH_SIZES_KEY: &str = "carnax.files.v2";
+/// They follow the bounds.
+const SIZE_FIELDS: &str = include_str!("manifest_sizes.avsc");
+/// The end of the fields of a data file in the first layout.
+const END_OF_FIELDS: &str = "\n  ]}}";
 const STATUS_EXISTING: i64 = 0;
 const STATUS_ADDED: i64 = 1;
 const STATUS_DELETED: i64 = 2;
@@ -66,6 +73,7 @@ pub(crate) fn encode(
     schema: &serde_json::Value,
     entries: &[Entry],
     are_removed: bool,
+    has_sizes: bool,
 ) -> Bytes {
     let contents: Vec<_> = entries.iter().map(|entry| entry.file.contents).collect();
     let partitioning = contents.first().map_or(Partitioning::None, Contents::partitioning);
@@ -74,6 +82,12 @@ pub(crate) fn encode(
     let listed =
         |Entry { file, .. }: &Entry| Listed { contents: file.contents, failures: file.failures.clone() };
     let listed: Vec<_> = entries.iter().map(listed).collect();
+    let (key, layout) = if has_sizes {
+        let fields = SIZE_FIELDS.trim().trim_matches(['[', ']']);
+        (CONTENTS_WITH_SIZES_KEY, layout.replace(END_OF_FIELDS, &format!(",{fields}{END_OF_FIELDS}")))
+    } else {
+        (CONTENTS_KEY, layout)
+    };
     let header = [
         ("avro.schema", &*layout),
         ("schema", &schema.to_string()),
@@ -81,7 +95,7 @@ pub(crate) fn encode(
         ("partition-spec", &partitioning.spec_fields().to_string()),
         ("partition-spec-id", &partitioning.spec_id().to_string()),
         ("content", if contents.iter().any(|file| file.deleted_ms.is_some()) { "deletes" } else { "data" }),
-        (CONTENTS_KEY, &serde_json::to_string(&listed).expect("numbers are valid JSON")),
+        (key, &serde_json::to_string(&listed).expect("numbers are valid JSON")),
     ];
     encode_file(&header, entries, |out, entry| {
         let Origin { snapshot_id, sequence } = entry.origin;
@@ -99,23 +113,37 @@ pub(crate) fn encode(
             out.some().long(periods.first.into());
         }
         out.count(contents.totals.rows).count(contents.totals.file_bytes);
-        for counts in [&statistics.values, &statistics.nulls] {
-            out.some().array(counts, |out, (id, count)| {
-                out.long((*id).into()).count(*count);
-            });
-        }
+        write_counts(out, [&statistics.values, &statistics.nulls]);
         for bounds in [&statistics.lower, &statistics.upper] {
             out.some().array(bounds, |out, (id, bound)| {
                 out.long((*id).into()).bytes(bound);
             });
         }
+        if has_sizes {
+            write_counts(out, [&statistics.sizes, &statistics.nans]);
+        }
     })
+}
+
+fn write_counts(out: &mut AvroWriter, maps: [&[(i32, u64)]; 2]) {
+    for counts in maps {
+        out.some().array(counts, |out, (id, count)| {
+            out.long((*id).into()).count(*count);
+        });
+    }
+}
+
+fn read_counts(input: &mut Decoder<'_>) -> Result<[Vec<(i32, u64)>; 2], Error> {
+    let mut counts = || input.some()?.array(|input| Ok((input.number()?, input.number()?)));
+    Ok([counts()?, counts()?])
 }
 
 /// Omits deleted files.
 pub(crate) fn decode(manifest: &[u8]) -> Result<Vec<Entry>, Error> {
     let mismatch = || Error::invalid("manifest differs from its header");
-    let (file, contents) = Decoder::open(manifest, CONTENTS_KEY)?;
+    let with_sizes = Decoder::open(manifest, CONTENTS_WITH_SIZES_KEY);
+    let has_sizes = with_sizes.is_ok();
+    let (file, contents) = with_sizes.or_else(|_| Decoder::open(manifest, CONTENTS_KEY))?;
     let mut contents = serde_json::from_str::<Vec<Listed>>(contents).map_err(Error::invalid)?.into_iter();
     let entries = file.records(|input| {
         let Listed { contents, failures } = contents.next().ok_or_else(mismatch)?;
@@ -130,10 +158,11 @@ pub(crate) fn decode(manifest: &[u8]) -> Result<Vec<Entry>, Error> {
         if (input.number()?, input.number()?) != (contents.totals.rows, contents.totals.file_bytes) {
             return Err(mismatch());
         }
-        let mut counts = || input.some()?.array(|input| Ok((input.number()?, input.number()?)));
-        let (values, nulls) = (counts()?, counts()?);
+        let [values, nulls] = read_counts(input)?;
         let mut bounds = || input.some()?.array(|input| Ok((input.number()?, input.bytes()?.to_vec())));
-        let statistics = Statistics { values, nulls, lower: bounds()?, upper: bounds()? };
+        let (lower, upper) = (bounds()?, bounds()?);
+        let [sizes, nans] = if has_sizes { read_counts(input)? } else { Default::default() };
+        let statistics = Statistics { values, nulls, sizes, nans, lower, upper };
         Ok((status != STATUS_DELETED)
             .then_some(Entry { origin, file: DataFile { path, contents, statistics, failures } }))
     })?;

@@ -11,6 +11,8 @@ use crate::period::Partitioning;
 
 /// The summary entry with the real time of a commit, since `timestamp-ms` is backdated.
 pub(crate) const COMMITTED_KEY: &str = "carnax.committed-ms";
+/// The summary entry with the time of the last change that the snapshot has.
+pub(crate) const VALID_FROM_KEY: &str = "carnax.valid-from-ms";
 
 /// The fields from which all others follow. The last schema and the last snapshot are the current ones.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -53,6 +55,13 @@ impl Snapshot {
         self.summary.get(COMMITTED_KEY).and_then(|time| time.parse().ok()).unwrap_or(self.timestamp_ms)
     }
 
+    pub(crate) fn valid_from_ms(&self) -> i64 {
+        self.summary
+            .get(VALID_FROM_KEY)
+            .and_then(|time| time.parse().ok())
+            .unwrap_or_else(|| self.committed_ms())
+    }
+
     fn has_all_rows_of_parent(&self) -> bool {
         match self.summary.get("operation").map(String::as_str) {
             Some("append") => true,
@@ -87,6 +96,22 @@ impl Metadata {
 
     pub(crate) fn add_spec(&mut self, partitioning: Partitioning) {
         self.last_partition_id = self.last_partition_id.max(partitioning.field_id());
+    }
+
+    /// Gives each snapshot the time from which it is valid. If that is after `query_start_ms`, it gets as much of its
+    /// backdating as a query from then needs to select it. Equal times would leave the choice open.
+    pub(crate) fn date_snapshots(&mut self, query_start_ms: i64) {
+        let mut valid_from_ms = i64::MIN;
+        for snapshot in &mut self.snapshots {
+            valid_from_ms = snapshot.valid_from_ms().max(valid_from_ms.saturating_add(1));
+            snapshot.timestamp_ms = valid_from_ms.min(snapshot.timestamp_ms.max(query_start_ms));
+        }
+        let mut next_ms = i64::MAX;
+        for snapshot in self.snapshots.iter_mut().rev() {
+            next_ms = snapshot.timestamp_ms.min(next_ms.saturating_sub(1));
+            snapshot.timestamp_ms = next_ms;
+        }
+        self.last_updated_ms = self.snapshots.last().map_or(self.last_updated_ms, |last| last.timestamp_ms);
     }
 
     /// Drops the snapshots that may have rows which the current one lacks.

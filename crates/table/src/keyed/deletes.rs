@@ -143,10 +143,11 @@ impl Deletes {
         Ok(Some((path, bytes)))
     }
 
-    /// The entries of a snapshot that removes some data files; `None` if they are those of its parent.
-    pub(crate) fn entries(&self, origin: Origin, removed: &[String]) -> Option<Vec<Entry>> {
+    /// The entries of a snapshot that removes some data files; `None` if they are those of its parent, and not
+    /// `rewritten`.
+    pub(crate) fn entries(&self, origin: Origin, removed: &[String], rewritten: bool) -> Option<Vec<Entry>> {
         let mut files = self.files.clone();
-        let mut has_changed = false;
+        let mut has_changed = rewritten;
         for data in removed {
             has_changed |= files.remove(data).is_some();
         }

@@ -10,19 +10,28 @@ use parquet::errors::Result;
 
 use super::layout::decimal_bytes;
 use crate::columns::Primitive;
+use crate::iceberg::bounds;
+use crate::limits::TEXT_BOUND_BYTES_MAX;
 use crate::run::Statistics;
 use crate::scalar::{Levels, Scalar};
 
 /// Levels are expanded for the Parquet library in batches of about this size.
 const BATCH_LEVELS: usize = 4_096;
+/// Includes a whole character beyond a bound, which shows that the bound was shortened.
+const TEXT_START_BYTES: usize = TEXT_BOUND_BYTES_MAX + size_of::<char>();
 
 /// Rows without the column take no memory, and no time until the row group is written.
 #[derive(Debug)]
 pub(super) struct Leaf {
     pub id: i32,
     pub kind: Primitive,
+    /// The size of its written chunks.
+    pub file_bytes: u64,
     buffer: Buffer,
     pub values: u64,
+    nans: u64,
+    /// The starts of the least and the greatest text, each with more than fits into a bound.
+    text_bounds: Option<[Vec<u8>; 2]>,
     integer_bounds: Option<[i128; 2]>,
     real_bounds: Option<[f64; 2]>,
 }
@@ -42,7 +51,17 @@ struct Buffer {
 
 impl Leaf {
     pub(super) fn new(id: i32, kind: Primitive) -> Self {
-        Self { id, kind, buffer: Buffer::default(), values: 0, integer_bounds: None, real_bounds: None }
+        Self {
+            id,
+            kind,
+            file_bytes: 0,
+            buffer: Buffer::default(),
+            values: 0,
+            nans: 0,
+            text_bounds: None,
+            integer_bounds: None,
+            real_bounds: None,
+        }
     }
 
     /// Adds a value or a null to a row of the row group, and returns the bytes that this took.
@@ -92,6 +111,13 @@ impl Leaf {
         let integers = integers.iter().map(|value| i128::from(*value)).chain(decimals.iter().copied());
         self.integer_bounds = widen(self.integer_bounds, integers.clone(), |a, b| a < b);
         self.real_bounds = widen(self.real_bounds, reals.iter().copied(), |a, b| a.total_cmp(&b).is_lt());
+        self.nans += reals.iter().filter(|value| value.is_nan()).count() as u64;
+        if self.kind == Primitive::String {
+            let known = self.text_bounds.as_ref().map(|bounds| bounds.each_ref().map(Vec::as_slice));
+            let texts = lengths.iter().scan(&bytes[..], |rest, length| rest.split_off(..*length));
+            let start = |text: &[u8]| text[..text.len().min(TEXT_START_BYTES)].to_vec();
+            self.text_bounds = widen(known, texts, |a, b| a < b).map(|bounds| bounds.map(start));
+        }
         match column {
             ColumnWriter::BoolColumnWriter(to) => write(to, &levels, integers.map(|value| value != 0)),
             ColumnWriter::Int32ColumnWriter(to) => write(to, &levels, integers.map(|value| value as i32)),
@@ -122,6 +148,10 @@ impl Leaf {
     pub(super) fn add_statistics(&self, rows: u64, statistics: &mut Statistics) {
         statistics.values.push((self.id, rows));
         statistics.nulls.push((self.id, rows - self.values));
+        statistics.sizes.push((self.id, self.file_bytes));
+        if matches!(self.kind, Primitive::Float | Primitive::Double) {
+            statistics.nans.push((self.id, self.nans));
+        }
         if let Some([lower, upper]) = self.bounds() {
             statistics.lower.push((self.id, lower));
             statistics.upper.push((self.id, upper));
@@ -138,7 +168,15 @@ impl Leaf {
             Primitive::Decimal { .. } => Some(self.integer_bounds?.map(decimal_bytes)),
             Primitive::Float => Some(reals?.map(|bound| (bound as f32).to_le_bytes().to_vec())),
             Primitive::Double => Some(reals?.map(|bound| bound.to_le_bytes().to_vec())),
-            Primitive::Boolean | Primitive::String | Primitive::Binary => None,
+            Primitive::String => {
+                let [least, greatest] = self
+                    .text_bounds
+                    .as_ref()?
+                    .each_ref()
+                    .map(|start| start.utf8_chunks().next().map_or("", |chunk| chunk.valid()));
+                Some([bounds::lower(least).into(), bounds::upper(greatest)?.into()])
+            }
+            Primitive::Boolean | Primitive::Binary => None,
         }
     }
 }

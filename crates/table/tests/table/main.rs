@@ -3,6 +3,8 @@
 mod bucket;
 mod copying;
 mod external;
+mod keys;
+mod metadata;
 mod periods;
 mod plain;
 mod random;

@@ -12,7 +12,7 @@ use carnax_table::{
 
 use crate::bucket::{Bucket, CREATED_MS, GRACE_MS, STEP_MS, decoded, plain, record};
 
-const COMMIT: Commit = Commit { now_ms: 0, grace_ms: 0, complete_at_ms: None };
+const COMMIT: Commit = Commit { now_ms: 0, grace_ms: 0, complete_at_ms: None, appended_ms: None };
 
 fn log(records: u64) -> Vec<Record<'static>> {
     (0..records).map(|offset| record(offset, br#"{"x":1}"#, Content::Plain)).collect()
@@ -34,7 +34,10 @@ fn offsets(bucket: &Bucket) -> Vec<u64> {
 }
 
 fn listed(bucket: &Bucket, after_ms: i64, list: &str) -> Vec<serde_json::Value> {
-    bucket.table.for_readers(bucket.now_ms + after_ms, GRACE_MS)[list].as_array().expect("a list").clone()
+    bucket.table.for_readers(bucket.now_ms + after_ms, GRACE_MS, Some(0))[list]
+        .as_array()
+        .expect("a list")
+        .clone()
 }
 
 #[test]
@@ -149,9 +152,9 @@ fn a_snapshot_starts_when_its_parent_may_lack_a_record() {
     bucket.append(&log[..1]).append(&log[1..2]);
     (0..2).for_each(|_| bucket.commit(&Change::Expire { before_ms: 0 }));
     bucket.append(&log[2..]);
-    assert_eq!(times(&bucket, 0), [0, 10_001, 19_001, 19_002, 20_001]);
-    assert_eq!(times(&bucket, GRACE_MS - 1), [19_002, 20_001]);
-    assert_eq!(times(&bucket, GRACE_MS), [20_001]);
+    assert_eq!(times(&bucket, 0), [0, 15_001, 19_001, 19_002, 45_001]);
+    assert_eq!(times(&bucket, GRACE_MS - 1), [19_002, 45_001]);
+    assert_eq!(times(&bucket, GRACE_MS), [45_001]);
     assert_eq!(bucket.table.committed_ms(), Some(bucket.now_ms));
     assert_eq!(times(bucket.restart().append(&log), 0), [0]);
 }

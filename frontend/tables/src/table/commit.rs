@@ -97,11 +97,16 @@ impl Tables {
             now_ms: plan.now().millis(),
             grace_ms: plan.grace_ms.cast_signed(),
             complete_at_ms: complete_at.map(Timestamp::millis),
+            appended_ms: (is_export && !restart).then(|| {
+                [plan.behind_since(), plan.backlog_until.unwrap_or(plan.log_time)].map(Timestamp::millis)
+            }),
         };
         let manifests = self.files.get_all(id, table.manifests_for(change)).await?;
         let deletes = Box::pin(self.write_deletes(plan, table, change, deletions, upload)).await?;
         let applied = compute(|| {
-            let table = if plan.is_upgraded() { &table.clone().upgraded(plan.partitioning) } else { table };
+            let upgraded =
+                || table.clone().upgraded(plan.partitioning).with_column_sizes(plan.level >= LEVEL_0_5);
+            let table = if plan.is_upgraded() { &upgraded() } else { table };
             let mut version =
                 table.apply(change, &deletes, &manifests, times, &mut || upload.new_id(plan).to_string())?;
             version.table.set_stop(pending_stop(table, &offsets).cloned());

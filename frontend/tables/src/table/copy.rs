@@ -83,6 +83,11 @@ impl RowGroup<'_> {
         compute(|| preview.add(self.file, self.index, &self.rows)).map_err(|error| damaged(self.key, error))
     }
 
+    /// Those of some columns that have a value in any row.
+    pub(super) fn filled(&self, columns: &BTreeSet<i32>) -> Result<BTreeSet<i32>, Problem> {
+        compute(|| self.file.filled(self.index, columns)).map_err(|error| damaged(self.key, error))
+    }
+
     pub(super) fn strays(&self, cast: &Cast) -> Result<Vec<Stray>, Problem> {
         compute(|| self.file.strays(self.index, cast)).map_err(|error| damaged(self.key, error))
     }

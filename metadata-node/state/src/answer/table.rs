@@ -73,10 +73,12 @@ pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<
 fn backlog_until(state: &State, table: &Table, topic: &Topic, now: Timestamp) -> Option<Timestamp> {
     let partitions = topic.partitions.iter().zip(table.current.each());
     let behind = partitions.filter(|(partition, exported)| *exported < partition.stable_offset());
+    // Only retention notes when the end of a transaction has released records.
+    let knows_releases = topic.typed.retention.is_some() || state.transactions.len() == 0;
     let times = behind.map(|(partition, _)| {
         let appended = partition.slices.last().and_then(|slice| slice.append_time(&state.segments));
         let released = partition.releases.0.last().map_or(Timestamp::EPOCH, |(_, time)| *time);
-        appended.unwrap_or(now).max(released)
+        appended.filter(|_| knows_releases).unwrap_or(now).max(released)
     });
     times.max()
 }

@@ -18,6 +18,7 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderMap, Method, StatusCode, Uri};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::{listing, signing};
 use crate::parameters;
@@ -27,6 +28,31 @@ use crate::problem::Failure;
 const NAMESPACE: &str = "topics";
 /// Separates the levels of a namespace in a path.
 const LEVEL_SEPARATOR: char = '\u{1f}';
+/// Spark appends these to a table's name, and loads the table itself if that name is not found.
+const METADATA_TABLES: [&str; 17] = [
+    "all_data_files",
+    "all_delete_files",
+    "all_entries",
+    "all_files",
+    "all_manifests",
+    "changes",
+    "data_files",
+    "delete_files",
+    "entries",
+    "files",
+    "history",
+    "manifests",
+    "metadata_log_entries",
+    "partitions",
+    "position_deletes",
+    "refs",
+    "snapshots",
+];
+const SELECTOR_PREFIXES: [&str; 4] = ["at_timestamp_", "snapshot_id_", "branch_", "tag_"];
+/// Iceberg's own clients send this header. Unlike DuckDB, they read the current snapshot whatever its time is.
+const CLIENT_VERSION: &str = "x-client-version";
+/// How long before its request the query of any other client may have started: it can have waited so long for another table.
+const QUERY_AGE_MAX_MS: i64 = 10_000;
 const ENDPOINTS: [&str; 6] = [
     "GET /v1/{prefix}/namespaces",
     "GET /v1/{prefix}/namespaces/{namespace}",
@@ -86,19 +112,28 @@ pub(crate) async fn load(
 ) -> Result<Response, Failure> {
     let topic = with_upper_case(&services, &caller, topic(&namespace, &table)?).await?;
     let resource = Resource::Topic(topic.name.as_str());
+    let operation = if method == Method::HEAD { Operation::Describe } else { Operation::Read };
+    // The answer depends only on the caller's permissions, so it does not reveal whether such a topic exists.
+    if !caller.may(operation, resource)
+        && base_table(topic.name.as_str()).is_some_and(|base| caller.may(operation, Resource::Topic(base)))
+    {
+        return Err(Problem::new(ErrorCode::TableNotFound, format!("table {} not found", topic.name)).into());
+    }
+    caller.check(operation, resource)?;
     if method == Method::HEAD {
-        caller.check(Operation::Describe, resource)?;
         tables.plan(&topic).await?;
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    caller.check(Operation::Read, resource)?;
+    let arrived = Instant::now();
     let loaded = tables.load(&topic, deadline.map(|Extension(Deadline(at))| at)).await;
     let (plan, version) = loaded.map_err(as_refusal)?;
     let table = tables.files.metadata(plan.table.id, version).await?;
     let location = tables.url(&metadata_key(plan.table.id, version));
     let config = signing::properties(&headers, &topic.name, &location);
     let mut body = json!({"metadata-location": location, "config": config});
-    body["metadata"] = table.for_readers(plan.log_time.millis(), plan.grace_ms.cast_signed());
+    let arrived_ms = plan.log_time.saturating_sub(arrived.elapsed()).millis();
+    let query_start_ms = (!headers.contains_key(CLIENT_VERSION)).then_some(arrived_ms - QUERY_AGE_MAX_MS);
+    body["metadata"] = table.for_readers(plan.log_time.millis(), plan.grace_ms.cast_signed(), query_start_ms);
     Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
 }
 
@@ -118,6 +153,14 @@ fn topic(namespace: &str, table: &str) -> Result<TopicRef, Problem> {
     let name = levels.chain([table]).collect::<Vec<_>>().join(".");
     let name = name.parse().map_err(|error| Problem::new(ErrorCode::TableNotFound, error))?;
     Ok(TopicRef { name, id: None })
+}
+
+/// The table of a name such as `orders.snapshots`.
+fn base_table(name: &str) -> Option<&str> {
+    let (base, last) = name.rsplit_once('.')?;
+    let is_derived = METADATA_TABLES.iter().any(|table| table.eq_ignore_ascii_case(last))
+        || SELECTOR_PREFIXES.iter().any(|prefix| last.starts_with(prefix));
+    is_derived.then_some(base)
 }
 
 /// Trino asks for each table in lower case. A name that no topic has stands for the only table that differs from it in case.

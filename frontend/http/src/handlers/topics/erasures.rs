@@ -1,6 +1,7 @@
 //! `/v1/topics/{topic}/erasures`: erases keys from a topic and its table. Keys appear only in the body of the request.
 
-use std::collections::BTreeSet;
+mod digests;
+
 use std::sync::Arc;
 
 use axum::Json;
@@ -12,17 +13,18 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::cpu_bound::compute;
-use carnax_frontend_base::metadata_client::schemas::Registered;
 use carnax_frontend_base::metadata_client::schemas::key_digest::Salt;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
-    ERASURE_DIGESTS_MAX, ERASURE_KEYS_MAX, EraseKeys, ErasureCounts, ErasureDescription, ErasureStage,
-    ErasureWait, LEVEL_0_4, ListDeletedTopics, ListErasures, TopicRef,
+    ERASURE_KEYS_MAX, EraseKeys, ErasureCounts, ErasureDescription, ErasureStage, ErasureWait, KeyCounts,
+    LEVEL_0_4, LEVEL_0_5, ListDeletedTopics, ListErasures, TopicRef,
 };
+use carnax_schema::Frame;
 use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 
+use self::digests::Keys;
 use super::{PathTopic, topic_ref};
 use crate::body::read_document;
 use crate::parameters::invalid;
@@ -43,7 +45,7 @@ const NEVER_REACHED: [&str; 5] = [
 pub(crate) struct EraseRequest {
     /// Keys as text. A key with a schema is its JSON, as a string.
     keys: Vec<String>,
-    /// The exact bytes of keys.
+    /// The bytes of keys. Those that are JSON or name their schema also match other spellings.
     keys_base64: Vec<String>,
     /// Whether records and rows are only counted.
     dry_run: bool,
@@ -64,8 +66,14 @@ pub(crate) struct ErasureResponse {
     records: u64,
     /// The rows of the table that were found so far.
     rows: u64,
+    /// For each of `keys` and then of `keys_base64`. Omitted in lists, for old erasures, and below feature level 14.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    keys: Vec<ErasedKeyResponse>,
     /// Offsets that could not be searched or rewritten; `error` has the last cause.
     skipped_offsets: u64,
+    /// The records and rows whose keys could not be decoded. They stay, and are included in `skipped_offsets`.
+    #[schema(required = false)]
+    undecodable: u64,
     /// A human-readable description of what the erasure waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     waits_for: Option<String>,
@@ -79,6 +87,13 @@ pub(crate) struct ErasureResponse {
     error: Option<String>,
     /// Human-readable descriptions of the places in which copies are not erased.
     not_reached: Vec<String>,
+}
+
+/// What an erasure has found so far for one key.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct ErasedKeyResponse {
+    records: u64,
+    rows: u64,
 }
 
 /// The erasures of a topic.
@@ -114,14 +129,24 @@ pub(crate) async fn start(
         .into());
     }
     services.client.check_level(LEVEL_0_4, "an erasure").await?;
-    let schemas = if request.keys.is_empty() {
+    let mut bytes = Vec::new();
+    for (position, key) in (1_usize..).zip(&request.keys_base64) {
+        bytes.push(
+            BASE64_STANDARD.decode(key).map_err(|_| invalid(&format!("invalid base64 in key {position}")))?,
+        );
+    }
+    let ids = bytes.iter().filter_map(|key| Some(Frame::parse(key, None)?.id)).collect();
+    let named = services.fetch.schemas.resolve(&ids).await?;
+    let versions = if request.keys.is_empty() && named.is_empty() {
         Vec::new()
     } else {
         services.fetch.schemas.of_keys(&topic.name).await?
     };
+    let are_decoded = services.client.has_level(LEVEL_0_5).await?;
+    let given = Keys { texts: &request.keys, bytes: &bytes, versions: &versions, named: &named, are_decoded };
     let (salt, dry_run) = (services.entropy.next_u128(), request.dry_run);
-    let digests = compute(|| digests(&request, Salt(salt), &schemas))?;
-    let erase = EraseKeys { topic: topic.clone(), salt, digests, dry_run, given: None };
+    let (digests, given) = compute(|| given.digests(Salt(salt)))?;
+    let erase = EraseKeys { topic: topic.clone(), salt, digests, dry_run, given };
     let id =
         services.client.idempotent_command(erase).await.map_err(|error| error.into_problem().described())?;
     tracing::info!(topic = %topic.name, erasure = id.number, keys, dry_run, "started erasure");
@@ -164,33 +189,6 @@ pub(crate) async fn describe(
 ) -> Result<Json<ErasureResponse>, Failure> {
     let number = erasure.parse().map_err(|_| invalid("invalid id of an erasure: expected a number"))?;
     Ok(Json(find(&services, &caller, topic_ref(&topic, &headers)?, number).await?))
-}
-
-/// A text that fits none of the schemas is refused, because its erasure would silently miss the records.
-fn digests(request: &EraseRequest, salt: Salt, schemas: &[Registered]) -> Result<Arc<[u128]>, Problem> {
-    let keys_max = ERASURE_DIGESTS_MAX / (2 + 4 * schemas.len());
-    if request.keys.len() + request.keys_base64.len() > keys_max {
-        return Err(invalid(&format!(
-            "too many keys for {} versions of their schema: limit {keys_max}",
-            schemas.len()
-        )));
-    }
-    let mut digests = BTreeSet::new();
-    for (position, key) in (1..).zip(&request.keys_base64) {
-        let key =
-            BASE64_STANDARD.decode(key).map_err(|_| invalid(&format!("invalid base64 in key {position}")))?;
-        digests.extend(salt.of_bytes(&key));
-    }
-    for (position, key) in (1..).zip(&request.keys) {
-        let encoded: Vec<_> = schemas.iter().map(|schema| salt.of_encoded(key, schema)).collect();
-        if let Some(Err(reason)) = encoded.last().filter(|_| encoded.iter().all(Result::is_err)) {
-            return Err(invalid(&format!(
-                "key {position} matches no schema of the topic's keys: {reason}; give its JSON, or its bytes in base64"
-            )));
-        }
-        digests.extend(salt.of_text(key).chain(encoded.into_iter().flatten().flatten()));
-    }
-    Ok(digests.into_iter().collect())
 }
 
 async fn find(
@@ -241,7 +239,13 @@ fn response(erasure: ErasureDescription, not_reached: Vec<String>) -> ErasureRes
         percent: erasure.percent,
         records,
         rows,
+        keys: erasure
+            .keys
+            .iter()
+            .map(|&KeyCounts { records, rows }| ErasedKeyResponse { records, rows })
+            .collect(),
         skipped_offsets,
+        undecodable: erasure.undecodable,
         waits_for: erasure.waits_for.map(explain).map(|wait| match erasure.object {
             Some(object) => format!("{wait}, next {object}"),
             None => wait.to_owned(),
