@@ -1,6 +1,7 @@
 """Measures current reads of tables with 100 random changes a second, on a store with the latency of S3.
 
-It fails if a read adds more than 1 s at p50, or if the largest table writes more than twice the bytes of the smallest.
+It fails if a read adds more than 1 s at p50, if the largest table writes more than twice the bytes of the smallest, or if a lookup by a
+sorted text column reads all files.
 Run it with PYTHONPATH=testing, an optimized build and the packages of requirements.txt.
 """
 
@@ -13,6 +14,7 @@ from dataclasses import dataclass
 
 from deployment import Deployment, running
 from harness.waiting import wait_for
+from snapshots import planned_files
 
 CHANGES = 100
 LOAD_ROWS = 1_000_000
@@ -30,7 +32,7 @@ def fill(deployment: Deployment, topic: str, keys: int, config: list[str]) -> No
     file, bits = deployment.cluster.folder / "rows", random.Random(1).getrandbits
     for start in range(0, keys, LOAD_ROWS):
         numbers = range(start, min(start + LOAD_ROWS, keys))
-        file.write_text("".join(f'{{"id":{number}}}|{{"id":{number},"amount":0,"name":"{bits(64):016x}"}}\n' for number in numbers))
+        file.write_text("".join(f'{{"id":{number}}}|{{"id":{number},"amount":0,"name":"{number:08}{bits(32):08x}"}}\n' for number in numbers))
         deployment.carnax("produce", topic, "--file", str(file), "--key-separator", "|")
     deployment.wait_for_export(topic)
     deployment.carnax("topic", "alter", topic, "--config=table.interval.ms=300000")
@@ -41,6 +43,13 @@ def fill(deployment: Deployment, topic: str, keys: int, config: list[str]) -> No
         return bool(deployment.describe(topic)["version"] == version)
 
     wait_for("end of the merges", has_merged, seconds=600)
+
+
+def look_up(deployment: Deployment, topic: str, keys: int) -> bool:
+    """Returns whether a lookup of the last name skips files, if there are several. Names start with the number of their row."""
+    planned, files = planned_files(deployment, topic, "name", f"{keys - 1:08}")
+    print(f"{keys} keys: a lookup by a sorted text column plans {planned} of {files} files", flush=True)
+    return planned < files or files == 1
 
 
 def measure(deployment: Deployment, topic: str, keys: int, seconds: int) -> Cost:
@@ -89,14 +98,15 @@ def main() -> None:
     parser.add_argument("--compacted", action="store_true", help="use table.mode=columns on a compacted topic instead of cdc")
     arguments = parser.parse_args()
     config = ["table.mode=columns", "cleanup.policy=compact"] if arguments.compacted else ["table.mode=cdc"]
-    costs = []
+    costs, skips = [], []
     with running(arguments.programs, pathlib.Path(), is_short=True) as deployment:
         for keys in sorted(arguments.keys):
             fill(deployment, f"keys_{keys}", keys, config)
+            skips.append(look_up(deployment, f"keys_{keys}", keys))
             costs.append(measure(deployment, f"keys_{keys}", keys, arguments.seconds))
     ratio = costs[-1].written_bytes / costs[0].written_bytes
     print(f"the largest table writes {ratio:.2f} times the bytes of the smallest")
-    assert ratio <= 2 and all(cost.added_ms <= 1000 for cost in costs), "above the limits"
+    assert ratio <= 2 and all(skips) and all(cost.added_ms <= 1000 for cost in costs), "above the limits"
 
 
 if __name__ == "__main__":

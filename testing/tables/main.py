@@ -11,14 +11,16 @@ import time
 import changes
 import contents
 import deployment
+import erased_keys
 import guarantees
 import measurements
 import rewrites
+import snapshots
 import spark
 import trino_server
 
 SHORT = [contents.flights, contents.names, contents.schemas, contents.signing, guarantees.current, guarantees.deletes, guarantees.erasure]
-SHORT += [rewrites.partitions]
+SHORT += [rewrites.partitions, erased_keys.spellings, snapshots.history, snapshots.lookups]
 # Spark and Trino also read the tables of all earlier parts.
 JAVA = [changes.debezium, spark.spark, trino_server.trino]
 LONG = [guarantees.faults, guarantees.files, rewrites.rewrites, measurements.latency, measurements.memory]
