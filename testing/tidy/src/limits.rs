@@ -204,6 +204,7 @@ fn tables() -> Vec<Limit> {
         ("days or hours whose files an export writes at the same time", count(limits::PERIODS_MAX)),
         ("columns of all these files", count(limits::PERIOD_COLUMNS_MAX)),
         ("former types of columns that running streams can read", count(limits::RETIRED_COLUMNS_MAX)),
+        ("bounds of a text column", size(limits::TEXT_BOUND_BYTES_MAX)),
         ("snapshots for time travel", count(limits::SNAPSHOTS_MAX)),
         ("different schemas among these snapshots", count(limits::SCHEMAS_MAX)),
     ]
