@@ -6,9 +6,11 @@ Run it with PYTHONPATH=testing and the packages of requirements.txt.
 
 import argparse
 import base64
+import contextlib
 import json
 import pathlib
 import random
+import re
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -18,6 +20,7 @@ from typing import Any
 import pyarrow.parquet
 
 from deployment import Deployment, running
+from harness.waiting import wait_for
 
 # An id and a region, or only a text.
 Key = tuple[int, str] | str
@@ -25,6 +28,7 @@ IDS = [0, 17, -17, 170, 1700, 2**53, 2**53 + 1]
 REGIONS = ["", "e", "é", "a b", "ab", "😀/"]
 TEXTS = ["1000", "1e3", "ada", "Ada", " ada", "é😀", "a/b"]
 FATES = ["current", "other subject", "deleted", "registered again", "purged"]
+QUICK_SETTINGS = {"erase.delay.ms": 1000, "delete.grace.ms": 1000, "table.grace.ms": 5000, "commit.deadline.ms": 10000}
 
 
 @dataclass(frozen=True)
@@ -40,6 +44,14 @@ class Schema:
     id: int
     guid: bytes
     is_lost: bool
+
+
+@dataclass(frozen=True)
+class Result:
+    path: str
+    is_success: bool
+    # Those of the keys that are erased completely.
+    addresses: list[str]
 
 
 def varint(number: int) -> bytes:
@@ -126,12 +138,15 @@ def register(call: Callable[..., Any], topic: str, kind: str, is_text: bool, fat
     return schemas if fate == "deleted" else [*schemas, add("second")]
 
 
+def address(seed: int, owner: int) -> str:
+    return f"user-{seed}-{owner}@example"
+
+
 def text64(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
-def check(deployment: Deployment, seed: int) -> bool:
-    """Returns whether the erasure has succeeded."""
+def check(deployment: Deployment, seed: int) -> Result:
     draw, topic, call = random.Random(seed), f"erased_{seed}", deployment.frontends[0].call
     is_text, fate = seed % 3 == 2, FATES[seed % len(FATES)]
     kinds = draw.sample(["AVRO", "JSON"] if is_text else ["AVRO", "PROTOBUF", "JSON"], 2)
@@ -142,13 +157,13 @@ def check(deployment: Deployment, seed: int) -> bool:
     draw.shuffle(owners)
     spellings = [encode(draw, keys[owner], schemas) for owner in owners]
 
-    # Each key has a column that is named after it.
+    # The address of each key is a value, and the name of a column and of a header.
     deployment.create(topic, *draw.choice([[], ["cleanup.policy=compact", "min.compaction.lag.ms=3600000"]]))
     records = [
         {
             "key": text64(spelling.data),
-            "value": text64(json.dumps({"number": number, f"user{owner}@example": 1}).encode()),
-            "headers": [["trace", None], *([["__key_schema_id", text64(spelling.header)]] if spelling.header else [])],
+            "value": text64(json.dumps({"number": number, address(seed, owner): address(seed, owner)}).encode()),
+            "headers": [[address(seed, owner), None], *([["__key_schema_id", text64(spelling.header)]] if spelling.header else [])],
         }
         for number, (owner, spelling) in enumerate(zip(owners, spellings, strict=True))
     ]
@@ -183,8 +198,9 @@ def check(deployment: Deployment, seed: int) -> bool:
     assert erasure["undecodable"] == len(undecodable) + len(undecodable & rows), where
     erased = [{number for number in wanted - left if owners[number] == owner} for owner, _ in texts + binary]
     assert erasure["keys"] == [{"records": len(numbers), "rows": len(numbers & rows)} for numbers in erased], where
-    check_names(deployment, topic, [f"user{owner}@example" for owner in set(given) - {owners[number] for number in left}], where)
-    return result.returncode == 0
+    addresses = [address(seed, owner) for owner in set(given) - {owners[number] for number in left}]
+    check_names(deployment, topic, addresses, where)
+    return Result(f"/v1/topics/{topic}/erasures/{erasure['id']}", result.returncode == 0, addresses)
 
 
 def check_names(deployment: Deployment, topic: str, names: list[str], where: str) -> None:
@@ -200,15 +216,36 @@ def check_names(deployment: Deployment, topic: str, names: list[str], where: str
     assert not [name for name in names if any(name.encode() in text for text in texts)], f"a column is named after an erased value: {where}"
 
 
-def check_seeds(deployment: Deployment, seeds: range) -> str:
+def check_bucket(deployment: Deployment, results: list[Result]) -> None:
+    """No object has an erased address when the erasures have ended."""
+    former = {name: deployment.frontends[0].call("GET", "/v1/cluster/settings")["settings"][name] for name in QUICK_SETTINGS}
+    deployment.carnax("cluster", "settings", *(f"{name}={value}" for name, value in QUICK_SETTINGS.items()))
+    wait_for("end of the erasures", lambda: all("finished" in deployment.frontends[0].call("GET", one.path) for one in results), seconds=900)
+    deployment.carnax("cluster", "settings", *(f"{name}={value}" for name, value in former.items()))
+    addresses, kept = {address for result in results for address in result.addresses}, set()
+    for path in deployment.files(deployment.access.bucket):
+        with contextlib.suppress(FileNotFoundError), deployment.store.open_input_file(path) as file:
+            data = file.read()
+            if path.endswith(".parquet"):
+                data += str(pyarrow.parquet.read_table(pyarrow.BufferReader(data)).to_pydict()).encode()
+            found = {address.decode() for address in re.findall(rb"user-\d+-\d+@example", data)}
+            assert not found & addresses, f"{path} has {found & addresses}"
+            kept |= found
+    assert kept, "the search has not even found the addresses of other keys"
+
+
+def check_seeds(deployment: Deployment, seeds: range, with_bucket: bool) -> str:
     # The erasures mostly wait for the worker.
     with ThreadPoolExecutor(5) as threads:
-        successes = sum(threads.map(lambda seed: check(deployment, seed), seeds))
+        results = list(threads.map(lambda seed: check(deployment, seed), seeds))
+    if with_bucket:
+        check_bucket(deployment, results)
+    successes = sum(result.is_success for result in results)
     return f"{successes} erasures left no spelling of their keys, and {len(seeds) - successes} reported undecodable keys"
 
 
 def spellings(deployment: Deployment) -> str:
-    return check_seeds(deployment, range(5 if deployment.is_short else 60))
+    return check_seeds(deployment, range(5 if deployment.is_short else 30), with_bucket=not deployment.is_short)
 
 
 def main() -> None:
@@ -217,7 +254,7 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, nargs=2, default=[0, 60], metavar=("FIRST", "END"), help="the range of seeds")
     arguments = parser.parse_args()
     with running(arguments.programs, pathlib.Path(), is_short=True) as deployment:
-        print(check_seeds(deployment, range(*arguments.seeds)))
+        print(check_seeds(deployment, range(*arguments.seeds), with_bucket=True))
 
 
 if __name__ == "__main__":

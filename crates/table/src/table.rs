@@ -1,6 +1,6 @@
 //! One version of a table, as its metadata file describes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +50,9 @@ pub(crate) struct Progress {
     pub cdc_source: Option<CdcSource>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewrite: Option<Rewrite>,
+    /// The ids of the inferred columns that an erasure may have left empty.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub erased_columns: BTreeSet<i32>,
     /// Whether new manifests have the sizes of columns.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_sizes: bool,

@@ -168,6 +168,7 @@ impl Table {
         let is_append = matches!(change, Change::Append { .. });
         progress.rewrite = rewrite.map(|rewrite| rewrite.after(sequence, is_append));
         progress.complete_at_ms = commit.complete_at_ms.or(progress.complete_at_ms);
+        progress.erased_columns = self.erased_columns_after(change);
         metadata.push(snapshot);
         Ok(())
     }

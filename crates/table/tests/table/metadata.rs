@@ -1,7 +1,5 @@
 //! Goal: the metadata tells readers the truth about the past, and keeps nothing of erased rows.
 
-use std::collections::BTreeSet;
-
 use carnax_table::{Change, Reason, listed_runs};
 
 use crate::bucket::{Bucket, CREATED_MS, GRACE_MS, plain};
@@ -35,13 +33,15 @@ fn a_dropped_column_leaves_all_schemas_and_manifests_and_its_id_is_not_used_agai
     let (log, mut bucket) = (plain(&values), Bucket::new());
     bucket.table = bucket.table.clone().with_column_sizes(true);
     bucket.append(&log[..1]).append(&log[1..2]);
+    assert!(bucket.table.erasable_columns(&mut |_| false).is_empty());
+    assert_eq!(bucket.table.erasable_columns(&mut |field| field == "ada@example").len(), 1);
     let runs = |bucket: &Bucket| -> Vec<_> {
         bucket.table.manifests().iter().flat_map(|path| listed_runs(&bucket.files[path]).unwrap()).collect()
     };
     let (columns, removed) = (bucket.table.columns().clone(), runs(&bucket).split_off(1));
     bucket.commit(&Change::Replace { columns, removed, runs: Vec::new(), reason: Reason::Erasure });
 
-    let mut empty: BTreeSet<_> = bucket.table.columns().inferred_ids();
+    let mut empty = bucket.table.erasable_columns(&mut |_| false);
     empty.retain(|id| runs(&bucket).iter().all(|run| run.fills(*id) == Some(false)));
     assert_eq!(empty.len(), 1);
     bucket.table = bucket.table.without_columns(&empty);
@@ -51,6 +51,6 @@ fn a_dropped_column_leaves_all_schemas_and_manifests_and_its_id_is_not_used_agai
     for file in manifests.chain([bucket.table.to_json()]) {
         assert!(!String::from_utf8_lossy(&file).contains("ada@"));
     }
-    assert!(bucket.append(&log[2..]).table.columns().inferred_ids().is_disjoint(&empty));
+    assert!(bucket.append(&log[2..]).table.erasable_columns(&mut |_| true).is_disjoint(&empty));
     assert_eq!(bucket.column("x"), ["1", "null"]);
 }

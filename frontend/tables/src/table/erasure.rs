@@ -53,7 +53,7 @@ enum Step<'a> {
     Fence,
     /// Copies the files after a cursor that have matching rows.
     Rows(&'a str),
-    /// Drops the inferred columns that are empty, if there are any.
+    /// Drops the inferred columns that it has left empty, if there are any.
     Columns,
     /// Then copies the files after a cursor whose footers still name these columns.
     Footers(&'a str),
@@ -96,8 +96,9 @@ impl Tables {
             found.next = match step {
                 Step::Fence => Some(String::new()),
                 Step::Columns => {
+                    let empty = self.empty_columns(&plan, self.erasable(erasure, &table), &stored).await?;
                     let is_dropped =
-                        Box::pin(self.drop_empty_columns(&plan, &table, &stored, &mut upload)).await?;
+                        Box::pin(self.drop_empty_columns(&plan, empty, &stored, &mut upload)).await?;
                     let next = if is_dropped { FOOTERS_PREFIX } else { COLUMNS_CURSOR };
                     return Ok(ErasedRows::continuing_at(next));
                 }
@@ -111,8 +112,8 @@ impl Tables {
                         cursor = run.cursor();
                         let reader = RowReader::new(&self.files, &plan, from_ref(run));
                         let searched = self.search(erasure, reader).await?;
-                        let is_copied =
-                            !searched.positions.is_empty() || !searched.columns.is_subset(&current);
+                        let is_copied = !searched.positions.is_empty()
+                            || !(is_first_pass || searched.columns.is_subset(&current));
                         // The copy is searched too.
                         found.add(&searched, is_first_pass && !is_copied);
                         if is_copied {
@@ -130,7 +131,12 @@ impl Tables {
                     } else if unchecked.len() > 0 || plan.is_rebuilding() {
                         // Until a rebuild ends, readers get other files.
                         return Ok(ErasedRows { next: Some(cursor), ..found });
-                    } else if is_first_pass && !self.empty_columns(&plan, &table, &stored).await?.is_empty() {
+                    } else if is_first_pass
+                        && !self
+                            .empty_columns(&plan, self.erasable(erasure, &table), &stored)
+                            .await?
+                            .is_empty()
+                    {
                         return Ok(ErasedRows { next: Some(COLUMNS_CURSOR.to_owned()), ..found });
                     } else {
                         None
@@ -199,11 +205,10 @@ impl Tables {
     async fn drop_empty_columns(
         &self,
         plan: &Plan,
-        table: &Table,
+        empty: BTreeSet<i32>,
         stored: &[Run],
         upload: &mut Upload<'_>,
     ) -> Result<bool, Problem> {
-        let empty = self.empty_columns(plan, table, stored).await?;
         if empty.is_empty() {
             return Ok(true);
         }
@@ -214,7 +219,8 @@ impl Tables {
         let checked: BTreeSet<_> = stored.iter().map(Run::path).collect();
         let mut added = self.files.runs(newest.table.id, &table.manifests()).await?;
         added.retain(|run| !checked.contains(run.path()));
-        let empty = &empty & &self.empty_columns(&newest, &table, &added).await?;
+        let empty =
+            self.empty_columns(&newest, &empty & &table.erasable_columns(&mut |_| true), &added).await?;
         let table = table.without_columns(&empty);
         let (columns, reason) = (table.columns().clone(), Reason::DroppedColumns);
         let change = Change::Replace { columns, removed: Vec::new(), runs: Vec::new(), reason };
@@ -222,14 +228,20 @@ impl Tables {
             == Outcome::Committed)
     }
 
-    /// The inferred columns without a value in some files. Only those of wide tables are read.
+    fn erasable(&self, erasure: RowErasure<'_>, table: &Table) -> BTreeSet<i32> {
+        let mut search = KeySearch::new(erasure.request, &self.schemas);
+        table.erasable_columns(&mut |field| {
+            matches!(search.judge(StoredKey { bytes: field.as_bytes(), header: None }), Verdict::Erased(_))
+        })
+    }
+
+    /// Those of some columns that have no value in some files. Only the files of wide tables are read.
     async fn empty_columns(
         &self,
         plan: &Plan,
-        table: &Table,
+        mut empty: BTreeSet<i32>,
         runs: &[Run],
     ) -> Result<BTreeSet<i32>, Problem> {
-        let mut empty = table.columns().inferred_ids();
         empty.retain(|id| !runs.iter().any(|run| run.fills(*id) == Some(true)));
         for run in runs {
             let mut reader = RowReader::new(&self.files, plan, from_ref(run));
