@@ -115,7 +115,7 @@ enum Command {
     /// Manage queues, receive and settle messages, and redrive dead ones
     #[command(subcommand, after_help = "Example: carnax queue create work --topic jobs")]
     Queue(queue::Queue),
-    /// Inspect, rewrite, rebuild and drop the Iceberg tables of topics
+    /// Inspect, rewrite, rebuild, repair and drop the Iceberg tables of topics
     #[command(subcommand, after_help = "Example: carnax table describe flights")]
     Table(table::Table),
     /// Manage Avro, Protobuf and JSON schemas

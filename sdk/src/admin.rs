@@ -58,7 +58,10 @@ pub use queue::{MessageCounts, PutQueue, QueueDetails};
 pub use queue_messages::{
     ListedMessage, MessagePage, MessagePosition, MessageState, Redriven, SkippedMessage,
 };
-pub use table::{ListedTable, RebuildPreview, TableCause, TableCondition, TableDescription, TableRewrite};
+pub use table::{
+    ListedTable, RebuildPreview, TableCause, TableCondition, TableDescription, TableRepair, TableRepairStep,
+    TableRewrite,
+};
 pub use token::{AlterToken, NewToken};
 pub use topic::AlterTopic;
 

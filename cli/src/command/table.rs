@@ -1,7 +1,8 @@
-//! `carnax table`: list, describe, rewrite, rebuild, skip-damaged, drop.
+//! `carnax table`: list, describe, rewrite, rebuild, repair, skip-damaged, drop.
 
 pub(crate) mod condition;
 mod readers;
+mod repair;
 
 use carnax::admin::{ListedTable, TableDescription};
 use carnax::{RebuildPreview, TableDetailsResponse, TableResponse, TableRewrite};
@@ -50,6 +51,10 @@ pub(crate) enum Table {
         #[command(flatten)]
         confirmation: Confirmation,
     },
+    /// Make a table with table.mode=cdc equal to its source: remove the rows that a new snapshot has not sent; asks for
+    /// confirmation on a terminal
+    #[command(after_help = "Example: carnax table repair shop.public.orders --begin")]
+    Repair(repair::Repair),
     /// Skip the damaged batches that have stopped an export; their records get no rows; asks for confirmation on a
     /// terminal
     #[command(after_help = "Example: carnax table skip-damaged flights")]
@@ -127,6 +132,7 @@ impl Table {
                     }
                 })?;
             }
+            Self::Repair(repair) => repair.run(&admin, out).await?,
             Self::SkipDamaged { topic, confirmation } => {
                 let gap = admin.describe_table(&topic).await?.gap;
                 if confirmation.is_needed() {

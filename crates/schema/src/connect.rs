@@ -76,7 +76,7 @@ impl Node {
                     let kind = node.kind(fields_left)?;
                     let default = node.default.as_ref().and_then(|json| typed::decode(&kind, json).ok());
                     let default = default.and_then(|value| default_text(value, node.meaning()));
-                    fields.push(Field { default, ..Field::new(name, kind) });
+                    fields.push(Field { default, source_type: node.source_type(), ..Field::new(name, kind) });
                 }
                 if fields.is_empty() { Type::Json } else { Type::Struct(fields) }
             }
@@ -87,6 +87,12 @@ impl Node {
 
     fn source_meaning(&self) -> Option<Meaning> {
         Meaning::of_source_column(|name| self.parameters.get(name).map(String::as_str))
+    }
+
+    fn source_type(&self) -> Option<String> {
+        let part = |name| self.parameters.get(&format!("__debezium.source.column.{name}"));
+        let [length, scale] = ["length", "scale"].map(|name| part(name).map_or("", String::as_str));
+        Some(format!("{:.256}({length:.20},{scale:.20})", part("type")?))
     }
 
     fn meaning(&self) -> Option<Meaning> {

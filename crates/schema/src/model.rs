@@ -121,12 +121,21 @@ pub struct Field {
     pub number: Option<u32>,
     /// The JSON of its value in records whose schema lacks it, unless that is null, binary or nested.
     pub default: Option<String>,
+    /// The type of its column in a database, with the length and the scale, if Debezium passes it on in Connect's JSON.
+    pub source_type: Option<String>,
 }
 
 impl Field {
     /// Returns a field without aliases, number and default.
     pub fn new(name: impl Into<Arc<str>>, kind: Type) -> Self {
-        Self { name: name.into(), kind, aliases: Arc::default(), number: None, default: None }
+        Self {
+            name: name.into(),
+            kind,
+            aliases: Arc::default(),
+            number: None,
+            default: None,
+            source_type: None,
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! The columns of a table: the envelope, and those of the values.
 
+mod captured;
 mod column;
 mod evolution;
 mod history;
@@ -16,8 +17,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) use column::{Column, Kind, envelope};
 pub(crate) use evolution::Evolution;
 pub(crate) use history::{History, Retired};
-pub(crate) use names::{KEY_FIELD, SCHEMA_ID_FIELD, TYPE_FIELD};
-pub(crate) use notes::{Evidence, Source};
+pub(crate) use names::{KEY_FIELD, SCHEMA_ID_FIELD, SOURCE_FIELD, TYPE_FIELD};
+pub(crate) use notes::{Evidence, Source, is_default};
 pub(crate) use paths::Path;
 pub use pin::Pin;
 pub(crate) use primitive::Primitive;
@@ -49,10 +50,7 @@ impl Columns {
 
     /// For each column of [`Columns::describe`], the name of its field in records, if that differs.
     pub fn fields(&self) -> Vec<Option<String>> {
-        self.all()
-            .into_iter()
-            .map(|column| column.doc.filter(|field| names::of_field(field) == field))
-            .collect()
+        self.all().into_iter().map(|column| column.doc.filter(|field| names::is_in_records(field))).collect()
     }
 
     /// Whether files with the columns `old` must be rewritten before the table can have these: for a new type that

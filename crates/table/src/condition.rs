@@ -34,7 +34,7 @@ impl Table {
     /// The reasons why the table may differ from its source, the most important first.
     pub fn doubts(&self, topic: &str) -> Vec<Doubt> {
         let mut doubts = Vec::new();
-        // changes: doubts.extend(...)
+        doubts.extend(self.change_doubts(topic));
 
         // (keep these lines apart, so that both edits merge)
 

@@ -2,19 +2,33 @@
 //!
 //! ```text
 //! records ─▶ Event ─ Changes ─┬─ the records that become rows
-//!                             └─ keys ─ KeyIndex of each data file ─▶ positions ─▶ Deletes
+//!                       │     └─ keys ─ KeyIndex of each data file ─▶ positions ─▶ Deletes
+//!                    Capture ─▶ Lineage: source tables, their shapes and snapshots ─▶ doubts, Review
 //! ```
 
+mod capture;
 mod changes;
 mod deletes;
 mod event;
 mod failed_rows;
 pub(crate) mod index;
+pub(crate) mod info;
+mod lineage;
+mod repair;
+mod review;
+mod shape;
+mod snapshot;
 mod source;
 
+pub use capture::{Capture, PartitionState};
 pub use changes::{Changes, Donor};
 pub use deletes::{Deletes, Deletion, Positions};
-pub use event::{Event, RecordId};
+pub use event::{Event, EventReader, RecordId};
 pub use failed_rows::FailedRows;
 pub use index::{Copied, KeyHash, KeyIndex, KeyKind, RowId};
-pub use source::{CdcSource, Refusal};
+pub use info::SourceInfo;
+pub(crate) use lineage::Lineage;
+pub use repair::{RepairRefusal, repair_advice};
+pub use review::Review;
+pub(crate) use source::CdcSource;
+pub use source::Refusal;

@@ -46,8 +46,8 @@ pub use iceberg::manifest::{data_files, listed_runs};
 pub use iceberg::manifest_list::listed_manifests;
 pub use keyed::FailedRows;
 pub use keyed::{
-    CdcSource, Changes, Copied, Deletes, Deletion, Donor, Event, KeyHash, KeyIndex, KeyKind, Positions,
-    RecordId, Refusal, RowId,
+    Capture, Changes, Copied, Deletes, Deletion, Donor, Event, EventReader, KeyHash, KeyIndex, KeyKind,
+    PartitionState, Positions, RecordId, Refusal, RepairRefusal, Review, RowId, SourceInfo, repair_advice,
 };
 pub use merge::Merge;
 pub use period::Partitioning;

@@ -36,3 +36,9 @@ pub const MANIFEST_FILES_MAX: usize = 1_000;
 pub const TEXT_BOUND_BYTES_MAX: usize = 64;
 /// Columns with counts and bounds in a manifest.
 pub const BOUNDED_COLUMNS_MAX: usize = 100;
+/// Source tables whose changes are in one topic.
+pub const SOURCE_TABLES_MAX: usize = 10_000;
+/// Different lists of columns among these tables.
+pub const SOURCE_SHAPES_MAX: usize = 100;
+/// Keys of a source table that wait for their next event after an update without the row. Further ones need a repair.
+pub const OUTDATED_KEYS_MAX: usize = 1_000;

@@ -12,6 +12,7 @@ use carnax_schema::{Decoded, Field, Type, Value};
 pub use self::connect::{ChangeEvent, Operation, Unwrapper};
 use self::key::identity;
 pub use self::key::{KeyValue, Undecodable};
+use crate::keyed::info::SourceInfo;
 use crate::scalar::{Levels, Scalar};
 
 /// The column for a decoded value that is not a struct.
@@ -42,6 +43,8 @@ pub struct Record<'a> {
     pub decoded_key: Option<&'a Decoded>,
     /// What it does to the row of its key.
     pub operation: Operation,
+    /// Where a change event comes from.
+    pub source: Option<&'a SourceInfo>,
     /// See [`ChangeEvent::time_us`].
     pub event_time_us: Option<i64>,
     /// See [`ChangeEvent::unchanged_fields`]. They are an error of the row unless they are inherited.

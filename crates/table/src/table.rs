@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::iceberg::manifest_list::Manifest;
 use crate::iceberg::metadata::{Metadata, Schema, Snapshot};
 use crate::iceberg::relative_path;
-use crate::keyed::CdcSource;
+use crate::keyed::{CdcSource, Lineage};
 use crate::merge::Merge;
 use crate::period::Partitioning;
 use crate::rewrite_state::Rewrite;
@@ -22,6 +22,8 @@ const PROGRESS_V1: &str = "carnax.export.v1";
 const PROGRESS_V2: &str = "carnax.export.v2";
 /// The table property with the [`History`] of the current columns.
 const HISTORY_KEY: &str = "carnax.columns.v1";
+/// The table property with the [`Lineage`]. Version 0.4 keeps it, unlike an unknown part of the progress.
+const LINEAGE_KEY: &str = "carnax.source.v1";
 
 /// One version of a table.
 #[derive(Debug, Clone, PartialEq)]
@@ -56,6 +58,8 @@ pub(crate) struct Progress {
     /// Whether new manifests have the sizes of columns.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_sizes: bool,
+    #[serde(skip)]
+    pub lineage: Option<Lineage>,
     #[serde(skip)]
     pub is_v2: bool,
 }
@@ -112,7 +116,10 @@ impl Table {
         let is_v2 = metadata.properties.contains_key(PROGRESS_V2);
         let progress = metadata.properties.remove(progress_key(is_v2));
         let progress = progress.ok_or_else(|| Error::invalid(format!("metadata without {PROGRESS_V2}")))?;
-        let progress = Progress { is_v2, ..serde_json::from_str(&progress).map_err(Error::invalid)? };
+        let lineage = metadata.properties.remove(LINEAGE_KEY).map(|lineage| serde_json::from_str(&lineage));
+        let lineage = lineage.transpose().map_err(Error::invalid)?;
+        let progress =
+            Progress { is_v2, lineage, ..serde_json::from_str(&progress).map_err(Error::invalid)? };
         let schema =
             metadata.schemas.last_mut().ok_or_else(|| Error::invalid("metadata without a schema"))?;
         if let Some(history) = metadata.properties.remove(HISTORY_KEY) {
@@ -132,6 +139,9 @@ impl Table {
         let history = &self.columns().history;
         if *history != History::default() {
             file["properties"][HISTORY_KEY] = serde_json::json!(history).to_string().into();
+        }
+        if let Some(lineage) = &self.progress.lineage {
+            file["properties"][LINEAGE_KEY] = serde_json::json!(lineage).to_string().into();
         }
         file.to_string().into_bytes()
     }
@@ -176,16 +186,6 @@ impl Table {
     pub fn with_skipped(mut self, offsets: u64) -> Self {
         self.progress.skipped = self.skipped().saturating_add(offsets);
         self
-    }
-
-    /// What the exported events have shown about their source.
-    pub fn cdc_source(&self) -> CdcSource {
-        self.progress.cdc_source.clone().unwrap_or_default()
-    }
-
-    /// Notes the source after further events.
-    pub fn set_cdc_source(&mut self, source: Option<CdcSource>) {
-        self.progress.cdc_source = source;
     }
 
     /// Whether an export has reached the stable offsets since the table was created or restarted.

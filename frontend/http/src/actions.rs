@@ -44,6 +44,7 @@ const CHANGES: &[Row] = &[
     ("post /v1/queues/{queue}/discard", "queue.discard", &["ids"]),
     ("delete /v1/tables/{topic}", "table.drop", &[]),
     ("post /v1/tables/{topic}/rebuild", "table.rebuild", &[]),
+    ("post /v1/tables/{topic}/repair", "table.repair", &["step", "allow_empty"]),
     ("post /v1/tables/{topic}/rewrite", "table.rewrite", &[]),
     ("post /v1/tables/{topic}/skip-damaged", "table.skip", &[]),
     ("put /v1/mirrors/{mirror}", "mirror.put", &["topics", "exclude", "groups", "forward", "acls"]),

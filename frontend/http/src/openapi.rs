@@ -63,6 +63,7 @@ use modifiers::{AccessToken, OptionalFields, Parameters, Problems, RequiredBodie
         tables::rows::preview,
         tables::preview_rebuild,
         tables::rebuild,
+        tables::repair::repair,
         tables::rewrite::start,
         tables::rewrite::describe,
         tables::skip_damaged,

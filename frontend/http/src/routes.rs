@@ -162,6 +162,7 @@ routes! { API, api_routes:
     delete "/v1/tables/{topic}" Topic(Delete) => tables::drop;
     post "/v1/tables/{topic}/rebuild" Topic(Delete) => tables::rebuild;
     get "/v1/tables/{topic}/rebuild" Topic(Describe) => tables::preview_rebuild;
+    post "/v1/tables/{topic}/repair" Topic(Delete) => tables::repair::repair;
     post "/v1/tables/{topic}/rewrite" Topic(Alter) => tables::rewrite::start;
     get "/v1/tables/{topic}/rewrite" Topic(Describe) => tables::rewrite::describe;
     post "/v1/tables/{topic}/skip-damaged" Topic(Delete) => tables::skip_damaged;

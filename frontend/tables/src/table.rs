@@ -27,6 +27,7 @@ mod plan;
 mod preview;
 mod read;
 mod rebuild;
+mod repair;
 mod rewrite;
 mod turn;
 mod upkeep;
@@ -50,6 +51,7 @@ use files::TableFiles;
 pub use condition::{Condition, TableState};
 pub use erasure::{ErasedRows, KeySearch, RowErasure, StoredKey, Verdict};
 pub use plan::{Plan, explain, list_tables};
+pub use repair::RepairStep;
 pub use turn::Turns;
 
 /// Returns true when an export must take no further records.

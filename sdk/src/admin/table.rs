@@ -93,6 +93,36 @@ pub struct TableRewrite {
     pub errors: u64,
 }
 
+/// A step of [`Admin::repair_table`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(tag = "step", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum TableRepairStep {
+    /// Notes the end of the topic, and lets a stopped export continue. A snapshot of the source must follow.
+    Begin,
+    /// Removes the rows that were not sent since the begin, or else since the start of the last snapshot.
+    Finish {
+        /// Whether it may remove them although no snapshot has sent a row.
+        allow_empty: bool,
+    },
+    /// Declares that the rows are right, and ends a repair that has begun.
+    Accept,
+}
+
+/// A table after a step of its repair.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableRepair {
+    /// Whether workers are still removing rows.
+    pub running: bool,
+    /// The rows that the last repair has removed so far.
+    pub removed_rows: u64,
+    /// The rows of the table.
+    pub rows: u64,
+    /// Whether change events still leave a doubt about the table.
+    pub uncertain: bool,
+}
+
 /// Tables. A topic gets one with the configuration `table.mode=columns`. Its rows outlive deleted records until the table
 /// is rebuilt or dropped.
 impl Admin {
@@ -182,6 +212,19 @@ impl Admin {
         topic: &str,
     ) -> Result<TableDetailsResponse, RequestError> {
         self.send(&table_request(Method::POST, topic, "/skip-damaged")?, true).await?.json()
+    }
+
+    /// Takes a step to make a table with `table.mode=cdc` equal to its source. Not repeated if the outcome is unknown.
+    ///
+    /// # Errors
+    /// `topic_not_found`, `table_not_found`; `conflict` if the table is paused or has another mode, or if its snapshot is
+    /// missing or unfinished; any other [`RequestError`].
+    pub async fn repair_table(
+        &self,
+        topic: &str,
+        step: TableRepairStep,
+    ) -> Result<TableRepair, RequestError> {
+        self.send(&table_request(Method::POST, topic, "/repair")?.json(&step)?, false).await?.json()
     }
 
     /// Removes a table and resets `table.mode`; the topic keeps its records. Not repeated if the outcome is unknown.

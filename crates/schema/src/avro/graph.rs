@@ -177,6 +177,7 @@ impl Graph {
                     aliases: field.aliases.clone(),
                     number: None,
                     default: self.default(field),
+                    source_type: None,
                 };
                 Type::Struct(fields.iter().map(expand).collect())
                     .meaning(Meaning::of_connect(&self.nodes[id].name))

@@ -21,6 +21,13 @@ const RESERVED: [&str; 9] = [
 pub(crate) const TYPE_FIELD: &str = "(type of the value)";
 pub(crate) const SCHEMA_ID_FIELD: &str = "(schema id of the value)";
 pub(crate) const KEY_FIELD: &str = "(decoded key)";
+pub(crate) const SOURCE_FIELD: &str = "(source table)";
+/// Starts the field of a column that gets no further values.
+pub(super) const FORMER_FIELD_PREFIX: &str = "(former column ";
+
+pub(super) fn is_in_records(field: &str) -> bool {
+    of_field(field) == field && !field.starts_with(FORMER_FIELD_PREFIX)
+}
 
 /// The name that the column of a field should have.
 pub(super) fn of_field(field: &str) -> &str {
@@ -28,6 +35,7 @@ pub(super) fn of_field(field: &str) -> &str {
         TYPE_FIELD => "_type",
         SCHEMA_ID_FIELD => "_schema_id",
         KEY_FIELD => "_decoded_key",
+        SOURCE_FIELD => "_source",
         other => other,
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::capture::{Capture, Verdict};
 use super::event::{Event, RecordId};
 use super::index::KeyHash;
-use super::source::{CdcSource, Refusal};
+use super::source::Refusal;
 use crate::record::Operation;
 
 /// Where the value of a field is that an update has left out.
@@ -19,13 +20,13 @@ pub enum Donor {
 /// The sum of some events.
 #[derive(Debug, Default)]
 pub struct Changes {
-    /// The source of the events; `None` without change data capture.
-    pub source: Option<CdcSource>,
+    /// `None` without change data capture.
+    pub capture: Option<Capture>,
     /// Whether all earlier rows are removed.
     pub is_truncated: bool,
     /// `None` if the key is deleted.
     newest: BTreeMap<KeyHash, Option<RecordId>>,
-    /// From the time before the topic was compacted.
+    /// From the time before the topic was compacted, or from a source table without a key.
     keyless: Vec<RecordId>,
     donors: BTreeMap<KeyHash, BTreeMap<String, Donor>>,
     /// The keys whose newest event is older than one that was applied before, with its partition and time.
@@ -33,35 +34,37 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Starts without events. With a source, the keys are [decoded](crate::KeyKind::Decoded).
-    pub fn new(source: Option<CdcSource>) -> Self {
-        Self { source, ..Self::default() }
+    /// Starts without events. With a capture, the keys are [decoded](crate::KeyKind::Decoded).
+    pub fn new(capture: Option<Capture>) -> Self {
+        Self { capture, ..Self::default() }
     }
 
-    /// Adds the next event.
+    /// Adds the next event. Returns false if it belongs to the next export.
     ///
     /// # Errors
     ///
-    /// The reason why the event could make the rows wrong. It has no effect then.
-    pub fn apply(&mut self, event: &Event) -> Result<(), Refusal> {
-        if let Some(source) = &mut self.source
-            && !source.admit(event)?
-        {
-            return Ok(());
-        }
-        let key = event.key.as_ref().map(|key| match self.source {
+    /// The reason why the event could make the rows wrong. It changes no row then.
+    pub fn apply(&mut self, event: &Event) -> Result<bool, Refusal> {
+        let key = event.key.as_ref().map(|key| match self.capture {
             Some(_) => KeyHash::of_identity(key),
             None => KeyHash::in_partition(event.id.0, key),
         });
-        if let (Some(source), Some(key)) = (&self.source, key) {
-            match Some(event.time_us) < source.latest_us {
+        if let Some(capture) = &mut self.capture {
+            match capture.admit(event, key, |key| self.newest.contains_key(key))? {
+                Verdict::Apply => {}
+                Verdict::Skip => return Ok(true),
+                Verdict::Defer => return Ok(false),
+            }
+        }
+        if let (Some(capture), Some(key)) = (&self.capture, key) {
+            match Some(event.time_us) < capture.latest_us {
                 true => self.late.insert(key, (event.id.0, event.time_us)),
                 false => self.late.remove(&key),
             };
         }
         match (event.operation, key) {
             (Operation::Ignore | Operation::Outdated | Operation::Unknown(_), _) => {}
-            (Operation::Truncate, _) => *self = Self { is_truncated: true, ..Self::new(self.source.take()) },
+            (Operation::Truncate, _) => *self = Self { is_truncated: true, ..Self::new(self.capture.take()) },
             (_, None) => self.keyless.push(event.id),
             (Operation::Upsert, Some(key)) => self.upsert(key, event),
             (Operation::Delete, Some(key)) => {
@@ -69,7 +72,7 @@ impl Changes {
                 self.donors.remove(&key);
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// The time from which exported events may have [overtaken](Self::yield_to) these.

@@ -1,8 +1,11 @@
 //! What a record does to a table with keys.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use super::index::KeyKind;
+use super::info::{self, Facts};
+use super::shape::{EventShape, Shapes};
 use crate::record::{Operation, Record};
 
 /// A partition and an offset.
@@ -25,11 +28,50 @@ pub struct Event {
     pub(super) operation: Operation,
     pub(super) key: Option<Box<[u8]>>,
     pub(super) unchanged: Box<[String]>,
+    /// The source table that its envelope names.
+    pub(super) table: Option<Arc<str>>,
+    pub(super) facts: Option<Facts>,
+    /// The run of the connector.
+    pub(super) run: Option<u64>,
+    pub(super) shape: Option<Arc<EventShape>>,
+}
+
+/// Describes records. Their events share what they have in common.
+#[derive(Debug)]
+pub struct EventReader {
+    kind: KeyKind,
+    shapes: Shapes,
+    last_table: Arc<str>,
+}
+
+impl EventReader {
+    /// With [`KeyKind::Decoded`], the records are change events.
+    pub fn new(kind: KeyKind) -> Self {
+        Self { kind, shapes: Shapes::new(), last_table: Arc::default() }
+    }
+
+    /// Describes a record.
+    pub fn read(&mut self, record: &Record<'_>) -> Event {
+        let mut event = Event::new(record, self.kind);
+        if let Some(source) = record.source.filter(|source| !source.table.is_empty()) {
+            if *self.last_table != source.table {
+                self.last_table = source.table.as_str().into();
+                event.weight += source.table.len();
+            }
+            event.table = Some(Arc::clone(&self.last_table));
+        }
+        if self.kind == KeyKind::Decoded {
+            (event.run, event.shape) = (info::run(record.headers), self.shapes.of(record));
+            // Only this event and the reader have a shape that is new.
+            let new = event.shape.as_ref().filter(|shape| Arc::strong_count(shape) <= 2);
+            event.weight += new.map_or(0, |shape| shape.bytes());
+        }
+        event
+    }
 }
 
 impl Event {
-    /// Describes a record.
-    pub fn new(record: &Record<'_>, kind: KeyKind) -> Self {
+    fn new(record: &Record<'_>, kind: KeyKind) -> Self {
         let key: Option<Box<[u8]>> = match kind {
             KeyKind::Bytes => record.key.map(Box::from),
             KeyKind::Decoded => record.identity().map(Box::from),
@@ -45,6 +87,10 @@ impl Event {
             operation: record.operation,
             key,
             unchanged,
+            table: None,
+            facts: record.source.map(|source| source.facts),
+            run: None,
+            shape: None,
         }
     }
 

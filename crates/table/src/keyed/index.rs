@@ -13,6 +13,7 @@ use std::ops::Range;
 
 use carnax_core::offset::ByteRange;
 use carnax_core::record::key_hash;
+use serde::{Deserialize, Serialize};
 
 const PREFIX_BYTES: usize = 4;
 const ENTRY_BYTES: usize = 12;
@@ -20,7 +21,7 @@ const ENTRY_BYTES: usize = 12;
 const SPAN_ENTRIES_MAX: usize = 10_000;
 
 /// 96 bits of the hash of a key.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyHash([u32; 3]);
 
 /// Which records have the same key.

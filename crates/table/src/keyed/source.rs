@@ -5,43 +5,50 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::event::Event;
+use super::info::Action;
 use crate::json;
+use crate::limits::{SOURCE_SHAPES_MAX, SOURCE_TABLES_MAX};
 use crate::record::Operation;
 
 /// The fields of a key that are compared, and the characters of their names. Databases allow fewer.
 const KEY_FIELDS_MAX: usize = 64;
 const KEY_NAME_CHARS_MAX: usize = 256;
 const NULL: &str = "null";
+/// The key of a source table that has none.
+const NO_KEY: (&str, &str) = ("no", "key");
 
-/// Stored with each version of a table.
+/// The key and the order of the events of one source table.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CdcSource {
+pub(crate) struct CdcSource {
     /// The name and the JSON type of each field of the keys, sorted; empty before the first key.
     key: Vec<(String, String)>,
     /// The latest time of an insert or update in each partition.
     times_us: BTreeMap<u32, i64>,
     /// The partition and the time of the last truncate.
     truncate: Option<(u32, i64)>,
-    /// The latest time in any envelope.
+    /// The latest time in any envelope of the topic; set only for the first source table.
     pub(super) latest_us: Option<i64>,
 }
 
-/// Why an event cannot be applied, and the remedy.
+/// Why an event cannot be applied, and the remedy unless that is a repair.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Refusal {
     #[error("change without a key; give the source table a primary key, or set message.key.columns")]
     NoKey,
-    #[error("key changed: expected ({expected}), actual ({actual}); copy the source table again")]
+    #[error("key changed: expected ({expected}), actual ({actual})")]
     KeyChanged { expected: String, actual: String },
     #[error("truncate arrived after later changes in partition {0}; rebuild the table")]
     LateTruncate(u32),
-    #[error(
-        "unknown order of a truncate and a change in partition {0} at the same time; copy the source table again"
-    )]
+    #[error("unknown order of a truncate and a change in partition {0} at the same time")]
     SameTime(u32),
     #[error("change not understood: {0}; send Debezium's events, or use table.mode=columns")]
     NotUnderstood(&'static str),
+    #[error(
+        "too many source tables: limit {SOURCE_TABLES_MAX}, with {SOURCE_SHAPES_MAX} lists of columns; route them to \
+         several topics"
+    )]
+    TooManySources,
 }
 
 impl CdcSource {
@@ -75,20 +82,40 @@ impl CdcSource {
                 }
             }
         }
-        self.latest_us = self.latest_us.max(event.has_event_time.then_some(time_us));
         Ok(true)
     }
 
-    /// A key with other fields or types would not find the row that it replaces.
+    /// Lets the next event set the fields of the key.
+    pub(super) fn forget_key(&mut self) {
+        self.key.clear();
+    }
+
+    pub(super) fn is_key_field(&self, field: &str) -> bool {
+        self.key.iter().any(|(name, _)| json::string(name).is_some_and(|name| name == field))
+    }
+
+    pub(super) fn has_key_of(&self, event: &Event) -> bool {
+        event.key.as_ref().is_some_and(|key| self.matches(&key_fields(key)))
+    }
+
+    fn matches(&self, actual: &[(&str, &str)]) -> bool {
+        self.key.len() == actual.len()
+            && self.key.iter().zip(actual).all(|((name, kind), (other_name, other_kind))| {
+                name == other_name && (kind == other_kind || kind == NULL || *other_kind == NULL)
+            })
+    }
+
+    /// A key with other fields or types would not find the row that it replaces. A new row needs none.
     fn check_key(&mut self, event: &Event) -> Result<(), Refusal> {
-        let actual = key_fields(event.key.as_ref().ok_or(Refusal::NoKey)?);
+        let actual = match (&event.key, event.facts.map(|facts| facts.action)) {
+            (Some(key), _) => key_fields(key),
+            (None, Some(Action::Insert | Action::Read(_))) => vec![NO_KEY],
+            (None, _) => return Err(Refusal::NoKey),
+        };
         if self.key.is_empty() {
             self.key = actual.iter().map(|(name, _)| ((*name).to_owned(), NULL.to_owned())).collect();
         }
-        let matches = self.key.iter().zip(&actual).all(|((name, kind), (other_name, other_kind))| {
-            name == other_name && (kind == other_kind || kind == NULL || *other_kind == NULL)
-        });
-        if !matches || self.key.len() != actual.len() {
+        if !self.matches(&actual) {
             return Err(Refusal::KeyChanged { expected: describe(&self.key), actual: describe(&actual) });
         }
         for ((_, kind), (_, actual)) in self.key.iter_mut().zip(actual).filter(|((_, kind), _)| kind == NULL)

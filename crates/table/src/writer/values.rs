@@ -9,7 +9,7 @@ use carnax_schema::{Decoded, Type, Value};
 use super::envelope;
 use super::group::{RowGroup, TOP_LEVEL, with_leaves};
 use super::typed::{Place, Route, refuse, routes};
-use crate::columns::{Column, KEY_FIELD, Kind, SCHEMA_ID_FIELD, TYPE_FIELD};
+use crate::columns::{Column, KEY_FIELD, Kind, SCHEMA_ID_FIELD, SOURCE_FIELD, TYPE_FIELD};
 use crate::failure::Cause;
 use crate::json;
 use crate::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, JSON_FIELDS_MAX};
@@ -88,7 +88,7 @@ impl ValueColumns {
         }
     }
 
-    /// Fills `_type`, `_schema_id` and `_decoded_key`, if the table has them.
+    /// Fills `_type`, `_schema_id`, `_source` and `_decoded_key`, if the table has them.
     fn write_origin(&mut self, group: &mut RowGroup, record: &Record<'_>) {
         if !record.type_name.is_empty()
             && let Some(field) = self.fields.claim_unused(TYPE_FIELD)
@@ -99,6 +99,11 @@ impl ValueColumns {
             && let Some(field) = self.fields.claim_unused(SCHEMA_ID_FIELD)
         {
             field.write_value(group, &Value::Long(id.into()));
+        }
+        if let Some(source) = record.source.filter(|source| !source.table.is_empty())
+            && let Some(field) = self.fields.claim_unused(SOURCE_FIELD)
+        {
+            field.write_value(group, &Value::String(source.table.clone()));
         }
         if let Some(Decoded { kind, value, .. }) = record.decoded_key
             && self.fields.claim_unused(KEY_FIELD).is_some()

@@ -130,7 +130,9 @@ impl Tables {
             schedule.not_before = table.needs_purge_since_ms().map(Timestamp::from_millis);
         }
         let schedule = TableSchedule {
-            needs_merge: table.rewrite().is_some() || table.next_merge().is_some(),
+            needs_merge: table.rewrite().is_some()
+                || table.review().is_some()
+                || table.next_merge().is_some(),
             expires_from: table.next_expiry(0).map(Timestamp::from_millis),
             needs_compaction: false,
             ..schedule

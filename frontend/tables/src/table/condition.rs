@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use carnax_core::problem::Problem;
 use carnax_core::topic::TableMode;
 use carnax_rpc::{TableFault, TableSummary};
-use carnax_table::{Doubt, Stop, Table};
+use carnax_table::{Doubt, Stop, Table, repair_advice};
 
 use super::Tables;
 use super::plan::Plan;
@@ -94,6 +94,7 @@ pub(super) fn fault(plan: &Plan, table: &Table) -> Option<TableFault> {
 fn cause_of_stop(plan: &Plan, table: &Table, is_readable: bool) -> Option<Doubt> {
     let topic = &plan.topic.name;
     let skip = format!("carnax table skip-damaged {topic}");
+    let advice = repair_advice(topic.as_str());
     let (kind, message, repair) = match table.stop() {
         _ if plan.is_paused() => {
             let mode = if plan.is_cdc { "cdc" } else { "columns" };
@@ -101,11 +102,12 @@ fn cause_of_stop(plan: &Plan, table: &Table, is_readable: bool) -> Option<Doubt>
             ("paused", "the export is paused".to_owned(), resume)
         }
         _ if plan.is_cdc && plan.gap() > 0 && table.committed_ms().is_some() => {
-            ("missed_changes", format!("{} changes left the topic during a pause", plan.gap()), skip)
+            ("missed_changes", format!("{} changes left the topic during a pause", plan.gap()), advice)
         }
         Some(Stop { is_refused: true, partition, message, .. }) => {
             let message = if is_readable { message } else { "a change would make rows wrong" };
-            ("refused_change", format!("in partition {partition}, {message}"), skip)
+            let repair = format!("correct the source or the connector if that is the cause; then {advice}");
+            ("refused_change", format!("in partition {partition}, {message}"), repair)
         }
         Some(Stop { is_refused: false, partition, message, .. }) => (
             "damaged_record",

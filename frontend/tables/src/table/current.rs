@@ -167,7 +167,11 @@ impl Tables {
     }
 
     /// Returns a plan that covers `target`, or one of a paused table; `None` if the time has ended.
-    async fn catch_up(&self, target: &Plan, deadline: Option<Instant>) -> Result<Option<Plan>, Problem> {
+    pub(super) async fn catch_up(
+        &self,
+        target: &Plan,
+        deadline: Option<Instant>,
+    ) -> Result<Option<Plan>, Problem> {
         let deadline = end_of_wait(deadline);
         timeout_at(deadline, Box::pin(self.export_until(target, deadline))).await.ok().transpose()
     }

@@ -6,7 +6,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_rpc::TrimPartition;
-use carnax_table::{Change, OffsetRange, Stop, Table};
+use carnax_table::{Change, OffsetRange, Stop, Table, repair_advice};
 use tokio::time::Instant;
 
 use super::Tables;
@@ -100,12 +100,11 @@ pub(super) fn pending_stop<'a>(table: &'a Table, offsets: &[Offset]) -> Option<&
 /// The error of an export that has reached a damaged batch.
 pub(super) fn stopped_at(plan: &Plan, Damage { partition, problem, .. }: Damage) -> Problem {
     let topic = &plan.topic.name;
-    // A refusal names its own remedy.
-    let remedy = if problem.code == ErrorCode::DamagedBatch { "; restore the object" } else { "" };
-    let detail = format!(
-        "export of {topic}/{partition} stopped: {}{remedy}, or run `carnax table skip-damaged {topic}`",
-        problem.detail
-    );
+    let remedy = match problem.code {
+        ErrorCode::DamagedBatch => format!("restore the object, or run `carnax table skip-damaged {topic}`"),
+        _ => format!("to repair the table, {}", repair_advice(topic.as_str())),
+    };
+    let detail = format!("export of {topic}/{partition} stopped: {}; {remedy}", problem.detail);
     Problem { code: ErrorCode::DamagedBatch, detail, ..problem }
 }
 
@@ -116,9 +115,9 @@ pub(super) fn check_gap(plan: &Plan, table: &Table) -> Result<(), Problem> {
     }
     let topic = &plan.topic.name;
     let detail = format!(
-        "export of {topic} stopped: {} changes left the topic during a pause; copy the source table again, or run \
-         `carnax table skip-damaged {topic}`",
-        plan.gap()
+        "export of {topic} stopped: {} changes left the topic during a pause; {}",
+        plan.gap(),
+        repair_advice(topic.as_str())
     );
     Err(Problem::new(ErrorCode::DamagedBatch, detail))
 }

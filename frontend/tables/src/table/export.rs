@@ -39,7 +39,7 @@ impl Tables {
         let stored = self.metadata(plan, plan.table.version).await?;
         let table = if plan.is_rebuilding() && stored.totals().rows == 0 {
             // No reader has seen its columns, so they can still take other types.
-            stored.restarted(stored.location()).with_skipped(stored.skipped())
+            stored.restarted(stored.location()).with_skipped(stored.skipped()).with_source_of(&stored)
         } else {
             Table::clone(&stored)
         };

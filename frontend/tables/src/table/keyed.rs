@@ -4,6 +4,7 @@
 //! events     read the next records, and keep the newest of each key
 //! lookup     find the rows of these keys in the key indexes of the data files
 //! unchanged  get the values that updates have left out
+//! review     find the rows of truncated source tables, and those that keep a doubt alive
 //! deletes    at the table commit, write the positions of those rows to delete files
 //! purge      later, a worker copies data files without their deleted rows
 //! ```
@@ -12,14 +13,16 @@ mod deletes;
 mod events;
 mod lookup;
 mod purge;
+mod review;
 mod unchanged;
 
 use carnax_core::problem::Problem;
 use carnax_frontend_base::cpu_bound::compute;
-use carnax_table::{Change, Reason, Table};
+use carnax_table::{Capture, Change, Reason, Table};
 use futures::future::try_join;
 
 use self::events::Events;
+use self::review::StoredRows;
 use self::unchanged::Unchanged;
 use super::commit::Progress;
 use super::convert::{Converter, Selection};
@@ -47,21 +50,26 @@ impl Tables {
         let mut incomplete_max = INCOMPLETE_MAX;
         loop {
             let events = Events::new(self, plan, converter);
-            let (changes, ranges) = Box::pin(events.sum(table, incomplete_max, is_late)).await?;
+            let (mut changes, ranges) = Box::pin(events.sum(table, incomplete_max, is_late)).await?;
             let stop = converter.damage.take();
             let (keys, records, donors) =
                 compute(|| (changes.keys(), changes.records(), changes.donor_records()));
             let mut surveyed = [&records[..], &donors].concat();
             compute(|| surveyed.sort_unstable());
             converter.selection = Selection::Records(surveyed);
-            let (columns, _) = converter.survey(table.columns(), &ranges, None).await?;
+            let capture = changes.capture.take();
+            let known = capture.as_ref().map_or(table.columns(), Capture::columns);
+            let (mut columns, _) = converter.survey(known, &ranges, None).await?;
+            if let Some(capture) = &capture {
+                columns = capture.complete(columns);
+            }
             if Box::pin(self.widen(plan, &columns)).await? {
                 return Ok(None);
             }
 
             let (removed, kept) = stored.split_at(if changes.is_truncated { stored.len() } else { 0 });
             let found = Box::pin(self.find_rows(plan, table, kept, &keys));
-            let (found, deletes) = try_join(found, self.files.deletes(plan.table.id, table)).await?;
+            let (mut found, deletes) = try_join(found, self.files.deletes(plan.table.id, table)).await?;
             let mut reader = LogReader::new(self, plan, &ranges);
             let mut unchanged = Unchanged::new(&changes, &columns);
             unchanged.read_rows(&self.files, plan, &found).await?;
@@ -80,10 +88,14 @@ impl Tables {
                 return Err(damage.problem);
             }
 
+            if let Some(mut capture) = capture {
+                let rows = StoredRows { plan, table, runs: kept, deletes: &deletes };
+                Box::pin(self.review_export(rows, &mut capture, &mut found)).await?;
+                capture.finish(table);
+            }
             let mut progress = Progress::resumed(plan);
             progress.advance(&reader);
             progress.deletions = found.iter().map(|found| found.deletion(plan, &deletes)).collect();
-            table.set_cdc_source(changes.source);
             let (runs, removed) = (output.runs, removed.to_vec());
             let change = match removed.is_empty() && found.is_empty() {
                 true => Change::Append { columns, runs, skipped: 0 },

@@ -29,7 +29,8 @@ impl Tables {
                 // The other work would make it start again.
                 return exported;
             }
-            let exported = exported.and(rewritten.map(drop));
+            let reviewed = Box::pin(self.continue_review(&plan, is_late)).await;
+            let exported = exported.and(rewritten.map(drop)).and(reviewed.map(drop));
             let expired = self.expire(&plan).await.and(self.purge(&plan, is_late).await);
             if plan.compacted && (plan.is_paused() || exported.is_err() && is_overdue(&plan)) {
                 let plan = self.plan_again(&plan).await?;

@@ -8,7 +8,7 @@ use carnax_core::record::Record;
 use carnax_core::topic::TableMode;
 use carnax_frontend_base::metadata_client::schemas::{Resolved, Schemas, frame, key_frame};
 use carnax_schema::{Decoded, Format, Frame, KEY_HEADER, Schema, SchemaId, ValueError};
-use carnax_table::{Columns, Content, Operation, Unwrapper};
+use carnax_table::{Columns, Content, Operation, SourceInfo, Unwrapper};
 
 use super::plan::Plan;
 use super::read::LogReader;
@@ -90,12 +90,13 @@ impl<'a> ValueSchemas<'a> {
         row.decoded_key = key.as_ref().and_then(|key| key.as_ref().ok());
         let Some(value) = row.value else { return Some(convert(row)) };
         row.schema_id = value_frame.and_then(|frame| Some(self.resolved.get(frame.id)?.id));
-        let mut unchanged_fields = Vec::new();
+        let (mut unchanged_fields, mut source) = (Vec::new(), None);
         let reading = match value_frame
             .map(|frame| self.read_frame(&frame))
             .unwrap_or_else(|| self.read_plain(value))
         {
             Reading::Decoded(decoded) | Reading::Declared(decoded) if self.is_cdc => {
+                source = SourceInfo::of(&decoded.value);
                 let event = self.unwrapper.change_event(decoded);
                 (row.operation, row.event_time_us) = (event.operation, event.time_us);
                 unchanged_fields = event.unchanged_fields;
@@ -111,7 +112,7 @@ impl<'a> ValueSchemas<'a> {
             }
             reading => reading,
         };
-        row.unchanged_fields = &unchanged_fields;
+        (row.unchanged_fields, row.source) = (&unchanged_fields, source.as_ref());
         row.content = match &reading {
             Reading::Plain => Content::Plain,
             Reading::Decoded(Decoded { name, kind, value }) => {

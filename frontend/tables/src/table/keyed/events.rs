@@ -12,7 +12,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_rpc::FetchFrom;
-use carnax_table::{Changes, Event, KeyKind, OffsetRange, Table};
+use carnax_table::{Capture, Changes, Event, EventReader, KeyKind, OffsetRange, PartitionState, Table};
 
 use crate::table::convert::{Converter, Selection, TIME_CHECK_RECORDS};
 use crate::table::plan::Plan;
@@ -28,6 +28,7 @@ pub(super) struct Events<'a, 'b> {
     tables: &'a Tables,
     plan: &'a Plan,
     converter: &'a mut Converter<'b>,
+    reader: EventReader,
     queues: BTreeMap<u32, Queue>,
     /// The weight of all events that were read.
     weight: usize,
@@ -46,7 +47,15 @@ impl<'a, 'b> Events<'a, 'b> {
             (unread.partition, Queue { start: unread.start, events: VecDeque::new(), unread })
         };
         converter.selection = Selection::Events;
-        Self { tables, plan, converter, queues: plan.backlog().into_iter().map(queue).collect(), weight: 0 }
+        let reader = EventReader::new(if plan.is_cdc { KeyKind::Decoded } else { KeyKind::Bytes });
+        Self {
+            tables,
+            plan,
+            converter,
+            reader,
+            queues: plan.backlog().into_iter().map(queue).collect(),
+            weight: 0,
+        }
     }
 
     /// Returns the effect of the next records, and their offsets. The converter notes a record at which they end early.
@@ -56,7 +65,7 @@ impl<'a, 'b> Events<'a, 'b> {
         incomplete_max: usize,
         is_late: IsLate<'_>,
     ) -> Result<(Changes, Vec<OffsetRange>), Problem> {
-        let mut changes = Changes::new(self.plan.is_cdc.then(|| table.cdc_source()));
+        let mut changes = Changes::new(self.plan.is_cdc.then(|| capture(self.plan, table)));
         let mut backlog = self.plan.backlog();
         // If there is no time for all, each partition gets its turn as its backlog grows.
         backlog.sort_by_key(|range| Reverse(range.end - range.start));
@@ -100,7 +109,7 @@ impl<'a, 'b> Events<'a, 'b> {
             range.start = start.max(range.end.saturating_sub(OVERTAKING_OFFSETS_MAX));
         }
         let mut compare = |record: &carnax_table::Record<'_>| {
-            changes.yield_to(&Event::new(record, KeyKind::Decoded));
+            changes.yield_to(&self.reader.read(record));
             Ok(Continue(()))
         };
         // Damage in exported records stops nothing.
@@ -122,7 +131,6 @@ impl<'a, 'b> Events<'a, 'b> {
         weight: usize,
         is_late: IsLate<'_>,
     ) -> Result<(), Problem> {
-        let kind = if self.plan.is_cdc { KeyKind::Decoded } else { KeyKind::Bytes };
         let weight_max = self.weight + weight;
         let mut reader = LogReader::new(self.tables, self.plan, ranges);
         let mut records: u64 = 0;
@@ -131,7 +139,7 @@ impl<'a, 'b> Events<'a, 'b> {
             if self.weight >= weight_max || records.is_multiple_of(TIME_CHECK_RECORDS) && is_late() {
                 return Ok(Break(()));
             }
-            let event = Event::new(record, kind);
+            let event = self.reader.read(record);
             self.weight += event.weight;
             self.queues.entry(record.partition).and_modify(|queue| event.enqueue(&mut queue.events));
             Ok(Continue(()))
@@ -151,9 +159,13 @@ impl<'a, 'b> Events<'a, 'b> {
             if changes.incomplete_count() >= incomplete_max {
                 return false;
             }
-            if let Err(refusal) = changes.apply(&queue.events[0]) {
-                self.converter.damage = Some(Damage::refused(queue.events[0].id, &refusal));
-                return false;
+            match changes.apply(&queue.events[0]) {
+                Ok(true) => {}
+                Ok(false) => return false,
+                Err(refusal) => {
+                    self.converter.damage = Some(Damage::refused(queue.events[0].id, &refusal));
+                    return false;
+                }
             }
             queue.events.pop_front();
             if self.plan.is_cdc && queue.needs_read() {
@@ -173,4 +185,14 @@ impl Queue {
     fn head(&self) -> Option<Reverse<(i64, u32)>> {
         self.events.front().map(|event| Reverse((event.time_us, self.unread.partition)))
     }
+}
+
+fn capture(plan: &Plan, table: &Table) -> Capture {
+    let partitions = Vec::from_iter(plan.partitions.iter().map(|own| PartitionState {
+        log_start: own.log_start.0,
+        exported: own.exported.0,
+        stable: own.stable.0,
+        clean_until: own.clean_until.0,
+    }));
+    Capture::new(table, plan.topic.name.as_str(), &partitions, plan.config.retention.is_some())
 }

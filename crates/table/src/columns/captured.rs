@@ -1,0 +1,93 @@
+//! How change data capture follows the columns of its source.
+
+use carnax_schema::{Field, Type};
+
+use super::column::{Column, Kind};
+use super::names::{self, FORMER_FIELD_PREFIX, SOURCE_FIELD};
+use super::notes::Notes;
+use super::primitive::Primitive;
+use super::{Columns, Evolution};
+use crate::limits::COLUMN_NAME_BYTES_MAX;
+
+impl Columns {
+    /// `_source`.
+    pub(crate) fn source_column(&self) -> Option<&Column> {
+        self.of_field(SOURCE_FIELD)
+    }
+
+    pub(crate) fn has_field(&self, field: &str) -> bool {
+        self.of_field(field).is_some()
+    }
+
+    /// The name of a field in queries.
+    pub(crate) fn name_of<'a>(&'a self, field: &'a str) -> &'a str {
+        self.of_field(field).map_or(field, |column| &column.name)
+    }
+
+    /// The fields of records that have a column.
+    pub(crate) fn declared_fields(&self) -> impl Iterator<Item = &str> {
+        self.values.iter().map(Column::field).filter(|field| names::is_in_records(field))
+    }
+
+    /// The fields that were added with a default after the first schema, whose columns precede `_type`.
+    pub(crate) fn defaulted_fields(&self) -> impl Iterator<Item = &str> {
+        let later = self.values.iter().skip_while(|column| column.field() != names::TYPE_FIELD);
+        later.filter(|column| column.notes.default.is_some()).map(Column::field)
+    }
+
+    /// Whether the first column of a field has a type, or can be widened for it.
+    pub(crate) fn can_become(&self, field: &str, kind: &Type) -> bool {
+        self.of_field(field).is_none_or(|column| can_become(column, kind))
+    }
+
+    /// Renames the columns of a field and gives them no further values, so that the field gets a new one. A requested
+    /// rewrite drops them once they are empty.
+    pub(crate) fn set_aside(&mut self, field: &str) {
+        while let Some(position) = self.values.iter().position(|column| column.takes(field)) {
+            let mut column = self.values.remove(position);
+            let name = names::unique(&format!("{}_former", column.name), &column.kind, &self.values);
+            column.set_name(name, &format!("{FORMER_FIELD_PREFIX}{})", column.id));
+            column.notes = Notes::default();
+            self.values.insert(position, column);
+        }
+    }
+
+    /// Returns these columns without defaults, with those for `fields`, and with `_source` if that is wanted.
+    pub(crate) fn for_changes(mut self, fields: &[Field], has_source: bool) -> Self {
+        let mut evolution = Evolution::new(&self.values, self.last_id(), false);
+        for field in fields.iter().filter(|field| field.name.len() <= COLUMN_NAME_BYTES_MAX) {
+            evolution.require(&mut self.values, field, 0);
+        }
+        if has_source {
+            evolution.require(&mut self.values, &Field::new(SOURCE_FIELD, Type::String), 0);
+        }
+        self.values.iter_mut().for_each(|column| column.notes.default = None);
+        self
+    }
+
+    fn of_field(&self, field: &str) -> Option<&Column> {
+        self.values.iter().find(|column| column.takes(field))
+    }
+}
+
+fn can_become(column: &Column, kind: &Type) -> bool {
+    match (&column.kind, kind) {
+        (Kind::List(element), Type::List(item)) => can_become(element, item),
+        (Kind::Map(entry), Type::Map(value)) => can_become(&entry[1], value),
+        (Kind::Primitive(_), _) if column.notes.is_pinned || column.is_undecided() => true,
+        (Kind::Primitive(_), Type::Struct(_) | Type::List(_) | Type::Map(_)) => false,
+        // It would round large values.
+        (Kind::Primitive(Primitive::Float | Primitive::Double), Type::Long) => false,
+        (Kind::Primitive(own), _) if own.is_number() && Primitive::of(kind).is_number() => {
+            column.holds(kind) || column.clone().widen(Primitive::of(kind))
+        }
+        (Kind::Primitive(own), _) => *own == Primitive::of_new_column(kind),
+        _ => column.holds(kind),
+    }
+}
+
+impl Primitive {
+    pub(crate) fn is_number(self) -> bool {
+        matches!(self, Self::Int | Self::Long | Self::Float | Self::Double | Self::Decimal { .. })
+    }
+}

@@ -1,0 +1,423 @@
+//! Follows the change events of one export, and keeps the [`Lineage`] of the table current.
+//!
+//! An event that sets a mark or truncates one of several source tables starts an export. So all rows below the mark are in
+//! the stored files, where a [`Review`] finds them.
+
+mod migration;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::event::Event;
+use super::index::KeyHash;
+use super::info::{Action, Database, Marker};
+use super::lineage::{FIRST, Lineage, Loss, Mark, SourceTable, is_below};
+use super::review::{REVIEW_DIVISOR, Review};
+use super::shape::EventShape;
+use super::snapshot::Snapshot;
+use super::source::Refusal;
+use crate::columns::Columns;
+use crate::limits::{OUTDATED_KEYS_MAX, SOURCE_TABLES_MAX};
+use crate::record::Operation;
+use crate::table::Table;
+
+/// The offsets of a partition at the start of an export.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PartitionState {
+    /// The first offset in the log.
+    pub log_start: u64,
+    /// The first offset that is not exported.
+    pub exported: u64,
+    /// The end of the backlog.
+    pub stable: u64,
+    /// Below this offset, key compaction has removed records.
+    pub clean_until: u64,
+}
+
+/// The state of change data capture during an export.
+#[derive(Debug)]
+pub struct Capture {
+    lineage: Lineage,
+    topic: String,
+    columns: Columns,
+    /// The rows in the stored files that no truncate of the whole table has removed.
+    stored_rows: u64,
+    start: Mark,
+    next: Mark,
+    /// The latest time in any envelope.
+    pub(super) latest_us: Option<i64>,
+    /// Whether compaction may have removed events of the backlog.
+    is_compacted: bool,
+    /// Whether rows expire, so that an update may find none.
+    has_expiry: bool,
+    /// The partitions whose next event follows lost records.
+    after_gap: BTreeSet<u32>,
+    /// Whether it has admitted an event other than a truncate.
+    has_changes: bool,
+    /// The source tables whose stored rows are removed, unless that is all rows.
+    truncated: BTreeSet<String>,
+    /// The keys that have a stored row unless a snapshot is missing, with their source tables.
+    expected: BTreeMap<KeyHash, Arc<str>>,
+    /// The shape of the last event that becomes no row, and is therefore not surveyed.
+    unsurveyed: Option<Arc<EventShape>>,
+    needs_review: bool,
+}
+
+/// What happens with an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Apply,
+    /// It has no effect on the changes of keys.
+    Skip,
+    /// It belongs to the next export.
+    Defer,
+}
+
+impl Capture {
+    /// Continues after the last export of a table.
+    pub fn new(table: &Table, topic: &str, partitions: &[PartitionState], has_expiry: bool) -> Self {
+        let mut lineage = table.lineage_or_new();
+        if !std::mem::replace(&mut lineage.has_begun, true) && partitions.iter().any(|own| own.log_start > 0)
+        {
+            lineage.lose_records();
+        }
+        let start: Mark = partitions.iter().map(|own| own.exported.max(own.log_start)).collect();
+        let follows_gap = |own: &PartitionState| (own.exported.max(1)..own.stable).contains(&own.log_start);
+        let after_gap = (0..).zip(partitions).filter(|(_, own)| lineage.has_new_gap && follows_gap(own));
+        let after_gap = after_gap.map(|(partition, _)| partition).collect();
+        let first = lineage.table(FIRST);
+        if !first.causes.is_empty() {
+            first.marks.migration.get_or_insert_with(|| start.clone());
+        }
+        Self {
+            latest_us: first.checks.latest_us,
+            lineage,
+            topic: topic.to_owned(),
+            columns: table.columns().clone(),
+            stored_rows: table.visible_totals().rows,
+            next: start.clone(),
+            start,
+            is_compacted: partitions.iter().any(|own| own.clean_until > own.exported.max(own.log_start)),
+            has_expiry,
+            after_gap,
+            has_changes: false,
+            truncated: BTreeSet::new(),
+            expected: BTreeMap::new(),
+            unsurveyed: None,
+            needs_review: false,
+        }
+    }
+
+    /// The columns from which the survey starts.
+    pub fn columns(&self) -> &Columns {
+        &self.columns
+    }
+
+    /// Adjusts the result of the survey. A default is that of future rows, so it says nothing about other ones.
+    pub fn complete(&self, surveyed: Columns) -> Columns {
+        let fields = self.unsurveyed.as_ref().map_or(&[][..], |shape| &shape.fields);
+        surveyed.for_changes(fields, self.lineage.has_several_tables())
+    }
+
+    /// The review that finds the stored rows of truncated source tables.
+    pub fn truncation(&self) -> Option<Review> {
+        (!self.truncated.is_empty()).then(|| Review::truncating(&self.lineage, &self.truncated, &self.start))
+    }
+
+    /// Takes the keys of the stored rows that the export replaces, and returns the review that is due.
+    pub fn note_replaced(&mut self, keys: impl Iterator<Item = KeyHash>) -> Option<Review> {
+        let mut replaced = 0;
+        for key in keys {
+            self.expected.remove(&key);
+            replaced += 1;
+        }
+        for key in std::mem::take(&mut self.expected).into_values() {
+            self.lineage.table(&key).loss.get_or_insert(Loss::Snapshot);
+        }
+        let lineage = &mut self.lineage;
+        lineage.rows_until_review = lineage.rows_until_review.saturating_sub(replaced);
+        let is_due = match &lineage.review {
+            Some(running) => self.needs_review && !running.removes,
+            None => self.needs_review || replaced > 0 && lineage.rows_until_review == 0,
+        };
+        if !is_due || lineage.has_unfinished_snapshot() {
+            return None;
+        }
+        let review = Some(Review::new(lineage, Some(&self.start))).filter(|review| !review.is_empty())?;
+        (lineage.rows_until_review, lineage.review) = (self.stored_rows / REVIEW_DIVISOR, None);
+        Some(review)
+    }
+
+    /// Takes a review that has seen all stored rows which the export keeps.
+    pub fn conclude(&mut self, review: &Review) {
+        review.conclude(&mut self.lineage);
+    }
+
+    /// Leaves a review to the workers.
+    pub fn delegate(&mut self, review: Review) {
+        self.lineage.review = Some(review);
+    }
+
+    /// Stores the state after the export in the table.
+    pub fn finish(mut self, table: &mut Table) {
+        self.lineage.table(FIRST).checks.latest_us = self.latest_us;
+        self.lineage.has_new_gap = !self.after_gap.is_empty();
+        table.set_lineage(self.lineage);
+    }
+
+    /// Notes the next event. `has_event` says whether the export has an earlier one of a key.
+    pub(super) fn admit(
+        &mut self,
+        event: &Event,
+        key: Option<KeyHash>,
+        has_event: impl Fn(&KeyHash) -> bool,
+    ) -> Result<Verdict, Refusal> {
+        let source = self.source_of(event)?;
+        let table = self.lineage.table(&source);
+        let is_late = event.has_event_time
+            && table
+                .latest
+                .is_some_and(|(partition, time_us)| partition != event.id.0 && event.time_us <= time_us);
+        let starts_snapshot = starts_snapshot(table, event, is_late);
+        let follows_rows = starts_snapshot && table.latest.is_some();
+        let is_partial_truncate = event.operation == Operation::Truncate && self.lineage.has_several_tables();
+        if self.has_changes && (follows_rows || is_partial_truncate)
+            || !self.migrate(&source, event, is_late)?
+        {
+            return Ok(Verdict::Defer);
+        }
+        self.follow_snapshot(&source, event, starts_snapshot, is_late);
+        let mut verdict = self.check(&source, event, starts_snapshot)?;
+        if verdict == Verdict::Apply && event.operation == Operation::Truncate {
+            verdict = self.truncate(&source, event);
+        } else if verdict == Verdict::Apply {
+            self.has_changes = true;
+            let expects_row = self.follow_change(&source, event, key, is_late);
+            if let Some(key) = key.filter(|key| expects_row && !has_event(key)) {
+                self.expected.insert(key, Arc::clone(&source));
+            }
+        }
+        if event.has_event_time && !is_late {
+            self.lineage.table(&source).latest = Some((event.id.0, event.time_us));
+        }
+        if let Some(next) = self.next.get_mut(event.id.0 as usize) {
+            *next = event.id.1 + 1;
+        }
+        if event.operation != Operation::Upsert && event.shape.is_some() && !is_late {
+            self.unsurveyed.clone_from(&event.shape);
+        }
+        self.latest_us = self.latest_us.max(event.has_event_time.then_some(event.time_us));
+        self.after_gap.remove(&event.id.0);
+        Ok(verdict)
+    }
+
+    /// The key of the event's source table, which it adds if that is new.
+    fn source_of(&mut self, event: &Event) -> Result<Arc<str>, Refusal> {
+        let lineage = &mut self.lineage;
+        let Some(name) = &event.table else {
+            // A tombstone names no table, but has the key of one.
+            let mut tables = lineage.tables.iter().filter(|_| lineage.has_several_tables());
+            let fitting = tables.find(|(_, table)| table.checks.has_key_of(event));
+            return Ok(fitting.map_or_else(Arc::default, |(key, _)| key.as_str().into()));
+        };
+        if lineage.first.is_empty() {
+            lineage.first = name.to_string();
+        }
+        if lineage.key(name) == FIRST {
+            return Ok(Arc::default());
+        }
+        if !lineage.tables.contains_key(&**name) {
+            if lineage.tables.len() >= SOURCE_TABLES_MAX {
+                return Err(Refusal::TooManySources);
+            }
+            if let Some(repair) = &mut lineage.repair {
+                repair
+                    .waiting
+                    .extend(is_below(&repair.mark, event.id.0, event.id.1).then(|| name.to_string()));
+            }
+        }
+        Ok(Arc::clone(name))
+    }
+
+    /// During a repair, nothing that the snapshot will correct stops the export.
+    fn check(&mut self, source: &str, event: &Event, starts_snapshot: bool) -> Result<Verdict, Refusal> {
+        let (is_empty, is_superseded) = (!self.has_rows(), self.is_superseded(event));
+        let is_repairing = self.lineage.repair.is_some();
+        let table = self.lineage.table(source);
+        let mut result = table.checks.admit(event);
+        if let Err(Refusal::KeyChanged { .. }) = result
+            && (is_empty || starts_snapshot || is_repairing)
+        {
+            table.checks.forget_key();
+            result = table.checks.admit(event);
+            if !(is_empty || starts_snapshot || is_superseded) {
+                self.lose_key(source);
+            }
+        }
+        match result {
+            Ok(true) => Ok(Verdict::Apply),
+            Ok(false) => Ok(Verdict::Skip),
+            Err(_) if is_superseded => Ok(Verdict::Skip),
+            Err(refusal) => Err(refusal),
+        }
+    }
+
+    /// No later event finds the rows so far, so a repair must remove them too.
+    fn lose_key(&mut self, source: &str) {
+        let is_alone = !self.lineage.has_several_tables();
+        let Some(repair) = &mut self.lineage.repair else {
+            self.lineage.table(source).loss = Some(Loss::Key);
+            return;
+        };
+        repair.waiting.insert(source.to_owned());
+        if is_alone {
+            repair.mark.resize(repair.mark.len().max(self.next.len()), 0);
+            repair.mark.iter_mut().zip(&self.next).for_each(|(mark, next)| *mark = (*mark).max(*next));
+        } else {
+            self.lineage.table(source).marks.snapshot = Some(self.next.clone());
+        }
+    }
+
+    fn follow_snapshot(&mut self, source: &str, event: &Event, is_start: bool, is_late: bool) {
+        let Some(facts) = event.facts else { return };
+        let Action::Read(marker) = facts.action else {
+            if let Some(snapshot) = &mut self.lineage.table(source).snapshot {
+                snapshot.is_over |= !is_late;
+            }
+            return;
+        };
+        let is_superseded = self.is_superseded(event);
+        if is_start {
+            let has_history = self.lineage.table(source).latest.is_some() || source == FIRST;
+            if self.has_rows() && has_history && !is_late {
+                self.mark_snapshot(source);
+            }
+            self.note_snapshot(source, event);
+            let table = self.lineage.table(source);
+            (table.snapshot, table.position) = (Some(Snapshot::new((event.run, facts.position))), None);
+        }
+        let is_first = matches!(marker, Marker::FirstOfAll | Marker::First);
+        let table = self.lineage.table(source);
+        let Some(snapshot) = &mut table.snapshot else { return };
+        snapshot.add(marker);
+        snapshot.is_excused |= self.is_compacted || is_superseded;
+        if !is_first && self.after_gap.contains(&event.id.0) && !is_superseded {
+            (snapshot.is_partial, table.loss) = (true, Some(Loss::Records));
+        }
+        let may_be_first = marker == Marker::Last || facts.database == Database::Documents;
+        if !snapshot.is_partial && (is_first || is_start && may_be_first) {
+            (table.is_whole, table.loss) = (true, None);
+            table.outdated.clear();
+        }
+        self.needs_review = true;
+    }
+
+    fn mark_snapshot(&mut self, source: &str) {
+        if self.has_unknown_sources() {
+            self.lineage.is_unattributed = true;
+        } else {
+            self.lineage.table(source).marks.snapshot = Some(self.next.clone());
+        }
+    }
+
+    fn note_snapshot(&mut self, source: &str, event: &Event) {
+        if !self.is_superseded(event)
+            && let Some(repair) = &mut self.lineage.repair
+        {
+            repair.waiting.remove(source);
+        }
+    }
+
+    fn truncate(&mut self, source: &str, event: &Event) -> Verdict {
+        self.note_snapshot(source, event);
+        self.lineage.is_unattributed |= self.has_unknown_sources() && self.has_rows();
+        let table = self.lineage.table(source);
+        let has_history = table.latest.is_some() || source == FIRST;
+        table.excuse();
+        table.end_migration();
+        (table.is_whole, table.marks.snapshot) = (true, None);
+        if self.lineage.has_several_tables() {
+            self.truncated.extend(has_history.then(|| source.to_owned()));
+            // PostgreSQL's snapshot of a partitioned table has the rows of all partitions under its own name.
+            let parent = self.lineage.key(&self.topic);
+            if let Some(parent) = self.lineage.tables.get_mut(parent).filter(|_| parent != source)
+                && parent.position.is_none()
+                && event.facts.is_some_and(|facts| facts.database == Database::Postgres)
+            {
+                (parent.marks.migration, parent.is_ambiguous) = (Some(self.next.clone()), true);
+                self.needs_review = true;
+            }
+            return Verdict::Skip;
+        }
+        self.expected.clear();
+        (self.stored_rows, self.has_changes, self.lineage.is_adopted) = (0, false, false);
+        Verdict::Apply
+    }
+
+    /// Returns whether a key without a row would show that the topic lacks a snapshot.
+    fn follow_change(&mut self, source: &str, event: &Event, key: Option<KeyHash>, is_late: bool) -> bool {
+        let action = event.facts.map(|facts| facts.action);
+        // Rows without their envelope do not show whether they are from a snapshot.
+        if action == Some(Action::Reread) || action.is_none() && event.operation == Operation::Upsert {
+            self.note_snapshot(source, event);
+        }
+        if self.is_superseded(event) {
+            return false;
+        }
+        let may_lack_rows = self.is_compacted || self.has_expiry || self.lineage.repair.is_some();
+        let table = self.lineage.table(source);
+        let is_repeated = !is_late && is_repeated(table, event);
+        let Some(key) = key else {
+            table.loss = table.loss.or(is_repeated.then_some(Loss::Repetition));
+            return false;
+        };
+        if matches!(event.operation, Operation::Upsert | Operation::Delete) {
+            table.outdated.remove(&key);
+        } else if action == Some(Action::Update) && table.outdated.len() < OUTDATED_KEYS_MAX {
+            table.outdated.insert(key);
+        } else if action == Some(Action::Update) {
+            table.loss = Some(Loss::Updates);
+        }
+        matches!(
+            (action, event.operation),
+            (Some(Action::Update), Operation::Upsert) | (Some(Action::Delete), _)
+        ) && !(table.is_whole || table.loss.is_some() || may_lack_rows || is_repeated || is_late)
+    }
+
+    fn has_rows(&self) -> bool {
+        self.stored_rows > 0 || self.has_changes
+    }
+
+    /// Whether a repair will remove the row of the event.
+    fn is_superseded(&self, event: &Event) -> bool {
+        self.lineage.repair.as_ref().is_some_and(|repair| is_below(&repair.mark, event.id.0, event.id.1))
+    }
+
+    /// A topic with another name than its source table may have had several.
+    fn has_unknown_sources(&self) -> bool {
+        let Lineage { is_adopted, first, .. } = &self.lineage;
+        *is_adopted && (self.lineage.has_several_tables() || !first.is_empty() && *first != self.topic)
+    }
+}
+
+fn starts_snapshot(table: &SourceTable, event: &Event, is_late: bool) -> bool {
+    let Some((Action::Read(marker), position)) = event.facts.map(|facts| (facts.action, facts.position))
+    else {
+        return false;
+    };
+    let id = (event.run, position);
+    table.snapshot.as_ref().is_none_or(|own| !is_late && own.ends_before(id, marker, event.key.is_some()))
+}
+
+/// Notes the position of a change, and returns whether the connector has sent it before.
+fn is_repeated(table: &mut SourceTable, event: &Event) -> bool {
+    let change = event.facts.filter(|facts| !matches!(facts.action, Action::Read(_) | Action::Reread));
+    let Some(position) = change.and_then(|facts| facts.position) else { return false };
+    // The rows of one statement can share a position.
+    if table.position.is_some_and(|(latest, run)| position < latest || position == latest && run != event.run)
+    {
+        return true;
+    }
+    table.position = Some((position, event.run));
+    false
+}

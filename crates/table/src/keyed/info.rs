@@ -1,0 +1,138 @@
+//! What Debezium's envelope says about the place of a change in its database.
+
+use std::borrow::Cow;
+
+use carnax_core::record::key_hash;
+use carnax_schema::Value;
+use serde::{Deserialize, Serialize};
+
+use crate::record::Unwrapper;
+
+/// Changes with each start of a connector.
+const RUN_HEADER: &[u8] = b"__debezium.context.runId";
+/// Databases allow fewer in each part of a name.
+const NAME_CHARS_MAX: usize = 256;
+
+/// The fields `op` and `source` of a change event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SourceInfo {
+    /// The source table, under the name that its topic has by default. Empty if the event names none.
+    pub(crate) table: String,
+    pub(super) facts: Facts,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Facts {
+    pub action: Action,
+    pub database: Database,
+    /// Grows with each change in the log of the database, and is constant in a snapshot.
+    pub position: Option<Position>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Position(u64, u64);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Action {
+    Insert,
+    Update,
+    Delete,
+    Truncate,
+    /// A row of a snapshot during which no changes are sent.
+    Read(Marker),
+    /// A row of an incremental snapshot, which marks neither its start nor its end.
+    Reread,
+}
+
+/// The place of a row in the snapshot of its table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Marker {
+    /// The first row of all tables, which may be the only one of its table.
+    FirstOfAll,
+    First,
+    Middle,
+    /// It may be the only row.
+    Last,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Database {
+    /// It adds columns only at the end, and never moves one.
+    Postgres,
+    /// Its rows have no common columns, and its snapshots no first row.
+    Documents,
+    Other,
+}
+
+impl SourceInfo {
+    /// Returns `None` unless the value is Debezium's envelope for a change of rows.
+    pub fn of(envelope: &Value) -> Option<Self> {
+        let parsed;
+        let source = match envelope.field("source")? {
+            Value::Json(json) => {
+                parsed = Unwrapper::object(json.as_bytes())?;
+                &parsed.value
+            }
+            source => source,
+        };
+        let part = |name| text(source.field(name)?);
+        let action = match (&*text(envelope.field("op")?)?, part("snapshot").as_deref()) {
+            ("r", Some("incremental")) => Action::Reread,
+            ("r", Some("first")) => Action::Read(Marker::FirstOfAll),
+            ("r", Some("first_in_data_collection")) => Action::Read(Marker::First),
+            ("r", Some("last" | "last_in_data_collection")) => Action::Read(Marker::Last),
+            ("r", _) => Action::Read(Marker::Middle),
+            ("c", _) => Action::Insert,
+            ("u", _) => Action::Update,
+            ("d", _) => Action::Delete,
+            ("t", _) => Action::Truncate,
+            _ => return None,
+        };
+        let database = match part("connector").as_deref() {
+            Some("postgresql") => Database::Postgres,
+            Some("mongodb") => Database::Documents,
+            _ => Database::Other,
+        };
+        let number = |name| part(name)?.rsplit('.').next()?.parse::<u64>().ok();
+        let position = match (database, action) {
+            (Database::Postgres, Action::Read(_)) => number("lsn").zip(number("txId")),
+            (Database::Postgres, _) => part("sequence").as_deref().and_then(sequence),
+            (Database::Documents, _) => None,
+            (Database::Other, _) => number("file").zip(number("pos")),
+        };
+        let mut table = String::new();
+        if let Some(own) = part("table").or_else(|| part("collection")) {
+            for name in [part("name"), part("schema").or_else(|| part("db")), Some(own)].iter().flatten() {
+                table.extend((!table.is_empty()).then_some('.'));
+                table.extend(name.chars().take(NAME_CHARS_MAX));
+            }
+        }
+        let position = position.map(|(major, minor)| Position(major, minor));
+        Some(Self { table, facts: Facts { action, database, position } })
+    }
+}
+
+/// A hash of the id that the connector had when it sent a record.
+pub(super) fn run(headers: &[(&[u8], Option<&[u8]>)]) -> Option<u64> {
+    Some(short_hash(headers.iter().find(|(name, _)| *name == RUN_HEADER)?.1?))
+}
+
+#[allow(clippy::cast_possible_truncation, reason = "the hash is cut")]
+pub(super) fn short_hash(bytes: &[u8]) -> u64 {
+    key_hash(0, bytes) as u64
+}
+
+/// Reads `["24061336","24061448"]`: the positions of the previous commit and of the change.
+fn sequence(json: &str) -> Option<(u64, u64)> {
+    let number = |text: &str| text.trim_matches(['[', ']', '"', ' ']).parse().ok();
+    let (commit, change) = json.split_once(',')?;
+    number(commit).zip(number(change))
+}
+
+fn text(value: &Value) -> Option<Cow<'_, str>> {
+    match value {
+        Value::Null => None,
+        Value::String(text) | Value::Json(text) => Some(text.into()),
+        other => Some(other.to_json().into()),
+    }
+}

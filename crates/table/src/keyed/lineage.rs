@@ -1,0 +1,222 @@
+//! What a table with change data capture knows about its source tables, and which of its rows it cannot vouch for.
+//!
+//! A row is as old as its record. So a doubt about older rows is a [`Mark`], and ends when no row is below it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::index::KeyHash;
+use super::info::Position;
+use super::review::Review;
+use super::shape::{Cause, Shape};
+use super::snapshot::Snapshot;
+use super::source::CdcSource;
+use crate::columns::is_default;
+use crate::limits::COLUMNS_MAX;
+use crate::table::Table;
+
+/// The key of the first source table, which also has the events and the rows that name none.
+pub(super) const FIRST: &str = "";
+
+/// An offset for each partition. A partition beyond its end has 0.
+pub(super) type Mark = Vec<u64>;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Lineage {
+    /// The name of the source table [`FIRST`]; empty until an event names one.
+    pub(super) first: String,
+    pub(super) tables: BTreeMap<String, SourceTable>,
+    /// By their ids, because the partitions of a source table share them.
+    pub(super) shapes: BTreeMap<u64, Shape>,
+    /// Whether an export has looked at the start of the topic.
+    pub(super) has_begun: bool,
+    /// The [skipped](Table::skipped) offsets that it has taken into account.
+    pub(super) skipped: u64,
+    /// Whether offsets were lost after the last event.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) has_new_gap: bool,
+    /// Whether rows of version 0.4 may remain, whose source table is unknown.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) is_adopted: bool,
+    /// Whether a truncate or a snapshot has concerned an unknown part of those rows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) is_unattributed: bool,
+    /// The rows that must be replaced before it is worth looking for rows below the marks.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) rows_until_review: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) repair: Option<Repair>,
+    /// The review that workers continue.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) review: Option<Review>,
+    /// The rows that the last repair has removed so far.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) removed_rows: u64,
+}
+
+/// A repair between its begin and its end.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Repair {
+    /// Its end removes all rows below it.
+    pub mark: Mark,
+    /// The source tables with events below the mark, and no snapshot that has started after it.
+    pub waiting: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct SourceTable {
+    /// That of the first table is stored where version 0.4 expects it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub checks: CdcSource,
+    /// The partition and the time of its latest event.
+    pub latest: Option<(u32, i64)>,
+    /// The position of its latest change since the snapshot, and the run of the connector.
+    #[serde(skip_serializing_if = "is_default")]
+    pub position: Option<(Position, Option<u64>)>,
+    pub shape: Option<u64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub snapshot: Option<Snapshot>,
+    /// Whether a snapshot, a truncate or a user has shown that no row is missing.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_whole: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub loss: Option<Loss>,
+    /// The keys whose last event was an update without the row.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outdated: BTreeSet<KeyHash>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub marks: Marks,
+    /// The fields whose values are unknown below `marks.migration`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub causes: BTreeMap<String, Cause>,
+    /// Whether rows below `marks.migration` may belong to another source table that was truncated.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_ambiguous: bool,
+    /// Former fields whose columns may still have values.
+    #[serde(skip_serializing_if = "is_default")]
+    pub dropped: BTreeSet<String>,
+    /// The fields that got a new column for another source table since the last event of this one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub renewed: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Marks {
+    /// The start of its newest snapshot.
+    pub snapshot: Option<Mark>,
+    /// Its newest migration.
+    pub migration: Option<Mark>,
+}
+
+/// Why any row of a source table may be wrong or missing. The next snapshot ends it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Loss {
+    Records,
+    Snapshot,
+    Key,
+    Repetition,
+    Updates,
+}
+
+impl Lineage {
+    /// The key of a source table in `tables`.
+    pub(super) fn key<'a>(&self, name: &'a str) -> &'a str {
+        if name == self.first { FIRST } else { name }
+    }
+
+    pub(super) fn table(&mut self, key: &str) -> &mut SourceTable {
+        if !self.tables.contains_key(key) {
+            self.tables.insert(key.to_owned(), SourceTable::default());
+        }
+        self.tables.get_mut(key).expect("it was just added")
+    }
+
+    pub(super) fn has_several_tables(&self) -> bool {
+        self.tables.len() > 1
+    }
+
+    pub(super) fn lose_records(&mut self) {
+        self.has_new_gap = true;
+        for table in self.tables.values_mut() {
+            table.loss = Some(Loss::Records);
+            table.snapshot.iter_mut().for_each(|snapshot| snapshot.is_partial = true);
+        }
+    }
+}
+
+impl SourceTable {
+    /// Beyond the limit, the table is uncertain anyway.
+    pub(super) fn doubt(&mut self, field: &str, cause: Cause) {
+        if self.causes.len() < COLUMNS_MAX {
+            self.causes.insert(field.to_owned(), cause);
+        }
+    }
+
+    /// Ends the doubts that no mark limits.
+    pub(super) fn excuse(&mut self) {
+        self.loss = None;
+        self.outdated.clear();
+        self.snapshot.iter_mut().for_each(|snapshot| snapshot.is_excused = true);
+    }
+
+    /// Notes that no row is older than its last migration.
+    pub(super) fn end_migration(&mut self) {
+        (self.marks.migration, self.is_ambiguous) = (None, false);
+        self.causes.clear();
+        self.dropped.clear();
+    }
+}
+
+impl Table {
+    /// `None` unless it has exported change events.
+    pub(super) fn lineage(&self) -> Option<Lineage> {
+        (self.progress.lineage.is_some() || self.progress.cdc_source.is_some()).then(|| self.lineage_or_new())
+    }
+
+    /// Includes what has happened without the lineage: skipped offsets, and exports of version 0.4.
+    pub(super) fn lineage_or_new(&self) -> Lineage {
+        let mut lineage = self.progress.lineage.clone().unwrap_or_else(|| self.adopted());
+        lineage.table(FIRST).checks = self.progress.cdc_source.clone().unwrap_or_default();
+        if std::mem::replace(&mut lineage.skipped, self.skipped()) < self.skipped() {
+            lineage.lose_records();
+        }
+        lineage
+    }
+
+    pub(super) fn set_lineage(&mut self, mut lineage: Lineage) {
+        self.progress.cdc_source = Some(std::mem::take(&mut lineage.table(FIRST).checks));
+        let used: BTreeSet<_> = lineage.tables.values().filter_map(|table| table.shape).collect();
+        lineage.shapes.retain(|id, _| used.contains(id));
+        self.progress.lineage = Some(lineage);
+    }
+
+    /// Returns this table with what `other` knows about the source.
+    pub fn with_source_of(mut self, other: &Self) -> Self {
+        self.progress.cdc_source.clone_from(&other.progress.cdc_source);
+        self.progress.lineage.clone_from(&other.progress.lineage);
+        self
+    }
+
+    fn adopted(&self) -> Lineage {
+        let has_begun = self.progress.cdc_source.is_some();
+        let is_adopted = has_begun && self.visible_totals().rows > 0;
+        let mut lineage = Lineage { has_begun, is_adopted, ..Lineage::default() };
+        for field in self.columns().defaulted_fields().filter(|_| is_adopted) {
+            lineage.table(FIRST).doubt(field, Cause::Defaulted);
+        }
+        lineage
+    }
+}
+
+pub(super) fn is_below(mark: &[u64], partition: u32, offset: u64) -> bool {
+    mark.get(partition as usize).is_some_and(|end| offset < *end)
+}
+
+/// Whether all that is below `mark` is also below `other`.
+pub(super) fn is_within(mark: &[u64], other: &[u64]) -> bool {
+    mark.iter().enumerate().all(|(partition, offset)| *offset <= other.get(partition).copied().unwrap_or(0))
+}

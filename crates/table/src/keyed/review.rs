@@ -1,0 +1,151 @@
+//! A pass over the data files that finds the rows below the marks of a lineage. It ends the doubts whose rows have all been
+//! replaced, and removes rows for a repair or for the truncate of one source table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::index::RowId;
+use super::lineage::{FIRST, Lineage, Mark, Marks, is_below, is_within};
+use crate::columns::Columns;
+use crate::error::Error;
+use crate::reader::{Reader, StoredRow};
+use crate::run::Run;
+use crate::scalar::Scalar;
+use crate::table::Table;
+
+/// The next review is due when this fraction of the rows has been replaced, so reviews cost a constant time for each change.
+pub(super) const REVIEW_DIVISOR: u64 = 8;
+
+/// The marks to look for, and the findings so far. Files are read in the order of their addition, so a row that a merge
+/// moves is met again.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Review {
+    /// The [cursor](Run::cursor) of the last file that was read.
+    pub cursor: String,
+    /// Whether it removes the rows below the marks of snapshots, and below `repair`.
+    pub(super) removes: bool,
+    pub(super) repair: Option<Mark>,
+    first: String,
+    marks: BTreeMap<String, Marks>,
+    /// The source tables that have a row below their snapshot.
+    stale: BTreeSet<String>,
+    /// Those that have one below their migration.
+    migrated: BTreeSet<String>,
+}
+
+impl Review {
+    /// Looks for the marks up to `end`, from which on rows are not yet in the files.
+    pub(super) fn new(lineage: &Lineage, end: Option<&[u64]>) -> Self {
+        let own =
+            |mark: &Option<Mark>| mark.clone().filter(|mark| end.is_none_or(|end| is_within(mark, end)));
+        let marks = lineage.tables.iter().map(|(key, table)| {
+            (
+                key.clone(),
+                Marks { snapshot: own(&table.marks.snapshot), migration: own(&table.marks.migration) },
+            )
+        });
+        let marks = marks.filter(|(_, marks)| *marks != Marks::default()).collect();
+        Self { first: lineage.first.clone(), marks, ..Self::default() }
+    }
+
+    /// Removes the rows of some source tables below a mark.
+    pub(super) fn truncating(lineage: &Lineage, keys: &BTreeSet<String>, mark: &Mark) -> Self {
+        let marks = Marks { snapshot: Some(mark.clone()), migration: None };
+        let marks = keys.iter().map(|key| (key.clone(), marks.clone())).collect();
+        Self { first: lineage.first.clone(), marks, removes: true, ..Self::default() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.marks.is_empty() && self.repair.is_none()
+    }
+
+    /// Whether a file may have a row that adds to the findings.
+    pub fn needs(&self, run: &Run) -> bool {
+        let open = self.marks.iter().flat_map(|(key, Marks { snapshot, migration })| {
+            let snapshot = snapshot.iter().filter(|_| !self.stale.contains(key));
+            snapshot.chain(migration.iter().filter(|_| !self.migrated.contains(key)))
+        });
+        open.chain(&self.repair).any(|mark| run.rows_below(mark) > 0)
+    }
+
+    /// Looks at the current rows of a row group, and returns those to remove.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Invalid`] if the file is damaged.
+    pub fn add(
+        &mut self,
+        file: &Reader,
+        group: usize,
+        rows: &[StoredRow],
+        columns: &Columns,
+    ) -> Result<Vec<RowId>, Error> {
+        let mut sources = vec![self.marks.get_key_value(FIRST); file.group_rows(group)];
+        if let Some(column) = columns.source_column().filter(|column| file.has_leaf(column.id)) {
+            file.cells(group, column.id, &mut |row, _, name| {
+                if let Some(Scalar::Bytes(name)) = name
+                    && name != self.first.as_bytes()
+                {
+                    sources[row] = self.marks.get_key_value(&*String::from_utf8_lossy(name));
+                }
+            })?;
+        }
+        let (mut removed, mut stale, mut migrated) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        for row in rows {
+            let is_old = |mark: &Option<Mark>| {
+                mark.as_ref().is_some_and(|mark| is_below(mark, row.partition, row.offset))
+            };
+            let source = sources[row.index];
+            let stale_source = source.filter(|(_, marks)| is_old(&marks.snapshot)).map(|(key, _)| key);
+            if self.removes && (stale_source.is_some() || is_old(&self.repair)) {
+                removed.push(row.id());
+            } else {
+                stale.extend(stale_source);
+                migrated.extend(source.filter(|(_, marks)| is_old(&marks.migration)).map(|(key, _)| key));
+            }
+        }
+        self.stale.extend(stale.into_iter().cloned());
+        self.migrated.extend(migrated.into_iter().cloned());
+        Ok(removed)
+    }
+
+    /// Ends the doubts for which it has found no row. Marks that have moved since its start stay.
+    pub(super) fn conclude(&self, lineage: &mut Lineage) {
+        for (key, marks) in &self.marks {
+            let table = lineage.table(key);
+            if marks.snapshot == table.marks.snapshot && !self.stale.contains(key) {
+                table.marks.snapshot = None;
+            }
+            if marks.migration.is_some()
+                && marks.migration == table.marks.migration
+                && !self.migrated.contains(key)
+            {
+                table.end_migration();
+            }
+        }
+        if lineage.repair.take_if(|repair| Some(&repair.mark) == self.repair.as_ref()).is_some() {
+            (lineage.is_adopted, lineage.is_unattributed) = (false, false);
+            lineage.tables.values_mut().for_each(|table| table.is_whole = true);
+        }
+    }
+}
+
+impl Table {
+    /// The review that workers continue.
+    pub fn review(&self) -> Option<&Review> {
+        self.progress.lineage.as_ref()?.review.as_ref()
+    }
+
+    /// Returns this table after a step of its review, which has removed some rows.
+    pub fn reviewed(&self, review: Review, removed_rows: u64, is_last: bool) -> Self {
+        let (mut table, mut lineage) = (self.clone(), self.lineage_or_new());
+        lineage.removed_rows += removed_rows;
+        if is_last {
+            review.conclude(&mut lineage);
+        }
+        lineage.review = (!is_last).then_some(review);
+        table.set_lineage(lineage);
+        table
+    }
+}

@@ -1,0 +1,56 @@
+//! The progress of the newest snapshot of a source table. Here, a snapshot is Debezium's copy of all rows.
+
+use serde::{Deserialize, Serialize};
+
+use super::info::{Marker, Position};
+use crate::columns::is_default;
+
+/// Equal for all rows of a snapshot: the run of the connector, and the position in the log of the database.
+pub(super) type SnapshotId = (Option<u64>, Option<Position>);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Snapshot {
+    id: SnapshotId,
+    #[serde(skip_serializing_if = "is_default")]
+    has_first: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    has_last: bool,
+    /// Whether it has more than one row, so that its last one is marked.
+    #[serde(skip_serializing_if = "is_default")]
+    has_several: bool,
+    /// Whether a change has followed it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_over: bool,
+    /// Whether the topic may have lost some of its rows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_partial: bool,
+    /// Whether its end does not matter, or compaction may have removed its last row.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_excused: bool,
+}
+
+impl Snapshot {
+    pub(super) fn new(id: SnapshotId) -> Self {
+        Self { id, ..Self::default() }
+    }
+
+    /// Whether a row belongs to the next snapshot. Without a key, a row that is sent twice is a duplicate.
+    pub(super) fn ends_before(&self, id: SnapshotId, marker: Marker, has_key: bool) -> bool {
+        self.is_over
+            || self.id != id
+            || self.has_first && matches!(marker, Marker::FirstOfAll | Marker::First)
+            || self.has_last && (id == (None, None) || !has_key)
+    }
+
+    pub(super) fn add(&mut self, marker: Marker) {
+        self.has_first |= matches!(marker, Marker::FirstOfAll | Marker::First);
+        self.has_last |= marker == Marker::Last;
+        self.has_several |= matches!(marker, Marker::First | Marker::Middle);
+    }
+
+    /// Whether it is running or was interrupted.
+    pub(super) fn is_unfinished(&self) -> bool {
+        self.has_first && self.has_several && !self.has_last && !self.is_excused
+    }
+}

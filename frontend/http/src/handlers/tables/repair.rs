@@ -1,0 +1,81 @@
+//! `/v1/tables/{topic}/repair`.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::{Extension, Json};
+use carnax_frontend_services::{Deadline, Services};
+use carnax_frontend_tables::table::{RepairStep, Tables};
+use http::HeaderMap;
+use serde::{Deserialize, Serialize};
+
+use crate::body::read_document;
+use crate::handlers::topics::PathTopic;
+use crate::parameters;
+use crate::problem::Failure;
+
+/// A step of a repair.
+#[derive(Debug, Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TableRepairRequest {
+    step: TableRepairStep,
+    /// For `finish`: remove the rows although no snapshot has sent one since `begin`.
+    #[serde(default)]
+    allow_empty: bool,
+}
+
+/// `begin` notes the end of the topic, and lets a stopped export continue. `finish` removes the rows that were not sent
+/// since then, or else since the start of the last snapshot. `accept` declares that the rows are right.
+#[derive(Debug, Clone, Copy, Deserialize, utoipa::ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TableRepairStep {
+    Begin,
+    Finish,
+    Accept,
+}
+
+/// A table after a step of its repair.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct TableRepair {
+    /// Whether workers are still removing rows.
+    running: bool,
+    /// The rows that the last repair has removed so far.
+    removed_rows: u64,
+    /// The rows of the table.
+    rows: u64,
+    /// Whether change events still leave a doubt about the table.
+    uncertain: bool,
+}
+
+/// Makes a table with `table.mode=cdc` equal to its source, with a new snapshot between the steps `begin` and `finish`.
+///
+/// If the removal of rows takes more than about 10 s, workers take over.
+#[utoipa::path(
+    post, path = "/v1/tables/{topic}/repair", operation_id = "repair_table", tag = "tables",
+    params(("topic" = String, Path)), request_body = TableRepairRequest,
+    responses((status = 200, description = "The progress", body = TableRepair))
+)]
+pub(crate) async fn repair(
+    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
+    PathTopic(topic): PathTopic,
+    deadline: Option<Extension<Deadline>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<TableRepair>, Failure> {
+    let TableRepairRequest { step, allow_empty } = read_document(&services, body, &headers).await?;
+    let step = match step {
+        TableRepairStep::Finish => RepairStep::Finish { allows_empty: allow_empty },
+        _ if allow_empty => return Err(parameters::invalid("allow_empty needs the step finish").into()),
+        TableRepairStep::Begin => RepairStep::Begin,
+        TableRepairStep::Accept => RepairStep::Accept,
+    };
+    let table = tables.repair(&topic, step, deadline.map(|Extension(Deadline(at))| at)).await?;
+    Ok(Json(TableRepair {
+        running: table.is_removing_rows(),
+        removed_rows: table.removed_rows(),
+        rows: table.visible_totals().rows,
+        uncertain: !table.change_doubts(topic.name.as_str()).is_empty(),
+    }))
+}

@@ -1,0 +1,110 @@
+//! The steps of a repair, which makes a table with change data capture equal to its source.
+
+use std::sync::Arc;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use carnax_rpc::{LEVEL_0_5, TopicRef};
+use carnax_table::{Change, Table};
+use futures::future::BoxFuture;
+use tokio::time::{Instant, timeout_at};
+
+use super::Tables;
+use super::commit::{COMMIT_ATTEMPTS, Outcome, Progress, contended};
+use super::current::{check_running, end_of_wait};
+use super::plan::Plan;
+use super::upload::Upload;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RepairStep {
+    Begin,
+    Finish { allows_empty: bool },
+    Accept,
+}
+
+impl Tables {
+    /// Takes a step, and returns the newest version. Workers continue to remove rows where the time ends.
+    ///
+    /// # Errors
+    /// `conflict` if the table is paused or has another mode, or if its snapshot is missing or unfinished;
+    /// `feature_level_too_low`, and the errors of an export.
+    pub fn repair<'a>(
+        &'a self,
+        topic: &'a TopicRef,
+        step: RepairStep,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<Arc<Table>, Problem>> {
+        Box::pin(async move {
+            self.client.check_level(LEVEL_0_5, "repairing a table").await?;
+            let (first, name) = (self.plan(topic).await?, &topic.name);
+            check_running(&first)?;
+            if !first.is_cdc {
+                let detail =
+                    format!("table {name} has no source to be repaired from: its table.mode is not cdc");
+                return Err(Problem::new(ErrorCode::Conflict, detail));
+            }
+            let end = end_of_wait(deadline);
+            // These steps judge the events up to the request.
+            if step != RepairStep::Begin && self.catch_up(&first, Some(end)).await?.is_none() {
+                let detail = format!(
+                    "table {name} is not current yet; retry when `carnax table list` shows no backlog"
+                );
+                return Err(Problem::new(ErrorCode::Unavailable, detail));
+            }
+            Box::pin(self.commit_step(&first, step)).await?;
+            tracing::info!(topic = %name, ?step, "repairing table on request");
+            if step == RepairStep::Begin {
+                if let Err(problem) = self.catch_up(&first, Some(end)).await {
+                    tracing::warn!(topic = %name, %problem, "failed to export table, leaving it to the workers");
+                }
+            } else {
+                timeout_at(end, Box::pin(self.remove_rows(&first, end))).await.unwrap_or(Ok(()))?;
+            }
+            let plan = self.plan_again(&first).await?;
+            self.metadata(&plan, plan.table.version).await
+        })
+    }
+
+    async fn commit_step(&self, first: &Plan, step: RepairStep) -> Result<(), Problem> {
+        // It takes no turn, because a worker can keep one for longer than a client waits.
+        for _ in 0..COMMIT_ATTEMPTS {
+            let plan = self.plan_again(first).await?;
+            check_running(&plan)?;
+            let stored = self.metadata(&plan, plan.table.version).await?;
+            let (table, progress) = match step {
+                RepairStep::Begin => {
+                    let end = plan.partitions.iter().map(|partition| partition.stable.0).collect();
+                    (
+                        Table::clone(&stored).with_skipped(plan.gap()).beginning_repair(end),
+                        Progress::resumed(&plan),
+                    )
+                }
+                RepairStep::Finish { allows_empty } => {
+                    let table = stored.finishing_repair(allows_empty).map_err(|refusal| {
+                        Problem::new(
+                            ErrorCode::Conflict,
+                            format!("table {} not repaired: {refusal}", plan.topic.name),
+                        )
+                    })?;
+                    (table, Progress::unchanged(&plan))
+                }
+                RepairStep::Accept => (stored.accepted(), Progress::unchanged(&plan)),
+            };
+            let upload = &mut Upload::new(self);
+            if Box::pin(self.commit(&plan, &table, &Change::Progress, progress, upload)).await?
+                == Outcome::Committed
+            {
+                return Ok(());
+            }
+        }
+        Err(contended(first))
+    }
+
+    async fn remove_rows(&self, plan: &Plan, end: Instant) -> Result<(), Problem> {
+        let start = Instant::now();
+        let is_late = || start.elapsed() >= end.saturating_duration_since(start) / 2;
+        let _permit = self.turns.request_exports.acquire().await;
+        while Box::pin(self.continue_review(plan, &is_late)).await? && !is_late() {}
+        Ok(())
+    }
+}
