@@ -171,6 +171,10 @@ fn shown(scalar: &Scalar<'_>, kind: Primitive) -> Value {
             };
             Value::String(start + if bytes.len() > TEXT_BYTES_MAX { "…" } else { "" })
         }
-        _ => scalar.to_value(kind).unwrap_or(Value::Null),
+        _ => {
+            let value = scalar.to_value(kind).unwrap_or(Value::Null);
+            let text = |sign| Value::String(if sign > 0 { "infinity" } else { "-infinity" }.to_owned());
+            value.infinity().map_or(value, text)
+        }
     }
 }

@@ -7,4 +7,5 @@ mod json_schema;
 mod levels;
 mod limits;
 mod protobuf;
+mod rows;
 mod support;

@@ -125,6 +125,7 @@ impl Bucket {
                 Field::Str(text) => text,
                 Field::Bytes(bytes) => String::from_utf8_lossy(bytes.data()).into_owned(),
                 Field::Double(number) => format!("{number:?}"),
+                Field::Date(days) => days.to_string(),
                 Field::TimestampMicros(micros) => micros.to_string(),
                 other => other.to_string(),
             }

@@ -1,12 +1,17 @@
 //! Tables through the public interface, with a map as the bucket.
+#![cfg(test)]
 
 mod bucket;
 mod copying;
+mod database;
+mod documents;
 mod external;
+mod failures;
 mod keys;
 mod metadata;
 mod periods;
 mod plain;
 mod random;
+mod ranges;
 mod typed;
 mod versions;

@@ -25,7 +25,7 @@ impl Random {
         (Arc::new(kind), values)
     }
 
-    fn pick<S: Strategy>(&mut self, strategy: S) -> S::Value {
+    pub(crate) fn pick<S: Strategy>(&mut self, strategy: S) -> S::Value {
         strategy.new_tree(&mut self.0).expect("no filter").current()
     }
 

@@ -1,0 +1,166 @@
+//! Goal: the failed values of the current rows are counted for each column, and a rewrite restores every original.
+
+use std::collections::BTreeSet;
+
+use carnax_table::{
+    CdcSource, Change, Commit, Deletes, Deletion, FailedRows, KeyKind, PartitionedWriter, Partitioning,
+    Positions, Reader, Table, listed_runs,
+};
+use serde_json::json;
+
+use crate::bucket::{CREATED_MS, GRACE_MS, plain};
+use crate::database::{Database, inserts, numeric};
+use crate::random::Random;
+
+#[test]
+fn a_mostly_failing_column_is_reported_until_the_advised_rewrite() {
+    let mut database = Database::new();
+    database
+        .export(&[r#"{"it's":1234,"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#])
+        .export(&[r#"{"it's":"a","n":"b"}"#]);
+    assert_eq!(database.failed(), json!({"it's": 1, "n": 1}));
+    assert_eq!(database.bucket.table.doubts("t"), []);
+
+    let doubts = database.export(&[r#"{"it's":"c"}"#; 98]).bucket.table.doubts("t");
+    let [doubt] = &doubts[..] else { panic!("{doubts:?}") };
+    assert_eq!((doubt.kind, doubt.column.as_deref()), ("failed_values", Some("it's")));
+    assert_eq!(
+        doubt.repair,
+        r"carnax topic alter t --config 'table.types=it'\''s:string' && carnax table rewrite t"
+    );
+    assert_eq!(
+        database.pin("it's", "string").rewrite().column("it's")[..5],
+        ["1234", "null", "null", "a", "c"]
+    );
+    assert_eq!((database.failed(), database.bucket.table.doubts("t")), (json!({"n": 1}), Vec::new()));
+    assert_eq!(database.column("_error")[3], "value does not fit its column: n");
+}
+
+#[test]
+fn one_failed_value_is_a_doubt_in_the_copy_of_a_database() {
+    let mut database = Database::new();
+    database.export(&inserts(&numeric(), &[json!("1"), json!("2"), json!("Infinity")]));
+    database.bucket.table.set_cdc_source(Some(CdcSource::default()));
+    assert!(database.bucket.table.doubts("t").iter().any(|doubt| doubt.kind == "failed_values"));
+}
+
+#[test]
+fn a_table_whose_records_mostly_fail_as_a_whole_is_reported() {
+    let mut database = Database::new();
+    assert_eq!(database.export(&[r#"{"a":1}"#, "text"]).bucket.table.doubts("t"), []);
+    assert_eq!(database.export(&["text"]).bucket.table.doubts("t")[0].kind, "failed_rows");
+}
+
+#[test]
+fn text_returns_with_its_spelling() {
+    let texts = ["01067", "1E5", "", "+1", "2.0", "7"];
+    let mut database = Database::new();
+    database
+        .export(&[r#"{"zip":10115}"#])
+        .export(&texts.map(|text| json!({"zip": text, "n": 1}).to_string()));
+    assert_eq!(database.column("zip")[1..], ["1067", "100000", "null", "1", "2", "7"]);
+    assert_eq!(database.pin("zip", "string").rewrite().column("zip")[1..], texts);
+    // The second time, only `carnax.former` has the spelling.
+    let mut database = Database::new();
+    database.export(&texts.map(|text| json!({"zip": text}).to_string()));
+    assert_eq!(database.pin("zip", "long").rewrite().column("zip")[0], "1067");
+    assert_eq!(database.pin("zip", "string").rewrite().column("zip"), texts);
+}
+
+#[test]
+fn nested_values_are_counted_and_restored() {
+    let list = json!({"field": "a", "type": "array", "items": numeric()});
+    let schema = json!({"type": "struct", "fields": [list, {"field": "b", "type": "int32"}]});
+    let values =
+        [json!({"a": ["NaN", null, "1.5", "NaN"], "b": "x"}), json!(null), json!({"a": ["2"], "b": 1})];
+    let mut database = Database::new();
+    assert_eq!(database.export(&inserts(&schema, &values)).failed(), json!({"x.a": 1, "x.b": 1}));
+    database.pin("x.a", "string").rewrite();
+    assert_eq!(database.column("x")[0], r#"{a: ["NaN", null, "1.5", "NaN"], b: null}"#);
+    assert_eq!(database.failed(), json!({"x.b": 1}));
+
+    let before = database.column("x");
+    assert_eq!(database.pin("x.a", "boolean").rewrite().failed(), json!({"x.a": 2, "x.b": 1}));
+    assert_eq!(database.pin("x.a", "string").rewrite().column("x"), before);
+    assert_eq!(database.failed(), json!({"x.b": 1}));
+}
+
+#[test]
+fn numbers_that_json_lacks_leave_the_other_fields_alone() {
+    let mut database = Database::new();
+    database.export(&[
+        r#"{"a": NaN, "b": "NaN", "c": 1}"#,
+        r#"{"a": 2, "c": -Infinity, "d": [Infinity]}"#,
+        r#"{"a": 1NaN}"#,
+    ]);
+    assert_eq!(database.bucket.types(), ["a double", "b string", "c double", "d string"]);
+    assert_eq!(database.column("a"), ["NaN", "2.0", "null"]);
+    assert_eq!(database.column("c"), ["1.0", "-inf", "null"]);
+    assert_eq!(database.column("d")[1], "[Infinity]");
+    assert_eq!(database.bucket.table.totals().errors, 1);
+}
+
+#[test]
+fn deleted_rows_leave_the_counts() {
+    for seed in 0..20 {
+        let (mut random, mut database) = (Random::new(seed), Database::new());
+        // With one failing column, the counts need no positions.
+        let fields = &["a", "b", "c"][..=usize::from(seed % 3)];
+        let mut row = || {
+            serde_json::Value::from_iter(
+                fields.iter().map(|field| (*field, [json!(1), json!("x")][random.pick(0..2_usize)].clone())),
+            )
+        };
+        let rows: Vec<_> = (0..600).map(|_| row()).collect();
+        let values = Vec::from_iter(rows.iter().map(ToString::to_string));
+        let columns = database.export(&[r#"{"a":1,"b":1,"c":1}"#]).survey(&[]);
+        let mut writer = PartitionedWriter::new(&columns, Partitioning::None).with_keys(Some(KeyKind::Bytes));
+        plain(&values).iter().for_each(|record| writer.add(record).unwrap());
+        let (run, file) = writer.finish(&mut || "keyed".to_owned(), &[]).unwrap().remove(0);
+        let bucket = &mut database.bucket;
+        bucket.commit(&Change::Append { columns: columns.clone(), runs: vec![run], skipped: 0 });
+
+        let run = listed_runs(&bucket.files[bucket.table.manifests().last().unwrap()]).unwrap().remove(0);
+        let part = FailedRows::range(&run).map(|range| {
+            usize::try_from(range.start).unwrap()..usize::try_from(range.end().unwrap()).unwrap()
+        });
+        let failed = FailedRows::new(&run, part.map(|part| file.slice(part)));
+        let stored = Reader::open(&run, file).unwrap().rows(0).unwrap();
+        let mut live = BTreeSet::from_iter(0..rows.len());
+        for (round, count) in [400, 3, 30, 6_000].into_iter().enumerate() {
+            let manifests =
+                Vec::from_iter(bucket.table.delete_manifests().iter().map(|path| bucket.files[path].clone()));
+            let (mut deletes, mut former) =
+                (Deletes::parse(&bucket.table, &manifests).unwrap(), Positions::default());
+            deletes
+                .files(run.path())
+                .iter()
+                .for_each(|(path, rows)| former.read(bucket.files[path].clone(), *rows).unwrap());
+            let gone = BTreeSet::from_iter((0..count).map(|_| random.pick(0..rows.len())));
+            live.retain(|row| !gone.contains(row));
+            let deletion = Deletion {
+                path: run.path().to_owned(),
+                rows: gone.iter().map(|row| stored[*row].id()).collect(),
+                since_ms: 0,
+            };
+            bucket.files.extend(deletes.add(deletion, former, &failed, &format!("deletes-{round}")).unwrap());
+            let change = Change::Append { columns: columns.clone(), runs: Vec::new(), skipped: 0 };
+            let commit = Commit { now_ms: CREATED_MS, grace_ms: GRACE_MS, complete_at_ms: None };
+            let mut ids = (0..).map(|id| format!("{round}-{id}"));
+            let version =
+                bucket.table.apply(&change, &deletes, &[], commit, &mut || ids.next().unwrap()).unwrap();
+            bucket.files.extend(version.files);
+            bucket.table = Table::parse(&version.table.to_json()).unwrap();
+
+            let counts = bucket.table.failed_values();
+            for field in fields {
+                let expected = live.iter().filter(|row| rows[**row][field] == "x").count() as u64;
+                assert_eq!(
+                    counts.get(*field).copied(),
+                    (expected > 0).then_some(expected),
+                    "seed {seed}, round {round}"
+                );
+            }
+        }
+    }
+}
