@@ -84,8 +84,17 @@ impl Meaning {
         }
     }
 
+    /// Whether the connector has destroyed a stored value, which was beyond its type.
+    pub fn has_overflowed(self, stored: &Value) -> bool {
+        self == Self::Timestamp { unit: 3, utc: false }
+            && matches!(stored, Value::Long(i64::MAX | ..OVERFLOWED_TIME_END))
+    }
+
     /// Returns what a stored value stands for, with decimal numbers and times of day as text. `None` if it is
-    /// such text already, or has an unknown form. Infinite days and times become the extremes of their type.
+    /// such text already, or has an unknown form. Infinite days and times become the extremes of their type, or
+    /// values that [`Value::infinity`] recognizes.
+    ///
+    /// Tables store hashes of interpreted keys, so a result must not change between releases.
     pub fn interpret(self, stored: &Value) -> Option<Value> {
         let part = |name| match stored.field(name)? {
             Value::Int(number) => Some(*number),
@@ -115,7 +124,6 @@ impl Meaning {
                 time(((hours? * 60 + minutes?) * 60 + seconds?) * SECOND_NANOS + nanos?)
             }
             (Self::Time { unit }, _) => time(scaled(stored, unit)?),
-            (Self::Timestamp { unit: 3, utc: false }, Value::Long(i64::MAX | ..OVERFLOWED_TIME_END)) => None,
             (Self::Timestamp { unit, utc }, _) => Some(Value::Timestamp { nanos: nanos(stored, unit)?, utc }),
             (Self::Decimal { scale, .. }, Value::Bytes(bytes)) => decimal(bytes, scale),
             (Self::Decimal { .. } | Self::VariableDecimal, _) => match stored.field("value")? {
@@ -134,6 +142,9 @@ impl Value {
         match *self {
             Self::Date(days) if days == i32::MAX || LAST_DAYS.contains(&days) => Some(1),
             Self::Date(days) if days == -i32::MAX || FIRST_DAYS.contains(&days) => Some(-1),
+            // Debezium's form in nanoseconds.
+            Self::Timestamp { nanos, utc: false } if nanos == i64::MAX.into() => Some(1),
+            Self::Timestamp { nanos, utc: false } if nanos == i64::MIN.into() => Some(-1),
             Self::Timestamp { nanos, .. } if is_time(nanos, [i64::MAX, LAST_TIME]) => Some(1),
             Self::Timestamp { nanos, .. } if is_time(nanos, [-i64::MAX, FIRST_TIME]) => Some(-1),
             _ => None,
@@ -184,14 +195,14 @@ fn infinity(text: &str) -> Option<i32> {
 }
 
 fn nanos(time: &Value, unit: u8) -> Option<i128> {
-    let sign = match (time, unit) {
-        (Value::Long(LAST_TIME), _) | (Value::Long(i64::MAX), 0) => 1_i32,
-        (Value::Long(FIRST_TIME), _) | (Value::Long(i64::MIN), 0) => -1,
-        (Value::String(text), _) => match infinity(text) {
+    let sign = match time {
+        Value::Long(LAST_TIME) => 1_i32,
+        Value::Long(FIRST_TIME) => -1,
+        Value::String(text) => match infinity(text) {
             Some(sign) => sign,
             None => return Syntax::Complete.timestamp(text),
         },
-        (number, _) => return scaled(number, unit),
+        number => return scaled(number, unit),
     };
     Some(i128::from(sign) * i128::from(i64::MAX) * 1000)
 }

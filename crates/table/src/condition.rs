@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::columns::Pin;
 use crate::table::Table;
 
 /// A reason why rows may be wrong or missing.
@@ -31,14 +32,14 @@ pub struct Stop {
 }
 
 impl Table {
-    /// The reasons why the table may differ from its source, the most important first.
-    pub fn doubts(&self, topic: &str) -> Vec<Doubt> {
+    /// The reasons why the table may differ from its source, the most important first. `pins` are its `table.types`.
+    pub fn doubts(&self, topic: &str, pins: &[Pin]) -> Vec<Doubt> {
         let mut doubts = Vec::new();
         doubts.extend(self.change_doubts(topic));
 
         // (keep these lines apart, so that both edits merge)
 
-        doubts.extend(self.value_doubts(topic));
+        doubts.extend(self.value_doubts(topic, pins));
         doubts.sort_by_key(|doubt: &Doubt| doubt.column.is_some());
         doubts
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::columns::{Kind, Path, Primitive};
+use crate::columns::{Kind, Path, Pin, Primitive};
 use crate::condition::Doubt;
 use crate::failure::{Cause, Failure};
 use crate::iceberg::manifest_list::Manifest;
@@ -11,6 +11,8 @@ use crate::table::Table;
 #[derive(Debug)]
 struct FailedColumn {
     name: String,
+    /// The other paths that a pin can have.
+    fields: Vec<String>,
     cause: Cause,
     rows: u64,
     /// Whether the column has fewer values than that.
@@ -30,15 +32,21 @@ impl Table {
     }
 
     /// One failure makes the copy of a database differ from it. Other topics have stray values, so only most of a column counts.
-    pub(crate) fn value_doubts(&self, topic: &str) -> Vec<Doubt> {
+    pub(crate) fn value_doubts(&self, topic: &str, pins: &[Pin]) -> Vec<Doubt> {
         let is_copy = self.progress.cdc_source.is_some();
         let mut columns = self.failed_columns();
         let counted = columns.iter().map(|column| column.rows).fold(0, u64::saturating_add);
         columns.retain(|column| is_copy || column.is_mostly_failing);
 
         let to_text = columns.iter().filter(|column| column.cause == Cause::Misfit && column.can_be_text);
-        let types = Vec::from_iter(to_text.map(|column| format!("{}:string", column.name))).join(",");
-        let types = types.replace('\'', r"'\''");
+        // The command replaces the whole entry, so it repeats the other types.
+        let is_replaced = |pin: &Pin| {
+            to_text.clone().any(|column| column.name == pin.path || column.fields.contains(&pin.path))
+        };
+        let kept = pins.iter().filter(|pin| !is_replaced(pin)).map(Pin::entry);
+        let types =
+            Vec::from_iter(kept.chain(to_text.clone().map(|column| format!("{}:string", column.name))));
+        let types = types.join(",").replace('\'', r"'\''");
         let rewrite = format!("carnax table rewrite {topic}");
         let retype = format!("carnax topic alter {topic} --config 'table.types={types}' && {rewrite}");
         let mut doubts: Vec<_> = columns.into_iter().map(|column| column.doubt(topic, &retype)).collect();
@@ -80,6 +88,7 @@ impl Table {
             let is_text = matches!(path.column.kind, Kind::Primitive(Primitive::String | Primitive::Binary));
             (failed > 0).then(|| FailedColumn {
                 name: path.name.clone(),
+                fields: path.fields.clone(),
                 cause,
                 rows: failed,
                 is_mostly_failing: failed > values_max,

@@ -7,7 +7,7 @@ use super::primitive::Primitive;
 /// The type that the user has given to a column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pin {
-    path: String,
+    pub(crate) path: String,
     kind: Primitive,
     numbers: Option<Numbers>,
 }
@@ -26,6 +26,16 @@ impl Pin {
         // The same column as for a schema that declares the time, which Spark can read.
         let kind = if kind == Primitive::Time && unit.is_some() { Primitive::String } else { kind };
         Some(Self { path: path.to_owned(), kind, numbers })
+    }
+
+    /// Its entry in `table.types`.
+    pub(crate) fn entry(&self) -> String {
+        let name = |unit: u8| ["ns", "us", "ms", "s"][usize::from(unit / 3).min(3)];
+        match self.numbers {
+            Some(Numbers::Time { unit }) => format!("{}:time({})", self.path, name(unit)),
+            Some(Numbers::Timestamp { unit, .. }) => format!("{}:{}({})", self.path, self.kind, name(unit)),
+            Some(Numbers::Date) | None => format!("{}:{}", self.path, self.kind),
+        }
     }
 
     pub(crate) fn apply(&self, columns: &mut [Column]) {

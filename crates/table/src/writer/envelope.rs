@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::group::{RowGroup, TOP_LEVEL};
 use crate::record::Record;
-use crate::scalar::{Levels, Scalar};
+use crate::scalar::{Levels, Scalar, TIMESTAMP_MICROS_MIN};
 
 // The leaves of `columns::envelope`.
 const PARTITION: usize = 0;
@@ -23,7 +23,7 @@ const HEADER: i16 = 3;
 pub(super) fn start_row(group: &mut RowGroup, record: &Record<'_>) {
     group.push(PARTITION, TOP_LEVEL, &Scalar::Integer(record.partition.into()));
     group.push(OFFSET, TOP_LEVEL, &Scalar::Integer(record.offset.cast_signed()));
-    match record.timestamp_ms.checked_mul(1_000) {
+    match record.timestamp_ms.checked_mul(1_000).filter(|micros| *micros >= TIMESTAMP_MICROS_MIN) {
         Some(micros) => group.push(TIMESTAMP, TOP_LEVEL, &Scalar::Integer(micros)),
         None => group.fail(format_args!("timestamp out of range: {} ms", record.timestamp_ms)),
     }

@@ -108,15 +108,17 @@ impl Route {
         match (&mut self.shape, value) {
             (_, Value::Null) => group.push_nulls(leaves, place.null),
             (Shape::JsonText, _) => group.push(leaf, present, &Scalar::Text(value.to_json().into())),
-            (Shape::Logical(meaning, route), _) => match meaning.interpret(value) {
-                Some(interpreted) => route.write(group, &interpreted, place),
-                // A text column would take the stored form for the value.
-                None if is_stored_form(*meaning, value) => {
-                    group.fail_value(Cause::Invalid, &self.path);
-                    group.push_nulls(leaves, place.null);
+            (Shape::Logical(meaning, route), _) => {
+                match meaning.interpret(value).filter(|_| !meaning.has_overflowed(value)) {
+                    Some(interpreted) => route.write(group, &interpreted, place),
+                    // A text column would take the stored form for the value.
+                    None if is_stored_form(*meaning, value) => {
+                        group.fail_value(Cause::Invalid, &self.path);
+                        group.push_nulls(leaves, place.null);
+                    }
+                    None => route.write(group, value, place),
                 }
-                None => route.write(group, value, place),
-            },
+            }
             (Shape::Scalar(target), _) => {
                 let Some(scalar) = Scalar::from_value(value, *target) else {
                     return refuse(group);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use carnax_table::{
-    CdcSource, Change, Commit, Deletes, Deletion, FailedRows, KeyKind, PartitionedWriter, Partitioning,
+    CdcSource, Change, Commit, Deletes, Deletion, FailedRows, KeyKind, PartitionedWriter, Partitioning, Pin,
     Positions, Reader, Table, listed_runs,
 };
 use serde_json::json;
@@ -19,20 +19,24 @@ fn a_mostly_failing_column_is_reported_until_the_advised_rewrite() {
         .export(&[r#"{"it's":1234,"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#])
         .export(&[r#"{"it's":"a","n":"b"}"#]);
     assert_eq!(database.failed(), json!({"it's": 1, "n": 1}));
-    assert_eq!(database.bucket.table.doubts("t"), []);
+    assert_eq!(database.bucket.table.doubts("t", &[]), []);
 
-    let doubts = database.export(&[r#"{"it's":"c"}"#; 98]).bucket.table.doubts("t");
+    let doubts = database.export(&[r#"{"it's":"c"}"#; 98]).bucket.table.doubts("t", &[]);
     let [doubt] = &doubts[..] else { panic!("{doubts:?}") };
     assert_eq!((doubt.kind, doubt.column.as_deref()), ("failed_values", Some("it's")));
     assert_eq!(
         doubt.repair,
         r"carnax topic alter t --config 'table.types=it'\''s:string' && carnax table rewrite t"
     );
+    let pins = [("it's", "long", None), ("at", "timestamptz", Some(6)), ("clock", "time", Some(9))];
+    let pins = pins.map(|(path, kind, unit)| Pin::new(path, kind, unit).unwrap());
+    let repair = database.bucket.table.doubts("t", &pins).remove(0).repair;
+    assert!(repair.contains(r"types=at:timestamptz(ms),clock:time(s),it'\''s:string'"), "{repair}");
     assert_eq!(
         database.pin("it's", "string").rewrite().column("it's")[..5],
         ["1234", "null", "null", "a", "c"]
     );
-    assert_eq!((database.failed(), database.bucket.table.doubts("t")), (json!({"n": 1}), Vec::new()));
+    assert_eq!((database.failed(), database.bucket.table.doubts("t", &[])), (json!({"n": 1}), Vec::new()));
     assert_eq!(database.column("_error")[3], "value does not fit its column: n");
 }
 
@@ -41,14 +45,14 @@ fn one_failed_value_is_a_doubt_in_the_copy_of_a_database() {
     let mut database = Database::new();
     database.export(&inserts(&numeric(), &[json!("1"), json!("2"), json!("Infinity")]));
     database.bucket.table.set_cdc_source(Some(CdcSource::default()));
-    assert!(database.bucket.table.doubts("t").iter().any(|doubt| doubt.kind == "failed_values"));
+    assert!(database.bucket.table.doubts("t", &[]).iter().any(|doubt| doubt.kind == "failed_values"));
 }
 
 #[test]
 fn a_table_whose_records_mostly_fail_as_a_whole_is_reported() {
     let mut database = Database::new();
-    assert_eq!(database.export(&[r#"{"a":1}"#, "text"]).bucket.table.doubts("t"), []);
-    assert_eq!(database.export(&["text"]).bucket.table.doubts("t")[0].kind, "failed_rows");
+    assert_eq!(database.export(&[r#"{"a":1}"#, "text"]).bucket.table.doubts("t", &[]), []);
+    assert_eq!(database.export(&["text"]).bucket.table.doubts("t", &[])[0].kind, "failed_rows");
 }
 
 #[test]

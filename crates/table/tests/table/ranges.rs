@@ -92,7 +92,7 @@ fn floats_and_decimals_share_one_column_in_either_order() {
 #[test]
 fn a_column_of_integers_makes_room_for_a_fraction_or_fails() {
     let schema = json!({"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "0"}});
-    for (first, expected) in [(1, "1.500000"), (10_i128.pow(37), "null")] {
+    for (first, expected) in [(1, "1.5"), (10_i128.pow(37), "null")] {
         let mut database = export(&schema, &[scaled(first, 0)["value"].take()]);
         assert_eq!(database.export(&inserts(&numeric(), &[json!("1.5")])).column("x")[1], expected);
     }
@@ -140,7 +140,7 @@ fn a_time_beyond_its_column_is_counted() {
     let mut database =
         export(&time("int64", "MicroTimestamp"), &[json!(-9_223_372_036_853_775_810_i64), json!(i64::MAX)]);
     assert_eq!(database.pin("x", "string").rewrite().column("x"), ["null", "null"]);
-    assert_eq!(database.bucket.table.doubts("t")[0].kind, "invalid_values");
+    assert_eq!(database.bucket.table.doubts("t", &[])[0].kind, "invalid_values");
 }
 
 #[test]

@@ -60,7 +60,7 @@ impl Tables {
         let exported = self.metadata(plan, plan.table.version).await?;
         let published = self.metadata(plan, plan.table.published).await?;
         let stop = cause_of_stop(plan, &exported, is_readable);
-        let mut doubts = published.doubts(plan.topic.name.as_str());
+        let mut doubts = published.doubts(plan.topic.name.as_str(), &plan.pins);
         doubts.extend(skipped_records(plan, &published));
         let state = match &stop {
             Some(_) => TableState::Stopped,
@@ -84,7 +84,7 @@ impl Tables {
 pub(super) fn fault(plan: &Plan, table: &Table) -> Option<TableFault> {
     if table.stop().is_some() {
         Some(TableFault::Stopped)
-    } else if !table.doubts(plan.topic.name.as_str()).is_empty() {
+    } else if !table.doubts(plan.topic.name.as_str(), &plan.pins).is_empty() {
         Some(TableFault::Uncertain)
     } else {
         skipped_records(plan, table).map(|_| TableFault::Skipped)

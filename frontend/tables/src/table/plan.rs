@@ -31,7 +31,7 @@ pub struct Plan {
     pub is_cdc: bool,
     /// The partitioning of new files. A key can move between periods, so a compacted table has none.
     pub(super) partitioning: Partitioning,
-    pins: Vec<Pin>,
+    pub(super) pins: Vec<Pin>,
     /// `max.compaction.lag.ms`.
     pub(super) compaction_lag: Option<Duration>,
     /// How long a deleted row may stay in its data file.

@@ -1,8 +1,11 @@
 //! Goal: any value becomes a row, with the types of its schema or of the values so far.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
-use super::reader::{append, column, configure, describe, load, rows, start_with_table, trim};
+use super::reader::{append, column, configure, describe, load, rows, start_with_table, trim, work_after};
+use super::rewriting::rewrite;
 use crate::frontend::jobs::maintenance::worker;
 use crate::frontend::support::Frontend;
 
@@ -123,5 +126,31 @@ async fn values_stay_after_their_subject_is_deleted_also_in_a_type_conflict() {
         let rows = rows(&other).await;
         assert_eq!(column(&rows, "n"), json!([21, null]));
         assert_eq!(rows[1]["_error"], "value does not fit its column: n");
+    }
+}
+
+#[tokio::test]
+async fn a_record_without_a_timestamp_is_retained_from_its_export() {
+    let frontend = start_with_table(json!({"table.retention.ms": "60000"})).await;
+    append(&frontend, json!([{"partition": 0, "timestamp": -1, "value": r#"{"n":1}"#}])).await;
+    assert_eq!(column(&rows(&frontend).await, "n"), json!([1]));
+    work_after(&frontend, Duration::from_secs(120)).await;
+    assert_eq!(column(&rows(&frontend).await, "n"), json!([]));
+}
+
+#[tokio::test]
+async fn failed_values_are_counted_for_the_current_row_of_each_key() {
+    let frontend =
+        start_with_table(json!({"cleanup.policy": "compact", "table.types": "a:long,b:long"})).await;
+    for (key, value, expected) in [
+        ("1", json!({"a": "x", "b": "x"}), json!({"a": 1, "b": 1})),
+        ("2", json!({"a": "x", "b": 1}), json!({"a": 2, "b": 1})),
+        ("1", json!({"a": 1, "b": 1}), json!({"a": 1})),
+        ("2", json!({"a": 1, "b": 1}), json!({})),
+    ] {
+        append(&frontend, json!([{"partition": 0, "key": key, "value": value.to_string()}])).await;
+        load(&frontend).await;
+        assert_eq!(describe(&frontend).await["condition"]["failed_values"], expected);
+        rewrite(&frontend).await;
     }
 }
