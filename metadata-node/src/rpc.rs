@@ -90,6 +90,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::TakeTable => take_table,
         rpc::mirror::ReportMirrors => report_mirrors,
         rpc::mirror::FindDirectWrites => find_direct_writes,
+        rpc::mirror::CountUncopied => count_uncopied,
         rpc::mirror::ListMirrors => list_mirrors,
         rpc::mirror::ListMirroredTopics => list_mirrored_topics,
         rpc::ListManifests => list_manifests,

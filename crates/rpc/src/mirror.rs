@@ -3,6 +3,7 @@
 mod applications;
 mod change;
 mod status;
+mod uncopied;
 
 use std::time::Duration;
 
@@ -21,8 +22,9 @@ pub use self::applications::{
 pub use self::change::{ChangeMirror, CopiedBatch, MirrorChange, MirrorChanged, TopicChange, UnitCopy};
 pub use self::status::{
     Assignments, FindDirectWrites, ListMirroredTopics, ListMirrors, MirrorList, MirrorPart, MirrorStatus,
-    MirroredTopicPage, PartReport, PartitionStatus, ReportMirrors, TopicStatus,
+    MirroredTopicPage, PartReport, PartitionStatus, ReportMirrors, SchemaImport, TopicStatus,
 };
+pub use self::uncopied::{CountUncopied, Holder, Uncopied, UncopiedCounts};
 
 pub const MIRRORS_MAX: usize = 16;
 pub const NAME_BYTES_MAX: usize = 64;
@@ -42,6 +44,11 @@ pub const TEXT_BYTES_MAX: usize = 1_024;
 pub const LEASE: Duration = Duration::from_secs(6);
 /// A planned promotion is given up after this time.
 pub const DRAIN_MAX: Duration = Duration::from_secs(30);
+
+/// From level 14 on, a registry assigns ids above this one if it does not know the ids of a mirror's source.
+pub const OWN_SCHEMA_IDS_FROM: u32 = 1_000_000_000;
+/// Maximum number of ids in a [`SchemaImport`].
+pub const REFUSED_SCHEMAS_MAX: usize = 10_000;
 
 /// The topic entry that refuses appends, and the fact `actual` of that refusal.
 pub const READ_ONLY: &str = "read.only";
@@ -112,6 +119,7 @@ pub enum Phase {
     },
     Promoted {
         is_forced: bool,
+        /// 0 if the source has other records at the copied offsets.
         origin: u128,
     },
 }
@@ -135,11 +143,18 @@ pub struct MirroredPartition {
     pub source_end: u64,
     /// The source's leader epoch of the last copied batch.
     pub epoch: Option<i32>,
-    /// Until the next copy, records below this offset are skipped if the source has deleted them.
+    /// Until the next copy, records below this offset are skipped if the source has deleted them. From level 14 on, all
+    /// deleted records are skipped while the copy is below it, and it follows the source's end until the copy has caught up.
     pub may_skip_to: u64,
     pub stop: Option<Stop>,
     /// The end of the copy at the promotion, and the first offset of new records.
     pub promoted: Option<(Offset, Offset)>,
+    /// The log start of the source when the copy began. Level 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first: Option<Offset>,
+    /// From the first to the last offset that the source has deleted since then, before they were copied. Level 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skipped: Option<(Offset, Offset)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -201,6 +216,11 @@ impl MirrorOptions {
 impl Phase {
     pub fn is_promoted(self) -> bool {
         matches!(self, Self::Promoted { .. })
+    }
+
+    /// Whether the topic was promoted after its source was truncated or replaced.
+    pub fn has_diverged(self) -> bool {
+        matches!(self, Self::Promoted { origin: 0, .. })
     }
 }
 

@@ -291,9 +291,14 @@ impl TopicConfig {
         entries
     }
 
+    /// `max.compaction.lag.ms`, unless it is the largest number, which is Kafka's value for no limit.
+    pub fn compaction_lag_limit(&self) -> Option<Duration> {
+        self.max_compaction_lag.filter(|lag| *lag < Duration::from_millis(i64::MAX.unsigned_abs()))
+    }
+
     /// How long a deleted row may stay in its data file. `grace` is `table.grace.ms`.
     pub fn table_purge_delay(&self, grace: Duration) -> Duration {
-        match self.max_compaction_lag {
+        match self.compaction_lag_limit() {
             Some(lag) => lag / 2,
             None if self.table_cdc => CDC_PURGE_DELAY,
             None => grace,

@@ -100,7 +100,8 @@ impl Part {
     }
 
     pub(super) fn set_progress(&self, workers: u8, complete_at: Vec<(TopicId, Timestamp)>) {
-        *lock(&self.progress) = PartReport { workers, complete_at, problems: Vec::new() };
+        let mut progress = lock(&self.progress);
+        (progress.workers, progress.complete_at) = (workers, complete_at);
     }
 
     pub(super) fn to_report(&self) -> PartReport {

@@ -192,7 +192,7 @@ impl Poll<'_> {
         Ok(seen)
     }
 
-    async fn add(&mut self, Seen { topic, ends, config, .. }: Seen) -> Result<(), Problem> {
+    async fn add(&mut self, Seen { topic, starts, ends, config }: Seen) -> Result<(), Problem> {
         let name: TopicName =
             topic.name.parse().map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
         let origin = origin(&config);
@@ -204,7 +204,7 @@ impl Poll<'_> {
         };
         let (source_id, config) = (TopicId::from_bytes(topic.topic_id), translate(&config).entries);
         self.names.insert(id, name.clone());
-        self.changes.push(id, ends.len(), TopicChange::Add { name, source_id, config, ends, origin });
+        self.changes.push(id, ends.len(), TopicChange::Add { name, source_id, config, ends, origin, starts });
         Ok(())
     }
 

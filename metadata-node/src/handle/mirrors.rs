@@ -6,8 +6,8 @@ use carnax_core::id::TopicId;
 use carnax_core::problem::Problem;
 use carnax_metadata_state::{State, answer};
 use carnax_rpc::mirror::{
-    Assignments, FindDirectWrites, ListMirroredTopics, ListMirrors, MirrorList, MirrorStatus,
-    MirroredTopicPage, ReportMirrors, TopicStatus,
+    Assignments, CountUncopied, FindDirectWrites, ListMirroredTopics, ListMirrors, MirrorList, MirrorStatus,
+    MirroredTopicPage, ReportMirrors, TopicStatus, UncopiedCounts,
 };
 use prometheus::proto::MetricFamily;
 
@@ -30,6 +30,10 @@ impl Handle {
         let mut workers = self.mirror_workers();
         let direct = request.ranges.into_iter().filter(|range| !workers.was_forwarded(*range));
         Ok(direct.map(|range| range.on.topic).collect())
+    }
+
+    pub(crate) async fn count_uncopied(&self, request: CountUncopied) -> Result<UncopiedCounts, Problem> {
+        Ok(answer::count_uncopied(&self.linearizable().await?.state, &request, self.estimated_log_time()))
     }
 
     pub(crate) async fn list_mirrors(&self, _: ListMirrors) -> Result<MirrorList, Problem> {

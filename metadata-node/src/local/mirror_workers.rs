@@ -10,7 +10,7 @@ use carnax_core::id::{TopicId, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_rpc::MessageRange;
-use carnax_rpc::mirror::{LEASE, Mirror, MirrorPart, MirrorStatus, PartReport, ReportMirrors};
+use carnax_rpc::mirror::{LEASE, Mirror, MirrorPart, MirrorStatus, PartReport, ReportMirrors, SchemaImport};
 
 /// The time in which all workers report to a new leader.
 const CLAIM_TIME: Duration = Duration::from_secs(2);
@@ -35,6 +35,7 @@ struct Part {
     count: u8,
     complete_at: BTreeMap<TopicId, Timestamp>,
     problems: Vec<String>,
+    schemas: Option<SchemaImport>,
 }
 
 impl MirrorWorkers {
@@ -81,7 +82,9 @@ impl MirrorWorkers {
         let leased: Vec<_> = parts.filter(|part| part.worker.as_ref().is_some_and(is_live)).collect();
         let problems: BTreeSet<_> = leased.iter().flat_map(|part| part.problems.clone()).collect();
         let workers = leased.iter().filter_map(|part| part.worker.clone()).collect();
-        MirrorStatus { mirror, workers, problems: Vec::from_iter(problems) }
+        let first = self.parts.get(&MirrorPart { mirror: mirror.id, index: 0 });
+        let schemas = first.and_then(|part| part.schemas.clone());
+        MirrorStatus { mirror, workers, problems: Vec::from_iter(problems), schemas }
     }
 
     /// The time up to which all parts have copied a topic.
@@ -116,7 +119,8 @@ impl MirrorWorkers {
 }
 
 impl Part {
-    fn record(&mut self, PartReport { workers, complete_at, problems }: PartReport) {
+    fn record(&mut self, PartReport { workers, complete_at, problems, schemas }: PartReport) {
+        self.schemas = schemas.or(self.schemas.take());
         self.problems = problems;
         // A new worker that cannot reach the source knows less than its predecessor.
         if !complete_at.is_empty() {

@@ -63,7 +63,8 @@ pub use key_erasure::{erasures_to_advance, list_erasures, plan_erasure};
 pub use manifest::{list_dead, list_manifests, list_pages};
 pub use merge::{MergePlanner, due_retention, plan_merge};
 pub use mirror::{
-    describe_mirrored_group, list_awaited_groups, list_copied_acls, list_mirrored_topics, mirrors,
+    count_uncopied, describe_mirrored_group, list_awaited_groups, list_copied_acls, list_mirrored_topics,
+    mirrors,
 };
 pub use offsets::fetch_offsets;
 pub use page::{pages_to_erase, pages_to_page_in, plan_page};
@@ -142,7 +143,15 @@ fn plan_within(
     let (stable_offset, end_offset) = (partition.stable_offset(), reported_end(partition));
     let reads_open = uncommitted || deliberate_bugs::makes(DeliberateBug::ReadPastStable);
     let high_watermark = if reads_open { end_offset } else { stable_offset };
-    let start = start_of(state, partition, request.from, high_watermark)?;
+    let start = match request.from {
+        // A reader that comes from the source of a mirror can be ahead of the copy, and waits for it.
+        FetchFrom::Offset(offset)
+            if offset > partition.end && state.mirrors.following(topic_id).is_some() =>
+        {
+            offset
+        }
+        from => start_of(state, partition, from, high_watermark)?,
+    };
     let on = TopicPartition { topic: topic_id, partition: request.partition };
     let page = partition.pages.first_ending_after(start).map(|page| page.planned(on));
     let mut slices = Vec::new();

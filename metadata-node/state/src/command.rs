@@ -473,7 +473,7 @@ commands! {
     PurgeTopic(PurgeTopic { id, name }) -> TopicPurged(rpc::DeletedTopic), level(13), rpc;
 
     /// Changes a mirror or its topics.
-    ChangeMirror(ChangeMirror { change }) -> MirrorChanged(rpc::mirror::MirrorChanged), level(13), rpc;
+    ChangeMirror(ChangeMirror { change }) -> MirrorChanged(rpc::mirror::MirrorChanged), level(level::of_mirror_change(change)), rpc;
 
     /// Disables or enables a principal.
     SetDisabled(SetDisabled { principal, reason, caller }) -> [RightsChanged], level(14), rpc;

@@ -25,6 +25,9 @@ pub struct MirroredGroup {
     pub member_waited: Option<Timestamp>,
     /// The last refusal of any request.
     pub client_waited: Option<Timestamp>,
+    /// As in [`GroupChange::Take`], while the group is here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_total: Option<u64>,
 }
 
 /// Where a group is active.
@@ -52,6 +55,8 @@ pub enum GroupChange {
     Copy { is_queue: bool, positions: Vec<Position> },
     /// A group with members can only be here.
     Move(Place),
+    /// Moves the group here. If the sum of its positions at the source grows later, it is active on both sides. Level 14.
+    Take { source_total: u64 },
 }
 
 /// Lists the groups for which a client is waiting.

@@ -47,6 +47,9 @@ pub enum TopicChange {
         config: ConfigEntries,
         ends: Vec<Offset>,
         origin: Option<u128>,
+        /// The log starts of the source. Level 14; removed below it.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        starts: Vec<Offset>,
     },
     Configure {
         partitions: u32,

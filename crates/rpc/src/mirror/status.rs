@@ -5,7 +5,7 @@ use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Mirror, MirrorId, MirroredPartition, MirroredTopic, Stop};
+use super::{Fence, Mirror, MirrorId, MirroredPartition, MirroredTopic, Phase, Stop};
 use crate::MessageRange;
 
 /// A set of partitions. The worker of part 0 also does everything besides copying records.
@@ -33,6 +33,19 @@ pub struct PartReport {
     /// As in [`MirroredTopic`], for the partitions of this part.
     pub complete_at: Vec<(TopicId, Timestamp)>,
     pub problems: Vec<String>,
+    #[serde(default)]
+    pub schemas: Option<SchemaImport>,
+}
+
+/// The last import of the source's registry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SchemaImport {
+    /// Every schema that the source had at this log time is imported or refused.
+    pub complete_at: Timestamp,
+    /// The highest id of the source.
+    pub last_id: u32,
+    /// The ids of the source that name no schema here, or another one.
+    pub refused: Vec<u32>,
 }
 
 /// The reply to [`ReportMirrors`].
@@ -64,6 +77,8 @@ pub struct MirrorStatus {
     /// The workers that hold a lease on a part of the mirror.
     pub workers: Vec<String>,
     pub problems: Vec<String>,
+    #[serde(default)]
+    pub schemas: Option<SchemaImport>,
 }
 
 /// Lists the topics of a mirror in order of their ids. Linearizable.
@@ -108,6 +123,12 @@ impl TopicStatus {
     /// The offsets of the source that were not copied: the lag, or after the promotion the surplus.
     pub fn uncopied(&self) -> u64 {
         self.partitions.iter().map(PartitionStatus::uncopied).fold(0, u64::saturating_add)
+    }
+
+    /// Whether the mirror has had no fence at the source since an earlier status. A fence looks like an operator's own entry or ACL.
+    pub fn is_unfenced_since(&self, earlier: &Self) -> bool {
+        let MirroredTopic { phase, fence, since, .. } = earlier.stored;
+        phase == Phase::Following && fence == Fence::None && since == self.stored.since
     }
 
     pub fn stops(&self) -> impl Iterator<Item = (u32, &Stop)> {

@@ -45,7 +45,11 @@ fn end_offset(topic: &Result<TopicDescription, KafkaError>, wanted: PartitionEpo
         Ok(None) => unknown(KafkaError::UnknownTopicOrPartition),
         Ok(Some(_)) if leader_epoch < 0 => unknown(KafkaError::None),
         Ok(Some(end)) => {
-            EpochEndOffset { error: KafkaError::None, partition, leader_epoch, end_offset: end.as_i64() }
+            // A client that is ahead of a mirror's copy would take its end for a truncation, and go back.
+            let mirror = topic.as_ref().ok().and_then(|topic| topic.mirror.as_ref());
+            let follows = mirror.is_some_and(|mirror| !mirror.phase.is_promoted());
+            let end_offset = if follows { i64::MAX } else { end.as_i64() };
+            EpochEndOffset { error: KafkaError::None, partition, leader_epoch, end_offset }
         }
     }
 }

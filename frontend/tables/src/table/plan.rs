@@ -67,7 +67,7 @@ impl Tables {
                 answer,
                 answered: Instant::now(),
                 config: config.table,
-                compaction_lag: config.max_compaction_lag,
+                compaction_lag: config.compaction_lag_limit(),
             })
         })
     }

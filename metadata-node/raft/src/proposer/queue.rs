@@ -159,7 +159,8 @@ fn acl_bytes(change: &ChangeAcls) -> usize {
 
 fn mirror_bytes(change: &MirrorChange) -> usize {
     let offsets = |change: &TopicChange| match change {
-        TopicChange::Add { ends, .. } | TopicChange::Promote { ends, .. } => ends.len(),
+        TopicChange::Add { starts, ends, .. } => starts.len() + ends.len(),
+        TopicChange::Promote { ends, .. } => ends.len(),
         TopicChange::Observe { bounds, .. } => 2 * bounds.len(),
         _ => 0,
     };

@@ -1,5 +1,7 @@
 //! Mirrors, without what only the leader knows.
 
+mod uncopied;
+
 use std::ops::Bound;
 
 use carnax_core::limits;
@@ -10,6 +12,7 @@ use carnax_rpc::mirror::{
     MirroredTopicPage, PartitionStatus, Position, TopicStatus, WAIT,
 };
 
+pub use self::uncopied::count_uncopied;
 use super::PAGE_TOPICS_MAX;
 use crate::State;
 use crate::log::topic::PartitionRef;

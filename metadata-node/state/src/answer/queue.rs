@@ -4,6 +4,7 @@ mod delivery;
 mod letters;
 mod messages;
 mod schedule;
+mod uncopied;
 
 use std::ops::Bound;
 
@@ -23,6 +24,7 @@ pub use self::delivery::{
     dead_letters, due_dead_letters, has_dead_letter_topics, must_receive, next_dead_letters, received,
 };
 pub use self::messages::{find_messages, list_messages};
+pub(super) use self::uncopied::uncopied;
 use super::page_limit;
 use super::wakeup::Announcement;
 use crate::State;

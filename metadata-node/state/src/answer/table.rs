@@ -58,7 +58,7 @@ pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<
         });
     Ok(TablePlan {
         table: summary(id, table, topic, now),
-        topic: topic.describe(topic_id),
+        topic: state.mirrors.annotate(topic.describe(topic_id)),
         partitions: partitions.collect(),
         incarnation: state.cluster()?.incarnation,
         log_time: now,

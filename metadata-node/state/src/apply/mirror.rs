@@ -3,6 +3,7 @@
 mod applications;
 mod follow;
 mod promotion;
+mod schemas;
 mod unit;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use carnax_rpc::mirror::{
 };
 
 use crate::command::{Apply, Outcome, Reply};
+use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::state::State;
 
@@ -32,7 +34,10 @@ impl Apply for ChangeMirror {
             MirrorChange::Pause(id) => state.revise_mirror(at, *id)?.is_paused = true,
             MirrorChange::Resume(id) => state.revise_mirror(at, *id)?.is_paused = false,
             MirrorChange::Close(id) => state.revise_mirror(at, *id)?.is_closed = true,
-            MirrorChange::Delete(id) => state.delete_mirror(*id),
+            MirrorChange::Delete(id) => {
+                state.leave_schema_ids(at, *id);
+                state.delete_mirror(*id);
+            }
             MirrorChange::Group(id, name, revision, change) => {
                 state.change_mirrored_group(at, *id, name, *revision, change)?
             }
@@ -73,6 +78,9 @@ impl State {
     pub(super) fn leave_mirror(&mut self, at: Moment, id: TopicId) {
         let Some(mirror) = self.mirrors.following(id).map(|row| row.topic.mirror) else { return };
         self.revise_mirror(at, mirror).expect("a row has its mirror");
+        if at.level >= FeatureLevel::V0_5 {
+            self.skip_schema_ids(mirror);
+        }
         self.mirrors.remove_topic(id);
         self.make_read_only(id);
     }
@@ -168,6 +176,9 @@ impl State {
             TopicChange::Promote { since, ends } => {
                 self.check_drained(id, &row, *since, ends)?;
                 self.promote_topic(at, id, &mut row, None)?;
+                if at.level >= FeatureLevel::V0_5 {
+                    self.skip_schema_ids(mirror);
+                }
             }
             TopicChange::Force { margin, complete_at } => {
                 row.topic_mut().complete_at = row.topic.complete_at.max(*complete_at);

@@ -21,10 +21,10 @@ use crate::state::State;
 impl Apply for RegisterSchema {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let Self { subject, schema, .. } = self;
-        let incarnation = state.cluster()?.incarnation;
+        let (incarnation, floor) = (state.cluster()?.incarnation, state.schema_id_floor(at));
         let registry = &mut state.registry;
         check_revision(registry, Some(subject), self.revision)?;
-        let last_id = registry.head.last_id_in(incarnation);
+        let last_id = registry.head.last_id_in(incarnation).max(floor);
         let id =
             self.id.or_else(|| registry.id_of(schema.guid)).unwrap_or(SchemaId(last_id.0.saturating_add(1)));
         let latest = registry.versions_of(subject).next_back().map_or(0, |latest| latest.version);

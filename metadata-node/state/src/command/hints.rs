@@ -1,6 +1,7 @@
 //! Fields that a cluster of a lower feature level works without.
 
 use carnax_rpc as rpc;
+use carnax_rpc::mirror::{MirrorChange, TopicChange};
 
 use super::Command;
 use crate::feature_level::FeatureLevel;
@@ -16,6 +17,15 @@ impl Command {
             && level < FeatureLevel::V0_5
         {
             request.token = None;
+        }
+        if let Self::ChangeMirror(rpc::ChangeMirror { change: MirrorChange::Topics(_, changes) }) = self
+            && level < FeatureLevel::V0_5
+        {
+            for (_, change) in changes {
+                if let TopicChange::Add { starts, .. } = change {
+                    starts.clear();
+                }
+            }
         }
         if let Self::CreateToken(request) = self
             && level < FeatureLevel::V0_3

@@ -3,6 +3,7 @@
 use carnax_core::access::Grant;
 use carnax_core::name::{GroupName, TopicPattern};
 use carnax_core::topic::TABLE_MODE;
+use carnax_rpc::mirror::{GroupChange, MirrorChange, TopicChange};
 use carnax_rpc::{
     CLEANUP_POLICY, ClusterSettings, JobKind, OnceKey, QueueConfig, SegmentCommit, Settlement,
     TABLE_MODE_CDC, TopicConfig, UnitCommit,
@@ -30,6 +31,17 @@ pub(super) fn of_patterns(patterns: &[TopicPattern]) -> u32 {
 
 pub(super) fn of_grants<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> u32 {
     when(grants.any(Grant::has_level_12), FeatureLevel::V0_3.0)
+}
+
+pub(super) fn of_mirror_change(change: &MirrorChange) -> u32 {
+    let is_new = match change {
+        MirrorChange::Group(.., change) => matches!(change, GroupChange::Take { .. }),
+        MirrorChange::Topics(_, changes) => changes
+            .iter()
+            .any(|(_, change)| matches!(change, TopicChange::Add { starts, .. } if !starts.is_empty())),
+        _ => false,
+    };
+    when(is_new, FeatureLevel::V0_5.0).max(FeatureLevel::V0_4.0)
 }
 
 pub(super) fn of_segments(segments: &[SegmentCommit]) -> u32 {

@@ -1,5 +1,7 @@
 //! Invariants of mirrors.
 
+use carnax_rpc::mirror::Place;
+
 use super::violated;
 use crate::State;
 
@@ -8,7 +10,9 @@ pub(super) fn check(state: &State) -> Vec<String> {
         state,
         rows_have_their_mirror,
         following_topics_only_have_copies,
-        promoted_ends_were_reached
+        promoted_ends_were_reached,
+        uncopied_offsets_were_passed,
+        only_taken_groups_have_a_total
     );
     names.into_iter().map(str::to_owned).collect()
 }
@@ -30,6 +34,23 @@ fn following_topics_only_have_copies(state: &State) -> bool {
                 && topic.partitions.iter().all(|partition| partition.stable_offset() == partition.end)
         })
     })
+}
+
+/// The offsets that a partition reports as never copied are below its end, and in order.
+fn uncopied_offsets_were_passed(state: &State) -> bool {
+    state.mirrors.rows().iter().all(|(id, row)| {
+        row.partitions.iter().all(|(index, known)| {
+            let end = state.topics.get(*id).and_then(|topic| Some(topic.partition(*index).ok()?.end));
+            let skipped = known.skipped.into_iter().flat_map(|(from, to)| [from, to]);
+            known.first.into_iter().chain(skipped).chain(end).is_sorted()
+        })
+    })
+}
+
+/// Each move replaces the whole row of a group.
+fn only_taken_groups_have_a_total(State { mirrors, .. }: &State) -> bool {
+    let mut groups = mirrors.groups.values().flat_map(|groups| groups.values());
+    groups.all(|group| group.source_total.is_none() || group.place == Place::Here)
 }
 
 /// A partition has reached its promoted end, because only a promotion stores ends, and ends never decrease.

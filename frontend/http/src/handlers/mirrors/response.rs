@@ -109,7 +109,7 @@ impl MirrorResponse {
     }
 
     pub(super) fn summary(
-        MirrorStatus { mirror, workers, mut problems }: MirrorStatus,
+        MirrorStatus { mirror, workers, mut problems, .. }: MirrorStatus,
         all: &[TopicStatus],
         now: Timestamp,
     ) -> Self {

@@ -98,11 +98,16 @@ impl State {
         if group.revision != revision {
             return Err(Problem::of(ErrorCode::ConditionFailed));
         }
-        if *change != GroupChange::Move(Place::Here) && self.has_members(name) {
+        let is_taken = matches!(change, GroupChange::Move(Place::Here) | GroupChange::Take { .. });
+        if !is_taken && self.has_members(name) {
             return Err(Problem::of(ErrorCode::GroupNotEmpty));
         }
         match change {
             GroupChange::Move(place) => group = MirroredGroup { place: *place, ..MirroredGroup::default() },
+            GroupChange::Take { source_total } => {
+                let source_total = Some(*source_total);
+                group = MirroredGroup { place: Place::Here, source_total, ..MirroredGroup::default() };
+            }
             GroupChange::Copy { is_queue, positions } => {
                 let follows = |one: &Position| self.mirrors.follows(id, one.on.topic);
                 require(group.place == Place::Source, "a group that is active at the source")?;
@@ -131,14 +136,6 @@ impl State {
         copied.extend(change.add.iter().cloned());
         self.mirrors.acls.insert(id, copied);
         Ok(())
-    }
-
-    /// Before the forced promotion of a topic. With the last one, the registry opens, and may lack ids of the source.
-    pub(super) fn skip_schema_ids(&mut self, id: MirrorId) {
-        if self.mirrors.by_id[&id].options.schemas && self.mirrors.unpromoted(id) == 1 {
-            let last = &mut self.registry.head.last_id;
-            last.0 = last.0.saturating_add(limits::SCHEMA_IDS_SKIPPED);
-        }
     }
 
     fn copy_offsets(&mut self, at: Moment, name: &GroupName, positions: &[Position]) -> Result<(), Problem> {

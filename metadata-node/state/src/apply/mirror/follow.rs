@@ -14,6 +14,7 @@ use carnax_rpc::{AlterTopic, CreateTopic, TopicRef};
 
 use super::{TIMESTAMP_TYPE, at_most, conflict, require};
 use crate::command::{self, Apply};
+use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::log::topic::{Config, PartitionRef};
 use crate::mirror::Row;
@@ -28,13 +29,18 @@ impl State {
         id: TopicId,
         change: &TopicChange,
     ) -> Result<Row, Problem> {
-        let TopicChange::Add { name, source_id, config, ends, origin } = change else {
+        let TopicChange::Add { name, source_id, config, ends, origin, starts } = change else {
             return Err(conflict("a topic of the mirror"));
         };
         let owner = &self.mirrors.by_id[&mirror];
         require(!owner.is_closed && owner.options.selects_topic(name.as_str()), "a selected topic")?;
         at_most(self.mirrors.topic_count(mirror) + 1, mirror::TOPICS_MAX)?;
         Config::read(config, at.level)?;
+        let is_range = |(start, end): (&Offset, &Offset)| start <= end && *end <= Offset::MAX;
+        require(
+            starts.len() <= ends.len() && starts.iter().zip(ends).all(is_range),
+            "starts below the ends",
+        )?;
         let partitions = u32::try_from(ends.len()).unwrap_or(u32::MAX);
         let topic = Arc::new(MirroredTopic {
             mirror,
@@ -67,7 +73,14 @@ impl State {
                 MirroredPartition { source_end: end.0, may_skip_to, ..Default::default() },
             )
         };
-        Ok(Row { topic, partitions: (0..).zip(ends).map(partition).collect() })
+        let mut row = Row { topic, partitions: (0..).zip(ends).map(partition).collect() };
+        for (partition, &start) in (0..).map(PartitionIndex).zip(starts).filter(|_| is_new) {
+            row.partition_mut(partition).first = Some(start);
+            if start > Offset::ZERO {
+                self.start_at(at, TopicPartition { topic: id, partition }, start);
+            }
+        }
+        Ok(row)
     }
 
     /// The entries of a topic, if the source was promoted with exactly its records.
@@ -141,15 +154,32 @@ impl State {
         require(!deleted.is_empty() && deleted.end <= Offset::MAX, "a later offset")?;
         let known = row.partition_mut(partition);
         known.source_end = known.source_end.max(deleted.end.0);
-        if deleted.end.0 > known.may_skip_to {
+        let is_current = at.level >= FeatureLevel::V0_5;
+        let is_allowed = match is_current {
+            true => deleted.start.0 < known.may_skip_to,
+            false => deleted.end.0 <= known.may_skip_to,
+        };
+        if !is_allowed {
             known.stop.get_or_insert(Stop::Deleted(deleted.end));
             return Ok(());
         }
         known.epoch = None;
-        let on = TopicPartition { topic, partition };
-        self.skip_offsets(at, on, deleted.end);
-        self.follow_start(at, on, deleted.end);
+        if is_current {
+            known.may_skip_to = known.source_end;
+            // Without `first`, the first skip only finds the start of the source.
+            if known.first.is_none() && deleted.start == Offset::ZERO {
+                known.first = Some(deleted.end);
+            } else {
+                known.skipped = Some((known.skipped.map_or(deleted.start, |(from, _)| from), deleted.end));
+            }
+        }
+        self.start_at(at, TopicPartition { topic, partition }, deleted.end);
         Ok(())
+    }
+
+    fn start_at(&mut self, at: Moment, on: TopicPartition, start: Offset) {
+        self.skip_offsets(at, on, start);
+        self.follow_start(at, on, start);
     }
 
     pub(super) fn stop_copy(

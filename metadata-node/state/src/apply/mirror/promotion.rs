@@ -7,6 +7,7 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::mirror::{self, Fence, Phase};
 
 use super::{TIMESTAMP_TYPE, at_most, require};
+use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::mirror::Row;
 use crate::state::State;
@@ -39,8 +40,11 @@ impl State {
             self.alter_mirrored(at, &row.topic.name, None, [(TIMESTAMP_TYPE.to_owned(), Some(kind))].into())?;
         }
         // Equal ends do not prove equal records after a truncation.
-        let has_diverged =
-            row.partitions.values().any(|partition| partition.stop == Some(mirror::Stop::Truncated));
+        let has_diverged = row.partitions.values().any(|partition| match partition.stop {
+            Some(mirror::Stop::Truncated) => true,
+            Some(mirror::Stop::Replaced) => at.level >= FeatureLevel::V0_5,
+            _ => false,
+        });
         for (partition, &end) in (0..).map(PartitionIndex).zip(&ends) {
             let known = row.partition_mut(partition);
             let skipped = |margin: u32| {

@@ -2,11 +2,13 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
+use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::mirror::{self, CopiedBatch, UnitCopy};
 use carnax_rpc::{BatchStamp, Condition, ConditionKind, UnitCommit, UnitSlice};
 
 use super::{refusal, require};
+use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
 use crate::state::State;
 
@@ -29,9 +31,14 @@ impl State {
 
     pub(in crate::apply) fn record_copy(&mut self, at: Moment, unit: &UnitCommit) {
         let (Some(copy), [slice]) = (&unit.copy, &unit.slices[..]) else { return };
+        let [Condition { kind: ConditionKind::ExpectedNextOffset(base), .. }] = &unit.conditions[..] else {
+            return;
+        };
+        let end = Offset(base.0.saturating_add(slice.records.into()));
         let known = self.mirrors.partition_mut(slice.topic, slice.partition).expect("the row was checked");
         known.source_end = known.source_end.max(copy.source_end.0);
-        (known.epoch, known.may_skip_to) = (copy.epoch, 0);
+        let is_catching_up = at.level >= FeatureLevel::V0_5 && known.may_skip_to > 0 && end < copy.source_end;
+        (known.epoch, known.may_skip_to) = (copy.epoch, if is_catching_up { known.source_end } else { 0 });
         for CopiedBatch { stamp, offset, records } in &copy.batches {
             let slice = UnitSlice { records: *records, ..*slice };
             self.kafka_producers.record(stamp, &slice, *offset, &self.settings.typed, at.time);

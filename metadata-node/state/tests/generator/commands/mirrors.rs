@@ -2,7 +2,7 @@
 
 use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::offset::Offset;
-use carnax_metadata_state::{Command, answer};
+use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::ChangeMirror;
 use carnax_rpc::mirror::{
     DescribeMirroredGroup, Fence, GroupChange, ListMirroredTopics, MirrorChange, MirrorId, MirrorOptions,
@@ -49,9 +49,11 @@ fn options(draw: &Draw) -> MirrorOptions {
 }
 
 fn add(draw: &Draw) -> Option<(TopicId, TopicChange)> {
-    let ends = (0..draw.within(1..=2)).map(|_| Offset(draw.within(0..=4))).collect();
+    let ends = Vec::from_iter((0..draw.within(1..=2)).map(|_| Offset(draw.within(0..=4))));
+    let has_starts = draw.level >= FeatureLevel::V0_5 && draw.chance(70);
+    let starts = ends.iter().filter(|_| has_starts).map(|end| Offset(draw.within(0..=end.0))).collect();
     let (name, source_id, config) = (topics::free_name(draw)?, topics::topic_id(draw), topics::config(draw));
-    Some((topics::topic_id(draw), TopicChange::Add { name, source_id, config, ends, origin: None }))
+    Some((topics::topic_id(draw), TopicChange::Add { name, source_id, config, ends, origin: None, starts }))
 }
 
 fn follow(draw: &Draw, topic: &TopicStatus) -> Option<TopicChange> {
@@ -86,6 +88,9 @@ fn group(draw: &Draw, mirror: MirrorId) -> MirrorChange {
     };
     let change = match draw.pick(mirrored_topics(draw)).and_then(position).filter(|_| draw.chance(60)) {
         Some(position) => GroupChange::Copy { is_queue, positions: vec![position] },
+        None if draw.level >= FeatureLevel::V0_5 && draw.chance(30) => {
+            GroupChange::Take { source_total: draw.within(0..=9) }
+        }
         None => GroupChange::Move(draw.one_of(&[Place::Here, Place::Source, Place::Returning])),
     };
     MirrorChange::Group(mirror, group, known.stored.revision, change)

@@ -2,6 +2,7 @@
 //! Method: scenarios, and random commands against a model of one partition.
 
 mod groups;
+mod level_14;
 mod reasons;
 
 use carnax_core::error_code::ErrorCode;
@@ -56,6 +57,7 @@ fn add(end: u64, origin: Option<u128>) -> TopicChange {
         config,
         ends: vec![Offset(end)],
         origin,
+        starts: Vec::new(),
     }
 }
 
