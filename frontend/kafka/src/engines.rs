@@ -1,8 +1,9 @@
-//! The two operations for which Kafka requests need tables and mirrors.
+//! The operations for which Kafka requests need tables and mirrors.
 
 use std::fmt::Debug;
 
 use carnax_core::problem::Problem;
+use carnax_core::topic::TopicName;
 use carnax_frontend_log::append::accept::partitions::PartitionAppend;
 use carnax_kafka::client::records::ProducedPartition;
 use carnax_rpc::{TrimPartition, TrimmedPartition};
@@ -13,10 +14,17 @@ pub type Answer = Result<ProducedPartition, Problem>;
 
 /// Gives access to tables and mirrors without a dependency on their crates.
 ///
-/// Cancellation: the outcome of either operation is unknown.
+/// Cancellation: the outcome of an operation is unknown.
 pub trait Engines: Debug + Send + Sync {
     /// Trims a partition, after exporting the records that its table still needs.
     fn trim(&self, command: TrimPartition) -> BoxFuture<'_, Result<TrimmedPartition, Problem>>;
+
+    /// Checks that no mirror is about to add a topic with this name. If one is, the reason is `topic_follows_mirror`.
+    fn check_creation<'a>(
+        &'a self,
+        name: &'a TopicName,
+        is_automatic: bool,
+    ) -> BoxFuture<'a, Result<(), Problem>>;
 
     /// Sends appends to the sources of their topics, and returns one answer for each, in the same order.
     ///

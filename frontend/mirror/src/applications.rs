@@ -3,8 +3,9 @@
 pub(super) mod acls;
 mod groups;
 pub(super) mod queues;
-mod schemas;
+pub(super) mod schemas;
 
+use std::sync::Mutex;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
@@ -20,18 +21,18 @@ const COPY_INTERVAL: Duration = Duration::from_secs(5);
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn follow(part: &Part) {
-    let mirrors = &*part.mirrors;
+    let (mirrors, held) = (&*part.mirrors, &Mutex::default());
     let positions = || async move {
         if part.mirror().options.groups.is_empty() || !has_following_topics(part).await? {
             return Ok(Vec::new());
         }
-        Groups::open(mirrors, part.mirror()).await?.copy_all().await
+        Groups::open(mirrors, part.mirror()).await?.copy_all(part, held).await
     };
     let schemas = || async move {
         if !part.mirror().options.schemas || !has_following_topics(part).await? {
             return Ok(Vec::new());
         }
-        schemas::import(mirrors, &*part.source().await?).await
+        schemas::import(part, &*part.source().await?).await
     };
     let acls = || async move {
         if part.mirror().options.acls && has_following_topics(part).await? {
@@ -55,7 +56,7 @@ pub(super) async fn follow(part: &Part) {
 pub(super) async fn finish(part: &Part, source: &Source, topics: &[&TopicStatus]) -> Result<(), Problem> {
     let (mirrors, mirror) = (&*part.mirrors, part.mirror());
     if mirror.options.schemas
-        && let Some(refusal) = schemas::import(mirrors, source).await?.pop()
+        && let Some(refusal) = schemas::import(part, source).await?.pop()
     {
         return Err(conflict(refusal));
     }

@@ -1,11 +1,12 @@
 //! The configuration of a source topic, as entries of Carnax.
 
 use carnax_core::topic::{
-    ConfigEntries, IgnoredEntry, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, nearest_entries,
+    ConfigEntries, IgnoredEntry, MAX_COMPACTION_LAG, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX,
+    nearest_entries,
 };
 use carnax_kafka::client::cluster::ConfigEntry;
 use carnax_rpc::TopicConfig;
-use carnax_rpc::mirror::{ORIGIN, READ_ONLY};
+use carnax_rpc::mirror::ORIGIN;
 
 const SET_FOR_TOPIC: i8 = 1;
 /// Kafka 3's limit of timestamps in both directions.
@@ -27,13 +28,15 @@ pub(crate) fn translate(config: &[ConfigEntry]) -> Translated {
     for ConfigEntry { name, value, source } in config {
         let is_set = *source == SET_FOR_TOPIC;
         let has_effect = || IgnoredEntry::find(name).is_none() && TopicConfig::level_of(name).is_some();
-        let is_copied = !matches!(name.as_str(), READ_ONLY | ORIGIN | TIMESTAMP_DIFFERENCE_MAX);
+        let is_copied = !matches!(name.as_str(), ORIGIN | TIMESTAMP_DIFFERENCE_MAX);
         let Some(value) = value.as_deref().filter(|_| is_copied && (is_set || has_effect())) else {
             continue;
         };
         let value = match name.as_str() {
             "cleanup.policy" if keeps_all => "delete",
             "retention.ms" | "retention.bytes" if keeps_all => "-1",
+            // Kafka has no −1 for these.
+            MAX_COMPACTION_LAG | TIMESTAMP_BEFORE_MAX if value == NO_LIMIT => "-1",
             _ => value,
         };
         let entry = ConfigEntries::from([(name.clone(), value.to_owned())]);
@@ -46,7 +49,9 @@ pub(crate) fn translate(config: &[ConfigEntry]) -> Translated {
     let both = value(config, TIMESTAMP_DIFFERENCE_MAX)
         .filter(|limit| limit.parse::<i64>().is_ok_and(|limit| (0..i64::MAX).contains(&limit)));
     for name in [TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX] {
-        if let Some(both) = both.filter(|_| entries.get(name).is_none_or(|own| own == NO_LIMIT)) {
+        if let Some(both) =
+            both.filter(|_| entries.get(name).is_none_or(|own| own == NO_LIMIT || own == "-1"))
+        {
             entries.insert(name.to_owned(), both.to_owned());
         }
     }
@@ -82,13 +87,15 @@ mod tests {
             ("segment.bytes", "1048576", 1),
             ("vendor.default", "x", 5),
             ("vendor.set", "x", 1),
-            (READ_ONLY, "true", 1),
+            ("read.only", "true", 1),
+            (MAX_COMPACTION_LAG, NO_LIMIT, 5),
             (TIMESTAMP_DIFFERENCE_MAX, "7", 1),
             (TIMESTAMP_BEFORE_MAX, "9", 1),
         ]);
         let expected = [
             "message.timestamp.after.max.ms=7",
             "message.timestamp.before.max.ms=9",
+            "read.only=true",
             "retention.ms=2592000000",
             "segment.bytes=1048576",
         ];

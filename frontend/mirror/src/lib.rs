@@ -13,6 +13,7 @@
 mod applications;
 pub(crate) mod config;
 mod copy;
+mod creation;
 mod fence;
 pub mod forward;
 pub mod inspect;

@@ -8,7 +8,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{LogIndex, TopicId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
-use carnax_rpc::mirror::{LEASE, Mirror, MirrorPart, PartReport, TEXT_BYTES_MAX};
+use carnax_rpc::mirror::{LEASE, Mirror, MirrorPart, PartReport, SchemaImport, TEXT_BYTES_MAX};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -102,6 +102,10 @@ impl Part {
     pub(super) fn set_progress(&self, workers: u8, complete_at: Vec<(TopicId, Timestamp)>) {
         let mut progress = lock(&self.progress);
         (progress.workers, progress.complete_at) = (workers, complete_at);
+    }
+
+    pub(super) fn set_schemas(&self, import: SchemaImport) {
+        lock(&self.progress).schemas = Some(import);
     }
 
     pub(super) fn to_report(&self) -> PartReport {

@@ -13,7 +13,7 @@ use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_kafka::client::cluster::{ConfigEntry, Topic};
 use carnax_rpc::mirror::{
-    FOLLOWING, Fence, FindDirectWrites, Mirror, ORIGIN, Stop, TopicChange, TopicStatus,
+    FOLLOWING, Fence, FindDirectWrites, Mirror, ORIGIN, READ_ONLY, Stop, TopicChange, TopicStatus,
 };
 use carnax_rpc::{DescribeTopic, MessageRange, TopicConfig, TopicDescription, TopicRef};
 
@@ -93,6 +93,12 @@ pub(super) fn is_replaced(known: &TopicStatus, found: &Topic) -> bool {
     ids[0] != ids[1] && !ids.contains(&[0; 16])
 }
 
+/// Whether the mirror has had no fence for a topic between two lists of its topics.
+pub(super) fn is_unfenced(earlier: &TopicStatus, later: &[TopicStatus]) -> bool {
+    let index = later.binary_search_by_key(&earlier.id, |topic| topic.id);
+    index.is_ok_and(|index| later[index].is_unfenced_since(earlier))
+}
+
 impl Poll<'_> {
     async fn run(&mut self, writers: &mut Writers) -> Result<(), Problem> {
         let mut known = self.part.mirrors.topics(self.mirror.id).await?;
@@ -109,6 +115,7 @@ impl Poll<'_> {
             self.problems.push(problem.detail);
             BTreeMap::new()
         });
+        self.hide_fences(&known, &mut seen).await?;
         let direct = writers.find(self.part, &known, &seen).await?;
         let mut unfenced = Vec::new();
         for topic in &known {
@@ -190,6 +197,32 @@ impl Poll<'_> {
             }
         }
         Ok(seen)
+    }
+
+    /// Keeps the known `read.only` of topics for which the entry may be the mirror's own fence.
+    async fn hide_fences(
+        &self,
+        known: &[TopicStatus],
+        seen: &mut BTreeMap<String, Seen>,
+    ) -> Result<(), Problem> {
+        let is_set = |config: &[ConfigEntry]| value(config, READ_ONLY) == Some("true");
+        let was_set =
+            |topic: &TopicStatus| topic.stored.source_config.get(READ_ONLY).is_some_and(|set| set == "true");
+        let changed = Vec::from_iter(known.iter().filter(|topic| {
+            let seen = seen.get(topic.stored.name.as_str());
+            !topic.stored.phase.is_promoted()
+                && !was_set(topic)
+                && seen.is_some_and(|seen| is_set(&seen.config))
+        }));
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let later = self.part.mirrors.topics(self.mirror.id).await?;
+        for topic in changed.into_iter().filter(|topic| !is_unfenced(topic, &later)) {
+            let seen = seen.get_mut(topic.stored.name.as_str());
+            seen.into_iter().for_each(|seen| seen.config.retain(|entry| entry.name != READ_ONLY));
+        }
+        Ok(())
     }
 
     async fn add(&mut self, Seen { topic, starts, ends, config }: Seen) -> Result<(), Problem> {

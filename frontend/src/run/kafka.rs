@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use carnax_core::problem::Problem;
+use carnax_core::topic::TopicName;
 use carnax_frontend_base::config::{Role, Settings, TokenRequirement};
 use carnax_frontend_http::Api;
 use carnax_frontend_kafka::{AdvertisedAddress, Answer, Engines, KafkaServer, Shutdown, serve};
@@ -119,6 +120,14 @@ struct SharedEngines(Arc<Api>);
 impl Engines for SharedEngines {
     fn trim(&self, command: TrimPartition) -> BoxFuture<'_, Result<TrimmedPartition, Problem>> {
         self.0.tables.trim(command)
+    }
+
+    fn check_creation<'a>(
+        &'a self,
+        name: &'a TopicName,
+        is_automatic: bool,
+    ) -> BoxFuture<'a, Result<(), Problem>> {
+        self.0.mirrors.check_creation(name, is_automatic)
     }
 
     fn forward<'a>(&'a self, appends: &'a [&'a PartitionAppend]) -> BoxFuture<'a, Vec<Answer>> {

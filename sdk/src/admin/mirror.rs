@@ -72,6 +72,9 @@ pub struct Mirror {
     pub topic_count: u64,
     /// In order of their names; empty in a list of mirrors.
     pub topics: Vec<MirroredTopic>,
+    /// In the result of a promotion: what the source has, and the promoted topics lack.
+    #[serde(default)]
+    pub findings: Vec<inspect::MirrorFinding>,
 }
 
 /// The state of a mirror or one of its topics.
@@ -102,6 +105,9 @@ pub struct MirroredTopic {
     pub phase: MirrorState,
     /// Whether it was promoted without the source.
     pub forced: bool,
+    /// Whether it was promoted after the source was truncated or replaced, so that any record of the source may be missing.
+    #[serde(default)]
+    pub diverged: bool,
     /// Whether the mirror has yet to fence the source after a forced promotion, or to lift its fence after a failed one.
     pub fence_pending: bool,
     /// The time since `complete_at`, or since the start of the first copy.
@@ -136,6 +142,12 @@ pub struct MirroredPartition {
     pub copied_end: Option<Offset>,
     /// The offset of the first record after the promotion.
     pub first_new_offset: Option<Offset>,
+    /// The first offset that the source deleted during the copy, before it was copied.
+    #[serde(default)]
+    pub skipped_from: Option<Offset>,
+    /// One past the last such offset.
+    #[serde(default)]
+    pub skipped_to: Option<Offset>,
 }
 
 impl Mirror {

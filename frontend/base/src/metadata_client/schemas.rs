@@ -4,6 +4,7 @@
 //! cached, because another frontend may register them at any time; all those of one call share their queries.
 
 mod cache;
+mod copied;
 mod encoding;
 pub mod key_digest;
 mod parsed;

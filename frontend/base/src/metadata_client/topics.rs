@@ -239,7 +239,7 @@ impl Topic {
         self.id == TopicId::from_bytes([0; 16])
     }
 
-    fn from_description(description: &TopicDescription) -> Self {
+    pub fn from_description(description: &TopicDescription) -> Self {
         let config = TopicConfig::from_known_entries(&description.config);
         let log_append_time = config.timestamp_type == TimestampType::LogAppendTime;
         Self {

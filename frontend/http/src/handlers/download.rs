@@ -148,7 +148,7 @@ impl Download {
         };
         let fetch = &self.services.fetch;
         let fetched = fetch.fetch(request).await?;
-        let writer = fetched.writer(self.encoding, &fetch.schemas).await?;
+        let writer = fetched.writer(self.encoding, fetch).await?;
         let written = fetched.write_lines(&writer, partition, range.end)?;
         if written.next_offset <= range.start {
             return Err(Problem::new(

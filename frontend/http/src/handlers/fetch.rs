@@ -259,7 +259,7 @@ pub(crate) async fn json_response(
         content_type::NDJSON => (Layout::Lines, content_type::NDJSON),
         _ => (Layout::Json, content_type::JSON),
     };
-    let writer = fetched.writer(encoding, &fetch.schemas).await?;
+    let writer = fetched.writer(encoding, fetch).await?;
     let Written { body, next_offset, .. } =
         fetched.write_json(layout, &writer, max_records, JsonSpace::of(limit))?;
     fetch.count_delivered(&fetched, next_offset);

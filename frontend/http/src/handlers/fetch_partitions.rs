@@ -111,7 +111,7 @@ pub(crate) async fn fetch(
     if started.elapsed() >= CACHE_TTL {
         check_access(&services.access.reauthenticate_after_poll(&caller).await?, &request.partitions)?;
     }
-    let writer = fetched.writer(encoding, &services.fetch.schemas, max_records).await?;
+    let writer = fetched.writer(encoding, &services.fetch, max_records).await?;
     let body = fetched.write_json(&writer, max_records, JsonSpace::of(limit));
     let mut response =
         Body::new(BufferBody::new(services.fetch.memory.hold_all(body, fetched.memory)?)).into_response();

@@ -16,6 +16,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_frontend_mirror::Mirrors;
+use carnax_frontend_mirror::inspect::{check_schema_ids, left_behind};
 use carnax_frontend_mirror::{Changes, Groups};
 use carnax_frontend_services::Services;
 use carnax_rpc::LEVEL_0_4;
@@ -152,6 +153,10 @@ pub(crate) async fn put(
         _ => {}
     }
     options.schemas = mirrors.sources.get(&name).await.map_err(Problem::from)?.registry().is_some();
+    if options.schemas && !known.iter().any(|known| known.mirror.name == name && known.mirror.options.schemas)
+    {
+        check_schema_ids(&mirrors, &name).await?;
+    }
     mirrors.change(MirrorChange::Put(name.clone(), options)).await?;
     respond(&mirrors, &name).await
 }
@@ -229,7 +234,7 @@ pub(crate) async fn promote(
     if !force && !topics.is_empty() && !status.mirror.options.groups.is_empty() {
         // The worker checks this again, but only after it has interrupted the writers.
         let groups = Groups::open(&mirrors, status.mirror.clone()).await?;
-        if let Err(problem) = groups.copy_stopped(&Vec::from_iter(&topics)).await
+        if let Err(problem) = groups.check_promotion(&Vec::from_iter(&topics)).await
             && !problem.code.retryable()
         {
             return Err(conflict(format!("promotion refused: {}", problem.detail)).into());
@@ -251,7 +256,9 @@ pub(crate) async fn promote(
         false => TopicChange::Drain { needs_fence: !writers_stopped },
     });
     mirrors.change_topics(id, changes).await?;
-    respond(&mirrors, &name).await
+    let mut response = respond(&mirrors, &name).await?;
+    response.findings = left_behind(&mirrors, &status.mirror, &topics, force).await;
+    Ok(response)
 }
 
 /// Deletes a mirror. Its topics stay; those that are not promoted get `read.only=true`.

@@ -18,6 +18,7 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::topic::nearest_entries;
 use carnax_frontend_base::access::Caller;
+use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_services::Services;
 use carnax_frontend_tables::table::Tables;
 use carnax_rpc::acl::{Operation, Resource};
@@ -125,6 +126,7 @@ async fn visible(
 )]
 pub(crate) async fn create(
     State(services): State<Arc<Services>>,
+    State(mirrors): State<Arc<Mirrors>>,
     Path(topic): Path<String>,
     caller: Caller,
     headers: HeaderMap,
@@ -134,6 +136,7 @@ pub(crate) async fn create(
     let CreateTopicRequest { partitions, config } = read_document(&services, body, &headers).await?;
     let config = units::entries(config);
     check_config(&config)?;
+    mirrors.check_creation(&name, false).await?;
     let command = CreateTopic { name, partitions, config, token: caller.account().cloned() };
     let created = services.client.command(command).await?;
     services.topics.insert(&created);

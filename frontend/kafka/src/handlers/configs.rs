@@ -3,6 +3,7 @@
 pub(crate) mod alter;
 pub(crate) mod list;
 mod server_config;
+mod uncopied;
 
 use std::collections::BTreeSet;
 
@@ -74,6 +75,10 @@ async fn describe_one(
     count: usize,
 ) -> Result<Described, Refusal> {
     check_count(count)?;
+    if let Some(described) = uncopied::as_described(resource) {
+        authorize(server, caller, Operation::DescribeConfigs, &described)?;
+        return uncopied::describe(server, &described).await.map(Described::Complete);
+    }
     authorize(server, caller, Operation::DescribeConfigs, resource)?;
     let name = resource.resource_name.as_str();
     let invalid = |reason: &str| Err(Refusal::new(KafkaError::InvalidRequest, reason));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::topic::{ConfigEntries, TopicName};
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::audit::Change;
@@ -233,6 +233,10 @@ async fn find_or_create(
         return Err(missing);
     }
     caller.check(Operation::Create, Resource::Topic(name.as_str()))?;
+    match server.engines.check_creation(name, true).await {
+        Err(problem) if problem.reason() == Some(Reason::TopicFollowsMirror) => return Err(missing),
+        checked => checked?,
+    }
     let command = CreateTopic {
         name: name.clone(),
         token: caller.account().cloned(),

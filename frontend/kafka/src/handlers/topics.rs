@@ -4,7 +4,7 @@ pub(crate) mod delete;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_core::topic::{APPEND_DURABILITY, ConfigEntries, TIMESTAMP_AFTER_MAX, TopicName};
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::audit::Change;
@@ -128,6 +128,10 @@ async fn create_one(
         Ok(_) => return Err(exists()),
         Err(problem) if problem.code == ErrorCode::TopicNotFound => {}
         Err(problem) => return Err(refused(problem)),
+    }
+    match server.engines.check_creation(&name, false).await {
+        Err(problem) if problem.reason() == Some(Reason::TopicFollowsMirror) => return Err(exists()),
+        checked => checked.map_err(refused)?,
     }
     let mut changes = changes(&topic.configs)?;
     let assigned = replicas.assigned.iter().flatten().next();

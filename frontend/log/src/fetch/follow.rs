@@ -176,7 +176,7 @@ impl TopicFollower {
             ..FetchRequest::new(self.topic.clone(), Some(self.cursor.topic_id), partition, from)
         };
         let fetched = self.fetch.fetch(request).await?;
-        let writer = fetched.writer(self.encoding, &self.fetch.schemas).await?;
+        let writer = fetched.writer(self.encoding, &self.fetch).await?;
         let before = self.cursor.next[position];
         let cursor = &mut self.cursor;
         let written = fetched.write_events(&writer, Some(partition), u32::MAX, |next| {

@@ -9,7 +9,7 @@ use carnax_core::id::PartitionIndex;
 use carnax_core::problem::{Problem, ProblemDocument};
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::cpu_bound::Budget;
-use carnax_frontend_base::metadata_client::schemas::{RecordEncoding, Schemas};
+use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
 use futures::future::BoxFuture;
 
 use super::idle::IdlePartitions;
@@ -93,14 +93,16 @@ impl FetchedPartitions {
     pub async fn writer(
         &self,
         encoding: RecordEncoding,
-        schemas: &Schemas,
+        fetch: &Fetch,
         max_records: u32,
     ) -> Result<RecordWriter, Problem> {
-        RecordWriter::new(encoding, schemas, |budget, used| {
+        RecordWriter::new(encoding, fetch, |budget, used| {
             let records_max = self.records_max(max_records);
             for index in turns(self.partitions.len(), self.first) {
                 if let Ok(fetched) = &self.partitions[index].result {
-                    let _ = fetched.for_each_record(budget, records_max[index], |_, record| used.add(record));
+                    let _ = fetched.for_each_record(budget, records_max[index], |_, record| {
+                        used.add(fetched.topic_id, record)
+                    });
                 }
             }
         })

@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use carnax_core::error_code::ErrorCode;
+use carnax_core::id::TopicId;
 use carnax_core::json_record::{Encoding, StoredRecord};
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
 use carnax_frontend_base::cpu_bound::{Budget, with_all_records, with_records};
-use carnax_frontend_base::metadata_client::schemas::{RecordEncoding, Resolved, Schemas, frame, key_frame};
+use carnax_frontend_base::metadata_client::schemas::{RecordEncoding, Resolved, frame, key_frame};
 use carnax_schema::{Frame, SchemaId};
+
+use super::Fetch;
 
 /// The bytes of records that are searched for schema ids: several times what the largest response contains.
 const SEARCHED_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -23,6 +27,7 @@ pub struct RecordWriter {
 #[derive(Debug, Default)]
 pub struct UsedSchemas {
     ids: BTreeSet<SchemaId>,
+    topics: BTreeSet<TopicId>,
     decodes_keys: bool,
     bytes: usize,
 }
@@ -35,18 +40,24 @@ impl RecordWriter {
     /// `no_quorum` if the schemas are unavailable.
     pub async fn new(
         encoding: RecordEncoding,
-        schemas: &Schemas,
+        fetch: &Fetch,
         search: impl Fn(&mut Budget, &mut UsedSchemas),
     ) -> Result<Self, Problem> {
         let decodes_keys = encoding == RecordEncoding::SchemaAndKeys;
         let mut writer = Self { encoding: encoding.base(), decodes_keys, schemas: Resolved::default() };
         if encoding == RecordEncoding::Schema || decodes_keys {
-            let ids = with_records(|budget| {
+            let UsedSchemas { mut ids, topics, .. } = with_records(|budget| {
                 let mut used = UsedSchemas { decodes_keys, ..UsedSchemas::default() };
                 search(budget, &mut used);
-                used.ids
+                used
             });
-            writer.schemas = schemas.resolve(&ids).await?;
+            for topic in topics {
+                match fetch.topics.get_by_id(topic).await {
+                    Err(problem) if problem.code == ErrorCode::TopicNotFound => {}
+                    topic => fetch.schemas.remove_foreign(&*topic?, &mut ids).await?,
+                }
+            }
+            writer.schemas = fetch.schemas.resolve(&ids).await?;
         }
         Ok(writer)
     }
@@ -78,11 +89,12 @@ impl RecordWriter {
 
 impl UsedSchemas {
     /// Returns whether the search goes on.
-    pub fn add(&mut self, Record { key, value, headers, .. }: &Record) -> bool {
+    pub fn add(&mut self, topic: TopicId, Record { key, value, headers, .. }: &Record) -> bool {
         self.ids.extend(value.as_ref().and_then(|value| frame(value, headers)).map(|frame| frame.id));
         if self.decodes_keys {
             self.ids.extend(key.as_ref().and_then(|key| key_frame(key, headers)).map(|frame| frame.id));
         }
+        self.topics.extend((!self.ids.is_empty()).then_some(topic));
         let in_headers = headers.iter().flat_map(|header| header.value.iter().chain([&header.key]));
         self.bytes += key.iter().chain(value).chain(in_headers).map(|field| 1 + field.len()).sum::<usize>();
         self.bytes < SEARCHED_BYTES_MAX

@@ -9,13 +9,13 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::{BATCH_HEADER_BYTES, BatchError, Record, set_base_offset, stamp_append_time};
 use carnax_frontend_base::cpu_bound::Budget;
-use carnax_frontend_base::metadata_client::schemas::{RecordEncoding, Schemas};
+use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
 
 use super::failure::damaged_batch;
 use super::keyed::{END_EVENT_ID, end_event, end_header};
 use super::memory::FetchMemory;
 use super::record_writer::RecordWriter;
-use super::{Fetched, FetchedBatch};
+use super::{Fetch, Fetched, FetchedBatch};
 use crate::read_cache::SHARED_BYTES_MIN;
 
 /// A JSON response has at most this size or one record, even if it ends within a batch: records can be many times larger
@@ -127,9 +127,11 @@ impl Fetched {
     ///
     /// # Errors
     /// As [`RecordWriter::new`].
-    pub async fn writer(&self, encoding: RecordEncoding, schemas: &Schemas) -> Result<RecordWriter, Problem> {
-        RecordWriter::new(encoding, schemas, |budget, used| {
-            let _ = self.for_each_record(budget, limits::FETCH_RECORDS_MAX, |_, record| used.add(record));
+    pub async fn writer(&self, encoding: RecordEncoding, fetch: &Fetch) -> Result<RecordWriter, Problem> {
+        RecordWriter::new(encoding, fetch, |budget, used| {
+            let _ = self.for_each_record(budget, limits::FETCH_RECORDS_MAX, |_, record| {
+                used.add(self.topic_id, record)
+            });
         })
         .await
     }

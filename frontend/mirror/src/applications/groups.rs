@@ -3,17 +3,20 @@
 //! Each step reads the group's revision, then its members at the source, then its positions there. So the positions of a
 //! group without members are its last, and a slow worker cannot replace newer ones.
 
+mod following;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{PartitionIndex, TopicPartition};
+use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_kafka::client::groups::ListedGroup;
+use carnax_rpc::LEVEL_0_5;
 use carnax_rpc::mirror::{
     DescribeMirroredGroup, GroupChange, GroupStatus, ListAwaitedGroups, Mirror, MirrorChange, MirrorId,
     Place, Position, TopicStatus, WAIT,
@@ -98,9 +101,11 @@ impl<'a> Groups<'a> {
     pub fn take<'f>(&'f self, name: &'f GroupName) -> BoxFuture<'f, Result<(), Problem>> {
         Box::pin(async move {
             let mut group = self.group(name).await?;
+            self.check_stopped(name).await?;
+            let mut positions = self.all_positions(name).await?;
+            let source_total = total(&positions);
             if group.status.stored.place == Place::Source {
-                self.check_stopped(name).await?;
-                let positions = self.positions(name).await?;
+                positions.retain(|one| self.is_following(&one.topic));
                 if let Some(GroupPosition { topic, partition, offset, .. }) =
                     positions.iter().find(|one| self.is_ahead(one))
                 {
@@ -111,7 +116,11 @@ impl<'a> Groups<'a> {
                 }
                 self.store(&mut group, &positions).await?;
             }
-            group.change(GroupChange::Move(Place::Here)).await?;
+            let change = match self.mirrors.client.has_level(LEVEL_0_5).await? {
+                true => GroupChange::Take { source_total },
+                false => GroupChange::Move(Place::Here),
+            };
+            group.change(change).await?;
             tracing::info!(mirror = self.mirror.name, group = %name, "group taken from the source");
             Ok(())
         })
@@ -152,54 +161,96 @@ impl<'a> Groups<'a> {
 
     /// Copies the groups that read these topics at the source. Fails if one has members: their later work would be repeated.
     pub fn copy_stopped<'f>(&'f self, topics: &'f [&'f TopicStatus]) -> BoxFuture<'f, Result<(), Problem>> {
+        self.finish(topics, true)
+    }
+
+    /// Fails as [`copy_stopped`](Self::copy_stopped) would. It stores no position, because the records may be incomplete.
+    pub fn check_promotion<'f>(
+        &'f self,
+        topics: &'f [&'f TopicStatus],
+    ) -> BoxFuture<'f, Result<(), Problem>> {
+        self.finish(topics, false)
+    }
+
+    fn finish<'f>(
+        &'f self,
+        topics: &'f [&'f TopicStatus],
+        stores: bool,
+    ) -> BoxFuture<'f, Result<(), Problem>> {
         Box::pin(async move {
+            let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.id));
             let topics = BTreeSet::from_iter(topics.iter().map(|topic| topic.stored.name.to_string()));
-            let copy = |name| self.copy_last(name, &topics).boxed();
+            let copy = |name| self.copy_last(name, &topics, &ids, stores).boxed();
             let names = Vec::from_iter(self.listed.keys().cloned());
             stream::iter(names).map(copy).buffered(PARALLEL_GROUPS).try_collect().boxed().await
         })
     }
 
-    /// Returns the problems of single groups.
-    pub(super) async fn copy_all(&self) -> Result<Vec<String>, Problem> {
-        let names = Vec::from_iter(self.listed.keys().cloned());
-        let results: Vec<_> = stream::iter(names)
-            .map(|name| self.copy(name).boxed())
-            .buffered(PARALLEL_GROUPS)
-            .collect()
-            .boxed()
-            .await;
-        let failures =
-            self.listed.keys().zip(results).filter_map(|(name, result)| Some((name, result.err()?)));
-        Ok(failures
-            .map(|(name, problem)| format!("group {name} is not copied: {}", problem.detail))
-            .collect())
-    }
-
-    async fn copy(&self, name: GroupName) -> Result<(), Problem> {
+    async fn copy_last(
+        &self,
+        name: GroupName,
+        topics: &BTreeSet<String>,
+        ids: &BTreeSet<TopicId>,
+        stores: bool,
+    ) -> Result<(), Problem> {
         let mut group = self.group(&name).await?;
-        match group.status.stored.place {
-            Place::Source => self.store(&mut group, &self.positions(&name).await?).await,
-            Place::Here if self.source.has_members(name.as_str()).await? => Err(conflict(
-                "the group is active in this cluster, but has members at the source; stop those".to_owned(),
-            )),
-            Place::Here => Ok(()),
-            Place::Returning => Err(unfinished_return()),
-        }
-    }
-
-    async fn copy_last(&self, name: GroupName, topics: &BTreeSet<String>) -> Result<(), Problem> {
-        let mut group = self.group(&name).await?;
-        if group.status.stored.place != Place::Source {
-            return Ok(());
-        }
         let stopped = self.check_stopped(&name).await;
         let positions = self.positions(&name).await?;
-        if !positions.iter().any(|one| topics.contains(&one.topic)) {
+        let reads_topics = positions.iter().any(|one| topics.contains(&one.topic));
+        let is_promoted = |one: &Position| ids.contains(&one.on.topic);
+        let place = group.status.stored.place;
+        if place != Place::Source
+            && (reads_topics || positions.is_empty() || group.status.positions.iter().any(is_promoted))
+        {
+            let checked = self.check_moved(&group).await;
+            return checked.map_err(|problem| Problem {
+                detail: format!("group {name}: {}", problem.detail),
+                ..problem
+            });
+        }
+        if !reads_topics {
             return Ok(());
         }
         stopped?;
-        self.store(&mut group, &positions).await
+        if stores { self.store(&mut group, &positions).await } else { Ok(()) }
+    }
+
+    /// Checks that a group that has left the source is not in use there. Its positions are no longer copied.
+    async fn check_moved(&self, group: &Group<'_>) -> Result<(), Problem> {
+        let (name, mirror) = (&group.name, &self.mirror.name);
+        if group.status.stored.place == Place::Returning {
+            return Err(unfinished_return());
+        }
+        let sign = if self.source.has_members(name.as_str()).await? {
+            "has members at the source"
+        } else if self.has_advanced(group).await? {
+            "has advanced at the source"
+        } else {
+            return Ok(());
+        };
+        Err(conflict(format!(
+            "the group is active in this cluster, but {sign}; stop it there and run `carnax mirror take {mirror} {name}` \
+             to keep the positions here, or stop it here and run `carnax mirror return {mirror} {name} --force`"
+        )))
+    }
+
+    async fn has_advanced(&self, group: &Group<'_>) -> Result<bool, Problem> {
+        let mut positions = self.all_positions(&group.name).await?;
+        // Retention moves the start of an idle queue.
+        let is_at_start = |one: &GroupPosition| {
+            let partition = self
+                .topics
+                .get(&one.topic)
+                .and_then(|topic| topic.partitions.get(one.partition.unsigned_abs() as usize));
+            partition.is_some_and(|own| one.offset <= own.log_start.as_i64())
+        };
+        positions.retain(|one| !(self.is_queue(&group.name) && is_at_start(one)));
+        if let Some(taken) = group.status.stored.source_total {
+            return Ok(total(&positions) > taken);
+        }
+        let own = BTreeMap::from_iter(group.status.positions.iter().map(|one| (one.on, one.offset)));
+        let mut theirs = positions.iter().filter_map(|one| self.capped(one, false));
+        Ok(theirs.any(|one| own.get(&one.on).is_some_and(|own| *own < one.offset)))
     }
 
     async fn release(&self, name: &GroupName, now: Timestamp) -> Result<(), Problem> {
@@ -232,15 +283,26 @@ impl<'a> Groups<'a> {
 
     /// The positions at the source, in the topics that follow or are about to.
     async fn positions(&self, name: &GroupName) -> Result<Vec<GroupPosition>, Problem> {
+        let mut positions = self.all_positions(name).await?;
+        positions.retain(|one| self.is_following(&one.topic));
+        Ok(positions)
+    }
+
+    /// Also those in promoted topics.
+    async fn all_positions(&self, name: &GroupName) -> Result<Vec<GroupPosition>, Problem> {
         let mut positions = match self.is_queue(name) {
             true => self.source.share_positions(name.as_str()).await?,
             false => self.source.positions(name.as_str()).await?,
         };
-        positions.retain(|one| match self.topics.get(&one.topic) {
-            Some(topic) => !topic.stored.phase.is_promoted(),
-            None => !self.mirror.is_closed && self.mirror.options.selects_topic(&one.topic),
-        });
+        positions.retain(|one| self.topics.contains_key(&one.topic) || self.is_following(&one.topic));
         Ok(positions)
+    }
+
+    fn is_following(&self, topic: &str) -> bool {
+        match self.topics.get(topic) {
+            Some(topic) => !topic.stored.phase.is_promoted(),
+            None => !self.mirror.is_closed && self.mirror.options.selects_topic(topic),
+        }
     }
 
     fn is_ahead(&self, theirs: &GroupPosition) -> bool {
@@ -259,13 +321,17 @@ impl<'a> Groups<'a> {
         })
     }
 
+    /// The positions that differ from those here.
+    fn changed(&self, group: &Group<'_>, positions: &[GroupPosition]) -> Vec<Position> {
+        let known = BTreeMap::from_iter(group.status.positions.iter().map(|one| (one.on, one)));
+        let capped = positions.iter().filter_map(|one| self.capped(one, self.is_queue(&group.name)));
+        capped.filter(|one| known.get(&one.on) != Some(&one)).collect()
+    }
+
     /// Writes the positions that differ, and the settings of a queue.
     async fn store(&self, group: &mut Group<'_>, positions: &[GroupPosition]) -> Result<(), Problem> {
         let is_queue = self.is_queue(&group.name);
-        let known = BTreeMap::from_iter(group.status.positions.drain(..).map(|one| (one.on, one)));
-        let mut changed = Vec::from_iter(positions.iter().filter_map(|one| self.capped(one, is_queue)));
-        changed.retain(|one| known.get(&one.on) != Some(one));
-        for positions in changed.chunks(limits::GROUP_COMMIT_OFFSETS_MAX) {
+        for positions in self.changed(group, positions).chunks(limits::GROUP_COMMIT_OFFSETS_MAX) {
             group.change(GroupChange::Copy { is_queue, positions: positions.to_vec() }).await?;
         }
         if is_queue {
@@ -294,6 +360,10 @@ impl<'a> Group<'a> {
             _ => problem,
         })
     }
+}
+
+fn total(positions: &[GroupPosition]) -> u64 {
+    positions.iter().map(|one| one.offset.unsigned_abs()).fold(0, u64::saturating_add)
 }
 
 fn unfinished_return() -> Problem {

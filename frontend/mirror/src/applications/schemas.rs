@@ -7,20 +7,29 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::SchemaId;
 use carnax_core::name::SubjectName;
 use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::run_blocking;
 use carnax_frontend_base::metadata_client::schemas::Dependencies;
+use carnax_rpc::mirror::{REFUSED_SCHEMAS_MAX, SchemaImport};
 use carnax_rpc::{
-    CompatibilityLevel, ConfigureSubject, DeleteSchemas, DescribeSubject, RegisterSchema, SchemaFormat,
-    SchemaGuid, SchemaKey, SchemaReference, SchemasFound, StoredSchema, SubjectConfig, SubjectDescription,
-    SubjectVersion, VersionFilter,
+    ConfigureSubject, DeleteSchemas, DescribeSubject, RegisterSchema, SchemaFormat, SchemaGuid, SchemaKey,
+    SchemaReference, SchemasFound, StoredSchema, SubjectConfig, SubjectDescription, SubjectVersion,
+    VersionFilter,
 };
+use futures::future::try_join_all;
 
-use super::conflict;
+use super::{COPY_INTERVAL, conflict};
 use crate::Mirrors;
+use crate::part::Part;
 use crate::source::{RegisteredVersion, Source};
 
+/// A level takes a request, so each import compares those of this many subjects.
+const LEVELS_PER_IMPORT: usize = 200;
+const CONCURRENT_LEVELS: usize = 8;
+
 /// Returns the refusals of single versions.
-pub(super) async fn import(mirrors: &Mirrors, source: &Source) -> Result<Vec<String>, Problem> {
+pub(super) async fn import(part: &Part, source: &Source) -> Result<Vec<String>, Problem> {
+    let (mirrors, started) = (&*part.mirrors, part.now());
     let own = mirrors.accept.schemas.versions(VersionFilter::Prefix(String::new())).await?;
     let own =
         BTreeMap::from_iter(own.into_iter().map(|(subject, one)| ((subject.to_string(), one.version), one)));
@@ -46,7 +55,11 @@ pub(super) async fn import(mirrors: &Mirrors, source: &Source) -> Result<Vec<Str
             Ok(()) => deleted.push(theirs),
         }
     }
-    refusals.extend(collisions(mirrors, &all).await?);
+    let (collisions, refused) = unusable(mirrors, &all).await?;
+    refusals.extend(collisions);
+    let (last_id, refused) =
+        (all.last().map_or(0, |last| last.id), refused.into_iter().take(REFUSED_SCHEMAS_MAX).collect());
+    part.set_schemas(SchemaImport { complete_at: started, last_id, refused });
     if !refusals.is_empty() {
         return Ok(refusals);
     }
@@ -56,10 +69,14 @@ pub(super) async fn import(mirrors: &Mirrors, source: &Source) -> Result<Vec<Str
             DeleteSchemas { subject, revision, versions: [theirs.version].into(), permanent: false };
         mirrors.ask_leader(command).await.map_err(explained)?;
     }
-    let new =
-        BTreeSet::from_iter(live.iter().filter(|key| !own.contains_key(key)).map(|(subject, _)| subject));
-    for subject in new {
-        copy_level(mirrors, subject, source.compatibility(subject).await?).await?;
+    let subjects = BTreeSet::from_iter(live.iter().map(|(subject, _)| subject.clone()));
+    let turn = started.since(Timestamp::EPOCH).as_secs() / COPY_INTERVAL.as_secs();
+    let turn = usize::try_from(turn).unwrap_or(0) % subjects.len().div_ceil(LEVELS_PER_IMPORT).max(1);
+    let mut due =
+        BTreeSet::from_iter(subjects.into_iter().skip(turn * LEVELS_PER_IMPORT).take(LEVELS_PER_IMPORT));
+    due.extend(live.into_iter().filter(|key| !own.contains_key(key)).map(|(subject, _)| subject));
+    for subjects in Vec::from_iter(due).chunks(CONCURRENT_LEVELS) {
+        try_join_all(subjects.iter().map(|subject| copy_level(mirrors, source, subject))).await?;
     }
     Ok(refusals)
 }
@@ -105,26 +122,29 @@ async fn parse(mirrors: &Mirrors, theirs: &RegisteredVersion) -> Result<StoredSc
     Ok(stored)
 }
 
-/// Finds ids that name other schemas here, even though subject and version may be equal.
-async fn collisions(mirrors: &Mirrors, mut rest: &[RegisteredVersion]) -> Result<Vec<String>, Problem> {
-    let mut refusals = Vec::new();
+/// Finds the ids that name no schema here, or another one even though subject and version may be equal. The latter get a refusal.
+async fn unusable(
+    mirrors: &Mirrors,
+    mut rest: &[RegisteredVersion],
+) -> Result<(Vec<String>, BTreeSet<u32>), Problem> {
+    let (mut refusals, mut ids) = (Vec::new(), BTreeSet::new());
     while !rest.is_empty() {
         let found =
             mirrors.accept.schemas.find(rest.iter().map(|one| SchemaKey::Id(SchemaId(one.id)))).await?;
         let page;
         (page, rest) = rest.split_at(found.ids.len());
-        let taken = page.iter().filter(|theirs| theirs.is_taken(&found));
-        refusals.extend(taken.map(|theirs| refusal(theirs, "the id belongs to another schema here")));
+        for (theirs, own) in page.iter().zip(&found.ids) {
+            let is_taken = theirs.is_taken(&found);
+            refusals.extend(is_taken.then(|| refusal(theirs, "the id belongs to another schema here")));
+            ids.extend((is_taken || own.is_none()).then_some(theirs.id));
+        }
     }
-    Ok(refusals)
+    Ok((refusals, ids))
 }
 
 /// The default level of this cluster stays, because other subjects use it.
-async fn copy_level(
-    mirrors: &Mirrors,
-    subject: &str,
-    level: Option<CompatibilityLevel>,
-) -> Result<(), Problem> {
+async fn copy_level(mirrors: &Mirrors, source: &Source, subject: &str) -> Result<(), Problem> {
+    let level = source.compatibility(subject).await?;
     let (subject, SubjectDescription { revision, config, .. }) = describe(mirrors, subject).await?;
     if level.is_none() || level == config.compatibility {
         return Ok(());
@@ -134,7 +154,10 @@ async fn copy_level(
     mirrors.ask_leader(command).await.map(drop).map_err(explained)
 }
 
-async fn describe(mirrors: &Mirrors, subject: &str) -> Result<(SubjectName, SubjectDescription), Problem> {
+pub(crate) async fn describe(
+    mirrors: &Mirrors,
+    subject: &str,
+) -> Result<(SubjectName, SubjectDescription), Problem> {
     let subject = subject_name(subject)?;
     Ok((subject.clone(), mirrors.client.query(DescribeSubject { subject: Some(subject) }).await?))
 }

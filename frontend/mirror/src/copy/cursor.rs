@@ -62,6 +62,11 @@ impl Cursor {
             TopicChange::Skip { to, .. } if to <= self.may_skip_to => {
                 (self.position.offset, self.epoch) = (to.as_i64(), None)
             }
+            TopicChange::Skip { from, to, .. } => {
+                let Position { topic, partition, .. } = &self.position;
+                tracing::warn!(topic, partition, %from, %to, "source deleted uncopied records: see `carnax mirror status`");
+                return Ok(false);
+            }
             _ => {
                 let Position { topic, partition, offset, .. } = &self.position;
                 tracing::error!(

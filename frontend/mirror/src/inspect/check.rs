@@ -15,8 +15,8 @@ use futures::future::{BoxFuture, join_all};
 
 use super::findings::{Findings, MirrorFinding};
 use super::schemas;
-use crate::applications::acls;
-use crate::config::{translate, value};
+use super::uncopied::{Occasion, Selection, survey};
+use crate::config::value;
 use crate::source::{Bound, Source, Target};
 use crate::{Mirrors, fence, topics};
 
@@ -44,9 +44,19 @@ pub fn check<'a>(
             let source = mirrors.sources.get(name).await?;
             super::vendors::connection(&source, &mut findings).await?;
             Check { mirrors, source: &source, options, findings: &mut findings }.run(name).await?;
-            schemas::compare(&source, &fetch.schemas, false, &mut findings).await
+            schemas::find_conflicts(&source, &fetch.schemas, &mut findings).await
         });
-        match tokio::time::timeout(TIME_MAX, checking).await {
+        let schemas = mirrors.sources.get(name).await.is_ok_and(|source| source.registry().is_some());
+        let selection =
+            Selection { name, options: &MirrorOptions { schemas, ..options.clone() }, copies: None };
+        let (checked, uncopied) = tokio::join!(
+            tokio::time::timeout(TIME_MAX, checking),
+            survey(mirrors, selection, Occasion::Check)
+        );
+        if matches!(checked, Ok(Ok(()))) {
+            findings.append(uncopied);
+        }
+        match checked {
             Ok(Ok(())) => {}
             Ok(Err(problem)) => findings.error("", problem.detail),
             Err(_) => findings.error(
@@ -141,9 +151,6 @@ impl Check<'_> {
     }
 
     fn config(&mut self, Topic { name, authorized_operations, .. }: &Topic, config: &[ConfigEntry]) {
-        for entry in translate(config).refused {
-            self.findings.warn(name, format!("{entry} is not copied: Carnax lacks this entry or its value"));
-        }
         if value(config, "max.message.bytes").and_then(|bytes| bytes.parse().ok())
             > Some(limits::BATCH_BYTES_MAX)
         {
@@ -198,14 +205,6 @@ impl Check<'_> {
                 return self.unfenced("", "the mirror's user lacks the permission Alter on the cluster");
             }
         };
-        if !self.options.acls && !acls.is_empty() {
-            self.findings.note("", format!("{} ACLs are not copied without --acls", acls.len()));
-        }
-        for acl in acls.iter().filter(|_| self.options.acls) {
-            if let Err(reason) = acls::translate(acl) {
-                self.findings.warn(&acl.name, format!("an ACL of {} is not copied: {reason}", acl.principal));
-            }
-        }
         if needs_fence {
             if !allows(metadata.authorized_operations, Operation::Alter) {
                 self.unfenced("", "the mirror's user lacks the permission Alter on the cluster");
@@ -219,7 +218,6 @@ impl Check<'_> {
 
     async fn groups(&mut self) -> Result<(), Problem> {
         if self.options.groups.is_empty() {
-            self.findings.note("", "positions of consumers are not copied without --groups");
             return Ok(());
         }
         let mut groups = self.source.groups().await?;
@@ -229,11 +227,6 @@ impl Check<'_> {
             let name = &group.group_id;
             if let Err(error) = name.parse::<GroupName>() {
                 self.findings.error(name, error);
-            } else if group.is_share() {
-                self.findings.warn(
-                    name,
-                    "share groups restart at their first unfinished record, and may repeat later ones",
-                );
             } else if group.group_type.eq_ignore_ascii_case("streams") {
                 self.findings
                     .warn(name, "Carnax lacks group.protocol=streams: set it to classic in the application");

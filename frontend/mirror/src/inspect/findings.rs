@@ -40,6 +40,10 @@ impl Findings {
         self.add(MirrorSeverity::Error, subject, &text);
     }
 
+    pub(super) fn append(&mut self, other: Self) {
+        other.0.into_iter().for_each(|(key, subjects)| self.0.entry(key).or_default().extend(subjects));
+    }
+
     /// The errors are last.
     pub(super) fn finish(self) -> Vec<MirrorFinding> {
         self.0

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ use crate::copy::batches::{checked_header, next_entry};
 use crate::source::{Bound, FetchLimits, Position, Source};
 
 const FETCH_BYTES: usize = 4 * 1024 * 1024;
+/// Enough to pass the markers of transactions.
+const LAST_OFFSETS: u64 = 16;
 const PAGE_RECORDS_MAX: usize = 50_000;
 /// After decompression.
 const PAGE_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -121,6 +124,20 @@ pub fn compare<'a>(
             copy_keys: if topic.compacted { ours.keys() } else { BTreeMap::new() },
         }))
     })
+}
+
+/// The newest timestamp among the source's last records below an offset.
+pub(super) async fn newest_before(
+    source: &Source,
+    topic: &TopicName,
+    partition: PartitionIndex,
+    offsets: Range<Offset>,
+) -> Result<Option<Timestamp>, Problem> {
+    let from = offsets.start.max(Offset(offsets.end.0.saturating_sub(LAST_OFFSETS)));
+    let mut page = Page::new(from, offsets.end);
+    page.read_source(source, &MirrorRange { topic: topic.clone(), partition, from, to: None, side: None })
+        .await?;
+    Ok(page.records.values().map(|record| record.timestamp).max())
 }
 
 fn first_difference(theirs: &Page, ours: &Page, is_compacted: bool) -> Option<String> {

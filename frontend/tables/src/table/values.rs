@@ -5,8 +5,10 @@ use std::ops::ControlFlow;
 
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
+use carnax_core::time::Timestamp;
 use carnax_core::topic::TableMode;
 use carnax_frontend_base::metadata_client::schemas::{Resolved, Schemas, frame, key_frame};
+use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_schema::{Decoded, Format, Frame, KEY_HEADER, Schema, SchemaId, ValueError};
 use carnax_table::{Columns, Content, Operation, SourceInfo, Unwrapper};
 
@@ -21,6 +23,8 @@ const KEPT_IDS_MAX: usize = 1_000;
 
 pub(super) struct ValueSchemas<'a> {
     registry: &'a Schemas,
+    topic: Topic,
+    planned_at: Timestamp,
     is_raw: bool,
     is_cdc: bool,
     /// Whether keys have a schema id as prefix. Binary numbers would seem to have one.
@@ -48,6 +52,8 @@ impl<'a> ValueSchemas<'a> {
         let latest = if is_raw { None } else { registry.latest(topic).await? };
         Ok(Self {
             registry,
+            topic: Topic::from_description(&plan.topic),
+            planned_at: plan.log_time,
             is_raw,
             is_cdc: plan.is_cdc,
             has_key_prefixes: !is_raw
@@ -137,7 +143,11 @@ impl<'a> ValueSchemas<'a> {
             Ok(if has_room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         };
         reader.read(&mut collect).await?;
-        self.resolved = self.registry.resolve(&ids).await?;
+        self.resolved = self.registry.resolve_stored(&self.topic, &ids, self.planned_at).await?;
+        // A mirror may have imported the subject meanwhile.
+        if self.topic.mirror.is_some() && !self.has_key_prefixes {
+            self.has_key_prefixes = self.registry.has_key_subject(&self.topic.name).await?;
+        }
         self.ids = ids;
         Ok(())
     }
@@ -145,7 +155,7 @@ impl<'a> ValueSchemas<'a> {
     pub(super) async fn look_up_all(&mut self, records: &[Record]) -> Result<(), Problem> {
         self.ids =
             records.iter().flat_map(|record| self.frames(record)).flatten().map(|frame| frame.id).collect();
-        self.resolved = self.registry.resolve(&self.ids).await?;
+        self.resolved = self.registry.resolve_stored(&self.topic, &self.ids, self.planned_at).await?;
         Ok(())
     }
 

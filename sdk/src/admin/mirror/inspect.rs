@@ -92,7 +92,7 @@ impl Admin {
     }
 
     /// Compares topics, or all if there are none, with their source: configurations, positions, schemas, and the records up
-    /// to the first difference. Meanwhile, it adds the equal ones to `records`.
+    /// to the first difference in each partition. Meanwhile, it adds the equal ones to `records`.
     ///
     /// # Errors
     /// `unavailable` or `conflict` if the source cannot be read; any other [`RequestError`].
@@ -109,10 +109,7 @@ impl Admin {
             match result {
                 Ok(()) => {}
                 Err(Stop::Failed(error)) => return Err(error),
-                Err(Stop::Found(finding)) => {
-                    findings.push(finding);
-                    break;
-                }
+                Err(Stop::Found(finding)) => findings.push(finding),
             }
         }
         Ok(findings)

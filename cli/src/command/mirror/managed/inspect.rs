@@ -42,7 +42,9 @@ pub(super) async fn verify(
         }
     };
     let records = count.load(Ordering::Relaxed);
-    let success = format!("{records} records are equal in both clusters");
+    let success = format!(
+        "{records} records are equal in both clusters; nothing that a warning names is known to be equal"
+    );
     out.document(&json!({ "findings": findings, "records": records }), |_| text(&findings, &success))?;
     out.flush()?;
     ensure!(passes(&findings), "mirror {name} differs from its source");
@@ -54,6 +56,10 @@ fn passes(findings: &[MirrorFinding]) -> bool {
 }
 
 fn text(findings: &[MirrorFinding], success: &str) -> String {
+    list(findings) + &if passes(findings) { line("ok", success) } else { String::new() }
+}
+
+pub(super) fn list(findings: &[MirrorFinding]) -> String {
     let mut lines = Vec::new();
     for MirrorFinding { severity, text, subjects, .. } in findings {
         lines.push((format!("{severity:?}").to_lowercase(), text.clone()));
@@ -65,6 +71,9 @@ fn text(findings: &[MirrorFinding], success: &str) -> String {
             lines.push((String::new(), format!("and {} more, which the JSON output lists", hidden.len())));
         }
     }
-    lines.extend(passes(findings).then(|| ("ok".to_owned(), success.to_owned())));
-    lines.iter().map(|(label, text)| format!("{label:9}{}\n", printable(text))).collect()
+    lines.iter().map(|(label, text)| line(label, text)).collect()
+}
+
+fn line(label: &str, text: &str) -> String {
+    format!("{label:9}{}\n", printable(text))
 }

@@ -7,6 +7,7 @@ use carnax::{Admin, MirrorState, MirroredTopic, Promotion};
 use carnax_core::time::Utc;
 use clap::Args;
 
+use super::inspect;
 use crate::confirm::Confirmation;
 use crate::output::{Output, or_dash, printable, table};
 
@@ -48,6 +49,7 @@ impl Promote {
         (promotion.force, promotion.offset_margin) = (force, offset_margin);
         let started = Instant::now();
         let mut mirror = admin.promote_mirror(&name, &promotion).await?;
+        let findings = std::mem::take(&mut mirror.findings);
         loop {
             mirror
                 .topics
@@ -72,24 +74,33 @@ impl Promote {
                 first.name
             );
         }
-        Ok(out.document(&mirror, |mirror| summary(&mirror.topics))?)
+        mirror.findings = findings;
+        Ok(out.document(&mirror, |mirror| summary(&mirror.topics) + &inspect::list(&mirror.findings))?)
     }
 }
 
 fn summary(topics: &[MirroredTopic]) -> String {
     let (forced, planned): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.forced);
-    let planned =
-        String::from_iter(planned.iter().map(|topic| format!("promoted {} with all records\n", topic.name)));
+    let planned = String::from_iter(planned.iter().map(|topic| {
+        let has_skipped = topic.partitions.iter().any(|one| one.skipped_from.is_some());
+        format!(
+            "promoted {} with all records{}\n",
+            topic.name,
+            if has_skipped { " that the source still has" } else { "" }
+        )
+    }));
     if forced.is_empty() {
         return planned;
     }
     let rows = forced.iter().flat_map(|topic| {
         let since = topic.complete_at.map_or("any time".to_owned(), |time| Utc(time).to_string());
         topic.partitions.iter().map(move |one| {
-            let known = or_dash(one.copied_end.map(|copied| one.source_end.since(copied)));
+            // After a truncation or a new topic at the source, equal offsets have other records.
+            let copied = one.copied_end.filter(|_| !topic.diverged);
+            let known = or_dash(copied.map(|copied| one.source_end.since(copied)));
             vec![
                 format!("{}/{}", topic.name, one.partition),
-                or_dash(one.copied_end),
+                if topic.diverged { "0".to_owned() } else { or_dash(copied) },
                 since.clone(),
                 known,
                 or_dash(one.first_new_offset),

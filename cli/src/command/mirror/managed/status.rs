@@ -24,12 +24,16 @@ pub(super) fn describe(mirror: &Mirror) -> String {
     });
     text += &table(&["topic", "phase", "lag s", "lag offsets", "notes"], rows);
     let mut lines = Vec::from_iter(mirror.problems.iter().map(|problem| format!("problem: {problem}")));
-    for MirroredTopic { name, partitions, failure, surplus_offsets, .. } in &mirror.topics {
+    for MirroredTopic { name, partitions, failure, surplus_offsets, diverged, .. } in &mirror.topics {
         lines.extend(failure.iter().map(|failure| format!("promotion of {name} given up: {failure}")));
         for one in partitions {
             let index = one.partition;
             lines.extend(one.stopped.iter().map(|reason| format!("stopped: {name}/{index}: {reason}")));
-            let surplus = one.copied_end.filter(|copied| *surplus_offsets > 0 && *copied < one.source_end);
+            lines.extend(one.skipped_from.zip(one.skipped_to).map(|(from, to)| {
+                format!("skipped: {name}/{index}: the source deleted offsets within {from}..{to} before they were copied")
+            }));
+            let surplus =
+                one.copied_end.filter(|copied| *surplus_offsets > 0 && !diverged && *copied < one.source_end);
             lines.extend(surplus.map(|copied| {
                 format!("only at the source: {name}/{index}, offsets {copied}..{}", one.source_end)
             }));
@@ -45,6 +49,7 @@ fn notes(topic: &MirroredTopic) -> String {
         (topic.complete_at.is_none() && !is_promoted, "first copy"),
         (topic.has_direct_writers, "has writers at the source"),
         (topic.forced, "forced"),
+        (topic.diverged, "the source has other records"),
         (topic.fence_pending && is_promoted, "source not fenced yet"),
         (topic.fence_pending && !is_promoted, "source may still be fenced"),
     ];

@@ -70,7 +70,7 @@ pub(crate) async fn verify(
     body: Body,
 ) -> Result<Json<VerifyMirrorResponse>, Failure> {
     let VerifyMirrorRequest { topics } = read_document(&services, body, &headers).await?;
-    let (findings, ranges) = inspect::verify(&mirrors, &services.fetch, &name, &topics).await?;
+    let (findings, ranges) = inspect::verify(&mirrors, &name, &topics).await?;
     Ok(Json(VerifyMirrorResponse { findings, ranges }))
 }
 

@@ -6,6 +6,7 @@ use carnax_core::name::TopicPattern;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
+use carnax_frontend_mirror::inspect::MirrorFinding;
 use carnax_rpc::mirror::{Fence, MirrorOptions, MirrorStatus, PartitionStatus, Phase, Stop, TopicStatus};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -36,6 +37,8 @@ pub(crate) struct MirrorResponse {
     topic_count: usize,
     /// In order of their names; empty in a list of mirrors.
     topics: Vec<MirroredTopicResponse>,
+    /// In the response to a promotion: what the source has, and the promoted topics lack.
+    pub(super) findings: Vec<MirrorFinding>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -66,6 +69,8 @@ struct MirroredTopicResponse {
     /// The phase of the topic, which is never `paused`.
     phase: MirrorState,
     forced: bool,
+    /// Whether it was promoted after the source was truncated or replaced, so that any record of the source may be missing.
+    diverged: bool,
     /// Whether the mirror has yet to fence the source after a forced promotion, or to lift its fence after a failed one.
     fence_pending: bool,
     /// The time since `complete_at`, or since the start of the first copy.
@@ -94,6 +99,10 @@ struct MirroredPartitionResponse {
     copied_end: Option<Offset>,
     /// The offset of the first record after the promotion.
     first_new_offset: Option<Offset>,
+    /// The first offset that the source deleted during the copy, before it was copied.
+    skipped_from: Option<Offset>,
+    /// One past the last such offset.
+    skipped_to: Option<Offset>,
 }
 
 impl MirrorResponse {
@@ -154,6 +163,7 @@ impl MirrorResponse {
             stopped_partitions: unpromoted().flat_map(TopicStatus::stops).count(),
             topic_count: all.iter().filter(|topic| !topic.partitions.is_empty()).count(),
             topics: Vec::new(),
+            findings: Vec::new(),
         }
     }
 }
@@ -182,12 +192,15 @@ fn topic_response(topic: &TopicStatus, now: Timestamp) -> MirroredTopicResponse 
             stopped: stored.stop.as_ref().map(|stop| explain(stop, *end)),
             copied_end: stored.promoted.map(|(copied, _)| copied),
             first_new_offset: stored.promoted.map(|(_, first_new)| first_new),
+            skipped_from: stored.skipped.map(|(from, _)| from),
+            skipped_to: stored.skipped.map(|(_, to)| to),
         }
     };
     MirroredTopicResponse {
         name: stored.name.clone(),
         phase,
         forced: matches!(stored.phase, Phase::Promoted { is_forced: true, .. }),
+        diverged: stored.phase.has_diverged(),
         fence_pending,
         lag_seconds: topic.lag_seconds(now),
         lag_offsets,

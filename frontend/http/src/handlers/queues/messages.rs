@@ -130,8 +130,10 @@ pub(crate) async fn list(
         services.client.query(ListMessages { queue: queue.clone(), state, topics, selection, max }).await;
     let listed = listed.map_err(|problem| named(&queue, problem))?;
     let Page { entries, is_cut, memory } = Page::read(&services.fetch, &listed.ranges, &caller).await?;
-    let writer = RecordWriter::new(encoding, &services.fetch.schemas, |_, used| {
-        entries.iter().filter_map(Entry::record).all(|record| used.add(record));
+    let writer = RecordWriter::new(encoding, &services.fetch, |_, used| {
+        entries
+            .iter()
+            .all(|entry| entry.record().is_none_or(|record| used.add(entry.range.on.topic, record)));
     })
     .await?;
     let space = JsonSpace::of(limit.map(|Extension(limit)| limit));
@@ -181,8 +183,8 @@ pub(crate) async fn get(
         return Ok(Json(details.with_state(&message, letter)).into_response());
     };
     let details = details.with_state(&message, letter);
-    let writer = RecordWriter::new(encoding, &services.fetch.schemas, |_, used| {
-        entry.record().into_iter().all(|record| used.add(record));
+    let writer = RecordWriter::new(encoding, &services.fetch, |_, used| {
+        entry.record().into_iter().all(|record| used.add(entry.range.on.topic, record));
     })
     .await?;
     let space = JsonSpace::of(limit.map(|Extension(limit)| limit));

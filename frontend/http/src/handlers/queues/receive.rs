@@ -108,9 +108,9 @@ pub(crate) async fn receive(
     if services.clock.monotonic().saturating_sub(started) >= CACHE_TTL {
         check_access(&services.access.reauthenticate_after_poll(&caller).await?, &received)?;
     }
-    let writer = RecordWriter::new(encoding, &services.fetch.schemas, |budget, used| {
+    let writer = RecordWriter::new(encoding, &services.fetch, |budget, used| {
         for records in &received.partitions {
-            let _ = records.for_each(budget, |_, _, record| used.add(record));
+            let _ = records.for_each(budget, |_, _, record| used.add(records.on.topic, record));
         }
     })
     .await?;

@@ -104,7 +104,7 @@ impl PartitionFollower {
         let Some(fetched) = fetched? else {
             return Ok(Written { body: Bytes::new(), next_offset: progress.next_offset, is_end: false });
         };
-        let writer = fetched.writer(self.encoding, &self.fetch.schemas).await?;
+        let writer = fetched.writer(self.encoding, &self.fetch).await?;
         let id = |next| event_id(&self.request, next);
         let written = fetched.write_events(&writer, None, self.request.max_records, id)?;
         let written = written.held_by(&self.fetch.stream_memory)?;
