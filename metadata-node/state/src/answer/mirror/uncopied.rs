@@ -1,7 +1,7 @@
 //! Counts what mirrors do not copy.
 
-use carnax_core::access::Quotas;
 use carnax_core::id::TopicId;
+use carnax_core::quota::Quotas;
 use carnax_core::time::Timestamp;
 use carnax_rpc::audit_topic_id;
 use carnax_rpc::mirror::{CountUncopied, Holder, Uncopied, UncopiedCounts};

@@ -172,6 +172,12 @@ fn later_examples() -> Vec<Example> {
         ),
         example("-once", crate::once_keys::golden().0, crate::once_keys::golden().1, &["once_keys"]),
         example("-mirrors", mirrors::golden().0, mirrors::golden().1, &["mirrors"]),
+        example(
+            "-mirror-gaps",
+            mirrors::level_14::golden().0,
+            mirrors::level_14::golden().1,
+            &["first", "skipped", "source_total"],
+        ),
         example("-erasures", keys::golden_entry(), keys::golden_cluster(), &["digests"]),
         example("-tables", tables::golden::entry(), tables::golden::cluster(), &["tables"]),
     ]

@@ -2,7 +2,7 @@
 //! Method: scenarios, and random commands against a model of one partition.
 
 mod groups;
-mod level_14;
+pub(crate) mod level_14;
 mod reasons;
 
 use carnax_core::error_code::ErrorCode;

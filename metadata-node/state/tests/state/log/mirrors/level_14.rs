@@ -3,16 +3,16 @@
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
-use carnax_metadata_state::{Command, FeatureLevel, Reply, answer};
+use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, answer};
 use carnax_rpc::mirror::{
     DescribeMirroredGroup, GroupChange, MirrorChange, OWN_SCHEMA_IDS_FROM, Place, Stop, TopicChange,
 };
 use carnax_rpc::{FetchFrom, PlanFetch};
 
-use super::{FIRST, MIRROR, add, changes, command, copy, following, put, skip, status};
+use super::{FIRST, MIRROR, add, changes, command, copy, following, put, skip, status, topic};
 use crate::registry::{registration, schema};
-use crate::support::{Cluster, code, read_snapshot, snapshot_bytes, topic_ref};
-use crate::writer::Writer;
+use crate::support::{Cluster, START, code, read_snapshot, snapshot_bytes, topic_ref};
+use crate::writer::{Writer, at};
 
 fn raised(mut writer: Writer) -> Writer {
     writer.cluster.apply(Command::RaiseLevel { to: FeatureLevel::V0_5 }).unwrap();
@@ -32,14 +32,34 @@ fn next_schema_id(writer: &mut Writer) -> u32 {
     }
 }
 
+pub(crate) fn golden() -> (Entry, Cluster) {
+    let mut writer = Writer::of(Cluster::of_level(FeatureLevel::V0_4));
+    writer.cluster.apply(put()).unwrap();
+    let mut cluster = raised(writer).cluster;
+    let commands = vec![
+        command(MirrorChange::Topics(MIRROR, vec![(topic(), add_from(10)), (topic(), skip(10, 20))])),
+        command(MirrorChange::Group(MIRROR, "g".parse().unwrap(), 0, GroupChange::Take { source_total: 7 })),
+    ];
+    for command in &commands {
+        cluster.apply(command.clone()).unwrap();
+    }
+    (Entry { level: FeatureLevel::V0_5, log_time: at(START), commands }, cluster)
+}
+
+/// The source ends at 50.
+fn add_from(start: u64) -> TopicChange {
+    let mut change = add(50, None);
+    let TopicChange::Add { starts, .. } = &mut change else { unreachable!() };
+    starts.push(Offset(start));
+    change
+}
+
 #[test]
 fn a_copy_that_has_not_caught_up_passes_deleted_records_and_reports_them() {
     let mut writer = Writer::of(Cluster::of_level(FeatureLevel::V0_4));
     writer.cluster.apply(put()).unwrap();
-    let (mut writer, mut change) = (raised(writer), add(50, None));
-    let TopicChange::Add { starts, .. } = &mut change else { unreachable!() };
-    starts.push(Offset(10));
-    assert!(changes(&mut writer, change));
+    let mut writer = raised(writer);
+    assert!(changes(&mut writer, add_from(10)));
     writer.accepted(copy(10));
     // The second skip passes the end that the source had at first.
     assert!(changes(&mut writer, skip(11, 40)));
