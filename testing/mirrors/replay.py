@@ -111,7 +111,7 @@ class Broker(socketserver.ThreadingTCPServer):
 
     def respond(self, frame: io.BytesIO) -> bytes:
         key, version, correlation, client_bytes = struct.unpack(">hh4sh", frame.read(10))
-        codec = {Codec(api, 0).key: Codec(api, version) for api in RECORDED}[key]
+        codec = {Codec(api, 0).key: Codec(api, version) for api in [*RECORDED, "ListGroups"]}[key]
         assert version <= self.versions.get(codec.api, version), codec
         frame.read(client_bytes + codec.flexible)
         request = codec.decode({**load(f"{codec.api}Request"), "type": "Struct"}, frame)
@@ -125,6 +125,8 @@ class Broker(socketserver.ThreadingTCPServer):
             if not any(one.get("records") or one["error_code"] for topic in topics for one in topic["partitions"]):
                 time.sleep(request.get("max_wait_ms", 0) / 1_000)
             return {"responses" if api == "Fetch" else "topics": topics}
+        if api == "ListGroups":
+            return {"groups": []}
         response = self.recorded(api)
         if api == "ApiVersions" and self.versions:
             response["api_keys"] = [{"api_key": Codec(name, 0).key, "max_version": last} for name, last in self.versions.items()]
