@@ -56,6 +56,8 @@ pub const READ_ONLY: &str = "read.only";
 pub const FOLLOWING: &str = "following";
 /// The entry that Kafka clients see in mirrored topics: [`FOLLOWING`], or the [`origin`] after the promotion.
 pub const ORIGIN: &str = "mirror.origin";
+/// Replaces the [`origin`] if the source has other records at the copied offsets. A hash has this value with a chance of 2⁻¹²⁸.
+pub const NO_ORIGIN: u128 = 0;
 
 /// The log index of the creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -119,7 +121,6 @@ pub enum Phase {
     },
     Promoted {
         is_forced: bool,
-        /// 0 if the source has other records at the copied offsets.
         origin: u128,
     },
 }
@@ -220,7 +221,7 @@ impl Phase {
 
     /// Whether the topic was promoted after its source was truncated or replaced.
     pub fn has_diverged(self) -> bool {
-        matches!(self, Self::Promoted { origin: 0, .. })
+        matches!(self, Self::Promoted { origin: NO_ORIGIN, .. })
     }
 }
 

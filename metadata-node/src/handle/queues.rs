@@ -287,7 +287,7 @@ impl Handle {
     }
 
     /// A follower's log time does not advance without new entries, so it counts expired leases by its own clock.
-    fn estimated_log_time(&self) -> Timestamp {
+    pub(super) fn estimated_log_time(&self) -> Timestamp {
         let log_time = self.log_time();
         if self.raft().leadership().leads { log_time } else { log_time.max(self.wall_clock()) }
     }

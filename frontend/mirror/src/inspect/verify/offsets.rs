@@ -150,6 +150,7 @@ impl Comparison<'_> {
             .collect()
     }
 
+    /// The partitions are listed from `copies`, which afterwards lose neither a topic nor a partition.
     fn partition(&self, (topic, index): &Partition) -> (&TopicStatus, &PartitionStatus) {
         let copy = &self.copies[topic];
         (copy, &copy.partitions[index.unsigned_abs() as usize])

@@ -57,7 +57,11 @@ impl State {
             }
         }
         let is_forced = margin.is_some();
-        let origin = if has_diverged { 0 } else { mirror::origin(row.topic.source_id, ends.into_iter()) };
+        let origin = if has_diverged {
+            mirror::NO_ORIGIN
+        } else {
+            mirror::origin(row.topic.source_id, ends.into_iter())
+        };
         row.enter(Phase::Promoted { is_forced, origin }, at.time);
         if !is_forced {
             let topic = row.topic_mut();
