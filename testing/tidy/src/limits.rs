@@ -195,6 +195,8 @@ fn tables() -> Vec<Limit> {
     vec![
         ("value columns, counting each primitive type in a nested column", count(limits::COLUMNS_MAX)),
         ("nested structs, lists and maps in a column", count(limits::COLUMN_DEPTH_MAX)),
+        ("source tables in a topic with `table.mode=cdc`", count(limits::SOURCE_TABLES_MAX)),
+        ("different lists of columns among them", count(limits::SOURCE_SHAPES_MAX)),
         ("former names of a column", count(limits::COLUMN_ALIASES_MAX)),
         ("default value of a column", size(carnax_schema::limits::DEFAULT_BYTES_MAX)),
         ("`table.types`", size(carnax_rpc::TABLE_TYPES_BYTES_MAX)),

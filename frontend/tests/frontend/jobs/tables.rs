@@ -13,4 +13,5 @@ mod interrupted;
 mod model;
 mod previewing;
 mod reader;
+mod repairing;
 mod rewriting;

@@ -1,0 +1,283 @@
+//! Goal: through migrations and snapshots, a table with `table.mode=cdc` equals its source or says why it may not, and a
+//! repair makes it equal.
+//!
+//! Method: [`Connector`] writes the events of Debezium's connector for PostgreSQL.
+
+use std::time::Duration;
+
+use carnax_core::record::key_hash;
+use serde_json::{Value, json};
+
+use super::reader::{LOAD, append, column, create, describe, load, rows, trim, work_after};
+use crate::frontend::support::{Frontend, start};
+
+/// The columns of the source tables are `name:type`, and each has a default. The first `key` columns are the key.
+struct Connector {
+    frontend: Frontend,
+    table: &'static str,
+    columns: &'static str,
+    key: usize,
+    partition: u64,
+    /// Its clock, and its position in the log of the database.
+    time: u64,
+    records: Vec<Value>,
+}
+
+impl Connector {
+    async fn start(columns: &'static str) -> Self {
+        let frontend = start().await;
+        create(&frontend, "t", json!({"table.mode": "cdc"})).await;
+        Self { frontend, table: "a", columns, key: 1, partition: 0, time: 0, records: Vec::new() }
+    }
+
+    fn send(&mut self, op: &str, row: &Value) {
+        self.push(op, row, None, self.time + 1);
+    }
+
+    fn snapshot(&mut self, rows: &Value) {
+        let (rows, position) = (rows.as_array().unwrap(), self.time);
+        for (index, row) in rows.iter().enumerate() {
+            let marker = match index {
+                _ if index + 1 == rows.len() => "last_in_data_collection",
+                0 => "first_in_data_collection",
+                _ => "true",
+            };
+            self.push("r", row, Some(marker), position);
+        }
+    }
+
+    fn push(&mut self, op: &str, row: &Value, snapshot: Option<&str>, position: u64) {
+        self.time += 1;
+        let columns = Vec::from_iter(self.columns.split(' ').map(|column| column.split_once(':').unwrap()));
+        let values = |count: usize| {
+            let named = columns.iter().zip(row.as_array()?).map(|((name, _), value)| (*name, value.clone()));
+            Some(named.take(count).collect::<Value>()).filter(|_| count > 0)
+        };
+        let fields = columns.iter().map(|(name, kind)| {
+            json!({"field": name, "type": kind, "default": if *kind == "string" { json!("0") } else { json!(0) }})
+        });
+        let after = json!({"field": "after", "type": "struct", "fields": fields.collect::<Value>()});
+        let source = json!({
+            "connector": "postgresql", "table": self.table, "snapshot": snapshot, "lsn": position, "txId": 1,
+            "sequence": format!(r#"["0","{position}"]"#),
+        });
+        let value = json!({
+            "schema": {"type": "struct", "name": "t.Envelope", "fields": [after, {"field": "op", "type": "string"}]},
+            "payload": {"op": op, "after": values(usize::MAX), "source": source, "ts_us": self.time},
+        });
+        let key = values(self.key).map(|key| key.to_string());
+        self.records.push(json!({"partition": self.partition, "key": key, "value": value.to_string()}));
+    }
+
+    async fn flush(&mut self) {
+        for records in std::mem::take(&mut self.records).chunks(200) {
+            append(&self.frontend, records.into()).await;
+        }
+    }
+
+    /// The kind and the column of each doubt.
+    async fn doubts(&mut self) -> String {
+        self.flush().await;
+        load(&self.frontend).await;
+        let table = describe(&self.frontend).await;
+        let causes = table["condition"]["causes"].as_array().unwrap().iter().map(|cause| {
+            let column = cause["column"].as_str().map(|name| format!(" {name}")).unwrap_or_default();
+            format!("{}{column}", cause["kind"].as_str().unwrap())
+        });
+        causes.collect::<Vec<_>>().join(", ")
+    }
+
+    /// A column, in the order of the ids. After a rewrite, all files have the current names.
+    async fn values(&mut self, name: &str) -> Value {
+        self.flush().await;
+        load(&self.frontend).await;
+        self.frontend.call("POST", "/v1/tables/t/rewrite", &[], "").await.ok();
+        let mut rows = rows(&self.frontend).await;
+        rows.sort_by_key(|row| row["id"].as_i64());
+        column(&rows, name)
+    }
+
+    async fn repair(&mut self, step: &str) -> Value {
+        self.flush().await;
+        self.frontend.post("/v1/tables/t/repair", json!({"step": step})).await.ok()
+    }
+
+    async fn expect_refusal(&mut self, reason: &str) {
+        self.flush().await;
+        let problem =
+            self.frontend.post("/v1/tables/t/repair", json!({"step": "finish"})).await.problem("conflict");
+        assert!(problem["detail"].as_str().unwrap().contains(reason), "{problem}");
+    }
+
+    async fn expect_stop(&mut self, reason: &str) {
+        self.flush().await;
+        let error = self.frontend.get(LOAD).await.json().to_string();
+        assert!(error.contains(reason) && error.contains("carnax table repair t --begin"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_migration_invents_no_value_and_is_reported_until_its_old_rows_are_replaced() {
+    for (columns, row, doubts, name, old) in [
+        ("id:int32 a:int32 b:int32 c:int32", json!([2, 7, 7, 7]), "added_column c", "c", json!(null)),
+        ("id:int32 x:int32 b:int32", json!([2, 7, 7]), "dropped_column a, added_column x", "x", json!(null)),
+        ("id:int32 b:int32 a:int32", json!([2, 7, 7]), "replaced_column a, moved_column b", "a", json!(null)),
+        ("id:int32 a:int64 b:int32", json!([2, 7, 7]), "retyped_column a", "a", json!(200)),
+        ("id:int32 a:string b:int32", json!([2, "x", 7]), "retyped_column a", "a", json!(null)),
+    ] {
+        let mut source = Connector::start("id:int32 a:int32 b:int32").await;
+        source.snapshot(&json!([[1, 200, 1], [2, 300, 2]]));
+        source.columns = columns;
+        source.send("u", &row);
+        assert_eq!(source.doubts().await, doubts);
+        assert_eq!(source.values(name).await[0], old, "{columns}");
+
+        let mut other = row.clone();
+        other[0] = 1.into();
+        source.send("u", &other);
+        assert_eq!(source.doubts().await, "", "{columns}");
+        let new = &row[columns.split(' ').position(|column| column.starts_with(name)).unwrap()];
+        assert_eq!(source.values(name).await, json!([new, new]), "{columns}");
+    }
+}
+
+#[tokio::test]
+async fn a_dropped_value_does_not_return_after_its_doubt_was_accepted() {
+    let mut source = Connector::start("id:int32 note:string").await;
+    source.send("c", &json!([1, "old"]));
+    source.columns = "id:int32";
+    source.send("c", &json!([2]));
+    assert_eq!(source.doubts().await, "dropped_column note");
+    assert_eq!(source.repair("accept").await["uncertain"], false);
+    source.columns = "id:int32 note:string";
+    source.send("c", &json!([3, "new"]));
+    assert_eq!(source.doubts().await, "replaced_column note");
+    assert_eq!(source.values("note").await, json!([null, null, "new"]));
+    assert_eq!(source.values("note_former").await, json!(["old", null, null]));
+}
+
+#[tokio::test]
+async fn a_truncate_and_a_repair_concern_only_their_source_table() {
+    let mut source = Connector::start("id:int32").await;
+    source.snapshot(&json!([[1], [2]]));
+    assert_eq!(source.values("_source").await, json!([null, null]));
+    source.table = "b";
+    source.snapshot(&json!([[11], [12]]));
+    source.send("t", &Value::Null);
+    source.send("c", &json!([13]));
+    assert_eq!(source.values("id").await, json!([1, 2, 13]));
+    source.table = "a";
+    source.send("t", &Value::Null);
+    source.send("c", &json!([3]));
+    source.send("c", &json!([4]));
+    assert_eq!(source.values("_source").await, json!(["a", "a", "b"]));
+    assert_eq!(source.doubts().await, "");
+
+    source.snapshot(&json!([[3]]));
+    assert_eq!(source.repair("finish").await["removed_rows"], 1);
+    source.repair("begin").await;
+    source.snapshot(&json!([[3]]));
+    source.expect_refusal("no snapshot of b").await;
+    source.frontend.post("/v1/tables/t/repair", json!({"step": "finish", "allow_empty": true})).await.ok();
+    assert_eq!(source.values("id").await, json!([3]));
+    assert_eq!(source.doubts().await, "");
+}
+
+#[tokio::test]
+async fn rows_that_a_new_snapshot_lacks_are_reported_and_removed_on_request() {
+    let mut source = Connector::start("id:int32").await;
+    for partition in [0, 1] {
+        source.partition = partition;
+        source.snapshot(&json!([[1], [2], [3], [4]]));
+        assert_eq!(source.doubts().await, "");
+    }
+    source.snapshot(&json!([[1], [2], [3]]));
+    source.records.pop();
+    assert_eq!(source.doubts().await, "unfinished_snapshot");
+    source.expect_refusal("running or was interrupted").await;
+
+    source.partition = 0;
+    source.snapshot(&json!([[1], [3]]));
+    source.send("c", &json!([5]));
+    for rebuilds in [true, false] {
+        assert_eq!(source.doubts().await, "stale_rows");
+        let repair = source.repair("finish").await;
+        assert_eq!(repair, json!({"running": false, "removed_rows": 2, "rows": 3, "uncertain": false}));
+        assert_eq!(source.values("id").await, json!([1, 3, 5]));
+        if rebuilds {
+            source.frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
+        }
+    }
+}
+
+#[tokio::test]
+async fn workers_review_a_table_that_is_too_large_for_an_export() {
+    let mut source = Connector::start("id:int32 text:string").await;
+    let text = |id: u64| String::from_iter((0..120_u8).map(|part| format!("{:x}", key_hash(id, &[part]))));
+    source.snapshot(&(0..1_500).map(|id| json!([id, ""])).collect());
+    assert_eq!(source.doubts().await, "");
+    // A file with rows of both partitions has offsets below the start of the snapshot.
+    source.snapshot(&(0..1_500).map(|id| json!([id, text(id)])).collect());
+    source.records[1]["partition"] = 1.into();
+    let last = source.records.pop();
+    assert_eq!(source.doubts().await, "unfinished_snapshot");
+    source.records.extend(last);
+    assert_eq!(source.doubts().await, "stale_rows");
+    work_after(&source.frontend, Duration::ZERO).await;
+    assert_eq!(source.doubts().await, "");
+}
+
+#[tokio::test]
+async fn a_topic_without_its_snapshot_is_reported_until_an_incremental_one_repairs_it() {
+    for doubt in ["missing_snapshot", "missing_changes"] {
+        let mut source = Connector::start("id:int32").await;
+        if doubt == "missing_snapshot" {
+            source.send("c", &json!([3]));
+            source.send("u", &json!([3]));
+            assert_eq!(source.doubts().await, "");
+            source.send("u", &json!([2]));
+        } else {
+            source.snapshot(&json!([[1], [2], [3]]));
+            assert_eq!(source.doubts().await, "");
+            trim(&source.frontend, 2).await;
+            source.frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
+        }
+        assert_eq!(source.doubts().await, doubt);
+        assert_eq!(source.repair("finish").await["uncertain"], true);
+
+        source.repair("begin").await;
+        assert_eq!(source.doubts().await, "unfinished_repair");
+        source.expect_refusal("no snapshot").await;
+        // The snapshot omits a row that changes while it runs.
+        source.send("u", &json!([2]));
+        source.push("r", &json!([1]), Some("incremental"), 0);
+        source.repair("finish").await;
+        assert_eq!(source.values("id").await, json!([1, 2]));
+        assert_eq!(source.doubts().await, "");
+    }
+}
+
+#[tokio::test]
+async fn inserts_without_a_key_are_appended_and_a_repair_passes_a_stop() {
+    let mut source = Connector::start("id:int32 a:int32").await;
+    source.key = 0;
+    source.snapshot(&json!([[1, 1], [1, 1]]));
+    source.send("c", &json!([2, 1]));
+    assert_eq!(source.values("id").await, json!([1, 1, 2]));
+    assert_eq!(source.doubts().await, "");
+    source.push("c", &json!([2, 1]), None, source.time - 1);
+    assert_eq!(source.doubts().await, "repeated_inserts");
+
+    for (key, reason) in [(1, "change without a key"), (2, "key changed")] {
+        source.key = if key == 1 { 0 } else { key };
+        source.send("u", &json!([2, 5]));
+        source.expect_stop(reason).await;
+        source.key = key;
+        source.repair("begin").await;
+        source.send("u", &json!([2, 6]));
+        source.snapshot(&json!([[1, 1], [2, 6]]));
+        source.repair("finish").await;
+        assert_eq!(source.values("a").await, json!([1, 6]));
+        assert_eq!(source.doubts().await, "");
+    }
+}
