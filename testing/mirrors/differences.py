@@ -49,7 +49,10 @@ EXPECTED = [
 
 def with_registry(source: clusters.Source) -> clusters.Settings:
     assert source.cluster is not None
-    return source.settings | {"schema.registry.url": f"http://{source.cluster.frontends[0].http_address}/registry", "basic.auth.user.info": f"token:{TOKEN}"}
+    return source.settings | {
+        "schema.registry.url": f"http://{source.cluster.frontends[0].http_address}/registry",
+        "basic.auth.user.info": f"token:{TOKEN}",
+    }
 
 
 def create(server: Server, topic: str, count: int, config: dict[str, str] | None = None) -> None:
@@ -99,7 +102,9 @@ def change(old: Server, here: Server) -> None:
         server.call("DELETE", f"/v1/topics/d-trimmed{side}/partitions/0/records?before=6")
         server.call("PATCH", f"/v1/topics/d-configured{side}", {"config": {"retention.ms": "123456789"}})
         server.call("DELETE", f"/v1/groups/d-group-deleted{side}")
-        server.call("PUT", f"/v1/queues/d-queue-configured{side}", {"topics": ["d-same"], "config": {"order": "key"} if side else {"lease.ms": 7_000}})
+        server.call(
+            "PUT", f"/v1/queues/d-queue-configured{side}", {"topics": ["d-same"], "config": {"order": "key"} if side else {"lease.ms": 7_000}}
+        )
         server.call("PUT", f"/registry/config/d-level{side}", {"compatibility": "NONE" if side else "FULL"})
     append(old, "d-missing", 4)
     old.call("PATCH", "/v1/topics/d-grown", {"partitions": 2})

@@ -31,7 +31,9 @@ def retention_during_the_first_copy(old: Server, new: Cluster) -> None:
     wait_for("first record", lambda: any(topic["partitions"][0]["end"] for topic in topics(new, "old").values()))
     old.call("DELETE", "/v1/topics/early-large/partitions/0/records?before=8")
     new.carnax(*OPTIONS)
-    partition = wait_for("end of the copy", lambda: [one for one in topics(new, "old")["early-large"]["partitions"] if one["end"] == 10 or one["stopped"]])[0]
+    partition = wait_for(
+        "end of the copy", lambda: [one for one in topics(new, "old")["early-large"]["partitions"] if one["end"] == 10 or one["stopped"]]
+    )[0]
     assert not partition["stopped"] and 0 < partition["skipped_from"] < partition["skipped_to"] == 8, partition
     assert "skipped: early-large/0" in new.carnax("mirror", "status", "old")
 

@@ -27,7 +27,10 @@ NAMED = [
     ("u-queue", "leases are not copied: the source has 1;"),
     ("u-keys", "erasures are not copied: the source has 1;"),
     ("outside", "groups outside --groups are not copied"),
-    *[("", f"{what} are not copied: the source has") for what in ["idempotency keys", "users and their passwords", "disabled principals", "quotas of tokens and users"]],
+    *[
+        ("", f"{what} are not copied: the source has")
+        for what in ["idempotency keys", "users and their passwords", "disabled principals", "quotas of tokens and users"]
+    ],
     ("", "sequences and epochs of HTTP producers; transactional ids; access tokens"),
     ("", "schemas, without schema.registry.url; ACLs, without --acls"),
 ]

@@ -7,8 +7,8 @@ import { keepCurrent } from "./refresh.js";
 
 /**
  * @typedef {{ name: string, lag_seconds: number, lag_offsets: number }} Progress
- * @typedef {{ partition: number, stopped: string | null }} Partition
- * @typedef {{ surplus_offsets: number, has_direct_writers: boolean, fence_pending: boolean, failure: string | null }} Remarks
+ * @typedef {{ partition: number, stopped: string | null, skipped_to: number | null }} Partition
+ * @typedef {{ surplus_offsets: number, has_direct_writers: boolean, fence_pending: boolean, diverged: boolean, failure: string | null }} Remarks
  * @typedef {Progress & Remarks & { phase: string, partitions: Partition[] }} Topic
  * @typedef {Progress & { state: string, workers: string[], problems: string[], stopped_partitions: number, topic_count: number, topics: Topic[] }} Mirror
  */
@@ -78,11 +78,13 @@ function stoppedPartitions({ name, partitions }) {
   return partitions.flatMap(({ partition, stopped }) => (stopped ? [{ name: `${name}/${partition}`, stopped }] : []));
 }
 
-/** @param {Remarks} topic */
+/** @param {Topic} topic */
 function remarks(topic) {
   const all = [
     topic.has_direct_writers && "has writers at the source",
     topic.fence_pending && "a change of the fence at the source is pending",
+    topic.diverged && "the source has other records at these offsets",
+    topic.partitions.some((one) => one.skipped_to) && "the source deleted some records before they were copied",
     topic.surplus_offsets > 0 && `${count(topic.surplus_offsets)} offsets of the source are missing here`,
     topic.failure && `promotion failed: ${topic.failure}`,
   ];
