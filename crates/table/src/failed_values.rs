@@ -6,6 +6,7 @@ use crate::columns::{Kind, Path, Pin, Primitive};
 use crate::condition::Doubt;
 use crate::failure::{Cause, Failure};
 use crate::iceberg::manifest_list::Manifest;
+use crate::keyed::repair_advice;
 use crate::table::Table;
 
 #[derive(Debug)]
@@ -111,10 +112,7 @@ impl FailedColumn {
             Cause::Missing => (
                 "missing_values",
                 "were left out of updates, and no former row had them",
-                format!(
-                    "run `carnax table repair {topic} --begin`, take a snapshot of the source table, and run \
-                     `carnax table repair {topic}`; REPLICA IDENTITY FULL in the source prevents this"
-                ),
+                format!("{}; REPLICA IDENTITY FULL in the source prevents this", repair_advice(topic)),
             ),
         };
         let message = format!("values are null because they {what}: {} in all", self.rows);

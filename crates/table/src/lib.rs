@@ -44,10 +44,10 @@ pub use condition::{Doubt, Stop};
 pub use error::Error;
 pub use iceberg::manifest::{data_files, listed_runs};
 pub use iceberg::manifest_list::listed_manifests;
-pub use keyed::FailedRows;
 pub use keyed::{
-    Capture, Changes, Copied, Deletes, Deletion, Donor, Event, EventReader, KeyHash, KeyIndex, KeyKind,
-    PartitionState, Positions, RecordId, Refusal, RepairRefusal, Review, RowId, SourceInfo, repair_advice,
+    Capture, Changes, Copied, Deletes, Deletion, Donor, Event, EventReader, FailedRows, KeyHash, KeyIndex,
+    KeyKind, PartitionState, Positions, RecordId, Refusal, RepairRefusal, Review, RowId, SourceInfo,
+    repair_advice,
 };
 pub use merge::Merge;
 pub use period::Partitioning;

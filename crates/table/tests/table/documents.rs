@@ -1,6 +1,6 @@
 //! Goal: MongoDB's documents have typed columns, and an event that is not understood is no row.
 
-use carnax_table::{CdcSource, Changes, Event, KeyKind, Operation, Record, Unwrapper};
+use carnax_table::{Capture, Changes, EventReader, KeyKind, Operation, Record, Unwrapper};
 use serde_json::json;
 
 use crate::database::Database;
@@ -126,8 +126,9 @@ fn only_a_row_or_an_event_with_one_becomes_a_row() {
         (r#"{"op":"u","after":"{broken","source":{}}"#, "`after`"),
     ] {
         let record = Record { key: Some(b"k"), operation: operation(value), ..Record::default() };
-        let mut changes = Changes::new(Some(CdcSource::default()));
-        let refusal = changes.apply(&Event::new(&record, KeyKind::Decoded)).unwrap_err().to_string();
+        let mut changes = Changes::new(Some(Capture::new(&Database::new().bucket.table, "t", &[], false)));
+        let refusal =
+            changes.apply(&EventReader::new(KeyKind::Decoded).read(&record)).unwrap_err().to_string();
         assert!(refusal.contains(reason) && changes.records().is_empty(), "{value}: {refusal}");
     }
 }

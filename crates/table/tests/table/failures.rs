@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use carnax_table::{
-    CdcSource, Change, Commit, Deletes, Deletion, FailedRows, KeyKind, PartitionedWriter, Partitioning, Pin,
+    Capture, Change, Commit, Deletes, Deletion, FailedRows, KeyKind, PartitionedWriter, Partitioning, Pin,
     Positions, Reader, Table, listed_runs,
 };
 use serde_json::json;
@@ -44,7 +44,7 @@ fn a_mostly_failing_column_is_reported_until_the_advised_rewrite() {
 fn one_failed_value_is_a_doubt_in_the_copy_of_a_database() {
     let mut database = Database::new();
     database.export(&inserts(&numeric(), &[json!("1"), json!("2"), json!("Infinity")]));
-    database.bucket.table.set_cdc_source(Some(CdcSource::default()));
+    Capture::new(&database.bucket.table, "t", &[], false).finish(&mut database.bucket.table);
     assert!(database.bucket.table.doubts("t", &[]).iter().any(|doubt| doubt.kind == "failed_values"));
 }
 
@@ -149,7 +149,8 @@ fn deleted_rows_leave_the_counts() {
             };
             bucket.files.extend(deletes.add(deletion, former, &failed, &format!("deletes-{round}")).unwrap());
             let change = Change::Append { columns: columns.clone(), runs: Vec::new(), skipped: 0 };
-            let commit = Commit { now_ms: CREATED_MS, grace_ms: GRACE_MS, complete_at_ms: None };
+            let commit =
+                Commit { now_ms: CREATED_MS, grace_ms: GRACE_MS, complete_at_ms: None, appended_ms: None };
             let mut ids = (0..).map(|id| format!("{round}-{id}"));
             let version =
                 bucket.table.apply(&change, &deletes, &[], commit, &mut || ids.next().unwrap()).unwrap();
