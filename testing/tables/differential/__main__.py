@@ -12,13 +12,14 @@ import resource
 import sys
 import time
 
-from deployment import Deployment, url
+from deployment import Deployment
 from differential import guide
 from differential.connect import Connect
 from differential.phases import Run
 from differential.source import Source
 from harness.network import Loopback
-from harness.servers import TOKEN, Cluster
+from harness.process import Process
+from harness.servers import Cluster
 
 SEEDS = {"postgres": 200, "mysql": 50, "mongodb": 50}
 PROBLEMS_SHOWN = 4
@@ -29,7 +30,6 @@ def main() -> None:
     parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/optimized")
     parser.add_argument("--databases", nargs="+", choices=SEEDS, default=list(SEEDS), help="default: all")
     parser.add_argument("--seeds", type=numbers, help="such as 17 or 0-19,40 (default: 200 on PostgreSQL, and 50 on the others)")
-    parser.add_argument("--avro", action="store_true", help="use the guide's Avro converter instead of JSON")
     parser.add_argument("--engines", action="store_true", help="at the end, Spark and Trino read all tables too")
     arguments = parser.parse_args()
     failed = []
@@ -66,8 +66,6 @@ def test(database: str, arguments: argparse.Namespace) -> None:
         deployment = Deployment(programs, cluster, pathlib.Path(), is_short=True)
         settings = guide.connector(source.connector_class)
         assert source.address.keys() <= settings.keys(), "the test may only replace settings of the guide"
-        if arguments.avro:
-            settings |= avro(deployment)
         run = Run(deployment, source, connect, arguments.seeds or list(range(SEEDS[database])))
         try:
             run.run(settings | source.address)
@@ -98,17 +96,16 @@ def start(database: str, cluster: Cluster, cleanup: contextlib.ExitStack) -> Sou
     return MongoDb(cluster, cleanup)
 
 
-def avro(deployment: Deployment) -> dict[str, str]:
-    """Migrations need the compatibility that the guide sets."""
-    deployment.frontends[0].call("PUT", "/registry/config", {"compatibility": "NONE"})
-    own = {"schema.registry.url": f"{url(deployment.frontends[0])}/registry", "basic.auth.user.info": f"token:{TOKEN}"}
-    return guide.avro() | {f"{part}.converter.{name}": value for part in ["key", "value"] for name, value in own.items()}
+def is_running(process: Process) -> bool:
+    return process.process is not None and process.process.poll() is None
 
 
 def report(database: str, run: Run) -> None:
     """Each failed seed leaves its statements, its records and all its problems in the folder of the cluster."""
     tally, cluster = run.judge.tally, run.deployment.cluster
     print(f"{database}: {len(run.seeds)} seeds, {len(tally.failures)} failed; {tally.comparisons} comparisons of {tally.values} values")
+    seconds = {process.name: process.cpu_seconds() for process in [*cluster.servers, cluster.store, *cluster.clients] if is_running(process)}
+    print("  CPU seconds:", ", ".join(f"{name} {used:.0f}" for name, used in (seconds | {"test and DuckDB": time.process_time()}).items()))
     for outcome, seeds in sorted(tally.outcomes.items()):
         print(f"  {len(seeds):4} {outcome}")
     for seed in run.seeds:

@@ -36,7 +36,7 @@ class Connect:
         runtime = [str(jar) for jar in sorted(jvm.CLIENTS.glob("3.9/*.jar")) if not jar.name.startswith(("debezium", "postgresql"))]
         jars = ":".join([f"{jvm.CLIENTS}/debezium/*", *runtime, f"{jvm.CLIENTS}/converters/*"])
         settings = jvm.properties(cluster.folder / "connect.properties", worker)
-        options = ["-Xmx1g", "-Xmn200m", "-Dlog4j2.level=WARN", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
+        options = ["-Xmx1g", "-Xmn200m", "-Dlog4j2.level=WARN", "-XX:MaxJavaStackTraceDepth=8", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
         self.process = jvm.start(cluster, "connect", *options, "-cp", jars, "org.apache.kafka.connect.cli.ConnectStandalone", settings)
 
     def call(self, method: str, path: str, body: object = None) -> Any:
@@ -68,5 +68,7 @@ class Connect:
         """The place in the database's log up to which Carnax has acknowledged all events; none during a snapshot."""
         for task in self.call("GET", "/status")["tasks"]:
             assert task["state"] != "FAILED", f"Debezium has failed: {task['trace']}"
+        log = self.process.log.read_text(errors="replace")
+        assert "Going to restart connector" not in log, f"Debezium has failed: see {self.process.log}"
         offsets = [entry["offset"] for entry in self.call("GET", "/offsets")["offsets"]]
         return next((offset for offset in offsets if not offset.get("snapshot") and not offset.get("initsync")), None)

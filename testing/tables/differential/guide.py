@@ -17,14 +17,15 @@ def connector(connector_class: str) -> dict[str, str]:
     current = None
     for block in blocks():
         current = block.get("connector.class", current)
-        if current and "value.converter.schema.registry.url" not in block:
+        if current:
             settings.setdefault(current, {}).update(block)
     return settings[connector_class]
 
 
-def avro() -> dict[str, str]:
-    (block,) = (block for block in blocks() if "value.converter.schema.registry.url" in block)
-    return block
+def signal_table() -> str:
+    """The statement that creates it."""
+    (statement,) = re.findall(r"CREATE TABLE debezium_signal .*;", PAGE.read_text())
+    return str(statement)
 
 
 def lists(words: str) -> bool:

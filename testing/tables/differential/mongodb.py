@@ -83,6 +83,7 @@ def is_same_bson(expected: Any, text: str) -> bool:
 
 class MongoDb(Source):
     connector_class = "io.debezium.connector.mongodb.MongoDbConnector"
+    marks = "shop.marks"
 
     def __init__(self, cluster: Cluster, cleanup: contextlib.ExitStack) -> None:
         servers.start_mongodb(cluster)
@@ -103,6 +104,9 @@ class MongoDb(Source):
     def position(self, offset: dict[str, Any]) -> tuple[int, int]:
         return offset["sec"], offset["ord"]
 
+    def signal(self, data: dict[str, Any]) -> None:
+        self.database.debezium_signal.insert_one({"type": "execute-snapshot", "data": data})
+
     def forget_connector(self) -> None:
         """MongoDB keeps nothing."""
 
@@ -111,6 +115,7 @@ class Collection(Seed):
     def __init__(self, source: MongoDb, number: int) -> None:
         super().__init__("mongodb", number)
         self.collection, self.topic = source.database[f"seed{number}"], f"shop.shop.seed{number}"
+        self.sources = [f"shop.seed{number}"]
         self.draw_key = self.rng.choice([KEYS[0], *KEYS])
         self.used_keys: list[Any] = []
         kinds = [FIELDS[(number * 5 + index) % len(FIELDS)] for index in range(5)] + self.rng.choices(FIELDS, k=2)

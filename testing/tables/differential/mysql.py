@@ -1,11 +1,12 @@
 """MySQL as a source."""
 
 import contextlib
+import json
 from typing import Any
 
 import pymysql
 
-from differential import mysql_kinds, servers
+from differential import guide, mysql_kinds, servers
 from differential.connect import LOGIN
 from differential.kinds import Kind
 from differential.relational import Column, Table
@@ -15,11 +16,12 @@ from harness.servers import Cluster
 
 PARTITIONS = 3
 # Null, a duplicate key, and values that their type or its default cannot hold.
-REFUSALS = {1048, 1062, 1067, 1138, 1264, 1265, 1292, 1364, 1366, 1406, 1416, 3140, 3144}
+REFUSALS = {1048, 1062, 1067, 1101, 1138, 1264, 1265, 1292, 1364, 1366, 1406, 1416, 1441, 3140, 3144}
 
 
 class MySql(Source):
     connector_class = "io.debezium.connector.mysql.MySqlConnector"
+    marks = "shop.marks"
 
     def __init__(self, cluster: Cluster, cleanup: contextlib.ExitStack) -> None:
         servers.start_mysql(cluster)
@@ -28,6 +30,7 @@ class MySql(Source):
         self.cursor = cleanup.enter_context(connection).cursor()
         # Zero dates are allowed, as in many old databases.
         self.cursor.execute("SET sql_mode = 'STRICT_ALL_TABLES', time_zone = '+00:00'")
+        self.cursor.execute(guide.signal_table())
         self.cursor.execute("CREATE TABLE marks (id serial PRIMARY KEY)")
         self.address = {
             "database.hostname": host,
@@ -51,6 +54,9 @@ class MySql(Source):
     def position(self, offset: dict[str, Any]) -> tuple[str, int]:
         return offset["file"], offset["pos"]
 
+    def signal(self, data: dict[str, Any]) -> None:
+        self.cursor.execute(f"INSERT INTO debezium_signal VALUES (uuid(), 'execute-snapshot', '{json.dumps(data)}')")
+
     def forget_connector(self) -> None:
         """MySQL keeps nothing."""
 
@@ -61,6 +67,7 @@ class MySqlTable(Table):
     def __init__(self, source: MySql, number: int) -> None:
         super().__init__("mysql", number)
         self.source, self.name, self.topic = source, f"seed{number}", f"shop.shop.seed{number}"
+        self.sources = [f"shop.{self.name}"]
         # MySQL cannot partition a table with a geometry.
         self.is_partitioned &= all(column.kind.write == "{}" for column in self.columns)
         self.kinds = [kind for kind in self.kinds if kind.write == "{}" or not self.is_partitioned]

@@ -17,16 +17,24 @@ class Run:
     def __init__(self, deployment: Deployment, source: Source, connect: Connect, numbers: list[int]) -> None:
         self.deployment, self.source, self.connect = deployment, source, connect
         self.seeds, self.judge = [source.seed(number) for number in numbers], Judge(deployment)
+        self.deadline = DEADLINE_SECONDS + 3 * len(numbers)
 
     def run(self, settings: dict[str, str]) -> None:
         # These tables are created while the connector runs, so they have no snapshot.
         late = [seed for seed in self.seeds if seed.number % 7 == 5]
         early = [seed for seed in self.seeds if seed not in late]
+        # These topics get their mode after retention has deleted a part of their snapshot.
+        cut = [seed for seed in early if seed.number % 12 == 4]
+        for seed in cut:
+            self.deployment.carnax("topic", "create", seed.topic, "--partitions=1")
         self.create(early)
         self.connect.create(settings)
         self.catch_up()
+        for seed in cut:
+            self.deployment.frontends[0].call("DELETE", f"/v1/topics/{seed.topic}/partitions/0/records?before=1")
+            self.deployment.carnax("topic", "alter", seed.topic, "--config=table.mode=cdc")
         self.create(late)
-        self.compare("snapshot", lambda seed: True, share=0.5)
+        self.compare("snapshot", lambda seed: seed not in cut, share=0.5)
         for phase in ["first changes", "second changes"]:
             self.change()
             self.compare(phase, lambda seed: seed.is_steady, share=0.8)
@@ -76,9 +84,6 @@ class Run:
                 seed.unseen = Unseen()
             else:
                 seed.unseen.deletes = EMPTY_SNAPSHOT
-        self.snapshot()
-
-    def snapshot(self) -> None:
         self.source.forget_connector()
         self.connect.forget_position()
         self.connect.resume()
@@ -91,12 +96,10 @@ class Run:
             for seed in self.seeds
             if seed.unseen != Unseen() or not seed.has_key or any("table repair" in cause["repair"] for cause in causes[seed])
         ]
-        self.connect.stop()
         for seed in chosen:
             seed.prepare_repair()
             self.command(seed, f"carnax table repair {seed.topic} --begin")
-        self.snapshot()
-        self.catch_up()
+        self.snapshot(chosen)
         for seed in chosen:
             self.command(seed, f"carnax table repair {seed.topic} --allow-empty")
             self.judge.note(seed, "repaired with a snapshot")
@@ -104,6 +107,18 @@ class Run:
             seed.unseen = Unseen()
         for seed in self.seeds:
             self.repair_values(seed, self.judge.read(seed)[1]["causes"] if seed in chosen else causes[seed])
+        self.catch_up()
+
+    def snapshot(self, seeds: list[Seed]) -> None:
+        """The connector streams no changes during a blocking snapshot. So once that has begun, the next mark arrives after its end."""
+
+        def copied_marks() -> int:
+            time.sleep(0.5)
+            return self.deployment.cluster.carnax("consume", f"shop.{self.source.marks}").count('"op":"r"')
+
+        before = copied_marks()
+        self.source.signal({"type": "blocking", "data-collections": [self.source.marks, *(table for seed in seeds for table in seed.sources)]})
+        wait_for("start of the snapshot", lambda: copied_marks() > before, seconds=self.deadline)
         self.catch_up()
 
     def repair_values(self, seed: Seed, causes: list[dict[str, str]]) -> None:
@@ -135,7 +150,7 @@ class Run:
             time.sleep(0.3)
             return (offset := self.connect.position()) is not None and bool(self.source.position(offset) >= target)
 
-        wait_for("events of Debezium", has_arrived, seconds=DEADLINE_SECONDS + 3 * len(self.seeds))
+        wait_for("events of Debezium", has_arrived, seconds=self.deadline)
 
     def compare(self, phase: str, must_be_complete: Callable[[Seed], bool], share: float = 1.0) -> None:
         """A query starts an export. Some tables are left out, so that their next export spans several phases."""

@@ -1,11 +1,12 @@
 """PostgreSQL as a source. Each seed has a schema."""
 
 import contextlib
+import json
 from typing import Any
 
 import psycopg
 
-from differential import postgres_kinds
+from differential import guide, postgres_kinds
 from differential.kinds import Kind
 from differential.relational import Column, Table
 from differential.source import NUMBER, Seed, Source
@@ -19,6 +20,7 @@ PARTITIONS = 3
 
 class Postgres(Source):
     connector_class = "io.debezium.connector.postgresql.PostgresConnector"
+    marks = "public.marks"
 
     def __init__(self, cluster: Cluster, cleanup: contextlib.ExitStack) -> None:
         host = cluster.store.address
@@ -27,7 +29,7 @@ class Postgres(Source):
             for statement in ["CREATE DATABASE shop", "ALTER SYSTEM SET fsync = off", "SELECT pg_reload_conf()"]:
                 first.execute(statement)
         self.connection = cleanup.enter_context(psycopg.connect(host=host, port=POSTGRES_PORT, user="postgres", dbname="shop", autocommit=True))
-        self.connection.execute(f"{postgres_kinds.DEFINITIONS} CREATE TABLE marks (id serial PRIMARY KEY)")
+        self.connection.execute(f"{postgres_kinds.DEFINITIONS} {guide.signal_table()} CREATE TABLE marks (id serial PRIMARY KEY)")
         self.connection.execute("SET TimeZone = 'UTC'; SET IntervalStyle = 'iso_8601'")
         self.address = {"database.hostname": host, "database.port": str(POSTGRES_PORT), "database.user": "postgres"}
 
@@ -48,6 +50,9 @@ class Postgres(Source):
 
     def position(self, offset: dict[str, Any]) -> int:
         return int(offset["lsn"])
+
+    def signal(self, data: dict[str, Any]) -> None:
+        self.connection.execute("INSERT INTO debezium_signal VALUES (gen_random_uuid(), 'execute-snapshot', %s)", [json.dumps(data)])
 
     def forget_connector(self) -> None:
         wait_for("end of the replication", lambda: not self.texts("SELECT FROM pg_replication_slots WHERE active"))
@@ -72,7 +77,8 @@ class PostgresTable(Table):
         partitions = [f"{self.name}_{index}" for index in range(PARTITIONS) if self.is_partitioned]
         for index, partition in enumerate(partitions):
             self.run(f"CREATE TABLE {partition} PARTITION OF {self.name} FOR VALUES WITH (MODULUS {PARTITIONS}, REMAINDER {index})")
-        for table in (partitions or [self.name]) if self.has_old_values else []:
+        self.sources = partitions or [self.name]
+        for table in self.sources if self.has_old_values else []:
             self.run(f"ALTER TABLE {table} REPLICA IDENTITY FULL")
 
     def execute(self, statement: str) -> int | None:

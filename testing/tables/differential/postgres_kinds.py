@@ -17,6 +17,7 @@ DEFINITIONS = """
     CREATE EXTENSION hstore; CREATE EXTENSION citext; CREATE EXTENSION ltree;
     CREATE TYPE mood AS ENUM ('sad', 'a,b', 'größe'); CREATE DOMAIN price AS numeric(8, 2); CREATE TYPE pair AS (a int, b text);
 """
+OLD_DATE = Destroyed("dates before Christ, and 5 to 14 October 1582")
 QUOTED = r'"(?:[^"\\]|\\.)*"'
 
 
@@ -44,9 +45,12 @@ def draw_date(rng: random.Random) -> str:
 
 
 def parse_date(text: str) -> Any:
-    return (
-        Destroyed("dates before Christ, and 5 to 14 October 1582") if text.endswith("BC") or "1582-10-05" <= text < "1582-10-15" else parse_day(text)
-    )
+    return OLD_DATE if is_old(text) else parse_day(text)
+
+
+def is_old(text: str) -> bool:
+    """Java's classes for SQL have no era, and skip ten days when they change from the Julian calendar."""
+    return text.endswith("BC") or "1582-10-05" <= text < "1582-10-15"
 
 
 def timestamp(sql: str, has_zone: bool) -> Kind:
@@ -64,7 +68,8 @@ def timestamp(sql: str, has_zone: bool) -> Kind:
 
 
 def draw_interval(rng: random.Random) -> str:
-    months, days, time = (draws.integer(rng, 1 - 2**bits, 2**bits - 1) for bits in [31, 31, 63])
+    """More hours stop the connector, as the guide says."""
+    months, days, time = (draws.integer(rng, -largest, largest) for largest in [2**31 - 1, 2**31 - 1, 2**31 * 3_600_000_000 - 1])
     return f"{months} months {days} days {time} microseconds"
 
 
@@ -122,8 +127,17 @@ def array(item: Kind) -> Kind:
     def parse(text: str) -> Any:
         if text.startswith("{{"):
             return Destroyed("arrays with several dimensions")
-        parts = map(unquote, re.findall(rf"(?s){QUOTED}|[^,]+", text[1:-1]))
-        return [None if part is None else item.parse(part) for part in parts]
+        parts = list(map(unquote, re.findall(rf"(?s){QUOTED}|[^,]+", text[1:-1])))
+        if item.sql.startswith("numeric") and {"NaN", "Infinity", "-Infinity"} & set(parts):
+            return Destroyed("arrays of `numeric` with `NaN` or an infinity")
+        if item.sql == "mood" and None in parts:
+            return Destroyed("arrays of enums with a null")
+        return [None if part is None else parse_item(part) for part in parts]
+
+    def parse_item(text: str) -> Any:
+        if item.sql == "time" and re.search(r"^24|\.\d{4}", text):
+            return Destroyed("microseconds and `24:00` in arrays of `time`")
+        return OLD_DATE if item.family == "time" and is_old(text) else item.parse(text)
 
     return Kind(f"{item.sql}[]", draw, parse, f"array of {item.family}", draw_large=draw_large)
 

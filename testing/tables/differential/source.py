@@ -30,6 +30,8 @@ class Seed(abc.ABC):
         # A steady table has no migration and loses no change, so Carnax must never doubt it.
         self.is_steady = number % 3 == 0
         self.topic = ""
+        # The table or its partitions, as Debezium names them.
+        self.sources: list[str] = []
         self.has_key = self.is_captured = True
         self.history: list[str] = []
         self.unseen = Unseen()
@@ -79,6 +81,8 @@ class Source(abc.ABC):
     # The settings of the connector that name the server and its user.
     address: dict[str, str]
     connector_class: str
+    # The table that `mark` writes to, as Debezium names it.
+    marks: str
 
     @abc.abstractmethod
     def seed(self, number: int) -> Seed: ...
@@ -90,6 +94,10 @@ class Source(abc.ABC):
     @abc.abstractmethod
     def position(self, offset: dict[str, Any]) -> Any:
         """The position in an offset of the connector."""
+
+    @abc.abstractmethod
+    def signal(self, data: dict[str, Any]) -> None:
+        """Asks the connector for a snapshot, through its signal table."""
 
     @abc.abstractmethod
     def forget_connector(self) -> None:
