@@ -29,4 +29,4 @@ def signal_table() -> str:
 
 
 def lists(words: str) -> bool:
-    return words in " ".join(PAGE.read_text().split())
+    return any(words in page.read_text() for page in [PAGE, PAGE.with_name("repair.md")])

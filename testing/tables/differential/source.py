@@ -10,8 +10,8 @@ from differential.values import Row
 # Each row has a different number in this column, which no migration changes.
 NUMBER = "n"
 # Changes for which Debezium sends nothing, in the words of the guide.
-HIDDEN_MIGRATION = "a migration that keeps the names, order and types of the columns"
-EMPTY_SNAPSHOT = "the snapshot of an empty table"
+HIDDEN_MIGRATION = "a migration that keeps the names, order and types of all columns"
+EMPTY_SNAPSHOT = "a lost slot or binary log, followed by no snapshot, an incremental one, or one of an empty table"
 
 
 @dataclass
