@@ -96,7 +96,12 @@ check_chart() {
     helm lint --strict --quiet "$scratch/chart" --values "$values"
     helm template carnax "$scratch/chart" --values "$values" >>"$scratch/objects.yaml"
   done
-  for values in objectStore.url= objectStore.url=file:///data metadata.replicas=4 frontend.memoryGiB=2 frontend.replica=3 tls.source=cert-manager; do
+  for values in follow promote; do
+    helm template carnax "$scratch/chart" --values chart/ci/all-values.yaml --values chart/ci/standby-values.yaml \
+      --set "restore.enabled=false,standby.mode=$values" >>"$scratch/objects.yaml"
+  done
+  for values in objectStore.url= objectStore.url=file:///data metadata.replicas=4 frontend.memoryGiB=2 frontend.replica=3 tls.source=cert-manager \
+    standby.mode=follow standby.mode=promote,standby.primary.url=s3://east,restore.enabled=true; do
     if helm template "$scratch/chart" --set "objectStore.url=s3://carnax,$values" &>/dev/null; then
       echo "the chart accepts $values" >&2
       return 1

@@ -116,3 +116,17 @@ restore:
   # Stops the metadata nodes, and restores the backup into the empty volume of the first.
   enabled: false
   arguments: []
+
+standby:
+  # follow: copies the primary into objectStore. promote: runs the promotion. In both, no other server runs. none: a normal cluster.
+  mode: none
+  primary:
+    # The bucket of the primary, as in objectStore. Empty values are those of objectStore.
+    url: ""
+    region: ""
+    endpoint: ""
+    pathStyle: false
+    # A Secret with variables such as AWS_ACCESS_KEY_ID for this bucket. If one cloud role reaches both, it need not exist.
+    secret: primary-store
+  followArguments: []
+  promoteArguments: []

@@ -87,3 +87,20 @@ envFrom:
 {{- define "carnax.adminToken" -}}
 valueFrom: { secretKeyRef: { name: {{ .Values.adminToken.secret | default "admin-token" | quote }}, key: token } }
 {{- end }}
+
+{{/* A container with both buckets. It ends inside the list of its variables. */}}
+{{- define "carnax.standby" -}}
+{{- $primary := .root.Values.standby.primary -}}
+{{ include "carnax.server" . }}
+  - { prefix: CARNAX_PRIMARY_, secretRef: { name: {{ quote $primary.secret }}, optional: true } }
+env:
+  - { name: CARNAX_PRIMARY, value: {{ quote $primary.url }} }
+  {{- range $name, $value := dict "AWS_REGION" $primary.region "AWS_ENDPOINT_URL" $primary.endpoint "S3_PATH_STYLE" $primary.pathStyle }}
+  {{- with $value }}
+  - { name: CARNAX_PRIMARY_{{ $name }}, value: {{ quote . }} }
+  {{- end }}
+  {{- end }}
+  {{- range .part.env }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end }}

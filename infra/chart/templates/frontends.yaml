@@ -44,7 +44,8 @@ spec:
   ports:
     - { name: http, port: 8080 }
     - { name: kafka, port: 9092 }
-{{- range $zone := $frontend.zones | default (list "") }}
+{{- /* A standby has no frontends. */}}
+{{- range $zone := eq .Values.standby.mode "none" | ternary ($frontend.zones | default (list "")) list }}
 {{- $name := list "frontend" $zone | compact | join "-" }}
 {{- $pod := dict "root" $ "part" (deepCopy $frontend) "image" "carnax-frontend" "labels" (dict "app" "carnax-frontend")
   "folders" $folders "needsApiServer" $needsApiServer }}

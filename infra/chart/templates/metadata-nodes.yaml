@@ -24,7 +24,7 @@ metadata:
   labels: { app: carnax-metadata }
 spec:
   serviceName: metadata
-  replicas: {{ .Values.restore.enabled | ternary 0 .Values.metadata.replicas }}
+  replicas: {{ or .Values.restore.enabled (ne .Values.standby.mode "none") | ternary 0 .Values.metadata.replicas }}
   # A new cluster needs a majority of its nodes before any of them is ready.
   podManagementPolicy: Parallel
   # Time to copy what a restarted node has missed, before the next one restarts.

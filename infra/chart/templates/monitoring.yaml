@@ -41,6 +41,20 @@ spec:
         ca:
           secret: { name: carnax-tls, key: ca.crt }
       {{- end }}
+{{- if eq .Values.standby.mode "follow" }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: carnax-standby
+  labels: {{ toJson $monitoring.labels }}
+spec:
+  jobLabel: app
+  selector:
+    matchLabels: { app: carnax-standby }
+  endpoints:
+    - port: http
+{{- end }}
 {{- end }}
 {{- if $monitoring.alerts }}
 ---

@@ -1,3 +1,4 @@
+{{- if eq .Values.standby.mode "none" }}
 {{- $pod := dict "root" . "part" .Values.frontend "image" "carnax" }}
 apiVersion: v1
 kind: Pod
@@ -26,3 +27,4 @@ spec:
     - name: ca
       secret: { secretName: carnax-tls, items: [{ key: ca.crt, path: ca.crt }] }
   {{- end }}
+{{- end }}
