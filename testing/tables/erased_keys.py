@@ -29,6 +29,7 @@ REGIONS = ["", "e", "é", "a b", "ab", "😀/"]
 TEXTS = ["1000", "1e3", "ada", "Ada", " ada", "é😀", "a/b"]
 FATES = ["current", "other subject", "deleted", "registered again", "purged"]
 QUICK_SETTINGS = {"erase.delay.ms": 1000, "delete.grace.ms": 1000, "table.grace.ms": 5000, "commit.deadline.ms": 10000}
+ORPHAN_SETTINGS = {"orphan.age.ms": 10001, "orphan.scan.interval.ms": 10000}
 
 
 @dataclass(frozen=True)
@@ -169,7 +170,7 @@ def check(deployment: Deployment, seed: int) -> Result:
     ]
     for half in [records[: len(records) // 2], records[len(records) // 2 :]]:
         call("POST", f"/v1/topics/{topic}/records?encoding=base64", {"records": half})
-        deployment.load(topic)
+        wait_for(f"export of {topic}", lambda: deployment.load(topic))
     rows = {row["number"] for row in deployment.pyiceberg.rows(topic, ["number"])}
 
     texts, binary, given = [], [], draw.sample(range(len(keys)), 3)
@@ -218,10 +219,17 @@ def check_names(deployment: Deployment, topic: str, names: list[str], where: str
 
 def check_bucket(deployment: Deployment, results: list[Result]) -> None:
     """No object has an erased address when the erasures have ended."""
-    former = {name: deployment.frontends[0].call("GET", "/v1/cluster/settings")["settings"][name] for name in QUICK_SETTINGS}
+    call = deployment.frontends[0].call
+
+    def waits() -> list[str]:
+        return [erasure.get("waits_for", "") for erasure in (call("GET", result.path) for result in results) if "finished" not in erasure]
+
     deployment.carnax("cluster", "settings", *(f"{name}={value}" for name, value in QUICK_SETTINGS.items()))
-    wait_for("end of the erasures", lambda: all("finished" in deployment.frontends[0].call("GET", one.path) for one in results), seconds=900)
-    deployment.carnax("cluster", "settings", *(f"{name}={value}" for name, value in former.items()))
+    # Each search for orphans lists hundreds of folders, so they start last.
+    wait_for("last step", lambda: all("orphan" in wait for wait in waits()), seconds=900)
+    deployment.carnax("cluster", "settings", *(f"{name}={value}" for name, value in ORPHAN_SETTINGS.items()))
+    wait_for("end of the erasures", lambda: not waits(), seconds=900)
+    call("PATCH", "/v1/cluster/settings", {"settings": dict.fromkeys(QUICK_SETTINGS | ORPHAN_SETTINGS)})
     addresses, kept = {address for result in results for address in result.addresses}, set()
     for path in deployment.files(deployment.access.bucket):
         with contextlib.suppress(FileNotFoundError), deployment.store.open_input_file(path) as file:

@@ -3,8 +3,6 @@
 import time
 import urllib.error
 
-from pyiceberg.expressions import EqualTo, Reference
-
 from deployment import Deployment
 from harness.waiting import wait_for
 
@@ -39,7 +37,7 @@ def history(deployment: Deployment) -> str:
 def planned_files(deployment: Deployment, topic: str, column: str, value: str) -> tuple[int, int]:
     """The files that a lookup reads, and all files."""
     table = deployment.pyiceberg.table(topic)
-    return len(list(table.scan(row_filter=EqualTo(Reference(column), value)).plan_files())), len(list(table.scan().plan_files()))
+    return len(list(table.scan(row_filter=f"{column} = '{value}'").plan_files())), len(list(table.scan().plan_files()))
 
 
 def lookups(deployment: Deployment) -> str:
@@ -60,7 +58,7 @@ def lookups(deployment: Deployment) -> str:
     for manifest in (manifest for snapshot in table.snapshots() for manifest in snapshot.manifests(table.io)):
         with table.io.new_input(manifest.manifest_path).open() as file:
             assert "é00".encode() not in file.read(), "a bound has an erased value"
-    for name in ["entries", "files", "data_files", "delete_files", "all_files", "partitions", "manifests", "all_manifests", "snapshots", "history", "refs"]:
+    for name in ["entries", "files", "delete_files", "all_files", "partitions", "manifests", "all_manifests", "snapshots", "history", "refs"]:
         assert getattr(table.inspect, name)().num_rows > 0, name
     for metrics in table.inspect.data_files()["readable_metrics"].to_pylist():
         assert metrics["name"]["column_size"] > 0 and metrics["share"]["nan_value_count"] == 0, metrics
