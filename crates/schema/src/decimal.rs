@@ -62,18 +62,3 @@ pub(crate) fn parse_integer<T: TryFrom<i128>>(text: &str) -> Option<T> {
     let number: i128 = text.parse().ok().or_else(|| parse_scaled(text, 0)?.try_into().ok())?;
     number.try_into().ok()
 }
-
-/// Returns the digits of a number, and how many of them follow the point, without final zeros after it.
-pub fn parse_decimal(text: &str) -> Option<(i128, u8)> {
-    let has_plain_fraction = text.contains('.') && !text.contains(['e', 'E']);
-    let (digits, mut scale) = parse(if has_plain_fraction { text.trim_end_matches('0') } else { text })?;
-    let mut unscaled = i128::try_from(digits).ok()?;
-    if unscaled == 0 {
-        return Some((0, 0));
-    }
-    while scale > 0 && unscaled % 10 == 0 {
-        (unscaled, scale) = (unscaled / 10, scale - 1);
-    }
-    let zeros = 10_i128.checked_pow(scale.min(0).unsigned_abs())?;
-    Some((unscaled.checked_mul(zeros)?, scale.max(0).try_into().ok()?))
-}

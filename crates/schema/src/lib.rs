@@ -32,7 +32,6 @@ mod varint;
 pub use avro::writer::AvroWriter;
 pub use compatibility::{Compatibility, Direction, Incompatibility};
 pub use connect::ConnectSchema;
-pub use decimal::parse_decimal;
 pub use error::{SchemaError, ValueError};
 pub use extended_json::unwrap_extended_json;
 pub use frame::{Frame, KEY_HEADER, SchemaId, VALUE_HEADER};
