@@ -63,7 +63,9 @@ impl Node {
             "string" if self.name.is_none() => Type::String.meaning(self.source_meaning()),
             "string" => Type::String,
             "array" => Type::List(Box::new(match self.items.as_ref()?.kind(fields_left)? {
-                Type::String => Type::String.meaning(self.source_meaning()),
+                Type::String if self.items.as_ref()?.name.is_none() => {
+                    Type::String.meaning(self.source_meaning())
+                }
                 other => other,
             })),
             // Such a map is an array of pairs.

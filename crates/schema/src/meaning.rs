@@ -54,14 +54,15 @@ impl Meaning {
         Some(Self::Decimal { precision, scale: scale?.parse().ok()? })
     }
 
-    /// For text with the parameters that Debezium's `column.propagate.source.type` adds.
+    /// For text without a logical name, with the parameters that Debezium's `column.propagate.source.type` adds.
     pub(crate) fn of_source_column<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         let name = parameter("__debezium.source.column.type")?.trim_start_matches('_');
-        if !matches!(name.split(' ').next()?, "NUMERIC" | "DECIMAL" | "MONEY") {
-            return None;
-        }
         let precision = parameter("__debezium.source.column.length").and_then(|text| text.parse().ok());
         let scale = parameter("__debezium.source.column.scale").and_then(|text| text.parse().ok());
+        // A domain has its own name, but the scale of its number.
+        if !matches!(name.split(' ').next()?, "NUMERIC" | "DECIMAL" | "MONEY") && scale <= Some(0) {
+            return None;
+        }
         let precision = precision.filter(|digits| (1..=DECLARED_PRECISION_MAX).contains(digits));
         Some(Self::DecimalText(precision.map(|precision| (precision, scale.unwrap_or(0)))))
     }

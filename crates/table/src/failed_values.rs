@@ -55,6 +55,10 @@ impl Table {
         let totals = self.visible_totals();
         let others = totals.errors.saturating_sub(counted);
         if others > if is_copy { 0 } else { totals.rows / 2 } {
+            let otherwise = match is_copy {
+                true => repair_advice(topic),
+                false => "correct what it names in the producer, or use table.mode=raw".to_owned(),
+            };
             doubts.push(Doubt {
                 kind: "failed_rows",
                 column: None,
@@ -62,9 +66,7 @@ impl Table {
                     "rows have an error that is not counted for a column: {others} of {}",
                     totals.rows
                 ),
-                repair: format!(
-                    "run `{rewrite}`, and correct the records of the rows that keep their `_error`"
-                ),
+                repair: format!("run `{rewrite}`; if rows keep their `_error`, {otherwise}"),
             });
         }
         doubts

@@ -98,8 +98,6 @@ impl<'a> Scalar<'a> {
             (&Self::Integer(days), P::Date) => Value::Date(days.try_into().ok()?),
             (&Self::Integer(micros), P::Time) => Value::Time(micros),
             (&Self::Integer(micros), P::Timestamp { utc }) => {
-                // Version 0.4 has stored `-infinity` as a time that cannot be read.
-                let micros = if micros < TIMESTAMP_MICROS_MIN { -i64::MAX } else { micros };
                 Value::Timestamp { nanos: i128::from(micros) * NANOS_PER_MICRO, utc }
             }
             (&Self::Integer(digits), P::Decimal { scale, .. }) => {

@@ -102,14 +102,13 @@ impl Builder {
             fields.push(RecordField {
                 name: field.name.as_str().into(),
                 aliases: field.aliases.as_slice().into(),
-                meaning: field
-                    .custom_attributes
-                    .get(HIDDEN_CONNECT_NAME)
-                    .and_then(|name| Meaning::of_connect(name.as_str()?))
-                    .or_else(|| {
-                        let parameters = field.custom_attributes.get(HIDDEN_CONNECT_PARAMETERS)?;
-                        Meaning::of_source_column(|name| parameters.get(name)?.as_str())
+                meaning: match field.custom_attributes.get(HIDDEN_CONNECT_NAME).and_then(|name| name.as_str())
+                {
+                    Some(name) => Meaning::of_connect(name),
+                    None => Meaning::of_source_column(|name| {
+                        field.custom_attributes.get(HIDDEN_CONNECT_PARAMETERS)?.get(name)?.as_str()
                     }),
+                },
                 node: self.add(&field.schema)?,
                 default: field
                     .custom_attributes

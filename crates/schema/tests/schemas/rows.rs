@@ -36,9 +36,12 @@ fn a_table_takes_numbers_that_json_lacks() {
 
 #[test]
 fn text_from_a_numeric_column_is_a_decimal_number() {
-    for (source, length, expected) in
-        [("NUMERIC", "12", Some((12, 2))), ("NUMERIC", "131089", None), ("MONEY", "2147483647", None)]
-    {
+    for (source, length, expected) in [
+        ("NUMERIC", "12", Some((12, 2))),
+        ("PRICE", "8", Some((8, 2))),
+        ("NUMERIC", "131089", None),
+        ("MONEY", "2147483647", None),
+    ] {
         let parameters = json!({
             "__debezium.source.column.type": source, "__debezium.source.column.length": length, "__debezium.source.column.scale": "2",
         });

@@ -42,6 +42,10 @@ impl Pin {
         let Some(column) = find(columns, &self.path) else { return };
         // No other type could keep arbitrary bytes.
         if matches!(column.kind, Kind::Primitive(kind) if kind != Primitive::Binary) {
+            // Text continues with the values in MongoDB's wrappers if the former type had them.
+            let has_unwrapped = !column.is_text() || column.is_undecided();
+            column.notes.unwraps |=
+                self.kind == Primitive::String && column.notes.source.is_none() && has_unwrapped;
             column.kind = Kind::Primitive(self.kind);
             column.notes.is_pinned = true;
             // Stored times become text, so later numbers must too.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::columns::{Column, Columns, History, Kind, Path, Retired};
+use crate::columns::{Column, Columns, History, Kind, Path, Primitive, Retired};
 use crate::limits::RETIRED_COLUMNS_MAX;
 use crate::rewrite_state::Rewrite;
 use crate::table::Table;
@@ -77,6 +77,11 @@ impl CastLeaf {
     /// Whether it gets values of another column.
     pub(super) fn converts(&self) -> bool {
         self.sources.iter().any(|source| source.id != self.column.id)
+    }
+
+    /// Whether a stored value may change or not fit. Version 0.4 has stored infinite times as others, and unreadable ones.
+    pub(super) fn may_fail(&self) -> bool {
+        self.converts() || matches!(self.column.target().kind, Primitive::Date | Primitive::Timestamp { .. })
     }
 
     /// Whether a stored value may have been rounded for an earlier type.

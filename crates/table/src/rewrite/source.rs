@@ -7,7 +7,7 @@ use carnax_schema::Value;
 use super::cast::{Cast, CastLeaf};
 use super::repairs::{Repairs, join_lines};
 use super::strays::{Stray, bytes, with_former_values};
-use crate::columns::{Column, Primitive};
+use crate::columns::Column;
 use crate::error::Error;
 use crate::failure::Cause;
 use crate::reader::{Reader, StoredRow, VisitCell};
@@ -51,7 +51,7 @@ impl<'a> Source<'a> {
     ) -> Result<Self, Error> {
         (self.cast, self.repairs) = (Some(cast), repairs.map(|(strays, file)| Repairs { strays, file }));
         self.errors = self.repairs.map(|repairs| repairs.errors(cast)).transpose()?.unwrap_or_default();
-        for leaf in cast.leaves.values().filter(|leaf| leaf.converts()) {
+        for leaf in cast.leaves.values().filter(|leaf| leaf.may_fail()) {
             self.find_misfits(leaf, rows)?;
         }
         Ok(self)
@@ -95,9 +95,7 @@ impl<'a> Source<'a> {
     /// The column, unless its cells are just those in the file.
     fn computed(&self, id: i32) -> Option<&'a CastLeaf> {
         self.cast?.leaves.get(&id).filter(|leaf| {
-            // Version 0.4 has stored some infinite days and times as others.
-            let is_time = matches!(leaf.column.target().kind, Primitive::Date | Primitive::Timestamp { .. });
-            let may_change = leaf.converts() || self.repairs.is_some() || is_time;
+            let may_change = leaf.may_fail() || self.repairs.is_some();
             match leaf.parents.is_empty() {
                 true => may_change || leaf.sources.is_empty(),
                 false => may_change && self.stored(leaf).next().is_some(),
@@ -180,10 +178,11 @@ impl<'a> Source<'a> {
             if let Some(path) = leaf.paths.first().filter(|_| !fits) {
                 let stored = self.repairs.as_ref().and_then(|repairs| repairs.error(row.index));
                 let earlier = self.errors.get(&row.index).map_or(stored, Option::as_deref);
+                let cause = if leaf.converts() { Cause::Misfit } else { Cause::Invalid };
                 let lines = earlier.unwrap_or_default().lines().map(str::to_owned);
-                self.errors.insert(row.index, join_lines(lines.chain([Cause::Misfit.line(path)])));
+                self.errors.insert(row.index, join_lines(lines.chain([cause.line(path)])));
             }
-            if !fits && !leaf.column.notes.is_pinned {
+            if !fits && leaf.converts() && !leaf.column.notes.is_pinned {
                 self.lossy_columns.extend(
                     leaf.sources
                         .iter()

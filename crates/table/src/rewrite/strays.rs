@@ -51,7 +51,6 @@ impl Reader {
         let mut errors = BTreeMap::new();
         self.cells(group, Column::ERROR, &mut |index, _, error| {
             let error = bytes(error.as_ref()).map(String::from_utf8_lossy);
-            let error = error.filter(|error| takes_all || misfits(error).next().is_some());
             errors.extend(error.map(|error| (index, error.into_owned())));
         })?;
         if errors.is_empty() && !takes_all {

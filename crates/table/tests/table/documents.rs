@@ -79,6 +79,14 @@ fn a_later_decimal_widens_a_column_of_integers() {
 }
 
 #[test]
+fn a_column_that_becomes_text_has_no_wrappers() {
+    let events = with_field(&[r#"{"$numberLong": "66"}"#, "1", r#"{"$date": 0}"#]);
+    let mut database = Database::new();
+    database.export(&events).pin("x", "string").rewrite().export(&events);
+    assert_eq!(database.column("x"), ["66", "1", "1970-01-01T00:00:00Z"].repeat(2));
+}
+
+#[test]
 fn a_text_column_of_version_0_4_keeps_its_wrappers_until_it_gets_a_type() {
     let events = documents(&[r#"{"id": {"$oid": "ab"},"at": {"$date": 1}}"#]);
     let old = || {
