@@ -24,8 +24,8 @@ const PRIMARY_PREFIX: &str = "CARNAX_PRIMARY_";
 const EXAMPLE: &str = "Example:
   carnax-metadata-node standby follow --primary s3://east/prod --object-store s3://west/prod
 
-For the primary's bucket, variables such as CARNAX_PRIMARY_AWS_REGION, CARNAX_PRIMARY_AWS_ENDPOINT_URL,
-CARNAX_PRIMARY_AWS_ACCESS_KEY_ID and CARNAX_PRIMARY_AWS_SECRET_ACCESS_KEY replace those without the prefix.";
+For the primary's bucket, variables with the prefix CARNAX_PRIMARY_ replace the usual ones:
+AWS_REGION, AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.";
 
 /// Keep a complete copy of a cluster in a second bucket, and promote it to replace that cluster.
 #[derive(Debug, Parser)]
@@ -178,8 +178,9 @@ impl OwnBucket {
 impl Buckets {
     async fn open_primary(&self) -> anyhow::Result<Bucket> {
         let url = self.primary.clone().context("--primary is required")?;
-        let has_endpoint =
-            std::env::var_os(format!("{PRIMARY_PREFIX}AWS_ENDPOINT_URL")).is_some_and(|url| !url.is_empty());
+        let is_set =
+            |name| std::env::var_os(format!("{PRIMARY_PREFIX}{name}")).is_some_and(|url| !url.is_empty());
+        let has_endpoint = is_set("AWS_ENDPOINT_URL") || is_set("AWS_ENDPOINT_URL_S3");
         let s3_path_style = self.primary_s3_path_style || self.own.s3_path_style && !has_endpoint;
         let settings = ObjectStoreSettings { s3_path_style, s3_hedging: false };
         Ok(Bucket { store: carnax_object_store::open_prefixed(&url, &settings, PRIMARY_PREFIX).await?, url })

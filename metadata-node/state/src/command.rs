@@ -1,4 +1,6 @@
-//! The table of commands. Its rows are described in `command/table.rs`. New ones go at the end. What a command does is in its `impl Apply`, in `apply/`.
+//! The table of commands.
+//!
+//! The rows are described in `command/table.rs`. New ones go at the end. What a command does is in its `impl Apply`, in `apply/`.
 
 #[macro_use]
 mod table;
@@ -54,7 +56,8 @@ commands! {
     DeleteTopic(DeleteTopic { topic }) -> TopicDeleted(rpc::DeletedTopic), level(1), rpc;
 
     /// Moves the log start of a partition forward.
-    TrimPartition(TrimPartition { topic, partition, before }) -> PartitionTrimmed(rpc::TrimmedPartition), level(1), rpc;
+    TrimPartition(TrimPartition { topic, partition, before })
+        -> PartitionTrimmed(rpc::TrimmedPartition), level(1), rpc;
 
     /// Initializes the cluster; the first command of its log. Idempotent for the same cluster and disk. The proposing
     /// node gets id 1 and votes.
@@ -163,7 +166,8 @@ commands! {
         level(2, when(token.is_some(), 13), when(instance.is_some() || *past_end, 8), level::of_group(group)), rpc;
 
     /// Deletes a group without members.
-    DeleteGroup(DeleteGroup { group }) -> GroupDeleted(rpc::DeletedGroup), level(2, level::of_group(group)), rpc;
+    DeleteGroup(DeleteGroup { group })
+        -> GroupDeleted(rpc::DeletedGroup), level(2, level::of_group(group)), rpc;
 
     /// Joins a classic group.
     JoinClassicGroup(JoinClassicGroup {
@@ -190,7 +194,8 @@ commands! {
     }, level(8), internal;
 
     /// Assigns an id to an idempotent Kafka producer.
-    OpenKafkaProducer(OpenKafkaProducer {}) -> KafkaProducerOpened(rpc::KafkaProducerOpened), level(8), rpc;
+    OpenKafkaProducer(OpenKafkaProducer {})
+        -> KafkaProducerOpened(rpc::KafkaProducerOpened), level(8), rpc;
 
     /// Changes the settings of the cluster.
     AlterSettings(AlterSettings { entries })
@@ -216,14 +221,16 @@ commands! {
     } -> AnnouncementConfirmed, level(3), internal;
 
     /// Assigns a due job to a worker.
-    TakeJob(TakeJob { worker, kind }) -> JobTaken(rpc::JobTaken), level(kind.map_or(4, level::of_job)), handled;
+    TakeJob(TakeJob { worker, kind })
+        -> JobTaken(rpc::JobTaken), level(kind.map_or(4, level::of_job)), handled;
 
     /// Reports the progress of a worker.
     ReportJob(ReportJob { kind, lease, folders_done, next })
         -> JobReported(rpc::JobReported), level(level::of_job(*kind)), rpc;
 
     /// Replaces slices by rewritten ones.
-    ReplaceSlices(ReplaceSlices { incarnation, segment, size, parts }) -> SlicesReplaced(rpc::SlicesReplaced), level(5), rpc;
+    ReplaceSlices(ReplaceSlices { incarnation, segment, size, parts })
+        -> SlicesReplaced(rpc::SlicesReplaced), level(5), rpc;
 
     /// Replaces slices by a manifest page.
     ReplaceByPage(ReplaceByPage { incarnation, page, size, on, base_offset, end_offset, sources })
@@ -322,7 +329,8 @@ commands! {
         -> TransactionEnded(rpc::TransactionEnded), level(12), rpc;
 
     /// Aborts a transaction for an operator.
-    AbortTransaction(AbortTransaction { id, transaction }) -> TransactionAborted(rpc::TransactionAborted), level(12), rpc;
+    AbortTransaction(AbortTransaction { id, transaction })
+        -> TransactionAborted(rpc::TransactionAborted), level(12), rpc;
 
     /// Aborts up to [`EXPIRE_TRANSACTIONS_MAX`](carnax_core::limits::EXPIRE_TRANSACTIONS_MAX) transactions that have timed
     /// out, and raises their epochs. Proposed by the leader; nothing else aborts them for their age.

@@ -31,7 +31,7 @@ async fn start() -> TestCluster {
 }
 
 /// Appends records without uploading them.
-struct InlineWriter {
+pub(crate) struct InlineWriter {
     session: SessionOpened,
     topic: TopicId,
     number: CommitNumber,
@@ -39,7 +39,7 @@ struct InlineWriter {
 }
 
 impl InlineWriter {
-    async fn open(cluster: &TestCluster) -> Self {
+    pub(crate) async fn open(cluster: &TestCluster) -> Self {
         let config = [("append.durability".to_owned(), "quorum".to_owned())].into();
         let create = CreateTopic { name: "t".parse().unwrap(), partitions: PARTITIONS, config, token: None };
         let topic = cluster.call(create).await.unwrap().topic_id;
@@ -48,7 +48,7 @@ impl InlineWriter {
     }
 
     /// Appends one record to each partition, as soon as the metadata nodes accept it.
-    async fn append(&mut self, cluster: &TestCluster, value: &str) {
+    pub(crate) async fn append(&mut self, cluster: &TestCluster, value: &str) {
         let started = Instant::now();
         while !self.try_append(cluster, value).await {
             assert!(started.elapsed() < TIMEOUT, "no inline segment was accepted");
@@ -60,7 +60,7 @@ impl InlineWriter {
         self.commit(cluster, value, false).await
     }
 
-    async fn commit(&mut self, cluster: &TestCluster, value: &str, uploads: bool) -> bool {
+    pub(crate) async fn commit(&mut self, cluster: &TestCluster, value: &str, uploads: bool) -> bool {
         let part = |partition| {
             let mut batch = BatchBuilder::new(1_000);
             let record = NewRecord {
@@ -113,7 +113,7 @@ impl InlineWriter {
     }
 }
 
-async fn plan(cluster: &TestCluster, partition: u32) -> FetchPlan {
+pub(crate) async fn plan(cluster: &TestCluster, partition: u32) -> FetchPlan {
     let request = PlanFetch {
         topic: TopicRef { name: "t".parse().unwrap(), id: None },
         partition: PartitionIndex(partition),
@@ -126,7 +126,7 @@ async fn plan(cluster: &TestCluster, partition: u32) -> FetchPlan {
 }
 
 /// The values of all records with their offsets, from the plan or from the object store.
-async fn records(cluster: &TestCluster, partition: u32) -> Vec<(u64, String)> {
+pub(crate) async fn records(cluster: &TestCluster, partition: u32) -> Vec<(u64, String)> {
     let plan = plan(cluster, partition).await;
     let mut records = Vec::new();
     for slice in &plan.slices {

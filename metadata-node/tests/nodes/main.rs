@@ -20,6 +20,7 @@ mod jobs;
 mod leases;
 mod queues;
 mod restores;
+mod standby;
 mod stories;
 mod tls;
 mod tokens;

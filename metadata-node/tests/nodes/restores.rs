@@ -24,18 +24,22 @@ const BYTES: ByteRange = ByteRange { start: 8, length: 100 };
 
 /// A cluster with a partition of six slices with ten records each: two in a manifest page, two in merged objects, and
 /// two as they were committed. All objects are in the bucket, but the merged ones have no valid contents.
-struct FormerCluster {
-    cluster: TestCluster,
+pub(crate) struct FormerCluster {
+    pub(crate) cluster: TestCluster,
     on: TopicPartition,
     time: Timestamp,
-    merged: Vec<SegmentKey>,
-    committed: SegmentKey,
-    page: PageKey,
+    pub(crate) merged: Vec<SegmentKey>,
+    pub(crate) committed: SegmentKey,
+    pub(crate) page: PageKey,
 }
 
 impl FormerCluster {
     async fn start() -> Self {
-        let cluster = start(1, frequent_backup()).await;
+        Self::fill(start(1, frequent_backup()).await).await
+    }
+
+    /// The cluster must have no segments.
+    pub(crate) async fn fill(cluster: TestCluster) -> Self {
         let mut writer = Writer::open(&cluster, "t").await;
         let on = TopicPartition { topic: writer.topic, partition: PartitionIndex(0) };
         for _ in 0..6 {
@@ -70,7 +74,7 @@ impl FormerCluster {
             .unwrap();
     }
 
-    async fn delete(&self, key: impl ToString) {
+    pub(crate) async fn delete(&self, key: impl ToString) {
         for deleted in self.cluster.store.inner().delete_many(&[key.to_string()]).await {
             deleted.unwrap();
         }
@@ -126,7 +130,7 @@ impl FormerCluster {
     }
 
     /// Wipes all disks and restores the first incarnation, which is the only one with a backup.
-    async fn restore(&mut self, adjust: impl FnOnce(&mut RestoreSettings)) -> Restored {
+    pub(crate) async fn restore(&mut self, adjust: impl FnOnce(&mut RestoreSettings)) -> Restored {
         if self.cluster.nodes[0].is_running() {
             wait_archived(&self.cluster, INCARNATION).await;
             self.cluster.kill_node(0);
@@ -137,7 +141,7 @@ impl FormerCluster {
         restored
     }
 
-    async fn plan(&self, from: u64) -> FetchPlan {
+    pub(crate) async fn plan(&self, from: u64) -> FetchPlan {
         let topic = TopicRef { name: "t".parse().unwrap(), id: None };
         let partition = PartitionIndex(0);
         let from = FetchFrom::Offset(Offset(from));

@@ -27,6 +27,7 @@ export const REASONS = [
   'export_pending',
   'topic_follows_mirror',
   'group_at_source',
+  'cluster_fenced',
 ] as const;
 
 /** The cause of an error whose code has several. Newer servers may send any other text. */

@@ -3,10 +3,12 @@
 use crate::tree::{TextFile, Violation, assert_none, files_ending};
 
 const FILE_LINES_MAX: usize = 500;
+/// One macro call declares the enums of all commands and replies, so it cannot be split. It has no logic.
+const COMMAND_TABLE: &str = "metadata-node/state/src/command.rs";
 
 fn check_file_size(file: &TextFile) -> Vec<Violation> {
     let lines = file.text.lines().count();
-    if lines <= FILE_LINES_MAX {
+    if lines <= FILE_LINES_MAX || file.path == COMMAND_TABLE {
         return Vec::new();
     }
     let message = format!(

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::id::{CommitNumber, Incarnation, SessionId};
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::metadata_client::{Retries, is_node_error, no_quorum};
 use carnax_platform::rpc::CallError;
@@ -186,7 +186,7 @@ impl Committer {
                     return Ok(Session { id: opened.session, incarnation, next: CommitNumber::FIRST });
                 }
                 Err(CallError::Refused(problem))
-                    if problem.code.side_effects() == SideEffects::None && !is_node_error(problem.code) =>
+                    if problem.code.side_effects() == SideEffects::None && !is_worth_retrying(&problem) =>
                 {
                     return Err(problem);
                 }
@@ -217,11 +217,16 @@ fn classify(error: CallError, may_be_done: &mut bool) -> Attempt {
             *may_be_done = true;
             Attempt::Retry(CallError::Refused(problem))
         }
-        code if is_node_error(code) => Attempt::Retry(CallError::Refused(problem)),
+        _ if is_worth_retrying(&problem) => Attempt::Retry(CallError::Refused(problem)),
         _ if *may_be_done => Attempt::Finished(CommitResult::Unknown),
         ErrorCode::SessionExpired => Attempt::OpenSession(CallError::Refused(problem)),
         _ => Attempt::Finished(CommitResult::NotDone(problem)),
     }
+}
+
+/// No node of a fenced cluster accepts writes, so the client must learn it in time to try another address.
+fn is_worth_retrying(problem: &Problem) -> bool {
+    is_node_error(problem.code) && problem.reason() != Some(Reason::ClusterFenced)
 }
 
 #[cfg(test)]
@@ -245,6 +250,9 @@ mod tests {
         assert!(matches!(expired, Attempt::OpenSession(_)));
         let stale = classify(refused(ErrorCode::StaleIncarnation), &mut may_be_done);
         assert!(matches!(stale, Attempt::Finished(CommitResult::NotDone(_))));
+        let fenced = || CallError::Refused(Problem::because(Reason::ClusterFenced));
+        assert!(matches!(classify(fenced(), &mut may_be_done), Attempt::Finished(CommitResult::NotDone(_))));
+        assert!(matches!(classify(fenced(), &mut true), Attempt::Finished(CommitResult::Unknown)));
         assert!(!may_be_done);
 
         assert!(matches!(classify(no_answer(), &mut may_be_done), Attempt::Retry(_)));

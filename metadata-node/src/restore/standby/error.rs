@@ -25,6 +25,10 @@ pub enum StandbyError {
     #[error("the primary's backup cannot be read beyond log entry {0}: test it with `restore --dry-run`")]
     Stuck(LogIndex),
     #[error(
+        "the primary's backup ends at log entry {0}, before the standby's: it has lost objects, or its bucket was rolled back"
+    )]
+    Shortened(LogIndex),
+    #[error(
         "the primary's bucket lacks {0}: the copy is slower than its deletions, or `carnax cluster verify` fails there"
     )]
     Vanished(String),

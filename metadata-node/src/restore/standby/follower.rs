@@ -135,6 +135,7 @@ impl Follower {
         match inventory.marks.first() {
             Some(mark) => Err(StandbyError::BackupOff(mark.applied)),
             None if end == LogIndex(0) => Err(StandbyError::NoBackup),
+            None if self.last_of(following.cluster) > Some(end) => Err(StandbyError::Shortened(end)),
             None => self.prune(&inventory.holdings).await,
         }
     }

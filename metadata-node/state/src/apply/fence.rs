@@ -1,7 +1,6 @@
 //! Closes a cluster for writes. Each write is a command, so none that follows the fence in the log is acknowledged.
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 
 use crate::command::{self, Apply, Command, Outcome, Reply};
 use crate::log::segment::Moment;
@@ -36,6 +35,5 @@ pub fn check_fence(state: &State, command: &Command) -> Result<(), Problem> {
     if is_exempt || !state.fence().is_closed {
         return Ok(());
     }
-    let detail = "the cluster is fenced, because its standby takes over: write to the promoted cluster";
-    Err(Problem::new(ErrorCode::Unavailable, detail).with(|facts| facts.retry_after_seconds = Some(1)))
+    Err(Problem::because(Reason::ClusterFenced).with(|facts| facts.retry_after_seconds = Some(1)))
 }

@@ -84,8 +84,9 @@ impl<'a> Run<'a> {
             && self.scenario.has(Feature::Nodes)
             && self.state.feature_level().is_some()
         {
-            self.note(|| format!("{step}: restore"));
-            self.restore()?;
+            let is_planned = self.state.fence().is_closed || level >= FeatureLevel::V0_5 && random.chance(30);
+            self.note(|| format!("{step}: restore, planned: {is_planned}"));
+            self.restore(is_planned)?;
             self.conserve(level, None)?;
         } else {
             let entry = self.entry(&random, level);
@@ -174,7 +175,15 @@ impl<'a> Run<'a> {
     fn apply(&mut self, entry: &Entry, is_checked: bool) -> Result<Vec<Outcome>, Violation> {
         let index = LogIndex(self.state.applied().0 + 1);
         let before = is_checked.then(|| self.state.clone());
+        let fenced = self.state.fence().is_closed.then(|| self.state.clone());
         let outcomes = self.state.apply(index, entry);
+        if let Some(mut idle) = fenced.filter(|before| before.fence() == self.state.fence()) {
+            idle.apply(index, &Entry { commands: Vec::new(), ..*entry });
+            let [expected, found] = [&idle, &self.state].map(|state| format!("{:?}", Ledger::of(state)));
+            require(expected == found, "a fenced cluster has changed", || {
+                format!("{expected}, and {found}")
+            })?;
+        }
         let decoded = is_checked.then(|| Entry::decode(&entry.encode()).unwrap());
         let of_twin = self.twin.apply(index, decoded.as_ref().unwrap_or(entry));
         require(outcomes == of_twin, "the twin decides differently", || {
@@ -185,12 +194,15 @@ impl<'a> Run<'a> {
         Ok(outcomes)
     }
 
-    fn restore(&mut self) -> Checked {
-        let incarnation = Incarnation(answer::status(&self.state).incarnation.unwrap().0 + 1);
+    fn restore(&mut self, is_planned: bool) -> Checked {
+        let former = answer::status(&self.state);
+        let incarnation = Incarnation(former.incarnation.unwrap().0 + 1);
         let cluster = ClusterId::from_parts(START, incarnation.0.into());
+        let cluster = if is_planned { restore::successor(former.cluster.unwrap(), cluster) } else { cluster };
+        let begin = if is_planned { restore::take_over } else { restore::begin };
         let new =
             NewCluster { cluster, incarnation, voters_wanted: 1, address: "node-1:1".to_owned(), disk: 1 };
-        let nodes = [&mut self.state, &mut self.twin].map(|state| restore::begin(state, &new));
+        let nodes = [&mut self.state, &mut self.twin].map(|state| begin(state, &new));
         require(nodes[0].is_ok() && nodes[0] == nodes[1], "a restore failed", || format!("{nodes:?}"))?;
         let dropped = restore::repair::repair(&mut self.twin);
         require(dropped.as_ref().is_ok_and(Vec::is_empty), "a restore drops sound rows", || {

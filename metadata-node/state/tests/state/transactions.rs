@@ -6,6 +6,7 @@ mod limits;
 mod maintenance;
 mod model;
 mod offsets;
+mod promotion;
 mod ranges;
 mod readers;
 

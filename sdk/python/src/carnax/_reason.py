@@ -33,6 +33,7 @@ class Reason(StrEnum):
     EXPORT_PENDING = "export_pending"
     TOPIC_FOLLOWS_MIRROR = "topic_follows_mirror"
     GROUP_AT_SOURCE = "group_at_source"
+    CLUSTER_FENCED = "cluster_fenced"
 
 
 def parse_reason(value: object) -> Reason | str | None:

@@ -1,0 +1,156 @@
+//! A planned promotion loses nothing, a forced one reuses no offset, and the way back deletes no tail unasked.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use carnax_core::id::{Incarnation, SegmentId};
+use carnax_core::object_key::SegmentKey;
+use carnax_core::problem::Reason;
+use carnax_core::time::Timestamp;
+use carnax_metadata_node::RunError;
+use carnax_metadata_node::standby::{self, Phase, StandbyError};
+use carnax_object_store::{Failure, Fault, FaultRates, ObjectStore, Verb};
+use carnax_platform::rpc::CallError;
+use carnax_rpc::OpenSession;
+use carnax_rpc::concern::ListConcerns;
+
+use super::{Link, contains, ended, has, region, set, start_all, start_primary, until};
+use crate::backup::keys;
+use crate::cluster::{TIMEOUT, TestCluster};
+use crate::flush::{InlineWriter, records};
+
+async fn is_fenced(cluster: &TestCluster) -> bool {
+    let leader = cluster.channel(cluster.leader().await);
+    let opened = leader.call(OpenSession { frontend: "test".to_owned() }, TIMEOUT).await;
+    matches!(opened, Err(CallError::Refused(problem)) if problem.reason() == Some(Reason::ClusterFenced))
+}
+
+async fn values(cluster: &TestCluster) -> Vec<(u64, String)> {
+    records(cluster, 0).await
+}
+
+fn dense(values: &[&str]) -> Vec<(u64, String)> {
+    (0..).zip(values.iter().map(ToString::to_string)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_planned_promotion_and_the_way_back_lose_and_skip_nothing() {
+    let (mut east, mut west) = (start_primary(3).await, region(3));
+    let link = Link::new(&east, &west);
+    let mut writer = InlineWriter::open(&east).await;
+    writer.commit(&east, "uploaded", true).await;
+    link.synchronize().await;
+    writer.commit(&east, "not copied yet", true).await;
+    writer.append(&east, "small").await;
+    let report = link.promote(&west, |_| ()).await.unwrap();
+    assert!(report.promotion.unwrap().planned && report.skipped.is_empty(), "{report}");
+    assert!(matches!(link.promote(&west, |_| ()).await, Err(StandbyError::Promoted)));
+    assert!(matches!(
+        standby::cancel(&link.standby, &link.primary, false).await,
+        Err(StandbyError::Promoted)
+    ));
+    ended(link.follow()).await.unwrap();
+
+    (0..3).for_each(|node| east.kill_node(node));
+    start_all(&mut east).await;
+    until("a fenced leader", async || is_fenced(&east).await).await;
+    assert!(
+        east.call(ListConcerns {}).await.unwrap().concerns.iter().any(|concern| concern.kind == "fenced")
+    );
+    start_all(&mut west).await;
+    assert_eq!(values(&west).await, values(&east).await);
+    InlineWriter::open(&west).await.commit(&west, "west", true).await;
+
+    let back = Link::new(&west, &east);
+    let follower = back.follow();
+    back.current().await;
+    until("the end of the former leader", async || (0..3).any(|node| east.has_ended(node))).await;
+    for node in 0..3 {
+        east.kill_node(node);
+        east.wipe_disk(node);
+    }
+    back.promote(&east, |_| ()).await.unwrap();
+    ended(follower).await.unwrap();
+    start_all(&mut east).await;
+    InlineWriter::open(&east).await.append(&east, "east").await;
+    assert_eq!(values(&east).await, dense(&["uploaded", "not copied yet", "small", "west", "east"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forced_promotion_needs_no_primary_and_the_way_back_keeps_the_tail_until_it_is_discarded() {
+    let (mut east, mut west) = (start_primary(1).await, region(1));
+    let link = Link::new(&east, &west);
+    let mut writer = InlineWriter::open(&east).await;
+    writer.commit(&east, "copied", true).await;
+    let follower = link.follow();
+    link.current().await;
+    east.store.set_rates(FaultRates { before_per_mille: 1_000, ..FaultRates::default() });
+    writer.commit(&east, "a lost value", true).await;
+    let report = link.promote(&west, |settings| settings.force = true).await.unwrap();
+    assert!(report.complete && !report.promotion.unwrap().planned, "{report}");
+    let written = keys(&west, "").await;
+    east.store.set_rates(FaultRates::default());
+    ended(follower).await.unwrap();
+    assert_eq!(keys(&west, "").await, written);
+    start_all(&mut west).await;
+    InlineWriter::open(&west).await.commit(&west, "new", true).await;
+    let found = values(&west).await;
+    assert!(found.len() == 2 && found[0] == (0, "copied".to_owned()) && found[1].0 > 1_000, "{found:?}");
+
+    let back = Link::new(&west, &east);
+    let refused = ended(back.follow()).await;
+    assert!(matches!(refused, Err(StandbyError::LostTail { .. })), "{refused:?}");
+    // The follower waits for three periods.
+    set(&east, "backup.heartbeat.ms", 1_000).await;
+    until("a heartbeat", async || contains(&east, r#""period_ms":1000"#).await).await;
+    let refused = ended(back.follow_with(true)).await;
+    assert!(matches!(refused, Err(StandbyError::StillRunning)), "{refused:?}");
+    standby::fence(&link.standby, &link.primary).await.unwrap();
+    until("the fence", async || is_fenced(&east).await).await;
+    let refused = ended(back.follow()).await;
+    assert!(matches!(refused, Err(StandbyError::LostTail { .. })), "{refused:?}");
+    assert!(contains(&east, "a lost value").await);
+
+    let _follower = back.follow_with(true);
+    assert!(matches!(east.ended(0).await, RunError::Bootstrap(_)));
+    until("the deletion of the tail", async || !contains(&east, "a lost value").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_promotion_can_be_cancelled_or_completed() {
+    let (mut east, mut west, other) = (start_primary(1).await, region(1), region(1));
+    let (link, second) = (Link::new(&east, &west), Link::new(&east, &other));
+    assert!(matches!(link.promote(&west, |_| ()).await, Err(StandbyError::NoStandby)));
+    InlineWriter::open(&east).await.commit(&east, "first", true).await;
+    let follower = link.follow();
+    link.current().await;
+    second.synchronize().await;
+    set(&east, "backup.heartbeat.ms", 0).await;
+    link.wait("the setting", |status| !status.heartbeat).await;
+    assert!(matches!(link.promote(&west, |_| ()).await, Err(StandbyError::NoHeartbeat)));
+    set(&east, "backup.heartbeat.ms", 100).await;
+    link.wait("the setting", |status| status.heartbeat).await;
+
+    east.stop_node(0).await;
+    let impatient = link.promote(&west, |settings| settings.timeout = Duration::ZERO).await;
+    assert!(matches!(impatient, Err(StandbyError::Timeout(_))), "{impatient:?}");
+    start_all(&mut east).await;
+    until("the fence", async || is_fenced(&east).await).await;
+    assert!(matches!(second.promote(&other, |_| ()).await, Err(StandbyError::OtherStandby(_))));
+    assert!(standby::cancel(&link.standby, &link.primary, false).await.unwrap());
+    InlineWriter::open(&east).await.commit(&east, "second", true).await;
+    link.current().await;
+    drop(follower);
+
+    // The first deletion comes after the point of no return.
+    let unused = SegmentKey::appended(Incarnation(1), SegmentId::from_parts(Timestamp::EPOCH, 1)).to_string();
+    west.store.inner().put_if_absent(&unused, Bytes::from_static(b"x").into()).await.unwrap();
+    west.store.script(Verb::DeleteMany, [Fault::fail(Failure::Before)]);
+    link.promote(&west, |_| ()).await.unwrap_err();
+    assert_eq!(standby::status(&link.standby).await.unwrap().phase, Phase::Promoted);
+    let report = link.promote(&west, |settings| settings.force = true).await.unwrap();
+    assert!(report.promotion.unwrap().planned && !has(&west, unused).await, "{report}");
+    start_all(&mut west).await;
+    InlineWriter::open(&west).await.commit(&west, "third", true).await;
+    assert_eq!(values(&west).await, dense(&["first", "second", "third"]));
+}
