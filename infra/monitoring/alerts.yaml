@@ -245,6 +245,24 @@ groups:
           summary: "{{ $labels.instance }} has lost audit events"
           description: Its buffer was full. `carnax audit --action audit.drop` shows how many.
 
+      - alert: CarnaxStandbyStale
+        # Adapt the limit to what you may lose. It also fires during a long first copy.
+        expr: carnax_standby_age_seconds > 120
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The standby of {{ $labels.instance }} is stale"
+          description: "A fail-over would lose {{ $value | humanizeDuration }}. `carnax-metadata-node standby status` names the cause."
+
+      - alert: CarnaxStandbyFailing
+        # A standby can be current while its deletions fail. They are tried once per delete.grace.ms.
+        expr: increase(carnax_standby_failures_total[30m]) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The follower {{ $labels.instance }} keeps failing"
+          description: Erased records may stay in the standby. The log has the reason.
+
       - alert: CarnaxIdentityStale
         expr: increase(carnax_frontend_identity_failures_total[5m]) > 0
         for: 15m

@@ -168,3 +168,18 @@ tests:
               summary: The cluster has a concern of the kind key_erasure
               description: "`carnax cluster status` names what is overdue or broken, and the remedy."
       - { alertname: CarnaxUnhealthy, eval_time: 4m }
+  - name: a standby is stale only while its age stays high
+    interval: 1m
+    input_series:
+      - series: carnax_standby_age_seconds{instance="west"}
+        values: 12 130 12 180 240 12
+    alert_rule_test:
+      - { alertname: CarnaxStandbyStale, eval_time: 2m }
+      - alertname: CarnaxStandbyStale
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: west }
+            exp_annotations:
+              summary: The standby of west is stale
+              description: A fail-over would lose 4m 0s. `carnax-metadata-node standby status` names the cause.
+      - { alertname: CarnaxStandbyStale, eval_time: 5m }

@@ -65,6 +65,9 @@ def check_refusals(cluster: LambdaCluster) -> None:
     assert [status(reader.keys, prefix) for prefix in ["log/tables/", "log/"]] == [200, 403]
     assert status(lambda name: tokens.client.get_bucket_versioning(Bucket=name), "test-bucket") == 403
     assert node.delete(segment, backup) == [segment] and tokens.keys("log/9/") == [segment]
+    # For a standby, the leader replaces its heartbeat and looks for a fence.
+    assert [status(node.put, "log/cluster/heartbeat.json") for _ in range(2)] == [200, 200]
+    assert [status(node.head, "log/cluster/heartbeat.json"), status(node.get, "log/cluster/fence.json")] == [200, 404]
     # No policy of the templates denies a request with TLS.
     assert not cluster.iam.allows(cluster.iam.node_role, "s3:GetObject", f"arn:aws:s3:::test-bucket/{segment}", {"aws:SecureTransport": "false"})
     assert cluster.iam.denied[-1].endswith("denied by RequireTls"), cluster.iam.denied[-1]
