@@ -86,6 +86,7 @@ impl Table {
     pub fn restarted(&self, location: &str) -> Self {
         let mut table = Self::new(location, 0, self.progress.created_ms);
         table.metadata.table_uuid.clone_from(&self.metadata.table_uuid);
+        table.progress.lineage = self.progress.lineage.as_ref().map(Lineage::restarted);
         table.metadata.last_sequence_number = self.metadata.last_sequence_number;
         table.metadata.schemas = vec![self.metadata.schema().clone()];
         table.metadata.set_columns(Columns { stage: Stage::Restarted, ..self.columns().widened() });

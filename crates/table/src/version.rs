@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::iceberg::manifest::{self, Entry, Origin};
 use crate::iceberg::manifest_list::{self, Manifest, OpenRun};
 use crate::iceberg::metadata::{COMMITTED_KEY, Snapshot, VALID_FROM_KEY};
-use crate::keyed::Deletes;
+use crate::keyed::{Deletes, Lineage};
 use crate::limits::MANIFEST_FILES_MAX;
 use crate::rewrite_state::Rewrite;
 use crate::run::{Contents, Run, Totals};
@@ -80,6 +80,7 @@ impl Table {
         }
         if let Change::Replace { reason: Reason::Erasure, .. } = change {
             next.table.metadata.drop_removed_rows();
+            next.table.progress.lineage.iter_mut().for_each(Lineage::note_erasure);
         }
         if change.drops_columns() {
             next.table.metadata.drop_snapshots(i64::MAX);

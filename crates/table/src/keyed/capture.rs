@@ -4,17 +4,18 @@
 //! the stored files, where a [`Review`] finds them.
 
 mod migration;
+mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::snapshots::starts_snapshot;
 use super::event::Event;
 use super::index::KeyHash;
-use super::info::{Action, Database, Marker};
-use super::lineage::{FIRST, Lineage, Loss, Mark, SourceTable, is_below};
+use super::info::{Action, Database};
+use super::lineage::{FIRST, Lineage, Loss, Mark, SourceTable, is_below, is_within};
 use super::review::{REVIEW_DIVISOR, Review};
 use super::shape::EventShape;
-use super::snapshot::Snapshot;
 use super::source::Refusal;
 use crate::columns::Columns;
 use crate::limits::{OUTDATED_KEYS_MAX, SOURCE_TABLES_MAX};
@@ -77,8 +78,8 @@ impl Capture {
     /// Continues after the last export of a table.
     pub fn new(table: &Table, topic: &str, partitions: &[PartitionState], has_expiry: bool) -> Self {
         let mut lineage = table.lineage_or_new();
-        if !std::mem::replace(&mut lineage.has_begun, true) && partitions.iter().any(|own| own.log_start > 0)
-        {
+        let log_starts: Mark = partitions.iter().map(|own| own.log_start).collect();
+        if !std::mem::replace(&mut lineage.has_begun, true) && !is_within(&log_starts, &lineage.repaired) {
             lineage.lose_records();
         }
         let start: Mark = partitions.iter().map(|own| own.exported.max(own.log_start)).collect();
@@ -172,6 +173,10 @@ impl Capture {
         key: Option<KeyHash>,
         has_event: impl Fn(&KeyHash) -> bool,
     ) -> Result<Verdict, Refusal> {
+        if is_below(&self.lineage.repaired, event.id.0, event.id.1) {
+            self.pass(event);
+            return Ok(Verdict::Skip);
+        }
         let source = self.source_of(event)?;
         let table = self.lineage.table(&source);
         let is_late = event.has_event_time
@@ -200,15 +205,19 @@ impl Capture {
         if event.has_event_time && !is_late {
             self.lineage.table(&source).latest = Some((event.id.0, event.time_us));
         }
-        if let Some(next) = self.next.get_mut(event.id.0 as usize) {
-            *next = event.id.1 + 1;
-        }
         if event.operation != Operation::Upsert && event.shape.is_some() && !is_late {
             self.unsurveyed.clone_from(&event.shape);
         }
         self.latest_us = self.latest_us.max(event.has_event_time.then_some(event.time_us));
-        self.after_gap.remove(&event.id.0);
+        self.pass(event);
         Ok(verdict)
+    }
+
+    fn pass(&mut self, &Event { id: (partition, offset), .. }: &Event) {
+        if let Some(next) = self.next.get_mut(partition as usize) {
+            *next = offset + 1;
+        }
+        self.after_gap.remove(&partition);
     }
 
     /// The key of the event's source table, which it adds if that is new.
@@ -278,56 +287,6 @@ impl Capture {
         }
     }
 
-    fn follow_snapshot(&mut self, source: &str, event: &Event, is_start: bool, is_late: bool) {
-        let Some(facts) = event.facts else { return };
-        let Action::Read(marker) = facts.action else {
-            if let Some(snapshot) = &mut self.lineage.table(source).snapshot {
-                snapshot.is_over |= !is_late;
-            }
-            return;
-        };
-        let is_superseded = self.is_superseded(event);
-        if is_start {
-            let has_history = self.lineage.table(source).latest.is_some() || source == FIRST;
-            if self.has_rows() && has_history && !is_late {
-                self.mark_snapshot(source);
-            }
-            self.note_snapshot(source, event);
-            let table = self.lineage.table(source);
-            (table.snapshot, table.position) = (Some(Snapshot::new((event.run, facts.position))), None);
-        }
-        let is_first = matches!(marker, Marker::FirstOfAll | Marker::First);
-        let table = self.lineage.table(source);
-        let Some(snapshot) = &mut table.snapshot else { return };
-        snapshot.add(marker);
-        snapshot.is_excused |= self.is_compacted || is_superseded;
-        if !is_first && self.after_gap.contains(&event.id.0) && !is_superseded {
-            (snapshot.is_partial, table.loss) = (true, Some(Loss::Records));
-        }
-        let may_be_first = marker == Marker::Last || facts.database == Database::Documents;
-        if !snapshot.is_partial && (is_first || is_start && may_be_first) {
-            (table.is_whole, table.loss) = (true, None);
-            table.outdated.clear();
-        }
-        self.needs_review = true;
-    }
-
-    fn mark_snapshot(&mut self, source: &str) {
-        if self.has_unknown_sources() {
-            self.lineage.is_unattributed = true;
-        } else {
-            self.lineage.table(source).marks.snapshot = Some(self.next.clone());
-        }
-    }
-
-    fn note_snapshot(&mut self, source: &str, event: &Event) {
-        if !self.is_superseded(event)
-            && let Some(repair) = &mut self.lineage.repair
-        {
-            repair.waiting.remove(source);
-        }
-    }
-
     fn truncate(&mut self, source: &str, event: &Event) -> Verdict {
         self.note_snapshot(source, event);
         self.lineage.is_unattributed |= self.has_unknown_sources() && self.has_rows();
@@ -364,8 +323,14 @@ impl Capture {
         if self.is_superseded(event) {
             return false;
         }
-        let may_lack_rows = self.is_compacted || self.has_expiry || self.lineage.repair.is_some();
+        let Lineage { has_erasure, repair, repaired, .. } = &self.lineage;
+        let may_lack_rows =
+            self.is_compacted || self.has_expiry || *has_erasure || repair.is_some() || !repaired.is_empty();
         let table = self.lineage.table(source);
+        // Compaction may have removed the update that has set the value.
+        if self.is_compacted && self.stored_rows > 0 && !event.unchanged.is_empty() {
+            table.loss.get_or_insert(Loss::Records);
+        }
         let is_repeated = !is_late && is_repeated(table, event);
         let Some(key) = key else {
             table.loss = table.loss.or(is_repeated.then_some(Loss::Repetition));
@@ -398,15 +363,6 @@ impl Capture {
         let Lineage { is_adopted, first, .. } = &self.lineage;
         *is_adopted && (self.lineage.has_several_tables() || !first.is_empty() && *first != self.topic)
     }
-}
-
-fn starts_snapshot(table: &SourceTable, event: &Event, is_late: bool) -> bool {
-    let Some((Action::Read(marker), position)) = event.facts.map(|facts| (facts.action, facts.position))
-    else {
-        return false;
-    };
-    let id = (event.run, position);
-    table.snapshot.as_ref().is_none_or(|own| !is_late && own.ends_before(id, marker, event.key.is_some()))
 }
 
 /// Notes the position of a change, and returns whether the connector has sent it before.

@@ -48,6 +48,12 @@ pub(crate) struct Lineage {
     pub(super) rows_until_review: u64,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) repair: Option<Repair>,
+    /// The mark of the last repair. A rebuild ignores the records below it, whose rows were sent again or removed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) repaired: Mark,
+    /// Whether keys were erased, so that a change may find no row.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) has_erasure: bool,
     /// The review that workers continue.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) review: Option<Review>,
@@ -133,6 +139,20 @@ impl Lineage {
             self.tables.insert(key.to_owned(), SourceTable::default());
         }
         self.tables.get_mut(key).expect("it was just added")
+    }
+
+    /// What a rebuild cannot learn from the records.
+    pub(crate) fn restarted(&self) -> Self {
+        Self { repaired: self.repaired.clone(), has_erasure: self.has_erasure, ..Self::default() }
+    }
+
+    /// No hash of a key may outlive its erasure.
+    pub(crate) fn note_erasure(&mut self) {
+        self.has_erasure = true;
+        for table in self.tables.values_mut().filter(|table| !table.outdated.is_empty()) {
+            table.outdated.clear();
+            table.loss.get_or_insert(Loss::Updates);
+        }
     }
 
     pub(super) fn has_several_tables(&self) -> bool {

@@ -124,9 +124,9 @@ impl Review {
                 table.end_migration();
             }
         }
-        if lineage.repair.take_if(|repair| Some(&repair.mark) == self.repair.as_ref()).is_some() {
+        if let Some(repair) = lineage.repair.take_if(|repair| Some(&repair.mark) == self.repair.as_ref()) {
+            lineage.repaired = repair.mark;
             (lineage.is_adopted, lineage.is_unattributed) = (false, false);
-            lineage.tables.values_mut().for_each(|table| table.is_whole = true);
         }
     }
 }

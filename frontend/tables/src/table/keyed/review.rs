@@ -16,7 +16,7 @@ use crate::table::upload::Upload;
 use crate::table::{IsLate, Tables};
 
 /// A reader may wait for an export, so it leaves a review of more data to the workers.
-const EXPORT_REVIEW_BYTES_MAX: u64 = 2 * 1024 * 1024;
+const EXPORT_REVIEW_BYTES_MAX: u64 = 1024 * 1024;
 /// A step ends after the file with which it removes so many rows.
 const STEP_ROWS_MAX: usize = 4_000_000;
 

@@ -214,10 +214,10 @@ async fn rows_that_a_new_snapshot_lacks_are_reported_and_removed_on_request() {
 async fn workers_review_a_table_that_is_too_large_for_an_export() {
     let mut source = Connector::start("id:int32 text:string").await;
     let text = |id: u64| String::from_iter((0..120_u8).map(|part| format!("{:x}", key_hash(id, &[part]))));
-    source.snapshot(&(0..1_500).map(|id| json!([id, ""])).collect());
+    source.snapshot(&(0..700).map(|id| json!([id, ""])).collect());
     assert_eq!(source.doubts().await, "");
     // A file with rows of both partitions has offsets below the start of the snapshot.
-    source.snapshot(&(0..1_500).map(|id| json!([id, text(id)])).collect());
+    source.snapshot(&(0..700).map(|id| json!([id, text(id)])).collect());
     source.records[1]["partition"] = 1.into();
     let last = source.records.pop();
     assert_eq!(source.doubts().await, "unfinished_snapshot");
@@ -277,6 +277,8 @@ async fn inserts_without_a_key_are_appended_and_a_repair_passes_a_stop() {
         source.send("u", &json!([2, 6]));
         source.snapshot(&json!([[1, 1], [2, 6]]));
         source.repair("finish").await;
+        assert_eq!(source.values("a").await, json!([1, 6]));
+        source.frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
         assert_eq!(source.values("a").await, json!([1, 6]));
         assert_eq!(source.doubts().await, "");
     }
