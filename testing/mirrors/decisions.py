@@ -45,7 +45,9 @@ def run(programs: pathlib.Path, source: clusters.Source, _short: bool) -> None:
     for topic in TOPICS:
         create(old, topic, 0)
     old.call("POST", "/v1/acls", {"add": ROWS})
-    with clusters.destination(programs, {"old": source.settings}, has_tokens=True) as new:
+    with clusters.prepared(programs, 1, has_tokens=True) as new:
+        clusters.describe(new, "old", source.settings)
+        new.start(store_options=new.folder_store())
         create(new.frontends[0], "salaries", 0)
         new.carnax("mirror", "create", "old", "--topics", "a-*", "--groups", "a-*", "--acls")
         for topic in TOPICS:

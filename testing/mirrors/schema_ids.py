@@ -32,9 +32,10 @@ def decoded(server: Server, topic: str) -> str:
 
 def rows(server: Server, topic: str) -> list[Any]:
     try:
-        return list(server.call("GET", f"/v1/tables/{topic}/rows")["rows"])
+        table = server.call("GET", f"/v1/tables/{topic}/rows")
     except urllib.error.HTTPError:
         return []
+    return [dict(zip([column["name"] for column in table["columns"]], row, strict=True)) for row in table["rows"]]
 
 
 def without_registry(old: Server, new: Cluster, first: int) -> None:

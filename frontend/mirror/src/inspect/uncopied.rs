@@ -76,8 +76,8 @@ pub(super) fn survey<'a>(
     Box::pin(async move {
         let time_max = Duration::from_secs(match occasion {
             Occasion::Check | Occasion::Verify => 15,
-            Occasion::Promotion => 5,
-            Occasion::ForcedPromotion => 2,
+            Occasion::Promotion => 12,
+            Occasion::ForcedPromotion => 3,
         });
         let mut survey =
             Survey { mirrors, selection, occasion, is_carnax: None, findings: Findings::default() };
@@ -85,10 +85,12 @@ pub(super) fn survey<'a>(
             Ok(result) => result.err().map(|problem| problem.detail),
             Err(_) => Some(format!("no answer within {time_max:?}")),
         };
-        let Survey { is_carnax, mut findings, .. } = survey;
-        if let Some(failure) = failure {
-            findings.warn("", format!("the source may have more that is not copied: {failure}"));
+        match failure.map(|failure| format!("the source may have more that is not copied: {failure}")) {
+            Some(text) if survey.is_carnax == Some(true) => survey.lacks("", &text),
+            Some(text) => survey.findings.warn("", text),
+            None => {}
         }
+        let Survey { is_carnax, mut findings, .. } = survey;
         let verb =
             if occasion == Occasion::Verify { "are neither copied nor compared" } else { "are not copied" };
         findings
@@ -125,9 +127,9 @@ impl Survey<'_> {
         }
         let mut holders = vec![Holder::Cluster];
         holders.extend(names.iter().filter_map(|name| name.parse::<TopicName>().ok().map(Holder::Topic)));
-        self.count(&source, &holders).await?;
         let queues = self.groups(&source, &names).await?;
         self.count(&source, &Vec::from_iter(queues.into_iter().map(Holder::Queue))).await?;
+        self.count(&source, &holders).await?;
         self.acls(&source).await;
         // The other commands list the registry themselves.
         if options.schemas && matches!(self.occasion, Occasion::Promotion | Occasion::ForcedPromotion) {
