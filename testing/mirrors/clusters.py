@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import os
 import pathlib
 import secrets
 import shutil
@@ -23,6 +24,7 @@ Settings = dict[str, Any]
 PASSWORD = secrets.token_hex(16)
 PORTS = {"CONTROLLER": 11990, "PLAINTEXT": 11991, "SASL_PLAINTEXT": 11992, "SASL_SSL": 11993, "SSL": 11994}
 RETENTION_MS = 30 * 24 * 3_600_000
+JARS = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", pathlib.Path(__file__).resolve().parents[2] / "target")).resolve() / "ci-clients/java"
 JAVA = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx1g"]
 
 
@@ -38,9 +40,9 @@ class Source:
 
 
 @contextlib.contextmanager
-def destination(programs: pathlib.Path, sources: dict[str, Settings], frontends: int = 1) -> Iterator[servers.Cluster]:
-    """A cluster without access tokens, which knows these sources."""
-    with prepared(programs, frontends, has_tokens=False) as cluster:
+def destination(programs: pathlib.Path, sources: dict[str, Settings], frontends: int = 1, has_tokens: bool = False) -> Iterator[servers.Cluster]:
+    """A cluster that knows these sources."""
+    with prepared(programs, frontends, has_tokens) as cluster:
         for name, settings in sources.items():
             describe(cluster, name, settings)
         cluster.start(store_options=cluster.folder_store())
@@ -62,7 +64,7 @@ def describe(cluster: servers.Cluster, name: str, settings: Settings) -> None:
 
 def attempt(cluster: servers.Cluster, *arguments: str) -> tuple[int, str]:
     """The exit code and all output of a command in a destination."""
-    environment = {"CARNAX_ENDPOINT": f"http://{cluster.frontends[0].http_address}"}
+    environment = {"CARNAX_ENDPOINT": f"http://{cluster.frontends[0].http_address}"} | ({"CARNAX_TOKEN": servers.TOKEN} if cluster.has_tokens else {})
     result = subprocess.run([cluster.programs / "carnax", *arguments], env=environment, capture_output=True, text=True, timeout=150)
     return result.returncode, result.stdout + result.stderr
 
@@ -136,6 +138,7 @@ def broker_settings(folder: pathlib.Path, hosts: list[str], index: int) -> Setti
         "listener.name.ssl.ssl.client.auth": "required",
         "log.retention.ms": RETENTION_MS,
         "log.cleaner.backoff.ms": 500,
+        "group.coordinator.rebalance.protocols": "classic,consumer",
         "group.initial.rebalance.delay.ms": 0,
         "default.replication.factor": len(hosts),
         **{

@@ -108,11 +108,11 @@ def test_access_over_time(case: str) -> None:
     run("testing/identity/over_time.py", PROGRAMS, *case.split())
 
 
-@cases("--short --only contents --only following --only recorded", long=[""])
+@cases("--short --only contents --only following --only recorded --only vendors", long=[""])
 def test_mirrors(case: str) -> None:
     """Mirrors a second cluster and recorded responses of Apache Kafka; with --long, also moves applications."""
-    need_modules(*KAFKA_CLIENTS)
-    need_programs("kcat", "java")
+    need_modules(*KAFKA_CLIENTS, "botocore")
+    need_programs("kcat", "java", "keytool")
     run("testing/mirrors/run.sh", *case.split())
 
 
