@@ -170,9 +170,14 @@ impl Survey {
         let (Type::Struct(_), Value::Struct(fields)) = (&**kind, value) else {
             return known.decimals.widen(columns, ROOT_FIELD, value);
         };
+        let is_document = matches!(record.content, Content::Decoded { .. });
         for (field, value) in fields {
             match known.names.get(field) {
                 Some(()) => known.decimals.widen(columns, field, value),
+                // In a document, empty text is a value, which only a text column can hold.
+                None if is_document && matches!(value, Value::String(text) if text.is_empty()) => {
+                    self.tallies.update(field, Tally::count_text);
+                }
                 None => self.tallies.add(field, &json::text(value)),
             }
         }
@@ -192,14 +197,18 @@ impl Survey {
 
 impl Tallies {
     fn add(&mut self, field: &str, json: &str) {
-        if json == "null" {
-            return;
+        let unwraps = self.unwraps;
+        if json != "null" {
+            self.update(field, |tally| tally.add(json, unwraps));
         }
+    }
+
+    fn update(&mut self, field: &str, count: impl FnOnce(&mut Tally)) {
         if let Some(tally) = self.by_field.get(field) {
-            tally.get_or_insert_default().add(json, self.unwraps);
+            count(tally.get_or_insert_default());
         } else if self.new_fields < COLUMNS_MAX && field.len() <= COLUMN_NAME_BYTES_MAX {
             self.new_fields += 1;
-            self.by_field.get_or_insert(field, None).get_or_insert_default().add(json, self.unwraps);
+            count(self.by_field.get_or_insert(field, None).get_or_insert_default());
         }
     }
 }

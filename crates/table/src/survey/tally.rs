@@ -61,6 +61,10 @@ impl Tally {
         }
     }
 
+    pub(super) fn count_text(&mut self) {
+        self.texts += 1;
+    }
+
     /// Lets a rebuild decide again about a text column that has MongoDB's wrappers.
     pub(super) fn reopen(&self, column: &mut Column) {
         let is_text = column.kind == Kind::Primitive(Primitive::String);

@@ -79,6 +79,12 @@ fn a_later_decimal_widens_a_column_of_integers() {
 }
 
 #[test]
+fn empty_text_is_a_value_also_if_it_comes_first() {
+    let mut database = Database::new();
+    assert_eq!(database.export(&with_field(&[r#""""#])).export(&with_field(&["1"])).column("x"), ["", "1"]);
+}
+
+#[test]
 fn a_column_that_becomes_text_has_no_wrappers() {
     let events = with_field(&[r#"{"$numberLong": "66"}"#, "1", r#"{"$date": 0}"#]);
     let mut database = Database::new();
