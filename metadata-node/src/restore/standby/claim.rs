@@ -6,6 +6,7 @@ use carnax_core::cluster_document::{FORMAT_VERSION, Former, IncarnationDocument}
 use carnax_core::object_key::INCARNATION;
 use carnax_object_store::{ConditionalWriteError, check_conditional_writes};
 use carnax_rpc::standby::HEARTBEAT;
+use tokio::time::Instant;
 
 use super::document::{Document, Stage};
 use super::error::StandbyError;
@@ -18,6 +19,7 @@ use crate::tasks::backup::heartbeat::Heartbeat;
 
 /// A cluster counts as stopped when this many heartbeats are missing.
 const MISSED_HEARTBEATS: u32 = 3;
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Takes the standby from its follower, or creates it. Fails with `Replaced` during a promotion.
 pub(super) async fn claim(
@@ -104,6 +106,12 @@ async fn check_former_primary(
     let heartbeat = fence::read::<Heartbeat>(store, HEARTBEAT).await?;
     let Some((heartbeat, version)) = heartbeat.filter(|_| !fence.is_closed) else { return Ok(()) };
     let silence = Duration::from_millis(heartbeat.period_ms).saturating_mul(MISSED_HEARTBEATS);
-    tokio::time::sleep(silence.saturating_sub(standby.clock.wall().since(heartbeat.time))).await;
-    if store.head(HEARTBEAT).await?.version == version { Ok(()) } else { Err(StandbyError::StillRunning) }
+    let end = Instant::now() + silence.saturating_sub(standby.clock.wall().since(heartbeat.time));
+    while Instant::now() < end {
+        tokio::time::sleep(WATCH_INTERVAL).await;
+        if store.head(HEARTBEAT).await?.version != version {
+            return Err(StandbyError::StillRunning);
+        }
+    }
+    Ok(())
 }

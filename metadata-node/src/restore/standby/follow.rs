@@ -102,7 +102,13 @@ async fn run_rounds(route: &Route, mut follower: Follower, interval: Duration) -
         }
         match result {
             Ok(()) => pause = 1,
-            Err(error) if error.is_permanent() || matches!(error, StandbyError::Replaced) => return error,
+            Err(StandbyError::Replaced) => return StandbyError::Replaced,
+            Err(error) if error.is_permanent() => {
+                // The status keeps the cause. If this process had wrong options, the follower that it replaced continues.
+                follower.lease.note(|document| document.problem = Some(error.to_string()));
+                let _ = follower.lease.release().await;
+                return error;
+            }
             Err(error) => {
                 if let Err(StandbyError::Replaced) = follower.report_failure(note_failure(route, error)).await
                 {

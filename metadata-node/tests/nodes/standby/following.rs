@@ -220,6 +220,7 @@ async fn a_primary_that_is_restored_without_some_records_is_followed_and_another
     let other = start_primary(1).await;
     let refused = ended(Link::new(&other, &west).follow()).await;
     assert!(matches!(refused, Err(StandbyError::OtherCluster { .. })), "{refused:?}");
+    link.wait("the cause", |status| status.problem.is_some()).await;
     let refused = ended(Link::new(&east.cluster, &other).follow_with(true)).await;
     assert!(matches!(refused, Err(StandbyError::NotEmpty)), "{refused:?}");
 }

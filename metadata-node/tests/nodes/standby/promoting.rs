@@ -101,8 +101,8 @@ async fn a_forced_promotion_needs_no_primary_and_the_way_back_keeps_the_tail_unt
     let refused = ended(back.follow()).await;
     assert!(matches!(refused, Err(StandbyError::LostTail { .. })), "{refused:?}");
     // The follower waits for three periods.
-    set(&east, "backup.heartbeat.ms", 1_000).await;
-    until("a heartbeat", async || contains(&east, r#""period_ms":1000"#).await).await;
+    set(&east, "backup.heartbeat.ms", 2_000).await;
+    until("a heartbeat", async || contains(&east, r#""period_ms":2000"#).await).await;
     let refused = ended(back.follow_with(true)).await;
     assert!(matches!(refused, Err(StandbyError::StillRunning)), "{refused:?}");
     standby::fence(&link.standby, &link.primary).await.unwrap();
