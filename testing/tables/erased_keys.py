@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from typing import Any
 
 import pyarrow.parquet
+from pyiceberg.exceptions import ServiceUnavailableError
+from pyiceberg.table import Table
 
 from deployment import Deployment, running
 from harness.waiting import wait_for
@@ -147,6 +149,19 @@ def text64(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
+def load(deployment: Deployment, topic: str) -> Table:
+    def attempt() -> Table | None:
+        with contextlib.suppress(ServiceUnavailableError):
+            return deployment.pyiceberg.table(topic)
+        return None
+
+    return wait_for(f"export of {topic}", attempt)
+
+
+def numbers_in(table: Table) -> set[int]:
+    return set(table.scan(selected_fields=("number",)).to_arrow()["number"].to_pylist())
+
+
 def check(deployment: Deployment, seed: int) -> Result:
     draw, topic, call = random.Random(seed), f"erased_{seed}", deployment.frontends[0].call
     is_text, fate = seed % 3 == 2, FATES[seed % len(FATES)]
@@ -170,8 +185,8 @@ def check(deployment: Deployment, seed: int) -> Result:
     ]
     for half in [records[: len(records) // 2], records[len(records) // 2 :]]:
         call("POST", f"/v1/topics/{topic}/records?encoding=base64", {"records": half})
-        wait_for(f"export of {topic}", lambda: deployment.load(topic))
-    rows = {row["number"] for row in deployment.pyiceberg.rows(topic, ["number"])}
+        table = load(deployment, topic)
+    rows = numbers_in(table)
 
     texts, binary, given = [], [], draw.sample(range(len(keys)), 3)
     for owner in given:
@@ -186,7 +201,8 @@ def check(deployment: Deployment, seed: int) -> Result:
 
     printed = deployment.cluster.carnax("--output", "json", "consume", topic, "--encoding", "base64").splitlines()
     in_log = {json.loads(base64.b64decode(json.loads(line)["value"]))["number"] for line in printed}
-    in_table = {row["number"] for row in deployment.pyiceberg.rows(topic, ["number"])}
+    table = load(deployment, topic)
+    in_table = numbers_in(table)
     wanted = {number for number, owner in enumerate(owners) if owner in given}
     assert set(range(len(owners))) - wanted <= in_log and rows - wanted <= in_table, f"another key has lost records: {where}"
     left = wanted & (in_log | in_table)
@@ -200,14 +216,14 @@ def check(deployment: Deployment, seed: int) -> Result:
     erased = [{number for number in wanted - left if owners[number] == owner} for owner, _ in texts + binary]
     assert erasure["keys"] == [{"records": len(numbers), "rows": len(numbers & rows)} for numbers in erased], where
     addresses = [address(seed, owner) for owner in set(given) - {owners[number] for number in left}]
-    check_names(deployment, topic, addresses, where)
+    check_names(deployment, table, addresses, where)
     return Result(f"/v1/topics/{topic}/erasures/{erasure['id']}", result.returncode == 0, addresses)
 
 
-def check_names(deployment: Deployment, topic: str, names: list[str], where: str) -> None:
+def check_names(deployment: Deployment, table: Table, names: list[str], where: str) -> None:
     """No file that a reader can reach has the name of a column that only erased rows have filled."""
-    table = deployment.pyiceberg.table(topic)
-    texts = [json.dumps(deployment.load(topic)).encode()]
+    with table.io.new_input(table.metadata_location).open() as file:
+        texts = [file.read()]
     for snapshot in table.snapshots():
         for manifest in snapshot.manifests(table.io):
             with table.io.new_input(manifest.manifest_path).open() as file:

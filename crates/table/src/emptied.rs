@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::change::{Change, Reason};
-use crate::columns::{Column, Columns, KEY_FIELD, SCHEMA_ID_FIELD, TYPE_FIELD};
+use crate::columns::{Column, Columns, KEY_FIELD, SCHEMA_ID_FIELD, SOURCE_FIELD, TYPE_FIELD};
 use crate::limits::BOUNDED_COLUMNS_MAX;
 use crate::run::Run;
 use crate::table::Table;
@@ -15,7 +15,7 @@ impl Columns {
             column.notes.source.is_none()
                 && !column.notes.is_pinned
                 && column.kind.children().is_empty()
-                && ![KEY_FIELD, SCHEMA_ID_FIELD, TYPE_FIELD].contains(&column.field())
+                && ![KEY_FIELD, SCHEMA_ID_FIELD, SOURCE_FIELD, TYPE_FIELD].contains(&column.field())
         })
     }
 

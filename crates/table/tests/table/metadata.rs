@@ -54,3 +54,9 @@ fn a_dropped_column_leaves_all_schemas_and_manifests_and_its_id_is_not_used_agai
     assert!(bucket.append(&log[2..]).table.erasable_columns(&mut |_| true).is_disjoint(&empty));
     assert_eq!(bucket.column("x"), ["1", "null"]);
 }
+
+#[test]
+fn a_manifest_with_the_sizes_of_columns_can_be_read() {
+    let runs = listed_runs(include_bytes!("../../golden/v2.manifest.avro")).unwrap();
+    assert_eq!((runs.len(), runs[0].totals().rows, runs[0].fills(11)), (1, 1, Some(true)));
+}
