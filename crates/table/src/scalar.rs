@@ -191,14 +191,21 @@ impl<'a> Scalar<'a> {
 }
 
 fn float(text: &str) -> Option<f64> {
-    let (float, double) = (text.parse::<f32>().ok()?, double(text)?);
-    let is_kept = double.is_nan() || f64::from(float) == double || float.to_string().parse() == Ok(double);
+    let double = double(text)?;
+    if !double.is_finite() {
+        return Some(double);
+    }
+    let float = text.parse::<f32>().ok()?;
+    let is_kept = f64::from(float) == double || float.to_string().parse() == Ok(double);
     is_kept.then_some(float.into())
 }
 
 fn double(text: &str) -> Option<f64> {
     match text {
-        "NaN" | "Infinity" | "-Infinity" => text.parse().ok(),
+        // The second spellings are those of Debezium's decimals.
+        "NaN" | "NAN" => Some(f64::NAN),
+        "Infinity" | "POSITIVE_INFINITY" => Some(f64::INFINITY),
+        "-Infinity" | "NEGATIVE_INFINITY" => Some(f64::NEG_INFINITY),
         _ => text.parse().map_or_else(|_| json::double(text), exact_double),
     }
 }

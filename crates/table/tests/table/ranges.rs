@@ -161,6 +161,14 @@ fn floats_keep_their_extremes() {
 }
 
 #[test]
+fn a_column_of_doubles_holds_the_special_values_of_numerics() {
+    let mut database =
+        export(&numeric(), &["NAN", "POSITIVE_INFINITY", "NEGATIVE_INFINITY"].map(Value::from));
+    assert_eq!(database.failed(), json!({"x": 3}));
+    assert_eq!(database.pin("x", "double").rewrite().column("x"), ["NaN", "inf", "-inf"]);
+}
+
+#[test]
 fn numbers_with_thousands_of_digits_are_understood() {
     // Debezium's form of 256 in `numeric(5, -2)` has 2,046 zeros.
     let mut bytes = vec![0, 1, 0];
