@@ -57,7 +57,7 @@ def foreign_registry(old: Server) -> Iterator[dict[str, str]]:
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             assert self.headers["authorization"] == f"Basic {base64.b64encode(LOGIN.encode()).decode()}"
-            body = foreign(old, self.path)
+            body = b'["."]' if self.path.endswith("/contexts") else foreign(old, self.path)
             self.wfile.write(b"HTTP/1.0 200 OK\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body))
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:

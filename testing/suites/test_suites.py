@@ -108,7 +108,7 @@ def test_access_over_time(case: str) -> None:
     run("testing/identity/over_time.py", PROGRAMS, *case.split())
 
 
-@cases("--short --only contents --only following --only recorded --only vendors", long=[""])
+@cases("--short --only contents --only following --only recorded --only vendors", "--short --only differences --only early", long=[""])
 def test_mirrors(case: str) -> None:
     """Mirrors a second cluster and recorded responses of Apache Kafka; with --long, also moves applications."""
     need_modules(*KAFKA_CLIENTS, "botocore")

@@ -42,9 +42,8 @@ pub(super) async fn verify(
         }
     };
     let records = count.load(Ordering::Relaxed);
-    let success = format!(
-        "{records} records are equal in both clusters; nothing that a warning names is known to be equal"
-    );
+    let success =
+        format!("{records} records are equal in both clusters; the warnings name what is not compared");
     out.document(&json!({ "findings": findings, "records": records }), |_| text(&findings, &success))?;
     out.flush()?;
     ensure!(passes(&findings), "mirror {name} differs from its source");
