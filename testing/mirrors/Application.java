@@ -14,8 +14,6 @@ public class Application {
     public static void main(String[] arguments) throws Exception {
         var settings = new Properties();
         settings.load(new FileReader(arguments[0]));
-        settings.put("sasl.jaas.config", "org.apache.kafka.common.security.plain.PlainLoginModule required username='%s' password='%s';"
-            .formatted(settings.get("sasl.username"), settings.get("sasl.password")));
         String topic = arguments[1];
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
              var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {

@@ -138,7 +138,6 @@ def broker_settings(folder: pathlib.Path, hosts: list[str], index: int) -> Setti
         "listener.name.ssl.ssl.client.auth": "required",
         "log.retention.ms": RETENTION_MS,
         "log.cleaner.backoff.ms": 500,
-        "group.coordinator.rebalance.protocols": "classic,consumer",
         "group.initial.rebalance.delay.ms": 0,
         "default.replication.factor": len(hosts),
         **{

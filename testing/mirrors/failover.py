@@ -55,7 +55,7 @@ def place(message: Message) -> tuple[int, int]:
 
 
 def address(cluster: Cluster) -> clusters.Settings:
-    return {"bootstrap.servers": cluster.bootstrap_servers(), "log_level": 0}
+    return cluster.kafka_settings() if cluster.has_tokens else {"bootstrap.servers": cluster.bootstrap_servers(), "log_level": 0}
 
 
 def read(cluster: Cluster, topic: str) -> Records:

@@ -127,13 +127,11 @@ def stores(new: Cluster, gateway: Gateway, short: bool) -> None:
         "ssl.keystore.key": inline("encrypted.key"),
         "ssl.keystore.certificate.chain": inline("client.pem", "middle.pem"),
     }
-    for settings in [
-        jks,
-        jks | {"ssl.truststore.password": None},
-        pem,
-        *(p12 | {"ssl.keystore.location": f"{name}.p12"} for name in ["keys", "legacy", "openssl"]),
-    ]:
-        check(new, settings)
+    check(new, jks)
+    check(new, jks | {"ssl.truststore.password": None})
+    check(new, pem)
+    for name in ["keys", "legacy", "openssl"]:
+        check(new, p12 | {"ssl.keystore.location": f"{name}.p12"})
     for settings in [jks, p12]:
         check(new, settings | {"ssl.truststore.password": WRONG}, "ssl.truststore.location: wrong or missing password of the store")
     for settings in [jks, p12, pem]:

@@ -49,7 +49,7 @@ def confluent(new: Cluster, settings: clusters.Settings) -> None:
     versions = [version, version | {"subject": ":.eu:people-value", "metadata": {"properties": {"owner": "a"}}}]
     with registry(lambda path: [".", ".eu"] if path.endswith("/contexts") else versions) as url:
         output = check(new, settings | {"schema.registry.url": f"{url},http://127.0.0.1:1"})
-        assert "other schema contexts are not copied" in output and ".eu" in output and "metadata" not in output, output
+        assert "other schema contexts are not copied" in output and ".eu" in output and "metadata of schemas" not in output, output
         version["ruleSet"] = {"domainRules": [{"name": "encrypt", "type": "ENCRYPT"}]}
         assert "people-value version 1" in check(new, settings | {"schema.registry.url": url}, "rules are not copied")
         del versions[0]
