@@ -116,6 +116,15 @@ def test_mirrors(case: str) -> None:
     run("testing/mirrors/run.sh", *case.split())
 
 
+@cases("--short --only planned", long=["--seed 2", "--seed 3 --only planned --only forced"])
+def test_standby(case: str) -> None:
+    """Compares the whole API after the promotion of a standby and the way back; with --long, also kills the follower and promotes by force."""
+    need_modules(*KAFKA_CLIENTS, *QUERY_ENGINES)
+    if "--only" not in case:
+        need_programs("helm")
+    run("testing/standby/main.py", PROGRAMS, *case.split())
+
+
 def test_tutorials() -> None:
     """Follows the tutorials, and compares their output."""
     need_modules(*QUERY_ENGINES, "confluent_kafka", "fastavro")
