@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Capture;
 use crate::keyed::event::Event;
-use crate::keyed::info::Database;
-use crate::keyed::lineage::FIRST;
+use crate::keyed::info::{Action, Database};
+use crate::keyed::lineage::{FIRST, SourceTable};
 use crate::keyed::review::REVIEW_DIVISOR;
 use crate::keyed::shape::{Cause, EventShape};
 use crate::keyed::source::Refusal;
@@ -25,7 +25,8 @@ impl Capture {
             }
             return Ok(true);
         }
-        let causes = self.causes(source, event, new);
+        let old = table.shape.or_else(|| self.sibling_shape(event, new));
+        let causes = self.causes(source, event, old, new);
         if is_late && self.lineage.table(source).shape.is_some() {
             if event.operation == Operation::Upsert && !causes.is_empty() {
                 let table = self.lineage.table(source);
@@ -41,7 +42,10 @@ impl Capture {
         }
         self.store_shape(source, event, new, &causes)?;
         let replaced = self.replaced_fields(source, new, &causes);
-        self.doubt(source, &causes, &replaced);
+        // A migration of a partitioned table also changes the partitions that have sent no event since.
+        let is_postgres = event.facts.is_some_and(|facts| facts.database == Database::Postgres);
+        self.doubt(source, old.filter(|_| is_postgres), &causes, &replaced);
+        self.unsurveyed = None;
         replaced.iter().for_each(|field| self.columns.set_aside(field));
         if event.unchanged.iter().any(|field| causes.contains_key(field)) && self.has_rows() {
             self.mark_after(source, event);
@@ -50,18 +54,40 @@ impl Capture {
         Ok(replaced.is_empty())
     }
 
-    /// The fields in which the shape of an event differs from that of its source table.
-    fn causes(&mut self, source: &str, event: &Event, new: &EventShape) -> BTreeMap<String, Cause> {
-        let Some(old) = self.lineage.table(source).shape.and_then(|id| self.lineage.shapes.get(&id)) else {
+    /// The first change of a partition can be the first sign of a migration of its siblings.
+    fn sibling_shape(&self, event: &Event, new: &EventShape) -> Option<u64> {
+        let facts = event.facts.filter(|facts| !matches!(facts.action, Action::Read(_) | Action::Reread))?;
+        let siblings = self.lineage.tables.values().filter(|table| table.shape.is_some());
+        let newest = siblings.max_by_key(|table| table.latest.map(|(_, time_us)| time_us))?;
+        newest
+            .shape
+            .filter(|_| facts.database == Database::Postgres && !self.lineage.shapes.contains_key(&new.id))
+    }
+
+    /// The fields in which the shape of an event differs from the `old` one.
+    fn causes(
+        &mut self,
+        source: &str,
+        event: &Event,
+        old: Option<u64>,
+        new: &EventShape,
+    ) -> BTreeMap<String, Cause> {
+        let Some(old) = old.and_then(|id| self.lineage.shapes.get(&id)) else {
             return self.adopt(source, new);
         };
         let table = &self.lineage.tables[source];
         let mut causes = old.compare(&new.shape, event.facts.map_or(Database::Other, |facts| facts.database));
+        // A partition that was attached has its own order.
+        causes.retain(|_, cause| table.shape.is_some() || !matches!(cause, Cause::AddedAgain | Cause::Moved));
+        // Another source table has shown the same migrations earlier, and one by one.
+        let time = |table: &SourceTable| table.latest.map(|(_, time_us)| time_us);
+        let mut others = self.lineage.tables.values();
+        let is_behind = others.any(|other| other.shape == Some(new.id) && time(other) > time(table));
         for (field, cause) in &mut causes {
             *cause = match *cause {
                 Cause::Added if table.dropped.contains(field) => Cause::AddedAgain,
                 // The keys of older rows have stayed, or the export stops.
-                Cause::AddedAgain if table.checks.is_key_field(field) => Cause::Moved,
+                Cause::AddedAgain if is_behind || table.checks.is_key_field(field) => Cause::Moved,
                 other => other,
             };
         }
@@ -126,28 +152,33 @@ impl Capture {
             .collect()
     }
 
-    fn doubt(&mut self, source: &str, causes: &BTreeMap<String, Cause>, replaced: &[String]) {
+    /// Doubts the rows of a source table, and of those with the shape of its `siblings`.
+    fn doubt(
+        &mut self,
+        source: &str,
+        siblings: Option<u64>,
+        causes: &BTreeMap<String, Cause>,
+        replaced: &[String],
+    ) {
         if causes.is_empty() || !self.has_rows() {
             return;
         }
         for (key, table) in &mut self.lineage.tables {
-            if key == source {
-                for (field, cause) in causes {
-                    table.doubt(field, *cause);
-                    if *cause != Cause::Dropped {
-                        table.dropped.remove(field);
-                    } else if table.dropped.len() < COLUMNS_MAX {
-                        table.dropped.insert(field.clone());
-                    }
-                }
+            if key == source || siblings.is_some() && table.shape == siblings {
+                causes.iter().for_each(|(field, cause)| table.doubt(field, *cause));
             } else if replaced.is_empty() {
                 continue;
+            }
+            if key == source {
+                table.dropped.retain(|field| !causes.contains_key(field));
+                let dropped = causes.iter().filter(|(_, cause)| **cause == Cause::Dropped);
+                let room = COLUMNS_MAX.saturating_sub(table.dropped.len());
+                table.dropped.extend(dropped.take(room).map(|(field, _)| field.clone()));
             } else {
                 // The source tables share the column.
                 replaced.iter().for_each(|field| table.doubt(field, causes[field]));
-                table
-                    .renewed
-                    .extend(replaced.iter().take(COLUMNS_MAX.saturating_sub(table.renewed.len())).cloned());
+                let room = COLUMNS_MAX.saturating_sub(table.renewed.len());
+                table.renewed.extend(replaced.iter().take(room).cloned());
             }
             table.marks.migration = Some(self.next.clone());
         }

@@ -157,6 +157,37 @@ async fn a_dropped_value_does_not_return_after_its_doubt_was_accepted() {
 }
 
 #[tokio::test]
+async fn a_column_gets_its_new_type_also_after_a_truncate_in_the_same_export() {
+    let mut source = Connector::start("id:int32 a:int32").await;
+    source.send("c", &json!([1, 1]));
+    assert_eq!(source.doubts().await, "");
+    source.send("t", &Value::Null);
+    source.columns = "id:int32 a:string";
+    source.send("c", &json!([2, "x"]));
+    assert_eq!(source.values("a").await, json!(["x"]));
+    assert_eq!(source.doubts().await, "");
+}
+
+#[tokio::test]
+async fn the_migration_of_one_partition_puts_the_others_in_doubt() {
+    for is_known in [false, true] {
+        let mut source = Connector::start("id:int32 a:int32").await;
+        source.send("c", &json!([1, 1]));
+        source.table = "b";
+        if is_known {
+            source.send("t", &Value::Null);
+        }
+        source.columns = "id:int32 a:string b:int32";
+        source.send("c", &json!([2, "x", 2]));
+        assert_eq!(source.doubts().await, "retyped_column a, added_column b");
+        source.table = "a";
+        source.send("u", &json!([1, "y", 1]));
+        assert_eq!(source.values("a").await, json!(["y", "x"]));
+        assert_eq!(source.doubts().await, "");
+    }
+}
+
+#[tokio::test]
 async fn a_truncate_and_a_repair_concern_only_their_source_table() {
     let mut source = Connector::start("id:int32").await;
     source.snapshot(&json!([[1], [2]]));
