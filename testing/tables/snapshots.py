@@ -7,7 +7,7 @@ from deployment import Deployment
 from harness.waiting import wait_for
 
 # The catalog allows for this much skew in the clock of DuckDB.
-SKEW_MS = 1000
+SKEW_MS = 5000
 
 
 def now_ms() -> int:

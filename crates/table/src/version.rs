@@ -18,8 +18,9 @@ use crate::table::Table;
 
 /// Room for the snapshots between two complete exports, each of which needs a millisecond of its own.
 const INTERMEDIATE_SNAPSHOTS_MS: i64 = 1_000;
-/// How far the clock of a reader may be behind, if it selects a snapshot by the start of its query.
-const CLOCK_SKEW_MS: i64 = 1_000;
+/// How far the clock of a reader may be behind, if it selects a snapshot by the start of its query. `carnax doctor`
+/// allows as much.
+const CLOCK_SKEW_MS: i64 = 5_000;
 
 /// The times of a commit.
 #[derive(Debug, Clone, Copy)]

@@ -24,7 +24,7 @@ fn a_snapshot_has_the_time_of_its_last_change_unless_a_running_query_needs_it() 
     };
     assert_eq!(times(None), [8_000, 18_000, 30_000, 38_000]);
     assert_eq!(times(Some(37_000)), [8_000, 18_000, 30_000, 37_000]);
-    assert_eq!(times(Some(25_000)), [8_000, 18_000, 25_000, 35_001]);
+    assert_eq!(times(Some(25_000)), [8_000, 18_000, 25_000, 31_001]);
 }
 
 #[test]
