@@ -36,7 +36,14 @@ class Connect:
         runtime = [str(jar) for jar in sorted(jvm.CLIENTS.glob("3.9/*.jar")) if not jar.name.startswith(("debezium", "postgresql"))]
         jars = ":".join([f"{jvm.CLIENTS}/debezium/*", *runtime, f"{jvm.CLIENTS}/converters/*"])
         settings = jvm.properties(cluster.folder / "connect.properties", worker)
-        options = ["-Xmx1g", "-Xmn200m", "-Dlog4j2.level=WARN", "-XX:MaxJavaStackTraceDepth=8", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
+        options = [
+            "-Xmx1g",
+            "-Xmn200m",
+            "-Dlog4j2.level=WARN",
+            "-XX:MaxJavaStackTraceDepth=8",
+            "-XX:+UnlockDiagnosticVMOptions",
+            "-XX:-BytecodeVerificationRemote",
+        ]
         self.process = jvm.start(cluster, "connect", *options, "-cp", jars, "org.apache.kafka.connect.cli.ConnectStandalone", settings)
 
     def call(self, method: str, path: str, body: object = None) -> Any:

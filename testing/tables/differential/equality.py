@@ -14,6 +14,8 @@ from differential.values import DAY_US, Approximate, Bits, Bson, Clock, Day, Des
 EXACT = decimal.Context(prec=decimal.MAX_PREC, rounding=decimal.ROUND_HALF_UP)
 # What a decimal column keeps at least, if the source's type does not fit 38 digits.
 FRACTION_DIGITS_MIN, WHOLE_DIGITS_MIN = 6, 18
+# As Debezium spells them.
+SPECIAL_DECIMALS: dict[object, str] = {"POSITIVE_INFINITY": "Infinity", "NEGATIVE_INFINITY": "-Infinity"}
 
 
 def is_equal(expected: Any, actual: Any, may_differ_in_type: bool) -> bool:
@@ -89,7 +91,7 @@ def is_converted(expected: Any, actual: Any) -> bool:
         case float(), Decimal() | int() | str():
             return is_same(expected, float(actual)) or (isinstance(actual, Decimal) and is_same(Unscaled(Decimal(repr(expected))), actual))
         case int() | Decimal() | Unscaled(), int() | Decimal() | str():
-            return is_same(Decimal(expected) if isinstance(expected, int) else expected, Decimal(actual))
+            return is_same(Decimal(expected) if isinstance(expected, int) else expected, Decimal(SPECIAL_DECIMALS.get(actual, actual)))
     return False
 
 

@@ -1,6 +1,7 @@
 """Compares a table with its database, and decides which differences Carnax has reported."""
 
 import collections
+import time
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,6 +12,7 @@ from differential import equality, guide, values
 from differential.source import NUMBER, Seed
 from differential.values import Row
 from engines import quoted
+from harness.waiting import DEADLINE_SECONDS
 
 # The doubts about single values. They are right in any seed that has such a value.
 VALUE_DOUBTS = {"failed_values": equality.is_out_of_range, "invalid_values": equality.destroyed}
@@ -22,6 +24,15 @@ class Difference:
     column: str | None
     text: str
     is_surplus_row: bool = False
+
+
+@dataclass(frozen=True)
+class Reading:
+    """The rows or the error of a query, and the condition of the table after it."""
+
+    rows: list[Row] | str
+    state: str
+    causes: list[Any]
 
 
 @dataclass
@@ -37,34 +48,41 @@ class Judge:
     def __init__(self, deployment: Deployment) -> None:
         self.deployment, self.tally = deployment, Tally()
         # A stopped table fails for good.
-        deployment.duckdb.connection.execute("SET http_retries = 0")
+        deployment.duckdb.connection.execute("SET GLOBAL http_retries = 0")
 
-    def read(self, seed: Seed) -> tuple[list[Row] | str, Any]:
-        """Returns the rows or the error of a query, and then the condition of the table."""
-        rows: list[Row] | str
-        try:
-            rows = values.rows_of(self.deployment.duckdb.connection.execute(f"FROM carnax.topics.{quoted(seed.topic)}").to_arrow_table())
-        except duckdb.Error as error:
-            rows = str(error)
-        # Version 0.4 reports nothing.
-        return rows, self.deployment.describe(seed.topic).get("condition", {"state": "complete", "causes": []})
+    def read(self, seed: Seed) -> Reading:
+        deadline = time.monotonic() + DEADLINE_SECONDS
+        while True:
+            rows: list[Row] | str
+            try:
+                with self.deployment.duckdb.connection.cursor() as cursor:
+                    rows = values.rows_of(cursor.execute(f"FROM carnax.topics.{quoted(seed.topic)}").to_arrow_table())
+            except duckdb.Error as error:
+                rows = str(error)
+            # Version 0.4 reports nothing.
+            condition = self.deployment.describe(seed.topic).get("condition", {"state": "complete", "causes": []})
+            # On a busy machine, an export can take longer than a query waits.
+            is_late = isinstance(rows, str) and "503" in rows.replace(seed.topic, "") and condition["state"] != "stopped"
+            if not is_late or time.monotonic() > deadline:
+                return Reading(rows, condition["state"], condition["causes"])
 
-    def check(self, seed: Seed, phase: str, must_be_complete: bool, allows_value_doubts: bool = True) -> None:
-        expected, (actual, condition) = seed.rows(), self.read(seed)
+    def check(self, seed: Seed, reading: Reading, phase: str, must_be_complete: bool, allows_value_doubts: bool = True) -> None:
+        expected, actual = seed.rows(), reading.rows
         self.tally.comparisons += 1
         problems = []
-        for cause in condition["causes"]:
+        for cause in reading.causes:
             is_justified = any(VALUE_DOUBTS[cause["kind"]](row.get(cause["column"])) for row in expected) if cause["kind"] in VALUE_DOUBTS else False
-            self.note(seed, f"reported as {condition['state']}: {cause['kind']}{' (out of range)' * is_justified}")
+            self.note(seed, f"reported as {reading.state}: {cause['kind']}{' (out of range)' * is_justified}")
             if must_be_complete and not (is_justified and allows_value_doubts):
                 problems.append(f"needless report: {cause}")
         if isinstance(actual, str):
-            problems += [] if condition["state"] == "stopped" else [f"query failed: {actual}"]
+            problems += [] if reading.state == "stopped" else [f"query failed: {actual}"]
         else:
-            doubted = {cause.get("column") for cause in condition["causes"] if cause["kind"] not in VALUE_DOUBTS}
-            failing = {cause["column"] for cause in condition["causes"] if cause["kind"] in VALUE_DOUBTS}
+            doubted = {cause.get("column") for cause in reading.causes if cause["kind"] not in [*VALUE_DOUBTS, "stale_rows"]}
+            has_stale_rows = any(cause["kind"] == "stale_rows" for cause in reading.causes)
+            failing = {cause["column"] for cause in reading.causes if cause["kind"] in VALUE_DOUBTS}
             for difference in self.differences(seed, expected, actual, failing):
-                if None in doubted or difference.column in doubted:
+                if None in doubted or difference.column in doubted or (difference.is_surplus_row and has_stale_rows):
                     self.note(seed, "differed where reported")
                 elif words := seed.unseen.deletes if difference.is_surplus_row else seed.unseen.columns.get(difference.column or ""):
                     self.excuse(seed, "differed without an event", words)

@@ -3,14 +3,18 @@
 import subprocess
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 from deployment import Deployment
 from differential import equality
 from differential.connect import Connect
-from differential.judge import Judge
+from differential.judge import Judge, Reading
 from differential.source import EMPTY_SNAPSHOT, NUMBER, Seed, Source, Unseen
 from harness.servers import TOKEN
 from harness.waiting import DEADLINE_SECONDS, wait_for
+
+Result = TypeVar("Result")
 
 
 class Run:
@@ -44,8 +48,8 @@ class Run:
         self.change()
         self.compare("third changes", lambda seed: seed.is_steady and seed.has_key)
         self.repair()
+        self.compare("repair", lambda seed: True, allows_value_doubts=False)
         for seed in self.seeds:
-            self.judge.check(seed, "repair", must_be_complete=True, allows_value_doubts=False)
             self.write(seed, may_hide=False)
         self.compare("changes after the repair", lambda seed: True)
 
@@ -90,24 +94,22 @@ class Run:
 
     def repair(self) -> None:
         """Does what each report advises. The user knows of the changes without events, and repairs those tables too."""
-        causes = {seed: self.judge.read(seed)[1]["causes"] for seed in self.seeds}
-        chosen = [
-            seed
-            for seed in self.seeds
-            if seed.unseen != Unseen() or not seed.has_key or any("table repair" in cause["repair"] for cause in causes[seed])
-        ]
+        readings = in_parallel(self.judge.read, self.seeds)
+        advised = [seed for seed in self.seeds if any("table repair" in cause["repair"] for cause in readings[seed].causes)]
+        chosen = [seed for seed in self.seeds if seed in advised or seed.unseen != Unseen() or not seed.has_key]
         for seed in chosen:
             seed.prepare_repair()
-            self.command(seed, f"carnax table repair {seed.topic} --begin")
+        in_parallel(lambda seed: self.command(seed, f"carnax table repair {seed.topic} --begin"), chosen)
         self.snapshot(chosen)
+        in_parallel(lambda seed: self.command(seed, f"carnax table repair {seed.topic} --allow-empty"), chosen)
         for seed in chosen:
-            self.command(seed, f"carnax table repair {seed.topic} --allow-empty")
             self.judge.note(seed, "repaired with a snapshot")
             seed.note_event()
             seed.unseen = Unseen()
+        readings |= in_parallel(self.judge.read, chosen)
         for seed in self.seeds:
-            self.repair_values(seed, self.judge.read(seed)[1]["causes"] if seed in chosen else causes[seed])
-        self.catch_up()
+            self.delete_invalid_values(seed, readings[seed])
+        in_parallel(lambda seed: self.recover_failed_values(seed, readings[seed]), self.seeds)
 
     def snapshot(self, seeds: list[Seed]) -> None:
         """The connector streams no changes during a blocking snapshot. So once that has begun, the next mark arrives after its end."""
@@ -121,13 +123,14 @@ class Run:
         wait_for("start of the snapshot", lambda: copied_marks() > before, seconds=self.deadline)
         self.catch_up()
 
-    def repair_values(self, seed: Seed, causes: list[dict[str, str]]) -> None:
-        for cause in causes:
-            if cause["kind"] == "invalid_values" and (
-                numbers := [row[NUMBER] for row in seed.rows() if equality.destroyed(row.get(cause["column"]))]
-            ):
-                seed.delete(numbers)
-        if failed := [cause for cause in causes if cause["kind"] == "failed_values"]:
+    def delete_invalid_values(self, seed: Seed, reading: Reading) -> None:
+        columns = [cause["column"] for cause in reading.causes if cause["kind"] == "invalid_values"]
+        if columns and (numbers := [row[NUMBER] for row in seed.rows() if equality.destroyed([row.get(column) for column in columns])]):
+            seed.delete(numbers)
+
+    def recover_failed_values(self, seed: Seed, reading: Reading) -> None:
+        """The causes of a table have the same command."""
+        if failed := [cause for cause in reading.causes if cause["kind"] == "failed_values"]:
             self.command(seed, failed[0]["repair"])
             self.judge.note(seed, "repaired with a rewrite")
             seed.retyped |= {cause["column"] for cause in failed}
@@ -152,9 +155,14 @@ class Run:
 
         wait_for("events of Debezium", has_arrived, seconds=self.deadline)
 
-    def compare(self, phase: str, must_be_complete: Callable[[Seed], bool], share: float = 1.0) -> None:
+    def compare(self, phase: str, must_be_complete: Callable[[Seed], bool], share: float = 1.0, allows_value_doubts: bool = True) -> None:
         """A query starts an export. Some tables are left out, so that their next export spans several phases."""
         self.catch_up()
-        for seed in self.seeds:
-            if seed.rng.random() < share:
-                self.judge.check(seed, phase, must_be_complete(seed))
+        for seed, reading in in_parallel(self.judge.read, [seed for seed in self.seeds if seed.rng.random() < share]).items():
+            self.judge.check(seed, reading, phase, must_be_complete(seed), allows_value_doubts)
+
+
+def in_parallel(action: Callable[[Seed], Result], seeds: list[Seed]) -> dict[Seed, Result]:
+    """For requests to Carnax, which mostly wait."""
+    with ThreadPoolExecutor(4) as threads:
+        return dict(zip(seeds, threads.map(action, seeds), strict=True))

@@ -137,6 +137,8 @@ def array(item: Kind) -> Kind:
     def parse_item(text: str) -> Any:
         if item.sql == "time" and re.search(r"^24|\.\d{4}", text):
             return Destroyed("microseconds and `24:00` in arrays of `time`")
+        if item.sql == "timestamp" and parse_day(text).days < parse_day("1582-10-15").days and text != "-infinity":
+            return Destroyed("times before 15 October 1582 in arrays of `timestamp`")
         return OLD_DATE if item.family == "time" and is_old(text) else item.parse(text)
 
     return Kind(f"{item.sql}[]", draw, parse, f"array of {item.family}", draw_large=draw_large)
