@@ -42,7 +42,7 @@ prerequisites() {
     external-tests) echo installation build ;;
     suites) echo installation; [[ -n ${CARNAX_BIN_DIR:-} ]] || echo build ;;
     typescript | sdks | jobs | installs | released-programs) echo typescript-build ;;
-    kafka | benchmark) echo kafka-clients ;;
+    kafka | cdc | benchmark) echo kafka-clients ;;
     serverless) ! is_long || echo typescript-build ;;
     identity | mirrors) ! is_long || echo kafka-clients ;;
   esac

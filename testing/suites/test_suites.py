@@ -46,6 +46,13 @@ def test_tables(case: str) -> None:
     run("testing/tables/run.sh", *case.split())
 
 
+@cases("--databases postgres --seeds 0-9", long=["--engines"])
+def test_cdc(case: str) -> None:
+    """Compares tables with PostgreSQL through Debezium; with --long, 300 seeds, also on MySQL and MongoDB, and in Spark and Trino."""
+    need_modules(*QUERY_ENGINES, "psycopg")
+    run("testing/tables/differential.sh", *case.split())
+
+
 # Version 0.1 has no Kafka protocol.
 @cases(VERSIONS[-1], long=VERSIONS[1:-1])
 def test_kafka_upgrades(case: str) -> None:
