@@ -138,6 +138,12 @@ fn explain_table(topic: &str, config: &[(String, String)]) {
     let Some((_, mode)) = config.iter().rfind(|(name, _)| name == "table.mode") else { return };
     message(&if mode.eq_ignore_ascii_case("off") {
         format!("note: a paused table keeps its rows; `carnax table drop {topic}` erases them")
+    } else if mode.eq_ignore_ascii_case("cdc") {
+        // A rebuild would remove current rows.
+        format!(
+            "note: rows of the table outlive deleted and expired records; `carnax topic erase {topic}` erases keys\n\
+             `carnax table describe {topic}` shows how to query the table"
+        )
     } else {
         format!(
             "note: rows of the table outlive deleted and expired records; `carnax table rebuild {topic}` erases them\n\

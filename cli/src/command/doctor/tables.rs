@@ -15,6 +15,7 @@ pub(super) async fn check(admin: &Admin, findings: &mut Findings<'_>) -> anyhow:
     tables.retain(|table| {
         table.summary.mode != "off" && table.state.as_ref().is_some_and(|state| state != "complete")
     });
+    tables.sort_by_key(|table| table.state.as_deref() != Some("stopped"));
     for table in tables.iter().take(TABLES_MAX) {
         let topic = table.summary.topic.as_str();
         let Some(condition) = admin.inspect_table(topic).await.ok().and_then(|table| table.condition) else {

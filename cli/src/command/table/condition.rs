@@ -6,7 +6,7 @@ use crate::output::printable;
 
 /// The lines of `table describe`.
 pub(super) fn lines(condition: &TableCondition) -> Vec<String> {
-    let mut lines = vec![format!("  condition: {}", condition.state)];
+    let mut lines = vec![format!("  condition: {}, as of the last export", condition.state)];
     // Causes with the same repair are listed above it.
     for causes in condition.causes.chunk_by(|first, second| first.repair == second.repair) {
         lines.extend(causes.iter().map(|cause| format!("    {}", sentence(cause))));
@@ -18,7 +18,7 @@ pub(super) fn lines(condition: &TableCondition) -> Vec<String> {
 
 pub(crate) fn sentence(cause: &TableCause) -> String {
     let column = cause.column.as_ref().map(|column| format!("column {column}: ")).unwrap_or_default();
-    printable(&format!("{column}{}", cause.message))
+    printable(&format!("{column}{} ({})", cause.message, cause.kind))
 }
 
 /// `None` if no column has any.
