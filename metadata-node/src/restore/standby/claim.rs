@@ -13,6 +13,7 @@ use super::error::StandbyError;
 use super::lease::Lease;
 use super::lineage::{self, Remains};
 use super::request::requested_fence;
+use super::settings::FollowSettings;
 use super::{Bucket, Standby};
 use crate::restore::fence;
 use crate::tasks::backup::heartbeat::Heartbeat;
@@ -25,7 +26,7 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn claim(
     standby: &Standby,
     primary: &Bucket,
-    discard_tail: bool,
+    settings: &FollowSettings,
 ) -> Result<Lease, StandbyError> {
     let (own, other) = (format!("{}/", standby.bucket.location()), format!("{}/", primary.location()));
     // The same name at another endpoint is another bucket.
@@ -35,9 +36,15 @@ pub(super) async fn claim(
     let store = &*standby.bucket.store;
     let url = primary.url.to_string();
     let found = Document::read(store).await?;
-    if found.as_ref().is_some_and(|(document, _)| document.promotion().is_none()) {
+    if let Some((document, _)) = found.as_ref().filter(|(document, _)| document.promotion().is_none()) {
+        // A process with wrong options must not displace a follower that works.
+        let is_abandoned = standby.clock.wall().since(document.updated) >= settings.silence();
+        match lineage::of_primary(primary).await {
+            Ok(lineage) => lineage::check_descent(&lineage, document.following)?,
+            Err(_) if is_abandoned && document.primary == url => {}
+            Err(error) => return Err(error),
+        }
         let follow = |document: &mut Document| {
-            document.primary.clone_from(&url);
             if document.stage == Stage::Following { Ok(()) } else { Err(StandbyError::Replaced) }
         };
         return Lease::take(standby, &follow).await;
@@ -51,10 +58,14 @@ pub(super) async fn claim(
     match fence::read::<IncarnationDocument>(store, INCARNATION).await?.map(|(own, _)| lineage::current(&own))
     {
         Some(former) if lineage.former.contains(&former) => {
-            check_former_primary(standby, primary, former, discard_tail).await?;
+            check_former_primary(standby, primary, former, settings.discard_tail).await?;
         }
         _ if was_promoted => return Err(StandbyError::Promoted),
-        _ => check_empty(standby).await?,
+        Some(_) => {
+            lineage::check_not_exchanged(primary).await?;
+            check_empty(standby).await?;
+        }
+        None => check_empty(standby).await?,
     }
     let now = standby.clock.wall();
     let document = Document {

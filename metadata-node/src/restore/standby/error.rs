@@ -13,7 +13,7 @@ use crate::tasks::backup::VaultError;
 #[derive(Debug, thiserror::Error)]
 pub enum StandbyError {
     #[error(
-        "no standby in this bucket: check --object-store, or start `carnax-metadata-node standby follow`"
+        "no standby in this bucket: --object-store must be the standby's bucket and not the primary's, and `standby follow` must have started"
     )]
     NoStandby,
     #[error("no cluster in the primary's bucket: check --primary")]
@@ -34,6 +34,10 @@ pub enum StandbyError {
     Vanished(String),
     #[error("--object-store and --primary overlap: the standby needs a bucket or prefix of its own")]
     Overlap,
+    #[error("--primary is the bucket of a standby: are --primary and --object-store exchanged?")]
+    Exchanged,
+    #[error("--dir is not empty: the first node of the promoted cluster needs a new folder")]
+    FolderInUse,
     #[error(
         "the bucket is neither empty nor that of a former primary: check --object-store, or choose a new prefix"
     )]
@@ -97,6 +101,7 @@ impl StandbyError {
         matches!(
             self,
             Self::Overlap
+                | Self::Exchanged
                 | Self::NotEmpty
                 | Self::Unfit(_)
                 | Self::OtherLocation(_)

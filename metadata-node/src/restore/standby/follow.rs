@@ -22,8 +22,6 @@ use crate::metrics::standby::Metrics;
 
 /// The longest pause after failures, in intervals.
 const PAUSE_INTERVALS_MAX: u32 = 8;
-/// A follower that has not reported for this many intervals is replaced by one that waits.
-const SILENCE_INTERVALS: u32 = 60;
 /// The intervals between two reads of a follower that waits.
 const WAIT_INTERVALS: u32 = 2;
 
@@ -64,7 +62,7 @@ async fn run(
     published: &watch::Sender<Option<Document>>,
 ) -> StandbyError {
     loop {
-        let error = match claim(&route.standby, &route.primary, settings.discard_tail).await {
+        let error = match claim(&route.standby, &route.primary, settings).await {
             Ok(mut lease) => {
                 tracing::info!(primary = %route.primary.url, "following");
                 lease.publish_to(published.clone());
@@ -78,8 +76,11 @@ async fn run(
         }
         if !matches!(error, StandbyError::Replaced) {
             note_failure(route, error);
+            if let Ok(Some((document, _))) = Document::read(&*route.standby.bucket.store).await {
+                published.send_replace(Some(document));
+            }
             sleep(settings.interval * WAIT_INTERVALS).await;
-        } else if !wait_for_turn(route, settings.interval, published).await {
+        } else if !wait_for_turn(route, settings, published).await {
             return StandbyError::Promoted;
         }
     }
@@ -124,7 +125,7 @@ async fn run_rounds(route: &Route, mut follower: Follower, interval: Duration) -
 /// Waits until no other process works on the standby. Returns false if it was promoted.
 async fn wait_for_turn(
     route: &Route,
-    interval: Duration,
+    settings: &FollowSettings,
     published: &watch::Sender<Option<Document>>,
 ) -> bool {
     tracing::info!("another follower or a promotion has the standby, waiting");
@@ -136,7 +137,7 @@ async fn wait_for_turn(
                 if published.send_replace(Some(document.clone())).as_ref() != Some(&document) {
                     changed = Instant::now();
                 }
-                let is_free = document.owner.is_none() || changed.elapsed() >= interval * SILENCE_INTERVALS;
+                let is_free = document.owner.is_none() || changed.elapsed() >= settings.silence();
                 match document.stage {
                     Stage::Promoted(_) => return false,
                     Stage::Following if is_free => return true,
@@ -145,7 +146,7 @@ async fn wait_for_turn(
             }
             Err(error) => drop(note_failure(route, error)),
         }
-        sleep(interval * WAIT_INTERVALS).await;
+        sleep(settings.interval * WAIT_INTERVALS).await;
     }
 }
 

@@ -146,9 +146,7 @@ impl Follower {
         let lineage = lineage::of_primary(primary).await?;
         let (own, newest) = (self.lease.document().following, lineage::current(&lineage));
         if own != newest {
-            if !lineage.former.contains(&own) {
-                return Err(StandbyError::OtherCluster { own: own.cluster, found: newest.cluster });
-            }
+            lineage::check_descent(&lineage, own)?;
             if self.position.is_some()
                 && lineage::vault(primary, newest).inventory().await?.holdings.end() == LogIndex(0)
             {
@@ -175,6 +173,7 @@ impl Follower {
             let incarnation = fence::read::<IncarnationDocument>(store, INCARNATION).await?;
             let replaced =
                 fence::read::<BootstrapDocument>(store, BOOTSTRAP).await?.map(|(_, version)| version);
+            self.lease.note(|document| document.primary = primary.url.to_string());
             self.lease.write().await?;
             if incarnation.as_ref().is_none_or(|(found, _)| *found != lineage) {
                 let document = bootstrap::restored_document(

@@ -40,6 +40,18 @@ pub(super) async fn of_primary(primary: &Bucket) -> Result<IncarnationDocument, 
     Ok(fence::read(&*primary.store, INCARNATION).await?.ok_or(StandbyError::NoPrimary)?.0)
 }
 
+/// Fails unless the primary is the cluster `own`, or has replaced it.
+pub(super) fn check_descent(primary: &IncarnationDocument, own: Former) -> Result<(), StandbyError> {
+    if current(primary) == own || primary.former.contains(&own) {
+        return Ok(());
+    }
+    Err(StandbyError::OtherCluster { own: own.cluster, found: primary.cluster })
+}
+
+pub(super) async fn check_not_exchanged(primary: &Bucket) -> Result<(), StandbyError> {
+    if fence::is_standby(&*primary.store).await? { Err(StandbyError::Exchanged) } else { Ok(()) }
+}
+
 /// Fails unless the primary has everything that remains of its predecessor `former`.
 pub(super) async fn check_no_tail(
     primary: &Bucket,

@@ -29,8 +29,8 @@ use super::sweep::delete_unused;
 use super::{Bucket, Standby};
 use crate::metrics::standby::Metrics;
 use crate::restore::{
-    Promoted, Restore, RestoreComponents, RestoreError, RestoreOptions, RestoreSettings, Restored,
-    check_sound, fence, load_newest,
+    Promoted, Restore, RestoreComponents, RestoreOptions, RestoreSettings, Restored, check_sound, fence,
+    load_newest,
 };
 use crate::startup::identity::Disk;
 use crate::tasks::backup::list_each;
@@ -55,7 +55,7 @@ pub async fn promote(
     let can_restore = disk.can_restore()?;
     let begin = |document: &mut Document| match document.stage {
         Stage::Promoted(_) if !is_unfinished => Err(StandbyError::Promoted),
-        _ if !can_restore => Err(RestoreError::NotEmpty.into()),
+        _ if !can_restore => Err(StandbyError::FolderInUse),
         Stage::Promoted(_) => Ok(()),
         _ if document.progress.is_none() => Err(StandbyError::NoState),
         _ if primary.is_none() && !settings.force => Err(StandbyError::NeedsPrimary),
@@ -67,7 +67,7 @@ pub async fn promote(
     let mut lease = Lease::take(standby, &begin).await?;
     let decided = lease.document().promotion();
     if !disk.begin_restore()? {
-        return Err(RestoreError::NotEmpty.into());
+        return Err(StandbyError::FolderInUse);
     }
     let route = primary.filter(|_| decided.is_none() && !settings.force);
     let route = route.map(|primary| Route {

@@ -19,6 +19,7 @@ use crate::tasks::backup::heartbeat::FenceRequest;
 /// # Errors
 /// `Promoted` if it is too late.
 pub async fn cancel(standby: &Standby, primary: &Bucket, force: bool) -> Result<bool, StandbyError> {
+    lineage::check_not_exchanged(primary).await?;
     let cluster = lineage::of_primary(primary).await?.cluster;
     // Read first: a promotion that takes the standby later writes a new request, which this swap cannot replace.
     let (request, version) = requested_fence(primary, cluster).await?;

@@ -7,6 +7,7 @@ use clap::Args;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
+const SILENCE_INTERVALS: u32 = 60;
 
 /// The settings of `carnax-metadata-node standby follow`.
 #[derive(Debug, Clone, Args)]
@@ -18,6 +19,13 @@ pub struct FollowSettings {
     /// Delete what a former primary in this bucket has acknowledged, but the current primary lacks.
     #[arg(long)]
     pub discard_tail: bool,
+}
+
+impl FollowSettings {
+    /// A follower that has not reported for this long is replaced by one that waits.
+    pub(super) fn silence(&self) -> Duration {
+        self.interval * SILENCE_INTERVALS
+    }
 }
 
 /// The settings of `carnax-metadata-node standby promote`.

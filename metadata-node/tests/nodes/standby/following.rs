@@ -5,7 +5,7 @@ use std::time::Duration;
 use carnax_core::id::{Incarnation, PartitionIndex};
 use carnax_core::object_key::SnapshotKey;
 use carnax_core::offset::Offset;
-use carnax_metadata_node::standby::{StandbyError, status};
+use carnax_metadata_node::standby::{StandbyError, cancel, status};
 use carnax_metadata_node::{BackupSettings, RestoreError, RestoreOptions, Restored};
 use carnax_object_store::{FaultRates, ObjectStore, Verb};
 use carnax_rpc::{AlterTopic, DeadObjects, FindDead, ForgetDead, TopicRef, TrimPartition};
@@ -220,7 +220,14 @@ async fn a_primary_that_is_restored_without_some_records_is_followed_and_another
     let other = start_primary(1).await;
     let refused = ended(Link::new(&other, &west).follow()).await;
     assert!(matches!(refused, Err(StandbyError::OtherCluster { .. })), "{refused:?}");
-    link.wait("the cause", |status| status.problem.is_some()).await;
+    let unchanged = status(&link.standby).await.unwrap();
+    assert_eq!(unchanged.primary, link.primary.url.to_string());
+    assert!(unchanged.problem.is_none_or(|text| !text.contains("descend")), "it must not take the standby");
+    let exchanged = Link::new(&west, &east.cluster);
+    let refused = ended(exchanged.follow()).await;
+    assert!(matches!(refused, Err(StandbyError::Exchanged)), "{refused:?}");
+    let refused = cancel(&exchanged.standby, &exchanged.primary, true).await;
+    assert!(matches!(refused, Err(StandbyError::Exchanged)), "{refused:?}");
     let refused = ended(Link::new(&east.cluster, &other).follow_with(true)).await;
     assert!(matches!(refused, Err(StandbyError::NotEmpty)), "{refused:?}");
 }
