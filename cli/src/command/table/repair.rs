@@ -58,7 +58,7 @@ impl Repair {
             true => {
                 format!("repairing table {topic}: workers continue; see `carnax table describe {topic}`\n")
             }
-            false => format!("repaired table {topic}: removed {removed_rows} rows, {rows} remain\n"),
+            false => format!("repaired table {topic}: rows: {rows}, outdated rows removed: {removed_rows}\n"),
         })?;
         Ok(())
     }

@@ -3,12 +3,14 @@
 //! An event that sets a mark or truncates one of several source tables starts an export. So all rows below the mark are in
 //! the stored files, where a [`Review`] finds them.
 
+mod duplicates;
 mod migration;
 mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::duplicates::Duplicates;
 use self::snapshots::starts_snapshot;
 use super::event::Event;
 use super::index::KeyHash;
@@ -61,6 +63,7 @@ pub struct Capture {
     expected: BTreeMap<KeyHash, Arc<str>>,
     /// The shape of the last event that becomes no row, and is therefore not surveyed.
     unsurveyed: Option<Arc<EventShape>>,
+    duplicates: Duplicates,
     needs_review: bool,
 }
 
@@ -105,6 +108,7 @@ impl Capture {
             truncated: BTreeSet::new(),
             expected: BTreeMap::new(),
             unsurveyed: None,
+            duplicates: Duplicates::default(),
             needs_review: false,
         }
     }
@@ -166,12 +170,12 @@ impl Capture {
         table.set_lineage(self.lineage);
     }
 
-    /// Notes the next event. `has_event` says whether the export has an earlier one of a key.
+    /// Notes the next event. `has_row` says whether the earlier ones of the export leave a row for a key, if they have it.
     pub(super) fn admit(
         &mut self,
         event: &Event,
         key: Option<KeyHash>,
-        has_event: impl Fn(&KeyHash) -> bool,
+        has_row: impl Fn(&KeyHash) -> Option<bool>,
     ) -> Result<Verdict, Refusal> {
         if is_below(&self.lineage.repaired, event.id.0, event.id.1) {
             self.pass(event);
@@ -197,10 +201,7 @@ impl Capture {
             verdict = self.truncate(&source, event);
         } else if verdict == Verdict::Apply {
             self.has_changes = true;
-            let expects_row = self.follow_change(&source, event, key, is_late);
-            if let Some(key) = key.filter(|key| expects_row && !has_event(key)) {
-                self.expected.insert(key, Arc::clone(&source));
-            }
+            self.follow_change(&source, event, key, is_late, has_row);
         }
         if event.has_event_time && !is_late {
             self.lineage.table(&source).latest = Some((event.id.0, event.time_us));
@@ -309,19 +310,26 @@ impl Capture {
             return Verdict::Skip;
         }
         self.expected.clear();
+        self.duplicates = Duplicates::default();
         (self.stored_rows, self.has_changes, self.lineage.is_adopted) = (0, false, false);
         Verdict::Apply
     }
 
-    /// Returns whether a key without a row would show that the topic lacks a snapshot.
-    fn follow_change(&mut self, source: &str, event: &Event, key: Option<KeyHash>, is_late: bool) -> bool {
+    fn follow_change(
+        &mut self,
+        source: &Arc<str>,
+        event: &Event,
+        key: Option<KeyHash>,
+        is_late: bool,
+        has_row: impl Fn(&KeyHash) -> Option<bool>,
+    ) {
         let action = event.facts.map(|facts| facts.action);
         // Rows without their envelope do not show whether they are from a snapshot.
         if action == Some(Action::Reread) || action.is_none() && event.operation == Operation::Upsert {
             self.note_snapshot(source, event);
         }
         if self.is_superseded(event) {
-            return false;
+            return;
         }
         let Lineage { has_erasure, repair, repaired, .. } = &self.lineage;
         let may_lack_rows =
@@ -334,7 +342,7 @@ impl Capture {
         let is_repeated = !is_late && is_repeated(table, event);
         let Some(key) = key else {
             table.loss = table.loss.or(is_repeated.then_some(Loss::Repetition));
-            return false;
+            return;
         };
         if matches!(event.operation, Operation::Upsert | Operation::Delete) {
             table.outdated.remove(&key);
@@ -343,10 +351,18 @@ impl Capture {
         } else if action == Some(Action::Update) {
             table.loss = Some(Loss::Updates);
         }
-        matches!(
+        if is_repeated || is_late {
+            return;
+        }
+        let needs_row = matches!(
             (action, event.operation),
             (Some(Action::Update), Operation::Upsert) | (Some(Action::Delete), _)
-        ) && !(table.is_whole || table.loss.is_some() || may_lack_rows || is_repeated || is_late)
+        );
+        if needs_row && !(table.is_whole || table.loss.is_some() || may_lack_rows) && has_row(&key).is_none()
+        {
+            self.expected.insert(key, Arc::clone(source));
+        }
+        self.follow_duplicates(source, event, key, || has_row(&key));
     }
 
     fn has_rows(&self) -> bool {

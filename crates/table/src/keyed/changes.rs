@@ -50,7 +50,7 @@ impl Changes {
             None => KeyHash::in_partition(event.id.0, key),
         });
         if let Some(capture) = &mut self.capture {
-            match capture.admit(event, key, |key| self.newest.contains_key(key))? {
+            match capture.admit(event, key, |key| self.newest.get(key).map(Option::is_some))? {
                 Verdict::Apply => {}
                 Verdict::Skip => return Ok(true),
                 Verdict::Defer => return Ok(false),

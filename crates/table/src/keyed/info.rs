@@ -112,6 +112,13 @@ impl SourceInfo {
     }
 }
 
+impl Position {
+    /// In PostgreSQL's log, equal for the changes of one transaction.
+    pub(super) fn transaction(self) -> u64 {
+        self.0
+    }
+}
+
 /// A hash of the id that the connector had when it sent a record.
 pub(super) fn run(headers: &[(&[u8], Option<&[u8]>)]) -> Option<u64> {
     Some(short_hash(headers.iter().find(|(name, _)| *name == RUN_HEADER)?.1?))

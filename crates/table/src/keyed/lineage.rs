@@ -124,6 +124,7 @@ pub(super) enum Loss {
     Records,
     Snapshot,
     Key,
+    Duplicates,
     Repetition,
     Updates,
 }

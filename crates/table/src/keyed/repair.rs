@@ -183,6 +183,10 @@ impl Loss {
                 "the source changed a row that the table never had, so the topic lacks a snapshot",
             ),
             Self::Key => ("changed_key", "the key of the source has changed, so changes may miss their rows"),
+            Self::Duplicates => (
+                "duplicate_keys",
+                "a transaction had two rows with one key, as a deferrable key allows, so rows may be missing",
+            ),
             Self::Repetition => (
                 "repeated_inserts",
                 "the connector repeated inserts of a source table without a key, so rows may be duplicates",

@@ -26,7 +26,7 @@ impl Tables {
     /// Takes a step, and returns the newest version. Workers continue to remove rows where the time ends.
     ///
     /// # Errors
-    /// `conflict` if the table is paused or has another mode, or if its snapshot is missing or unfinished;
+    /// `conflict` if the table is paused, is stopped or has another mode, or if its snapshot is missing or unfinished;
     /// `feature_level_too_low`, and the errors of an export.
     pub fn repair<'a>(
         &'a self,
@@ -45,7 +45,8 @@ impl Tables {
             }
             let end = end_of_wait(deadline);
             // These steps judge the events up to the request.
-            if step != RepairStep::Begin && self.catch_up(&first, Some(end)).await?.is_none() {
+            if step != RepairStep::Begin && self.catch_up(&first, Some(end)).await.map_err(stopped)?.is_none()
+            {
                 let detail = format!(
                     "table {name} is not current yet; retry when `carnax table list` shows no backlog"
                 );
@@ -106,5 +107,13 @@ impl Tables {
         let _permit = self.turns.request_exports.acquire().await;
         while Box::pin(self.continue_review(plan, &is_late)).await? && !is_late() {}
         Ok(())
+    }
+}
+
+/// An export reports each stop as damage.
+fn stopped(problem: Problem) -> Problem {
+    match problem.code {
+        ErrorCode::DamagedBatch => Problem::new(ErrorCode::Conflict, problem.detail),
+        _ => problem,
     }
 }

@@ -37,6 +37,14 @@ impl Tables {
         capture: &mut Capture,
         found: &mut Vec<Found<'a>>,
     ) -> Result<(), Problem> {
+        for Found { run, rows } in &*found {
+            let suspects = Vec::from_iter(rows.iter().filter(|(_, key)| capture.may_be_duplicate(key)));
+            if !suspects.is_empty() {
+                let deleted = self.files.positions(stored.plan.table.id, stored.deletes, run.path()).await?;
+                let live = suspects.into_iter().filter(|(row, _)| !deleted.contains(*row));
+                live.for_each(|(_, key)| capture.note_duplicate(key));
+            }
+        }
         let keys = found.iter().flat_map(|found| &found.rows).map(|(_, key)| *key);
         let due = compute(|| capture.note_replaced(keys));
         if let Some(mut truncation) = capture.truncation() {

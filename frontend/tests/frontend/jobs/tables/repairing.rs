@@ -289,6 +289,26 @@ async fn a_topic_without_its_snapshot_is_reported_until_an_incremental_one_repai
 }
 
 #[tokio::test]
+async fn a_transaction_that_had_two_rows_with_one_key_is_reported() {
+    for (id, is_exported, doubts) in
+        [(3, true, ""), (2, true, "duplicate_keys"), (2, false, "duplicate_keys")]
+    {
+        let mut source = Connector::start("id:int32").await;
+        source.snapshot(&json!([[1], [2], [3]]));
+        if is_exported {
+            assert_eq!(source.doubts().await, "");
+        }
+        source.send("d", &json!([3]));
+        if is_exported {
+            assert_eq!(source.doubts().await, "");
+        }
+        source.send("c", &json!([id]));
+        source.send("d", &json!([id]));
+        assert_eq!(source.doubts().await, doubts);
+    }
+}
+
+#[tokio::test]
 async fn inserts_without_a_key_are_appended_and_a_repair_passes_a_stop() {
     let mut source = Connector::start("id:int32 a:int32").await;
     source.key = 0;
