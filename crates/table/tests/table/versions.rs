@@ -153,8 +153,8 @@ fn a_snapshot_starts_when_its_parent_may_lack_a_record() {
     (0..2).for_each(|_| bucket.commit(&Change::Expire { before_ms: 0 }));
     bucket.append(&log[2..]);
     assert_eq!(times(&bucket, 0), [0, 11_001, 19_001, 19_002, 41_001]);
-    assert_eq!(times(&bucket, GRACE_MS - 1), [19_002, 45_001]);
-    assert_eq!(times(&bucket, GRACE_MS), [45_001]);
+    assert_eq!(times(&bucket, GRACE_MS - 1), [19_002, 41_001]);
+    assert_eq!(times(&bucket, GRACE_MS), [41_001]);
     assert_eq!(bucket.table.committed_ms(), Some(bucket.now_ms));
     assert_eq!(times(bucket.restart().append(&log), 0), [0]);
 }
