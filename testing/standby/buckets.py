@@ -19,6 +19,7 @@ import pyarrow.parquet
 
 from harness.network import Loopback
 from harness.servers import Cluster
+from harness.waiting import wait_for
 
 READING = {"s3:GetObject", "s3:ListBucket"}
 # Otherwise, the S3 client may search the network for a region.
@@ -102,9 +103,13 @@ class Bucket:
         """The objects that contain a text."""
 
         def contains(path: str) -> bool:
-            with contextlib.suppress(FileNotFoundError):
-                return text.encode() in self.read(path)
-            return False
+            def read() -> list[bytes]:
+                with contextlib.suppress(FileNotFoundError):
+                    return [self.read(path)]
+                return [b""]
+
+            # A read fails if its object is replaced or deleted meanwhile.
+            return text.encode() in wait_for(f"read of {path}", read)[0]
 
         paths = [path for path in self.sizes() if folder in path]
         with ThreadPoolExecutor(8) as pool:
