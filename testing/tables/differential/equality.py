@@ -14,8 +14,13 @@ from differential.values import DAY_US, Approximate, Bits, Bson, Clock, Day, Des
 EXACT = decimal.Context(prec=decimal.MAX_PREC, rounding=decimal.ROUND_HALF_UP)
 # What a decimal column keeps at least, if the source's type does not fit 38 digits.
 FRACTION_DIGITS_MIN, WHOLE_DIGITS_MIN = 6, 18
-# As Debezium spells them.
-SPECIAL_DECIMALS: dict[object, str] = {"POSITIVE_INFINITY": "Infinity", "NEGATIVE_INFINITY": "-Infinity"}
+# A text column has Debezium's spellings of the infinities.
+SPELLINGS: dict[object, str] = {
+    "POSITIVE_INFINITY": "infinity",
+    "NEGATIVE_INFINITY": "-infinity",
+    "+292278994-08-16T23:00:00.000000Z": "infinity",
+    "+292269055-12-02T23:00:00.000000Z": "-infinity",
+}
 
 
 def is_equal(expected: Any, actual: Any, may_differ_in_type: bool) -> bool:
@@ -79,7 +84,7 @@ def is_converted(expected: Any, actual: Any) -> bool:
         case Day(), str():
             return expected == values.parse_day(actual)
         case Instant(_, has_zone), str():
-            return expected == values.parse_instant(actual, has_zone)
+            return expected == values.parse_instant(SPELLINGS.get(actual, actual), has_zone)
         case bytes(), str():
             return expected == base64.b64decode(actual)
         case Approximate(number), int() | Decimal() | str():
@@ -91,7 +96,7 @@ def is_converted(expected: Any, actual: Any) -> bool:
         case float(), Decimal() | int() | str():
             return is_same(expected, float(actual)) or (isinstance(actual, Decimal) and is_same(Unscaled(Decimal(repr(expected))), actual))
         case int() | Decimal() | Unscaled(), int() | Decimal() | str():
-            return is_same(Decimal(expected) if isinstance(expected, int) else expected, Decimal(SPECIAL_DECIMALS.get(actual, actual)))
+            return is_same(Decimal(expected) if isinstance(expected, int) else expected, Decimal(SPELLINGS.get(actual, actual)))
     return False
 
 

@@ -71,7 +71,8 @@ class Judge:
         self.tally.comparisons += 1
         problems = []
         for cause in reading.causes:
-            is_justified = any(VALUE_DOUBTS[cause["kind"]](row.get(cause["column"])) for row in expected) if cause["kind"] in VALUE_DOUBTS else False
+            name = (cause.get("column") or "").removeprefix("_decoded_key.")
+            is_justified = cause["kind"] in VALUE_DOUBTS and any(VALUE_DOUBTS[cause["kind"]](row.get(name)) for row in expected)
             self.note(seed, f"reported as {reading.state}: {cause['kind']}{' (out of range)' * is_justified}")
             if must_be_complete and not (is_justified and allows_value_doubts):
                 problems.append(f"needless report: {cause}")

@@ -16,6 +16,8 @@ from harness.servers import Cluster
 from harness.waiting import wait_for
 
 PARTITIONS = 3
+# Debezium has a placeholder for an unchanged large value of these arrays. It sends null for the others.
+MARKED_ARRAYS = {"text[]", "char(4)[]", "varchar(10)[]", "json[]", "jsonb[]", "bytea[]", "int[]", "bigint[]", "uuid[]"}
 
 
 class Postgres(Source):
@@ -86,6 +88,14 @@ class PostgresTable(Table):
             return self.source.connection.execute(statement).rowcount
         except (psycopg.DataError, psycopg.IntegrityError, psycopg.errors.CannotCoerce, psycopg.errors.FeatureNotSupported):
             return None
+
+    def change(self, statement: str) -> bool:
+        is_changed = super().change(statement)
+        if is_changed and statement.startswith("UPDATE") and self.has_large_values and not self.has_old_values:
+            for column in self.columns:
+                if column.kind.sql.endswith("[]") and column.kind.sql not in MARKED_ARRAYS:
+                    self.unseen.columns[column.name] = "large arrays and numbers that an update leaves unchanged"
+        return is_changed
 
     def quoted(self, name: str) -> str:
         return f'"{name}"'

@@ -120,7 +120,7 @@ def parse_interval(text: str) -> Interval | None:
     if not match:
         return None
     years, months, days, hours, minutes, seconds = map(Decimal, match.groups("0"))
-    return Interval(int(years * 12 + months), int(days), int((hours * 3600 + minutes * 60 + seconds) * 10**6))
+    return Interval(int(years * 12 + months), int(days), round((hours * 3600 + minutes * 60 + seconds) * 10**6))
 
 
 def rows_of(table: Any) -> list[Row]:
