@@ -84,9 +84,14 @@ pub enum StandbyError {
     )]
     Incomplete,
     #[error(
-        "this standby is already promoted; if that was interrupted, run `standby promote` again with the same folder"
+        "this standby is already promoted, and nothing is left to do: start the first node with the folder of that promotion. If \
+         that folder is lost, run `carnax-metadata-node restore` on this bucket"
     )]
     Promoted,
+    #[error(
+        "too late to cancel: this standby is already promoted. If that was interrupted, run `standby promote` again"
+    )]
+    TooLate,
     #[error("this standby is not promoted: `standby promote` fences the primary by itself")]
     NotPromoted,
     #[error("another follower, promotion or cancellation has taken over this standby")]

@@ -17,7 +17,7 @@ use crate::tasks::backup::heartbeat::FenceRequest;
 /// standby's bucket is not used. Returns whether the fence was requested.
 ///
 /// # Errors
-/// `Promoted` if it is too late.
+/// `TooLate` after the point of no return.
 pub async fn cancel(standby: &Standby, primary: &Bucket, force: bool) -> Result<bool, StandbyError> {
     lineage::check_not_exchanged(primary).await?;
     let cluster = lineage::of_primary(primary).await?.cluster;
@@ -31,7 +31,7 @@ pub async fn cancel(standby: &Standby, primary: &Bucket, force: bool) -> Result<
         let follow = |document: &mut Document| {
             let promotion = document.promotion();
             document.stage = Stage::Following;
-            promotion.map_or(Ok(()), |_| Err(StandbyError::Promoted))
+            promotion.map_or(Ok(()), |_| Err(StandbyError::TooLate))
         };
         match Lease::take(standby, &follow).await?.release().await {
             Ok(()) | Err(StandbyError::Replaced) => {}
