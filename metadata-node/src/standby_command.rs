@@ -75,7 +75,7 @@ pub(crate) enum Command {
     Cancel {
         #[command(flatten)]
         buckets: Buckets,
-        /// Open the fence without reading the standby, if that is lost. If it was promoted, both clusters accept writes.
+        /// Open the fence even if the standby's bucket is lost or unreachable. If it was promoted, both clusters accept writes.
         #[arg(long)]
         force: bool,
     },
@@ -133,7 +133,11 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
             let status = standby::status(&own.open().await?).await?;
             output.print(&status)?;
             anyhow::ensure!(status.complete, "the standby has no complete state");
-            let is_current = status.phase == Phase::Promoted || status.age_seconds <= age_max.as_secs();
+            let is_current = status.age_seconds <= age_max.as_secs();
+            anyhow::ensure!(
+                is_current || status.phase != Phase::Promoted,
+                "this bucket was promoted, and follows nothing"
+            );
             anyhow::ensure!(is_current, "the standby is older than {age_max:?} (--age-max)");
             Ok(())
         }

@@ -167,7 +167,7 @@ impl fmt::Display for Status {
         }
         if self.phase != Phase::Promoted {
             writeln!(f, "age         {} s", self.age_seconds)?;
-            writeln!(f, "lag         {} s", self.lag_seconds)?;
+            writeln!(f, "lag         {} s, according to the last report", self.lag_seconds)?;
         }
         if self.complete && !self.heartbeat {
             writeln!(

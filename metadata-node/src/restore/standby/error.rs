@@ -18,7 +18,9 @@ pub enum StandbyError {
     NoStandby,
     #[error("no cluster in the primary's bucket: check --primary")]
     NoPrimary,
-    #[error("the primary has no backup: it runs with --backup off, or has not written one yet")]
+    #[error(
+        "the primary has no backup: it runs with --backup off, has not written one yet, or has not started after a restore"
+    )]
     NoBackup,
     #[error("the primary has run with --backup off since log entry {0}: turn its backup on")]
     BackupOff(LogIndex),
@@ -49,12 +51,13 @@ pub enum StandbyError {
     )]
     OtherLocation(String),
     #[error(
-        "the primary's bucket has cluster {found}, which does not descend from the standby's cluster {own}: check --primary"
+        "the primary's bucket has cluster {found}, which does not descend from the standby's cluster {own}: check --primary, or follow into an empty prefix"
     )]
     OtherCluster { own: ClusterId, found: ClusterId },
     #[error(
         "this bucket may have a lost tail: changes of cluster {cluster} that the primary lacks{}. Nothing was changed. Follow into \
-         an empty prefix, or save them with `restore --into` and add --discard-tail",
+         an empty prefix, or save them with `restore --into` and run `standby follow --discard-tail`. If this is a standby, \
+         `standby promote --force` keeps them",
         .after.map(|after| format!(", after log entry {after}")).unwrap_or_default()
     )]
     LostTail { cluster: ClusterId, after: Option<LogIndex> },
@@ -89,7 +92,8 @@ pub enum StandbyError {
     )]
     Promoted,
     #[error(
-        "too late to cancel: this standby is already promoted. If that was interrupted, run `standby promote` again"
+        "too late to cancel: this standby is already promoted. If that was interrupted, run `standby promote` again. To \
+         return to the former primary, let it follow this bucket, and promote it"
     )]
     TooLate,
     #[error("this standby is not promoted: `standby promote` fences the primary by itself")]

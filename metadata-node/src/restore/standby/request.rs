@@ -14,7 +14,7 @@ use crate::restore::fence::{read, swap};
 use crate::tasks::backup::heartbeat::FenceRequest;
 
 /// Abandons a promotion: the follower continues, and the primary opens its fence at its next heartbeat. With `force`, the
-/// standby's bucket is not used. Returns whether the fence was requested.
+/// standby's bucket may be lost. Returns whether the fence was requested.
 ///
 /// # Errors
 /// `TooLate` after the point of no return.
@@ -27,16 +27,23 @@ pub async fn cancel(standby: &Standby, primary: &Bucket, force: bool) -> Result<
     if let Some(other) = request.as_ref().filter(|request| request.standby != standby.bucket.location()) {
         return Err(StandbyError::OtherStandby(other.standby.clone()));
     }
-    if !force {
-        let follow = |document: &mut Document| {
-            let promotion = document.promotion();
-            document.stage = Stage::Following;
-            promotion.map_or(Ok(()), |_| Err(StandbyError::TooLate))
-        };
-        match Lease::take(standby, &follow).await?.release().await {
+    let follow = |document: &mut Document| {
+        let promotion = document.promotion();
+        document.stage = Stage::Following;
+        promotion.map_or(Ok(()), |_| Err(StandbyError::TooLate))
+    };
+    match Lease::take(standby, &follow).await {
+        Ok(lease) => match lease.release().await {
             Ok(()) | Err(StandbyError::Replaced) => {}
             Err(error) => return Err(error),
+        },
+        Err(error @ (StandbyError::NoStandby | StandbyError::Restore(_))) if force => {
+            tracing::warn!(
+                error = error.described(),
+                "standby is unusable: if it was promoted, both clusters accept writes"
+            );
         }
+        Err(error) => return Err(error),
     }
     let Some(request) = request else { return Ok(false) };
     let fence = Fence { number: request.fence.number.saturating_add(1), is_closed: false };

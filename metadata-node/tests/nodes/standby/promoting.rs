@@ -45,7 +45,10 @@ async fn a_planned_promotion_and_the_way_back_lose_and_skip_nothing() {
     let report = link.promote(&west, |_| ()).await.unwrap();
     assert!(report.promotion.unwrap().planned && report.skipped.is_empty(), "{report}");
     assert!(matches!(link.promote(&west, |_| ()).await, Err(StandbyError::Promoted)));
-    assert!(matches!(standby::cancel(&link.standby, &link.primary, false).await, Err(StandbyError::TooLate)));
+    for force in [false, true] {
+        let refused = standby::cancel(&link.standby, &link.primary, force).await;
+        assert!(matches!(refused, Err(StandbyError::TooLate)), "{refused:?}");
+    }
     ended(link.follow()).await.unwrap();
 
     (0..3).for_each(|node| east.kill_node(node));
