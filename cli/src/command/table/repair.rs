@@ -42,7 +42,11 @@ impl Repair {
             out.document(&repair, |repair| format!("accepted table {topic} with {} rows\n", repair.rows))?;
             return Ok(());
         }
-        if confirmation.is_needed() {
+        if confirmation.is_needed() && allow_empty {
+            confirmation.ask(&format!(
+                "remove the rows of table {topic} that were not sent since --begin? Without a snapshot, that can be all"
+            ))?;
+        } else if confirmation.is_needed() {
             confirmation.ask(&format!(
                 "remove the rows of table {topic} that the last snapshot has not sent? It must have ended, without a filter"
             ))?;

@@ -181,6 +181,7 @@ impl Capture {
             self.pass(event);
             return Ok(Verdict::Skip);
         }
+        self.reach(event.id.0, event.id.1);
         let source = self.source_of(event)?;
         let table = self.lineage.table(&source);
         let is_late = event.has_event_time

@@ -154,6 +154,19 @@ impl Lineage {
             table.outdated.clear();
             table.loss.get_or_insert(Loss::Updates);
         }
+        if self.excuse_erased_snapshots() && self.review.is_none() {
+            self.review = Some(Review::new(self, None)).filter(|review| !review.is_empty());
+        }
+    }
+
+    /// Stops waiting for last rows that may have been erased. Returns whether there were any.
+    pub(super) fn excuse_erased_snapshots(&mut self) -> bool {
+        let snapshots = self.tables.values_mut().filter_map(|table| table.snapshot.as_mut());
+        let mut has_excused = false;
+        for snapshot in snapshots.filter(|own| self.has_erasure && own.has_hole && own.is_unfinished()) {
+            (snapshot.is_excused, has_excused) = (true, true);
+        }
+        has_excused
     }
 
     pub(super) fn has_several_tables(&self) -> bool {

@@ -212,7 +212,7 @@ impl Cause {
             }
             Self::AddedAgain => (
                 "replaced_column",
-                "the source replaced this column by one with the same name; older rows are null, but may have a \
+                "the source replaced this column by one with the same name, or changed the order; older rows are null, but may have a \
                  value in the source",
             ),
             Self::Retyped => (

@@ -25,7 +25,10 @@ pub(super) struct Snapshot {
     /// Whether the topic may have lost some of its rows.
     #[serde(skip_serializing_if = "is_default")]
     pub is_partial: bool,
-    /// Whether its end does not matter, or compaction may have removed its last row.
+    /// Whether offsets without a record have followed its start, as an erasure leaves them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_hole: bool,
+    /// Whether its end does not matter, or compaction or an erasure may have removed its last row.
     #[serde(skip_serializing_if = "is_default")]
     pub is_excused: bool,
 }

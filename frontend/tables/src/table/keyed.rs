@@ -89,6 +89,7 @@ impl Tables {
             }
 
             if let Some(mut capture) = capture {
+                ranges.iter().for_each(|range| capture.reach(range.partition, range.end));
                 let rows = StoredRows { plan, table, runs: kept, deletes: &deletes };
                 Box::pin(self.review_export(rows, &mut capture, &mut found)).await?;
                 capture.finish(table);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::{LEVEL_0_5, TopicRef};
-use carnax_table::{Change, Table};
+use carnax_table::{Change, Doubt, Table};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
@@ -67,6 +67,10 @@ impl Tables {
     }
 
     async fn commit_step(&self, first: &Plan, step: RepairStep) -> Result<(), Problem> {
+        let topic = first.topic.name.as_str();
+        let known = self.metadata(first, first.table.version).await?.change_doubts(topic);
+        let is_known =
+            |new: &Doubt| known.iter().any(|old| (old.kind, &old.column) == (new.kind, &new.column));
         // It takes no turn, because a worker can keep one for longer than a client waits.
         for _ in 0..COMMIT_ATTEMPTS {
             let plan = self.plan_again(first).await?;
@@ -88,6 +92,13 @@ impl Tables {
                         )
                     })?;
                     (table, Progress::unchanged(&plan))
+                }
+                RepairStep::Accept if !stored.change_doubts(topic).iter().all(is_known) => {
+                    let detail = format!(
+                        "table {topic} not accepted: its newest records raise further doubts; read them with `carnax \
+                         table describe {topic}`, and repeat the command"
+                    );
+                    return Err(Problem::new(ErrorCode::Conflict, detail));
                 }
                 RepairStep::Accept => (stored.accepted(), Progress::unchanged(&plan)),
             };

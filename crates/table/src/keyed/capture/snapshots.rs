@@ -7,6 +7,16 @@ use crate::keyed::lineage::{FIRST, Loss, SourceTable};
 use crate::keyed::snapshot::Snapshot;
 
 impl Capture {
+    /// Notes that a partition has no further events below an offset.
+    pub fn reach(&mut self, partition: u32, offset: u64) {
+        let Some(next) = self.next.get_mut(partition as usize).filter(|next| **next < offset) else { return };
+        *next = offset;
+        for snapshot in self.lineage.tables.values_mut().filter_map(|table| table.snapshot.as_mut()) {
+            snapshot.has_hole |= snapshot.is_unfinished();
+        }
+        self.needs_review |= self.lineage.excuse_erased_snapshots();
+    }
+
     pub(super) fn follow_snapshot(&mut self, source: &str, event: &Event, is_start: bool, is_late: bool) {
         let Some(facts) = event.facts else { return };
         let Action::Read(marker) = facts.action else {

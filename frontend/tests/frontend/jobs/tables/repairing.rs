@@ -147,6 +147,8 @@ async fn a_dropped_value_does_not_return_after_its_doubt_was_accepted() {
     source.send("c", &json!([1, "old"]));
     source.columns = "id:int32";
     source.send("c", &json!([2]));
+    source.flush().await;
+    source.frontend.post("/v1/tables/t/repair", json!({"step": "accept"})).await.problem("conflict");
     assert_eq!(source.doubts().await, "dropped_column note");
     assert_eq!(source.repair("accept").await["uncertain"], false);
     source.columns = "id:int32 note:string";
@@ -305,6 +307,20 @@ async fn a_transaction_that_had_two_rows_with_one_key_is_reported() {
         source.send("c", &json!([id]));
         source.send("d", &json!([id]));
         assert_eq!(source.doubts().await, doubts);
+    }
+}
+
+#[tokio::test]
+async fn the_erasure_of_the_last_row_of_a_snapshot_leaves_no_doubt() {
+    let mut source = Connector::start("id:int32").await;
+    source.snapshot(&json!([[1], [2], [3]]));
+    source.flush().await;
+    source.frontend.post("/v1/topics/t/erasures", json!({"keys": [r#"{"id":3}"#]})).await;
+    work_after(&source.frontend, Duration::from_secs(1)).await;
+    for _ in 0..2 {
+        assert_eq!(source.values("id").await, json!([1, 2]));
+        assert_eq!(source.doubts().await, "");
+        source.frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
     }
 }
 
