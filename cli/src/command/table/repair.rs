@@ -39,7 +39,12 @@ impl Repair {
         }
         if accept {
             let repair = admin.repair_table(&topic, TableRepairStep::Accept).await?;
-            out.document(&repair, |repair| format!("accepted table {topic} with {} rows\n", repair.rows))?;
+            out.document(&repair, |repair| {
+                format!(
+                    "accepted the {} rows of table {topic}; failed values are still reported\n",
+                    repair.rows
+                )
+            })?;
             return Ok(());
         }
         if confirmation.is_needed() && allow_empty {

@@ -54,6 +54,9 @@ pub(crate) struct Lineage {
     /// Whether keys were erased, so that a change may find no row.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) has_erasure: bool,
+    /// Whether a user has accepted that rows expire.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) accepts_expiry: bool,
     /// The review that workers continue.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) review: Option<Review>,
@@ -125,6 +128,7 @@ pub(super) enum Loss {
     Snapshot,
     Key,
     Duplicates,
+    Expiry,
     Repetition,
     Updates,
 }

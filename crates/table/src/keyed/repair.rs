@@ -70,6 +70,7 @@ impl Table {
     pub fn accepted(&self) -> Self {
         self.with_lineage(|lineage| {
             for table in lineage.tables.values_mut() {
+                lineage.accepts_expiry |= table.loss == Some(Loss::Expiry);
                 table.excuse();
                 table.is_ambiguous = false;
                 (table.is_whole, table.marks, table.causes) = (true, Marks::default(), BTreeMap::new());
@@ -77,6 +78,24 @@ impl Table {
             (lineage.has_begun, lineage.has_new_gap, lineage.is_unattributed) = (true, false, false);
             (lineage.repair, lineage.review, lineage.removed_rows) = (None, None, 0);
         })
+    }
+
+    /// Notes the log starts from which a rebuild begins. There may be no record for an export to notice a loss.
+    pub fn note_log_starts(&mut self, log_starts: &[u64]) {
+        let mut lineage = self.lineage_or_new();
+        if !is_within(log_starts, &lineage.repaired) {
+            lineage.lose_records();
+        }
+        self.set_lineage(lineage);
+    }
+
+    /// Notes that `table.retention.ms` removes rows, although the source still has them.
+    pub fn note_expiry(&mut self) {
+        let mut lineage = self.lineage_or_new();
+        if !lineage.accepts_expiry {
+            lineage.tables.values_mut().for_each(|table| table.loss = table.loss.or(Some(Loss::Expiry)));
+            self.set_lineage(lineage);
+        }
     }
 
     /// Whether a repair is removing rows.
@@ -186,6 +205,10 @@ impl Loss {
             Self::Duplicates => (
                 "duplicate_keys",
                 "a transaction had two rows with one key, as a deferrable key allows, so rows may be missing",
+            ),
+            Self::Expiry => (
+                "expired_rows",
+                "table.retention.ms removes rows that the source still has; remove that setting before a repair",
             ),
             Self::Repetition => (
                 "repeated_inserts",

@@ -109,6 +109,9 @@ impl Tables {
             let table = if plan.is_upgraded() { &upgraded() } else { table };
             let mut version =
                 table.apply(change, &deletes, &manifests, times, &mut || upload.new_id(plan).to_string())?;
+            if plan.is_cdc && plan.config.retention.is_some() {
+                version.table.note_expiry();
+            }
             version.table.set_stop(pending_stop(table, &offsets).cloned());
             Ok((version.table.to_json(), version))
         });

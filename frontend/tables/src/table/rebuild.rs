@@ -12,7 +12,13 @@ use super::upload::Upload;
 impl Tables {
     /// Commits a version without rows, from which exports start again at the log start.
     pub(super) async fn restart(&self, plan: &Plan) -> Result<Outcome, Problem> {
-        let table = self.metadata(plan, plan.table.version).await?.restarted(&self.location(plan.table.id));
+        let mut table =
+            self.metadata(plan, plan.table.version).await?.restarted(&self.location(plan.table.id));
+        if plan.is_cdc {
+            table.note_log_starts(&Vec::from_iter(
+                plan.partitions.iter().map(|partition| partition.log_start.0),
+            ));
+        }
         let change = Change::Append { columns: table.columns().clone(), runs: Vec::new(), skipped: 0 };
         self.commit(plan, &table, &change, Progress::restart(plan), &mut Upload::new(self)).await
     }
@@ -30,7 +36,7 @@ impl Tables {
                 let runs = self.files.runs(plan.table.id, &[manifest]).await?;
                 rows += runs.iter().map(|run| run.rows_below(&starts)).sum::<u64>();
             }
-            Ok(starts.into_iter().fold(0, u64::saturating_add).min(rows))
+            Ok(starts.into_iter().fold(0, u64::saturating_add).min(rows).min(table.visible_totals().rows))
         })
     }
 }

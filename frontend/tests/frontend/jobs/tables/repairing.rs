@@ -8,7 +8,7 @@ use std::time::Duration;
 use carnax_core::record::key_hash;
 use serde_json::{Value, json};
 
-use super::reader::{LOAD, append, column, create, describe, load, rows, trim, work_after};
+use super::reader::{LOAD, append, column, configure, create, describe, load, rows, trim, work_after};
 use crate::frontend::support::{Frontend, start};
 
 /// The columns of the source tables are `name:type`, and each has a default. The first `key` columns are the key.
@@ -322,6 +322,23 @@ async fn the_erasure_of_the_last_row_of_a_snapshot_leaves_no_doubt() {
         assert_eq!(source.doubts().await, "");
         source.frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
     }
+}
+
+#[tokio::test]
+async fn rows_that_a_rebuild_or_the_table_retention_removes_are_reported() {
+    let mut source = Connector::start("id:int32").await;
+    source.snapshot(&json!([[1], [2]]));
+    assert_eq!(source.doubts().await, "");
+    trim(&source.frontend, 2).await;
+    source.frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
+    assert_eq!(source.doubts().await, "missing_changes");
+
+    configure(&source.frontend, "table.retention.ms", "86400000").await;
+    source.snapshot(&json!([[1], [2]]));
+    assert_eq!(source.doubts().await, "expired_rows");
+    source.repair("accept").await;
+    source.send("c", &json!([3]));
+    assert_eq!(source.doubts().await, "");
 }
 
 #[tokio::test]
