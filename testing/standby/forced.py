@@ -136,7 +136,8 @@ def lose_region(world: Regions, old: Site, standby: Standby, workload: Workload,
         new.start()
         steps = load.steps_in(new.frontend, new.bucket)
         check_moment(load, steps, report["promotion"]["moment"])
-        actual = view.take(new.frontend, new.bucket, workload.unlisted)
+        # No transactional id is left.
+        actual = view.take(new.frontend, new.bucket, workload.unlisted, must_be_complete=False)
         differences.require_none(differences.without(expected, "load"), differences.without(actual, "load"), differences.FORCED)
         del expected["/v1/topics/{topic}", "/v1/topics/load-tail"]
         check_offsets(new, expected, report)
