@@ -26,6 +26,7 @@ use carnax_metadata_state::answer::MergePlanner;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Reply, State, answer};
 use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::rpc::{Router, serve};
+use carnax_rpc::mirror::{ListMirrors, MirrorList};
 use carnax_rpc::{
     AfterReport, AlterSettings, AlterToken, AlterTopic, AlterUsers, ChangeAcls, CommitOffsets,
     CreateScramToken, CreateToken, CreateTopic, DeleteGroup, DeleteTopic, DeleteWakeup, DescribeSettings,
@@ -424,6 +425,9 @@ fn topic_routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(command!(inner, PurgeTopic => TopicPurged))
         .unary(query(inner, answer::list_deleted_topics))
         .unary(query(inner, answer::list_topics))
+        .unary(timed_query(inner, |_, _: &ListMirrors, log_time| {
+            Ok(MirrorList { mirrors: Vec::new(), log_time })
+        }))
         .unary(command!(inner, TrimPartition => PartitionTrimmed))
         .unary(command!(inner, SetFencingToken => FencingTokenSet))
         .unary(query(inner, answer::describe_fencing_token))
