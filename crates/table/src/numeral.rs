@@ -1,5 +1,7 @@
 //! Decimal numbers of any length, as text.
 
+use carnax_schema::Value;
+
 /// The digits that fit into an `i128`.
 const DIGITS_MAX: i64 = 38;
 
@@ -57,6 +59,12 @@ impl Numeral {
         let unscaled =
             digits.fold(0, |sum, digit| sum * 10 + i128::from(digit)) + i128::from(self.rounds_up(kept));
         Some(if self.is_negative { -unscaled } else { unscaled })
+    }
+
+    /// Its text without an exponent and without final zeros after the point; `None` beyond 38 digits.
+    pub(crate) fn plain(&self) -> Option<String> {
+        let scale = Some(self.scale()).filter(|scale| i64::from(*scale) <= DIGITS_MAX)?;
+        Some(Value::Decimal { unscaled: self.rounded(scale)?, scale }.to_json().replace('"', ""))
     }
 
     fn rounds_up(&self, kept: usize) -> bool {

@@ -33,6 +33,9 @@ pub(crate) struct Notes {
     /// It has the values in MongoDB's wrappers, such as `{"$oid": …}`. Text columns of version 0.4 have the wrappers.
     #[serde(skip_serializing_if = "is_default")]
     pub unwraps: bool,
+    /// Its decimals have their own scales, so the final zeros of a stored one are only padding.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_padded: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

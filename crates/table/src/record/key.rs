@@ -1,16 +1,19 @@
 //! When two keys are the same. Tables compare the [`identity`] of keys, and erasures its normal form, so an erasure takes
 //! all records that a table counts as one key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_schema::limits::DEPTH_MAX;
-use carnax_schema::{Decoded, Format, Frame, Meaning, Schema, SchemaId, Type, Value};
+use carnax_schema::{Decoded, Format, Frame, Meaning, Schema, SchemaId, Type, Value, unwrap_extended_json};
 use serde_json::value::RawValue;
 
 use super::{Unwrapper, root_fields};
+use crate::numeral::Numeral;
 
 /// An integer with more final zeros keeps an exponent.
 const ZEROS_MAX: usize = 40;
+/// What Debezium adds to the keys of source tables that share a topic.
+const ROUTER_FIELD: &str = "__dbz__physicalTableIdentifier";
 
 /// What a key stands for, as JSON in a normal form: without spaces, with sorted fields, and with one spelling for each
 /// string and number.
@@ -20,6 +23,8 @@ pub struct KeyValue {
     pub identity: String,
     /// As the key has stored it, which `carnax consume` shows.
     pub stored: String,
+    /// Further forms in which a user may give it.
+    pub aliases: Vec<String>,
 }
 
 /// Why a key that names a schema has no value.
@@ -43,8 +48,12 @@ impl KeyValue {
         let Some(payload) = connect_payload(json) else { return Some(Self::untyped(json)) };
         let stored = normal(payload, 0);
         let decoded = unwrapper.payload(json.get().as_bytes()).and_then(Result::ok);
-        let identity = decoded.map_or_else(|| stored.clone(), |key| normal_text(&identity(&key)));
-        Some(Self { identity, stored })
+        let identity = decoded.as_ref().map_or_else(|| stored.clone(), |key| normal_text(&identity(key)));
+        Some(Self {
+            aliases: decoded.map(|key| aliases(&key, &identity)).unwrap_or_default(),
+            identity,
+            stored,
+        })
     }
 
     /// Reads a key with a schema id. JSON needs no schema.
@@ -61,10 +70,11 @@ impl KeyValue {
             _ => quoted_or_nested(frame.body()),
         };
         match (decoded, json, frame.id) {
-            (Some(key), json, _) => Ok(Self {
-                identity: normal_text(&identity(&key)),
-                stored: json.map_or_else(|| normal_text(&key.value.to_json()), |json| normal(json, 0)),
-            }),
+            (Some(key), json, _) => {
+                let identity = normal_text(&identity(&key));
+                let stored = json.map_or_else(|| normal_text(&key.value.to_json()), |json| normal(json, 0));
+                Ok(Self { aliases: aliases(&key, &identity), identity, stored })
+            }
             (None, Some(json), _) => Ok(Self::untyped(json)),
             _ if schema.is_some() => Err(Undecodable::Mismatch),
             (.., SchemaId::Id(id)) => Err(Undecodable::UnknownId(id)),
@@ -76,12 +86,19 @@ impl KeyValue {
     pub fn readings(text: &str) -> Vec<String> {
         let json = Self::of_plain(text.as_bytes(), &mut Unwrapper::default()).map(|key| key.identity);
         let json = json.or_else(|| Some(normal(parse(text.as_bytes())?, 0)));
-        json.into_iter().chain([quote(text)]).collect()
+        let mut readings = Vec::from_iter(json.into_iter().chain([quote(text)]));
+        // Databases write UUIDs in lower case, but accept both.
+        let lower = |part: &str| if is_uuid(part) { part.to_ascii_lowercase() } else { part.to_owned() };
+        let folded = Vec::from_iter(readings[0].split('"').map(lower)).join("\"");
+        if folded != readings[0] {
+            readings.push(folded);
+        }
+        readings
     }
 
     fn untyped(json: &RawValue) -> Self {
         let stored = normal(json, 0);
-        Self { identity: stored.clone(), stored }
+        Self { identity: stored.clone(), stored, aliases: Vec::new() }
     }
 }
 
@@ -108,6 +125,69 @@ pub(super) fn identity(key: &Decoded) -> String {
         }
     }
     Value::Struct(parts.into_iter().collect()).to_json()
+}
+
+/// The forms in which a table shows a key: with its decimals as numbers or as text. One of Debezium also lacks the field of
+/// the router, and can be the bare value of its only column.
+fn aliases(key: &Decoded, identity: &str) -> Vec<String> {
+    let Some(members) = parse(identity.as_bytes()).and_then(members) else { return Vec::new() };
+    let is_debezium = key.name.rsplit('.').next() == Some("Key");
+    let (fields, mut aliases) = (root_fields(&key.kind), Vec::new());
+    let decimals = fields.iter().filter(|field| {
+        let kind = if let Type::Logical { meaning, .. } = field.kind { &meaning.kind() } else { &field.kind };
+        matches!(kind, Type::Decimal { .. } | Type::VariableDecimal)
+    });
+    let decimals = BTreeSet::from_iter(decimals.map(|field| &*field.name));
+    for is_quoted in [false, true].into_iter().take(1 + usize::from(!decimals.is_empty())) {
+        let value = |name: &str, json: &RawValue| {
+            let number =
+                decimals.contains(name).then(|| Numeral::parse(json.get().trim_matches('"'))).flatten();
+            match number.and_then(|number| number.plain()) {
+                Some(text) if is_quoted => quote(&text),
+                Some(text) => normal_text(&text),
+                None => json.get().to_owned(),
+            }
+        };
+        let mut parts = Vec::from_iter(members.iter().map(|(name, json)| (name, value(name, json))));
+        let object = |parts: &[(&String, String)]| {
+            format!(
+                "{{{}}}",
+                Vec::from_iter(parts.iter().map(|(name, json)| format!("{}:{json}", quote(name)))).join(",")
+            )
+        };
+        aliases.push(object(&parts));
+        if is_debezium {
+            parts.retain(|(name, _)| *name != ROUTER_FIELD);
+            aliases.push(object(&parts));
+            if let [(name, json)] = &parts[..] {
+                aliases.push(json.clone());
+                aliases.extend(document_ids(json).filter(|_| *name == "id").unwrap_or_default());
+            }
+        }
+    }
+    aliases.retain(|alias| alias != identity);
+    aliases
+}
+
+/// MongoDB's connector writes the JSON of an id into a string, so its keys look like those of a text column. A number must
+/// therefore have one spelling, and is never bare: the texts `1e3` and `1000` are different keys.
+fn document_ids(json: &str) -> Option<Vec<String>> {
+    let text: String = serde_json::from_str(json).ok()?;
+    let (id, is_bare) = (normal(parse(text.as_bytes())?, 0), quoted_or_nested(text.as_bytes()).is_some());
+    if !is_bare && id != text {
+        return None;
+    }
+    let mut forms = vec![format!("{{\"id\":{}}}", quote(&id))];
+    for value in unwrap_extended_json(&text).map(|(_, value)| value.to_json()).into_iter().chain([id]) {
+        forms.extend(["id", "_id"].map(|name| format!("{{\"{name}\":{value}}}")));
+        forms.extend(is_bare.then_some(value));
+    }
+    Some(forms)
+}
+
+fn is_uuid(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
 }
 
 fn parse(bytes: &[u8]) -> Option<&RawValue> {

@@ -10,6 +10,7 @@ use super::strays::{Stray, bytes, with_former_values};
 use crate::columns::Column;
 use crate::error::Error;
 use crate::failure::Cause;
+use crate::numeral::Numeral;
 use crate::reader::{Reader, StoredRow, VisitCell};
 use crate::scalar::{Levels, Scalar};
 
@@ -120,11 +121,20 @@ impl<'a> Source<'a> {
         let mut visit = |row, null: Levels, value: Option<Value>| {
             item = if null.repetition == 0 { 0 } else { item + 1 };
             let value = originals.choose((row, item), null, value.or_else(|| others.remove(&cell)));
-            let unwrapped = match &value {
-                Some(Value::String(text)) if leaf.converts() => target.unwrapped(text),
+            let converted = match &value {
+                Some(Value::String(text)) if leaf.converts() => {
+                    target.unwrapped(text).map(|(value, _)| value)
+                }
+                Some(number @ Value::Decimal { .. })
+                    if leaf.column.notes.is_padded && leaf.column.is_text() =>
+                {
+                    Numeral::parse(number.to_json().trim_matches('"'))
+                        .and_then(|own| own.plain())
+                        .map(Value::String)
+                }
                 _ => None,
             };
-            visit(row, null, unwrapped.map(|(value, _)| value).or(value));
+            visit(row, null, converted.or(value));
             cell += 1;
         };
         match self.stored(leaf).next() {

@@ -66,6 +66,7 @@ impl Part {
                 let json = meaning.interpret(value).as_ref().unwrap_or(value).to_json();
                 if let Some(number) = Numeral::parse(json.trim_matches('"')) {
                     let whole = number.whole_digits(Primitive::VARIABLE_SCALE_MIN);
+                    column.notes.is_padded |= matches!(current, Primitive::Decimal { .. });
                     *current = current.with_room_for(whole, number.scale()).unwrap_or(*current);
                 }
             }

@@ -91,6 +91,7 @@ impl Tally {
         if let Kind::Primitive(kind @ Primitive::Decimal { scale, .. }) = column.kind
             && (scale > 0 || self.decimals > 0)
         {
+            column.notes.is_padded = true;
             // One more digit covers the rounding of the double.
             let whole = (1..DIGITS_MAX).find(|digits| self.magnitude < 10_f64.powi((digits - 1).into()));
             let whole_max = DIGITS_MAX - scale.max(Primitive::VARIABLE_SCALE_MIN);

@@ -79,3 +79,54 @@ fn only_json_has_a_value_without_its_schema() {
     assert_eq!(framed(b"\0\0\0\0\x070", None), Err(Undecodable::UnknownId(7)));
     assert_eq!(framed(b"\0\0\0\0\x07\x80", Some(&long)), Err(Undecodable::Mismatch));
 }
+
+#[test]
+fn a_key_of_debezium_matches_the_values_that_its_table_shows() {
+    let parameters = json!({"__debezium.source.column.type": "NUMERIC"});
+    let text = |name| json!({"field": name, "type": "string"});
+    let (decimal, router) = (
+        json!({"field": "id", "type": "string", "parameters": parameters}),
+        "__dbz__physicalTableIdentifier",
+    );
+    let uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
+    let upper = json!({"id": uuid.to_uppercase()}).to_string();
+    let cases: [(_, _, _, &[&str], &[&str]); 8] = [
+        (
+            "t.Key",
+            json!([decimal]),
+            json!({"id": "10.50"}),
+            &[r#"{"id":10.5}"#, r#"{"id":"10.5"}"#, "10.50"],
+            &["105"],
+        ),
+        ("t.Key", json!([text("id")]), json!({"id": "10.50"}), &["10.50"], &["10.5", r#"{"id":10.5}"#]),
+        (
+            "t.Key",
+            json!([text("id"), text(router)]),
+            json!({"id": uuid, router: "t_1"}),
+            &[&upper, uuid],
+            &["t_1"],
+        ),
+        ("t.Key", json!([text("id")]), json!({"id": r#"{"$oid": "ab"}"#}), &["ab"], &[]),
+        ("t.Key", json!([text("a"), text("b")]), json!({"a": "x", "b": "y"}), &[], &["x", r#"{"a":"x"}"#]),
+        ("t.Key", json!([text("id")]), json!({"id": "1000"}), &["1000", r#"{"_id":1000}"#], &["1e3"]),
+        (
+            "t.Key",
+            json!([text("id")]),
+            json!({"id": r#"{"a": 1}"#}),
+            &[r#"{"id":{"a":1}}"#, r#"{"id":"{\"a\":1}"}"#],
+            &["1"],
+        ),
+        ("Order", json!([text("id")]), json!({"id": "x"}), &[], &["x"]),
+    ];
+    for (name, fields, payload, matching, others) in cases {
+        let key = json!({"schema": {"type": "struct", "name": name, "fields": fields}, "payload": payload})
+            .to_string();
+        let KeyValue { identity, stored, aliases } =
+            KeyValue::of_plain(key.as_bytes(), &mut Unwrapper::default()).unwrap();
+        let forms = [aliases, vec![identity, stored]].concat();
+        for given in matching.iter().chain(others) {
+            let is_match = KeyValue::readings(given).iter().any(|reading| forms.contains(reading));
+            assert_eq!(is_match, matching.contains(given), "{given}: {forms:?}");
+        }
+    }
+}

@@ -252,7 +252,7 @@ fn random_numerics_are_rounded_or_counted_and_text_restores_all() {
 
         numbers.push("NaN".to_owned());
         let restored = database.pin("x", "string").rewrite().column("x");
-        assert_eq!(Vec::from_iter(restored.iter().map(|number| trimmed(number))), numbers, "seed {seed}");
+        assert_eq!(restored, numbers, "seed {seed}");
         assert_eq!((database.failed(), database.bucket.table.totals().errors), (json!({}), 0));
     }
 }

@@ -65,7 +65,10 @@ impl<'a> KeySearch<'a> {
             None => Ok(KeyValue::of_plain(key.bytes, &mut self.unwrapper)),
         };
         let salt = Salt(*salt);
-        let forms = value.iter().flatten().flat_map(|value| [&value.identity, &value.stored]);
+        let forms = value
+            .iter()
+            .flatten()
+            .flat_map(|value| [&value.identity, &value.stored].into_iter().chain(&value.aliases));
         let own =
             forms.map(|json| salt.of_json(json)).chain([salt.of_stored(key.bytes, key.header.is_some())]);
         let indexes = own.flat_map(|digest| {
