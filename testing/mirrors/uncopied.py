@@ -5,33 +5,33 @@ import time
 
 import clusters
 from differences import append, assert_named, create, findings
-from failover import wait_for_copy
+from failover import status, wait_for_copy
 from harness.servers import Server
 from harness.waiting import wait_for
 
 QUEUE = "/v1/queues/u-queue"
 # The subject, and words of its finding. These make `verify` fail.
 LOST = [
-    ("u-queue", "finished jobs after the first unfinished one are not copied: the source has 6;"),
-    ("u-queue", "dead jobs are not copied: the source has 1;"),
-    ("u-queue", "delays of retries are not copied: the source has 1;"),
-    ("u-queue", "cancellations of jobs are not copied: the source has 1;"),
-    ("u-queue", "rescheduled jobs are not copied: the source has 1;"),
+    ("u-queue", "finished jobs after the first unfinished one are not copied: the source has 6 in each"),
+    ("u-queue", "dead jobs are not copied: the source has 1 in each"),
+    ("u-queue", "delays of retries are not copied: the source has 1 in each"),
+    ("u-queue", "cancellations of jobs are not copied: the source has 1 in each"),
+    ("u-queue", "rescheduled jobs are not copied: the source has 1 in each"),
     ("u-queue", "pauses of queues are not copied"),
     ("u-letters", "dead.letter.topic is u-dead only in the source"),
     ("u-table", "table rows of 100 offsets"),
-    ("u-keys", "once keys are not copied: the source has 1;"),
-    ("u-keys", "fencing tokens are not copied: the source has 1;"),
+    ("u-keys", "once keys are not copied: the source has 1 in each"),
+    ("u-keys", "fencing tokens are not copied: the source has 1 in each"),
 ]
 NAMED = [
-    ("u-queue", "leases are not copied: the source has 1;"),
-    ("u-keys", "erasures are not copied: the source has 1;"),
+    ("u-queue", "leases are not copied: the source has 1 in each"),
+    ("u-keys", "erasures are not copied: the source has 1 in each"),
     ("outside", "groups outside --groups are not copied"),
     *[
         ("", f"{what} are not copied: the source has")
         for what in ["idempotency keys", "users and their passwords", "disabled principals", "quotas of tokens and users"]
     ],
-    ("", "sequences and epochs of HTTP producers; transactional ids; access tokens"),
+    ("", "sequences and epochs of HTTP producers"),
     ("", "schemas, without schema.registry.url; ACLs, without --acls"),
 ]
 
@@ -83,6 +83,9 @@ def run(programs: pathlib.Path, source: clusters.Source, _short: bool) -> None:
         new.carnax("mirror", "create", *options)
         for topic in ["u-jobs", "u-table", "u-keys", "u-dead"]:
             wait_for_copy(new, "old", topic)
+        code, found = findings(new, "promote", "old", "--writers-stopped", "--dry-run")
+        assert code == 1 and status(new, "old")["state"] == "following", found
+        assert_named(found, ["error"], LOST)
         code, found = findings(new, "promote", "old", "--writers-stopped")
         assert code == 0, found
         assert_named(found, ["warning"], LOST + NAMED)

@@ -53,7 +53,11 @@ const CHANGES: &[Row] = &[
     ("post /v1/mirrors/{mirror}/resume", "mirror.resume", &["skip_deleted"]),
     ("post /v1/mirrors/{mirror}/take", "mirror.take", &["group", "force"]),
     ("post /v1/mirrors/{mirror}/return", "mirror.return", &["group", "force"]),
-    ("post /v1/mirrors/{mirror}/promote", "mirror.promote", &["topics", "force", "writers_stopped"]),
+    (
+        "post /v1/mirrors/{mirror}/promote",
+        "mirror.promote",
+        &["topics", "force", "writers_stopped", "dry_run"],
+    ),
     ("patch /v1/cluster/settings", "settings.alter", &["settings"]),
     ("post /v1/cluster/nodes", "node.add", &["address", "promote"]),
     ("delete /v1/cluster/nodes/{node}", "node.remove", &[]),

@@ -12,5 +12,5 @@ pub use check::check;
 pub use findings::MirrorFinding;
 pub use records::{ComparedRecords, MirrorRange, compare};
 pub use schemas::check_schema_ids;
-pub use uncopied::left_behind;
+pub use uncopied::{Occasion, left_behind};
 pub use verify::verify;

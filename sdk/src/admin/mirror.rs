@@ -46,6 +46,9 @@ pub struct Promotion {
     pub writers_stopped: bool,
     /// With `force`: the offsets that each partition skips beyond the known lag; 1,000,000 by default.
     pub offset_margin: Option<u32>,
+    /// Whether to change nothing. What the topics would lose is an error among the [findings](Mirror::findings).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// A mirror and its progress.

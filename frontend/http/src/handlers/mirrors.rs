@@ -16,7 +16,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_frontend_mirror::Mirrors;
-use carnax_frontend_mirror::inspect::{check_schema_ids, left_behind};
+use carnax_frontend_mirror::inspect::{Occasion, check_schema_ids, left_behind};
 use carnax_frontend_mirror::{Changes, Groups};
 use carnax_frontend_services::Services;
 use carnax_rpc::LEVEL_0_4;
@@ -77,6 +77,9 @@ pub(crate) struct PromoteMirrorRequest {
     writers_stopped: bool,
     /// With `force`: the offsets that each partition skips beyond the known lag; 1,000,000 by default.
     offset_margin: Option<u32>,
+    /// Whether to change nothing. What the topics would lose is an error among the `findings`.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 impl PutMirrorRequest {
@@ -210,7 +213,7 @@ pub(crate) async fn promote(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<MirrorResponse>, Failure> {
-    let PromoteMirrorRequest { topics: named, force, writers_stopped, offset_margin } =
+    let PromoteMirrorRequest { topics: named, force, writers_stopped, offset_margin, dry_run } =
         read_document(&services, body, &headers).await?;
     let (status, mut topics, now) = find(&mirrors, &name).await?;
     let id = status.mirror.id;
@@ -240,6 +243,11 @@ pub(crate) async fn promote(
             return Err(conflict(format!("promotion refused: {}", problem.detail)).into());
         }
     }
+    if dry_run {
+        let mut response = respond(&mirrors, &name).await?;
+        response.findings = left_behind(&mirrors, &status.mirror, &topics, Occasion::Preview).await;
+        return Ok(response);
+    }
     if named.is_empty() {
         if !force && !status.mirror.is_closed {
             Box::pin(check_complete(&mirrors, &status, &known)).await?;
@@ -257,7 +265,8 @@ pub(crate) async fn promote(
     });
     mirrors.change_topics(id, changes).await?;
     let mut response = respond(&mirrors, &name).await?;
-    response.findings = left_behind(&mirrors, &status.mirror, &topics, force).await;
+    let occasion = if force { Occasion::ForcedPromotion } else { Occasion::Promotion };
+    response.findings = left_behind(&mirrors, &status.mirror, &topics, occasion).await;
     Ok(response)
 }
 

@@ -29,10 +29,12 @@ const CONCURRENT_GROUPS: usize = 32;
 
 /// The command that asks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Occasion {
+pub enum Occasion {
     Check,
     /// What the copy is known to lack is an error.
     Verify,
+    /// The dry run of a promotion, with the errors of `Verify`.
+    Preview,
     Promotion,
     ForcedPromotion,
 }
@@ -52,6 +54,8 @@ struct Survey<'a> {
     occasion: Occasion,
     /// `None` until the source has answered.
     is_carnax: Option<bool>,
+    /// The kinds that have a finding of their own.
+    counted: Vec<Uncopied>,
     findings: Findings,
 }
 
@@ -60,10 +64,9 @@ pub fn left_behind<'a>(
     mirrors: &'a Mirrors,
     mirror: &'a Mirror,
     topics: &'a [TopicStatus],
-    is_forced: bool,
+    occasion: Occasion,
 ) -> BoxFuture<'a, Vec<MirrorFinding>> {
     let selection = Selection { name: &mirror.name, options: &mirror.options, copies: Some(topics) };
-    let occasion = if is_forced { Occasion::ForcedPromotion } else { Occasion::Promotion };
     Box::pin(async move { survey(mirrors, selection, occasion).await.finish() })
 }
 
@@ -75,12 +78,18 @@ pub(super) fn survey<'a>(
 ) -> BoxFuture<'a, Findings> {
     Box::pin(async move {
         let time_max = Duration::from_secs(match occasion {
-            Occasion::Check | Occasion::Verify => 15,
+            Occasion::Check | Occasion::Verify | Occasion::Preview => 15,
             Occasion::Promotion => 12,
             Occasion::ForcedPromotion => 3,
         });
-        let mut survey =
-            Survey { mirrors, selection, occasion, is_carnax: None, findings: Findings::default() };
+        let mut survey = Survey {
+            mirrors,
+            selection,
+            occasion,
+            is_carnax: None,
+            counted: Vec::new(),
+            findings: Findings::default(),
+        };
         let failure = match timeout(time_max, Box::pin(survey.examine())).await {
             Ok(result) => result.err().map(|problem| problem.detail),
             Err(_) => Some(format!("no answer within {time_max:?}")),
@@ -90,11 +99,13 @@ pub(super) fn survey<'a>(
             Some(text) => survey.findings.warn("", text),
             None => {}
         }
-        let Survey { is_carnax, mut findings, .. } = survey;
+        let Survey { is_carnax, counted, mut findings, .. } = survey;
         let verb =
             if occasion == Occasion::Verify { "are neither copied nor compared" } else { "are not copied" };
-        findings
-            .warn("", format!("these {verb}: {}", list::all(selection.options, is_carnax != Some(false))));
+        findings.warn(
+            "",
+            format!("these {verb}: {}", list::all(selection.options, is_carnax != Some(false), &counted)),
+        );
         if occasion == Occasion::ForcedPromotion {
             findings.warn("", list::RECENT_CHANGES);
         }
@@ -132,7 +143,7 @@ impl Survey<'_> {
         self.count(&source, &holders).await?;
         self.acls(&source).await;
         // The other commands list the registry themselves.
-        if options.schemas && matches!(self.occasion, Occasion::Promotion | Occasion::ForcedPromotion) {
+        if options.schemas && !matches!(self.occasion, Occasion::Check | Occasion::Verify) {
             vendors::registry(&source, &source.schema_versions(false).await?, &mut self.findings).await;
         }
         Ok(())
@@ -264,19 +275,27 @@ impl Survey<'_> {
         }
         // Nodes of version 0.4 lack the query.
         let own = match self.occasion {
-            Occasion::Verify => {
+            Occasion::Verify | Occasion::Preview => {
                 self.mirrors.client.query(CountUncopied { holder: holder.clone() }).await.unwrap_or_default()
             }
             _ => UncopiedCounts::new(),
         };
+        let each = match holder {
+            Holder::Cluster => "",
+            Holder::Topic(_) => " in each listed topic",
+            Holder::Queue(_) => " in each listed queue",
+        };
         for (word, count) in theirs {
             let Some(kind) = Uncopied::ALL.iter().find(|kind| kind.as_str() == word) else {
-                self.findings.warn(subject, format!("{word} are not copied: the source has {count}"));
+                self.findings.warn(subject, format!("{word} are not copied: the source has {count}{each}"));
                 continue;
             };
             let list::Item { what, effect, fails_verify } = list::item(*kind);
-            let text = format!("{what} are not copied: the source has {count}; {effect}");
-            if fails_verify && own.get(&word).is_none_or(|own| *own < count) {
+            let text = format!("{what} are not copied: the source has {count}{each}; {effect}");
+            self.counted.extend((!self.counted.contains(kind)).then_some(*kind));
+            // Only `verify` finds the erased records themselves.
+            let is_loss = fails_verify || (*kind == Uncopied::Erasures && self.occasion == Occasion::Preview);
+            if is_loss && own.get(&word).is_none_or(|own| *own < count) {
                 self.lacks(subject, &text);
             } else {
                 self.findings.warn(subject, text);
@@ -308,7 +327,7 @@ impl Survey<'_> {
 
     fn lacks(&mut self, subject: &str, text: &str) {
         match self.occasion {
-            Occasion::Verify => self.findings.error(subject, text),
+            Occasion::Verify | Occasion::Preview => self.findings.error(subject, text),
             _ => self.findings.warn(subject, text),
         }
     }

@@ -50,7 +50,7 @@ pub(super) async fn verify(
     Ok(())
 }
 
-fn passes(findings: &[MirrorFinding]) -> bool {
+pub(super) fn passes(findings: &[MirrorFinding]) -> bool {
     findings.iter().all(|finding| finding.severity != MirrorSeverity::Error)
 }
 

@@ -32,14 +32,17 @@ pub(crate) struct Promote {
     /// Skip this many offsets beyond the known lag in each partition [default: 1000000]
     #[arg(long, value_name = "N", requires = "force")]
     offset_margin: Option<u32>,
+    /// Only list what the topics would lose, and exit with 1 if there is any such thing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
 
 impl Promote {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
-        let Self { name, topics, force, writers_stopped, offset_margin, confirmation } = self;
-        if force && confirmation.is_needed() {
+        let Self { name, topics, force, writers_stopped, offset_margin, dry_run, confirmation } = self;
+        if force && !dry_run && confirmation.is_needed() {
             let lag = admin.describe_mirror(&name).await?.lag_seconds;
             confirmation
                 .ask(&format!("Mirror {name} is {lag} s behind. Give up the records that are not copied?"))?;
@@ -47,6 +50,26 @@ impl Promote {
         let mut promotion = Promotion::default();
         (promotion.topics, promotion.writers_stopped) = (topics, writers_stopped);
         (promotion.force, promotion.offset_margin) = (force, offset_margin);
+        let mut preview = promotion.clone();
+        preview.dry_run = true;
+        if dry_run {
+            let mirror = admin.promote_mirror(&name, &preview).await?;
+            out.document(&mirror, |mirror| inspect::list(&mirror.findings))?;
+            out.flush()?;
+            ensure!(inspect::passes(&mirror.findings), "the promotion would lose what the errors name");
+            return Ok(());
+        }
+        // Version 0.4 has no dry run, and the promotion repeats any other refusal.
+        if !force
+            && confirmation.is_needed()
+            && let Ok(mirror) = admin.promote_mirror(&name, &preview).await
+            && !inspect::passes(&mirror.findings)
+        {
+            confirmation.ask(&format!(
+                "{}Promote, and lose what the errors name?",
+                inspect::list(&mirror.findings)
+            ))?;
+        }
         let started = Instant::now();
         let mut mirror = admin.promote_mirror(&name, &promotion).await?;
         let findings = std::mem::take(&mut mirror.findings);

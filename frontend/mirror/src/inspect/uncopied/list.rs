@@ -51,10 +51,11 @@ pub(super) fn item(kind: Uncopied) -> Item {
     Item { what, effect, fails_verify }
 }
 
-/// Everything that a mirror with these options leaves out, separated by semicolons.
-pub(super) fn all(options: &MirrorOptions, may_be_carnax: bool) -> String {
+/// Everything else that a mirror with these options leaves out, separated by semicolons.
+pub(super) fn all(options: &MirrorOptions, may_be_carnax: bool, counted: &[Uncopied]) -> String {
+    let others = Uncopied::ALL.iter().filter(|kind| !counted.contains(kind));
     let mut names = match may_be_carnax {
-        true => Vec::from_iter(Uncopied::ALL.iter().map(|kind| item(*kind).what).chain([OF_CARNAX, OF_ALL])),
+        true => Vec::from_iter(others.map(|kind| item(*kind).what).chain([OF_CARNAX, OF_ALL])),
         false => vec![OF_KAFKA, OF_ALL],
     };
     let optional = [
