@@ -55,6 +55,7 @@ FORCED: Allowed = {
         *fields("*", "*high_watermark", "*end_offset", "*log_start_offset", "*next_offset", "*caught_up"),
         *fields("/v1/topics/{topic}*/offsets", "offset", "offsets.#.offset"),
         *fields("/v1/groups*", "*lag"),
+        "/v1/topics/{topic}/wakeups wakeups.#.pending_records",
         *fields("/v1/*topics*", "*.#.bytes"),
     ],
     "a table exports the gap": [

@@ -96,7 +96,7 @@ class Workload:
         for queue, config in QUEUES.items():
             self.call(f"PUT /v1/queues/{queue}", {"topics": ["jobs"], "config": config})
         self.call("POST /v1/queues/paused/pause")
-        # The topic has no records, so no message is sent.
+        # The topic has no records. Only the gap of a forced promotion causes a message, which the S3 server refuses.
         self.call("PUT /v1/topics/quiet/wakeups/wake", {"queue": f"{self.cluster.settings['AWS_ENDPOINT_URL_S3']}/123456789012/wake"})
         self.call("PUT /v1/mirrors/old", {"topics": ["absent"]})
         self.call("POST /v1/mirrors/old/pause")
