@@ -41,6 +41,8 @@ class Bucket:
         # Tables have absolute paths. With the same prefix in both regions, a path that is not translated would work.
         self.url = self.settings["CARNAX_OBJECT_STORE"] = f"{self.settings['CARNAX_OBJECT_STORE']}/{name}"
         self.endpoint, self.secret = self.settings["AWS_ENDPOINT_URL_S3"], self.settings["AWS_SECRET_ACCESS_KEY"]
+        # Otherwise, wake-ups would be sent to Amazon SQS, whatever the URL of their queue.
+        self.settings["AWS_ENDPOINT_URL_SQS"] = self.endpoint
         login = {"access_key": self.settings["AWS_ACCESS_KEY_ID"], "secret_key": self.secret, "region": self.settings["AWS_REGION"]}
         self.files = pyarrow.fs.S3FileSystem(endpoint_override=self.endpoint, **login)
 
