@@ -31,6 +31,7 @@ ALWAYS: Allowed = {
         *fields("/v1/usage", "log_time"),
         *fields("/v1/cluster/maintenance", "log_time"),
     ],
+    "the catalog dates a recent snapshot by the start of the query": fields(CATALOG, "metadata.last-updated-ms"),
     "only the memory of the leader has the last call of a worker": ["/v1/queues* *status, in *: expected 'running'*"],
     "the usage of the last seconds is only in memory, and the comparison adds its own": [
         *fields("/v1/usage", "*traffic.*", "*object_store_requests.*", "*dollars", "tokens"),
