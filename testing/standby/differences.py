@@ -39,9 +39,10 @@ ALWAYS: Allowed = {
         "/v1/tokens tokens.#.last_used",
     ],
     "maintenance jobs start again": ["/v1/cluster/maintenance jobs.#.*"],
-    "the new leader uploads the last small appends": [
+    "the new leader combines and uploads the last small appends; the records are compared": [
         *fields("/v1/cluster", "metadata.segments", "metadata.slices"),
         "/v1/topics/{topic} partition_offsets.#.archived_until",
+        *fields("/v1/*topics*", "*.#.bytes"),
     ],
     "an unfinished erasure waits for the copies in the new bucket": fields("/v1/topics/{topic}/erasures*", "*waits_for", "*expected_by"),
     "the audit log and the tables change the stored bytes": fields("/v1/usage", "*stored_bytes", "*storage_dollars_per_month", "dead_bytes"),
@@ -57,7 +58,6 @@ FORCED: Allowed = {
         *fields("/v1/topics/{topic}*/offsets", "offset", "offsets.#.offset"),
         *fields("/v1/groups*", "*lag"),
         "/v1/topics/{topic}/wakeups wakeups.#.pending_records",
-        *fields("/v1/*topics*", "*.#.bytes"),
     ],
     "a table exports the gap": [
         *fields(CATALOG, "metadata.current-snapshot-id", "metadata.refs.*", "metadata.last-*"),
