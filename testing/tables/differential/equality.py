@@ -9,7 +9,7 @@ from decimal import Decimal
 from typing import Any
 
 from differential import values
-from differential.values import DAY_US, Approximate, Bits, Bson, Clock, Day, Destroyed, Instant, Interval, Json, Unscaled
+from differential.values import DAY_US, Approximate, Bits, Bson, Clock, Day, Destroyed, Flag, Instant, Interval, Json, Unscaled
 
 EXACT = decimal.Context(prec=decimal.MAX_PREC, rounding=decimal.ROUND_HALF_UP)
 # What a decimal column keeps at least, if the source's type does not fit 38 digits.
@@ -40,6 +40,8 @@ def is_same(expected: Any, actual: Any) -> bool:
     match expected, actual:
         case float(), float():
             return expected == actual or (math.isnan(expected) and math.isnan(actual))
+        case Flag(), int():
+            return actual == (bool(expected) if isinstance(actual, bool) else expected)
         case Approximate(number), float():
             return math.isclose(number, actual, rel_tol=5.1e-6)
         case Decimal(), Decimal():

@@ -8,7 +8,7 @@ from typing import Any
 
 from differential import draws
 from differential.kinds import Kind
-from differential.values import Approximate, Bits, Destroyed, Json, Unscaled, parse_clock, parse_day, parse_instant
+from differential.values import Approximate, Bits, Destroyed, Flag, Json, Unscaled, parse_clock, parse_day, parse_instant
 
 ZERO = Destroyed("zero dates and the year 0000")
 
@@ -84,7 +84,7 @@ TEXT = Kind("text", draws.text, str, "text", draw_large=draws.large_text)
 SIZES = {"tinyint": 8, "smallint": 16, "mediumint": 24, "int": 32, "bigint": 64}
 KINDS = [
     *(whole(name + sign, size) for name, size in SIZES.items() for sign in ["", " unsigned"]),
-    whole("boolean", 8),
+    Kind("boolean", lambda rng: draws.integer(rng, -128, 127), Flag, "number", can_be_key=True),
     Kind("float", lambda rng: draws.floating(rng, "f", is_finite=True), lambda text: Approximate(float(text)), "number", read="{} + 0e0"),
     Kind("double", lambda rng: draws.floating(rng, "d", is_finite=True), float, "number"),
     *(decimal(precision, scale) for precision, scale in [(10, 0), (12, 2), (20, 4), (38, 10), (65, 30)]),

@@ -75,6 +75,10 @@ class Bson:
     value: Any
 
 
+class Flag(int):
+    """The number in a `BOOLEAN` of MySQL. Debezium sends it as a number or as a boolean."""
+
+
 @dataclass(frozen=True)
 class Destroyed:
     """A value that does not reach Carnax. The guide has the same words."""

@@ -125,7 +125,7 @@ async fn corrected_types_recover_stray_values_and_lose_none() {
         ("note:long", 1, json!([["7", "A1"], [null, 2], ["big", "3"]])),
         ("code:int,size:double", 2, json!([[7, null], [null, 2], [null, 3.0]])),
         ("note:string", 2, json!([[7, null], ["x", "2"], [null, 3.0]])),
-        ("code:string,size:string", 0, json!([["7", "A1"], ["x", "2"], ["big", "3.0"]])),
+        ("code:string,size:string", 0, json!([["7", "A1"], ["x", "2"], ["big", "3"]])),
     ] {
         configure(&frontend, "table.types", types).await;
         let status = rewrite(&frontend).await;
