@@ -6,6 +6,7 @@ from decimal import Decimal
 from typing import Any
 
 import pyarrow
+from trino.exceptions import TrinoQueryError
 
 import spark
 import trino_server
@@ -25,10 +26,25 @@ def compare(deployment: Deployment, judge: Judge, seeds: list[Seed]) -> None:
             batches = session.sql(f"SELECT * FROM carnax.topics.`{seed.topic}`")._collect_as_arrow()
             check(judge, seed, "Spark", table, values.rows_of(pyarrow.Table.from_batches(batches)) if batches else [])
     with trino_server.running(deployment, seeds[0].topic) as connection:
-        for seed, table in tables.items():
-            cursor = connection.cursor(legacy_primitive_types=True)
-            rows = cursor.execute(f"SELECT * FROM carnax.topics.{quoted(seed.topic)}").fetchall()
+        for seed, whole in tables.items():
+            beyond = {name for row in values.rows_of(whole) for name, value in row.items() if is_beyond_trino(value)}
+            if beyond:
+                judge.note(seed, "with a column that is beyond Trino's range")
+            table = whole.drop_columns(list(beyond))
+            query = f"SELECT {', '.join(map(quoted, table.column_names))} FROM carnax.topics.{quoted(seed.topic)}"
+            try:
+                rows = connection.cursor(legacy_primitive_types=True).execute(query).fetchall()
+            except TrinoQueryError as error:
+                judge.fail(seed, "Trino", [f"{error.message}: {(error.failure_info or {}).get('cause', {}).get('message')}"])
+                continue
             check(judge, seed, "Trino", table, [parse(row, pyarrow.struct(table.schema)) for row in rows])
+
+
+def is_beyond_trino(value: Any) -> bool:
+    """Trino stores the milliseconds of a time with a zone in 52 bits."""
+    if isinstance(value, dict | list):
+        return any(map(is_beyond_trino, value.values() if isinstance(value, dict) else value))
+    return isinstance(value, Instant) and value.has_zone and abs(value.microseconds) >= 2**51 * 1000
 
 
 def check(judge: Judge, seed: Seed, engine: str, table: Any, actual: list[Row]) -> None:
