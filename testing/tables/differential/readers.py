@@ -27,24 +27,22 @@ def compare(deployment: Deployment, judge: Judge, seeds: list[Seed]) -> None:
             check(judge, seed, "Spark", table, values.rows_of(pyarrow.Table.from_batches(batches)) if batches else [])
     with trino_server.running(deployment, seeds[0].topic) as connection:
         for seed, whole in tables.items():
-            beyond = {name for row in values.rows_of(whole) for name, value in row.items() if is_beyond_trino(value)}
-            if beyond:
-                judge.note(seed, "with a column that is beyond Trino's range")
-            table = whole.drop_columns(list(beyond))
-            query = f"SELECT {', '.join(map(quoted, table.column_names))} FROM carnax.topics.{quoted(seed.topic)}"
+            table = whole
             try:
-                rows = connection.cursor(legacy_primitive_types=True).execute(query).fetchall()
+                rows = read_in_trino(connection, seed, table)
             except TrinoQueryError as error:
-                judge.fail(seed, "Trino", [f"{error.message}: {(error.failure_info or {}).get('cause', {}).get('message')}"])
-                continue
-            check(judge, seed, "Trino", table, [parse(row, pyarrow.struct(table.schema)) for row in rows])
+                # Trino has 52 bits for the milliseconds of a time with a zone, and also decodes deleted rows.
+                if "Millis overflow" not in str(error.failure_info):
+                    raise
+                judge.note(seed, "read in Trino without the times with a zone, which exceed its range")
+                table = whole.drop_columns([field.name for field in whole.schema if "tz=" in str(field.type) and field.name != "_timestamp"])
+                rows = read_in_trino(connection, seed, table)
+            check(judge, seed, "Trino", table, rows)
 
 
-def is_beyond_trino(value: Any) -> bool:
-    """Trino stores the milliseconds of a time with a zone in 52 bits."""
-    if isinstance(value, dict | list):
-        return any(map(is_beyond_trino, value.values() if isinstance(value, dict) else value))
-    return isinstance(value, Instant) and value.has_zone and abs(value.microseconds) >= 2**51 * 1000
+def read_in_trino(connection: Any, seed: Seed, table: Any) -> list[Row]:
+    query = f"SELECT {', '.join(map(quoted, table.column_names))} FROM carnax.topics.{quoted(seed.topic)}"
+    return [parse(row, pyarrow.struct(table.schema)) for row in connection.cursor(legacy_primitive_types=True).execute(query).fetchall()]
 
 
 def check(judge: Judge, seed: Seed, engine: str, table: Any, actual: list[Row]) -> None:
