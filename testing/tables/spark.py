@@ -34,6 +34,7 @@ def running(deployment: Deployment, topic: str) -> Iterator[Any]:
     """Takes its settings from the description of a topic's table. The catalog `narrow` may only read that table."""
     sys.path += map(str, [jvm.ENGINES, *jvm.ENGINES.glob("pyspark/python/lib/py4j-*.zip")])
     os.environ.update(SPARK_HOME=f"{jvm.ENGINES}/pyspark", SPARK_LOCAL_IP="127.0.0.1", SPARK_LOCAL_HOSTNAME="localhost")
+    from pyspark import SparkContext
     from pyspark.sql import SparkSession
 
     settings = {
@@ -59,6 +60,8 @@ def running(deployment: Deployment, topic: str) -> Iterator[Any]:
     gateway.shutdown()
     # The JVM ends with its input.
     gateway.proc.communicate()
+    # Otherwise the next session of this process would use the ended JVM.
+    SparkContext._gateway = SparkContext._jvm = None
 
 
 def column(session: Any, sql: str) -> list[Any]:
