@@ -169,7 +169,7 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
 }
 
 impl OwnBucket {
-    /// Also starts the log.
+    /// Starts logging, and opens the bucket of the standby.
     async fn open(&self) -> anyhow::Result<Standby> {
         self.log.start(LOG_FILTER)?;
         let settings = ObjectStoreSettings { s3_path_style: self.s3_path_style, s3_hedging: false };

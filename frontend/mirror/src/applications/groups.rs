@@ -288,7 +288,7 @@ impl<'a> Groups<'a> {
         Ok(positions)
     }
 
-    /// Also those in promoted topics.
+    /// The positions of a group, including those in promoted topics.
     async fn all_positions(&self, name: &GroupName) -> Result<Vec<GroupPosition>, Problem> {
         let mut positions = match self.is_queue(name) {
             true => self.source.share_positions(name.as_str()).await?,

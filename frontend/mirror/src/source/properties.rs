@@ -78,7 +78,7 @@ impl Properties {
         self.entries.get(name).is_some_and(|entry| !entry.value.is_empty())
     }
 
-    /// Also returns an empty value.
+    /// Removes and returns an entry, even if its value is empty.
     pub(super) fn take_entry(&mut self, name: &str) -> Option<Entry> {
         let entry = self.entries.remove(name)?;
         if let Some(earlier) = entry.replaced {

@@ -82,7 +82,7 @@ pub(super) async fn close_fence(
     {
         return Err(StandbyError::OtherStandby(other.standby.clone()));
     }
-    // The time keeps the numbers increasing if somebody deletes the document.
+    // The time keeps the numbers increasing if an operator deletes the document.
     let now = u64::try_from(standby.clock.wall().millis()).unwrap_or(0);
     let number = request.map_or(0, |request| request.fence.number).saturating_add(1).max(now);
     let fence = Fence { number, is_closed: true };
