@@ -5,7 +5,9 @@ use std::sync::Arc;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::config::TokenRequirement;
+use carnax_frontend_base::metadata_client::is_at_limit;
 use carnax_frontend_services::Services;
+use carnax_platform::log_rate::LogRate;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +36,8 @@ pub struct KafkaServer {
     /// One permit for each partition that share sessions can add.
     pub(crate) share_partitions: Arc<Semaphore>,
     pub(crate) client_log: ClientLog,
+    /// Refusals at a limit of the cluster, by the name of the API.
+    limit_log: LogRate<String>,
     pub(crate) cluster: Cluster,
     pub(crate) hand_over: HandOver,
     pub(crate) shutdown: Shutdown,
@@ -53,7 +57,15 @@ pub struct Shutdown {
 /// Counts and logs an error that a client gets as a number.
 pub(crate) fn report(server: &KafkaServer, api: &str, problem: &Problem) {
     server.services.metrics.problems.with_label_values(&[problem.code.as_str()]).inc();
-    tracing::debug!(api, %problem, "Kafka request failed");
+    // Clients retry at a limit, and then report only a timeout.
+    if is_at_limit(problem)
+        && let Some(suppressed) = server.limit_log.admit(api.to_owned())
+    {
+        let (reason, limit) = (&problem.detail, problem.facts.limit);
+        tracing::warn!(api, reason, limit, suppressed, "Kafka request refused at a limit of the cluster");
+    } else {
+        tracing::debug!(api, %problem, "Kafka request failed");
+    }
 }
 
 impl KafkaServer {
@@ -79,6 +91,7 @@ impl KafkaServer {
             handling_memory,
             share_partitions: Arc::new(Semaphore::new(share_partitions.unwrap_or(Semaphore::MAX_PERMITS))),
             client_log: ClientLog::default(),
+            limit_log: LogRate::default(),
             cluster: Cluster::default(),
             hand_over: HandOver::new(&shutdown.closing),
             shutdown,
@@ -96,6 +109,7 @@ impl KafkaServer {
             handling_memory: Arc::clone(&self.handling_memory),
             share_partitions: Arc::clone(&self.share_partitions),
             client_log: ClientLog::default(),
+            limit_log: LogRate::default(),
             cluster: Cluster::default(),
             hand_over: HandOver::new(&self.shutdown.closing),
             shutdown: self.shutdown.clone(),

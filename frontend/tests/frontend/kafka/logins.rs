@@ -53,8 +53,11 @@ pub(super) async fn connect(frontend: &Frontend, client_id: &str) -> KafkaClient
 }
 
 pub(super) fn warnings(client_id: &str) -> Vec<String> {
-    let field = format!("client={client_id:?} ");
-    WARNINGS.lock().unwrap().iter().filter(|line| line.contains(&field)).cloned().collect()
+    warnings_with(&format!("client={client_id:?} "))
+}
+
+pub(super) fn warnings_with(text: &str) -> Vec<String> {
+    WARNINGS.lock().unwrap().iter().filter(|line| line.contains(text)).cloned().collect()
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 use tokio::net::TcpListener;
 
 use super::client::{KafkaClient, produce};
-use super::{on_any_port, start_with};
+use super::{logins, on_any_port, start, start_with};
 use crate::frontend::access::Tokens;
 use crate::frontend::fake_metadata::{CommitFault, FakeMetadata};
 use crate::frontend::support::{DEADLINE, batch};
@@ -153,4 +153,19 @@ async fn a_producer_is_not_told_of_a_gap_behind_batches_that_may_be_stored() {
         assert_eq!(append(&mut kafka, sequence).await, 0);
     }
     assert_eq!(frontend.values("t").await, ["0", "1", "2"]);
+}
+
+#[tokio::test]
+async fn a_producer_that_retries_at_a_limit_causes_one_warning() {
+    let frontend = start().await;
+    frontend.create_topic("t", 1).await;
+    let settings = r#"{"settings": {"kafka.producer.partitions.max": "0"}}"#;
+    frontend.call("PATCH", "/v1/cluster/settings", &[], settings.to_owned()).await.ok();
+    let mut kafka = logins::connect(&frontend, "at-a-limit").await;
+    for _ in 0..3 {
+        assert_eq!(append(&mut kafka, 0).await, NOT_ENOUGH_REPLICAS);
+    }
+    let lines = logins::warnings_with("Kafka producers");
+    assert_eq!(lines.len(), 1, "{lines:?}");
+    assert!(lines[0].contains(r#"api="Produce""#) && lines[0].contains("limit=0"), "{lines:?}");
 }
