@@ -115,7 +115,7 @@ def check_memory(programs: pathlib.Path, store: pathlib.Path) -> None:
         print(f"{appended / MIB:.0f} MiB merged in {seconds:.1f} s, with {worker.cpu_seconds():.1f} s of CPU time and {requests}")
         print(f"peak memory of the worker's process: {worker.peak_mib:.0f} MiB of {WORKER_MIB}")
         load.read(cluster, load.partitions[::25])
-        assert worker.peak_mib >= 0.9 * PLAN_MIB, "no plan was full"
+        assert worker.peak_mib >= 0.9 * PLAN_MIB, "no plan was full; a round spans a minute, so the machine must write a plan in that time"
         assert requests["get"] < 2.5 * load.records, "each plan needs one request per segment, and none for footers"
         assert worker.peak_mib <= WORKER_MIB
 
