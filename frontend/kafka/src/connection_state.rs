@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio_util::sync::CancellationToken;
 
-use super::failed_appends::{FailedAppends, FailedForwards};
+use super::failed_appends::{FailedAppends, FailedBatches};
 use super::incoming::Incoming;
+use super::recreated_topics::RecreatedTopics;
 use super::throttle::AppendThrottle;
 use super::transaction_numbers::TransactionNumbers;
 
@@ -23,7 +24,8 @@ pub(crate) struct ConnectionState {
     pub(crate) client: OnceLock<String>,
     pub(crate) append_throttle: AppendThrottle,
     pub(crate) failed_appends: FailedAppends,
-    pub(crate) failed_forwards: FailedForwards,
+    pub(crate) failed_forwards: FailedBatches,
+    pub(crate) recreated_topics: RecreatedTopics,
     pub(crate) transaction_numbers: TransactionNumbers,
 }
 
@@ -37,7 +39,8 @@ impl ConnectionState {
             client: OnceLock::new(),
             append_throttle: AppendThrottle::default(),
             failed_appends: FailedAppends::default(),
-            failed_forwards: FailedForwards::default(),
+            failed_forwards: FailedBatches::default(),
+            recreated_topics: RecreatedTopics::default(),
             transaction_numbers: TransactionNumbers::default(),
         }
     }

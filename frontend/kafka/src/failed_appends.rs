@@ -8,16 +8,20 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, PoisonError};
 
-use carnax_core::id::{PartitionIndex, TopicId};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::id::{KafkaProducerId, PartitionIndex};
+use carnax_core::problem::Problem;
 use carnax_core::record::BatchHeader;
 use carnax_frontend_log::append::accept::partitions::PartitionAppend;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::produce::ProduceResponse;
+use carnax_rpc::BatchStamp;
 
 /// An idempotent producer has at most five batches of a partition in flight.
 const FOLLOWING_BATCHES: u8 = 4;
 /// Partitions that a connection remembers.
 const PARTITIONS_MAX: usize = 10_000;
+const EARLIER_FAILURE: &str = "an earlier append to the partition has failed";
 
 /// For each partition with a recent failure, by a hash of it: how many more batches may have been sent before the client
 /// learned of the failure.
@@ -34,14 +38,11 @@ impl FailedAppends {
                 if following.is_empty() && !has_failed {
                     continue;
                 }
-                let mut hasher = DefaultHasher::new();
-                (&topic.name, topic.topic_id, partition.index).hash(&mut hasher);
-                let key = hasher.finish();
+                let key = hash_of((&topic.name, topic.topic_id, partition.index));
                 let left = following.remove(&key).unwrap_or(0);
                 if left > 0 && partition.error == KafkaError::OutOfOrderSequenceNumber {
                     partition.error = KafkaError::NotEnoughReplicas;
-                    partition.error_message =
-                        Some("an earlier append to the partition has failed".to_owned());
+                    partition.error_message = Some(EARLIER_FAILURE.to_owned());
                 }
                 let left = if has_failed { FOLLOWING_BATCHES } else { left.saturating_sub(1) };
                 if left > 0 && following.len() < PARTITIONS_MAX {
@@ -52,33 +53,63 @@ impl FailedAppends {
     }
 }
 
-/// The batch of each partition that was not forwarded, and how many may be in flight behind it. They must wait for its
-/// retry, because a source accepts any sequence number from a producer that it does not know.
+/// The first failed batch of each partition, and how many may be in flight behind it. They must wait for its retry where
+/// any sequence number is accepted: by the source of a mirror, and in a topic that was created again.
 #[derive(Debug, Default)]
-pub(crate) struct FailedForwards(Mutex<BTreeMap<(TopicId, PartitionIndex), (BatchHeader, u8)>>);
+pub(crate) struct FailedBatches(Mutex<BTreeMap<u64, (BatchStamp, u8)>>);
 
-impl FailedForwards {
-    pub(crate) fn note(&self, append: &PartitionAppend) {
+impl FailedBatches {
+    pub(crate) fn note(&self, topic: &str, partition: PartitionIndex, stamp: BatchStamp) {
         let mut failed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Ok((header, _)) = BatchHeader::peek(&append.records)
-            && failed.len() < PARTITIONS_MAX
-        {
-            failed.insert((append.topic.id, append.partition), (header, FOLLOWING_BATCHES));
+        let key = hash_of((topic, partition.0));
+        let is_first = failed.get(&key).is_none_or(|(first, _)| !follows(&stamp, first));
+        if is_first && failed.len() < PARTITIONS_MAX {
+            failed.insert(key, (stamp, FOLLOWING_BATCHES));
         }
     }
 
-    /// Must be called for the batches of a connection in their order.
-    pub(crate) fn overtakes(&self, append: &PartitionAppend) -> bool {
-        let mut failed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (append.topic.id, append.partition);
-        let Some((first, left @ 1..)) = failed.remove(&key) else { return false };
-        let overtakes = BatchHeader::peek(&append.records).is_ok_and(|(next, _)| {
-            (next.producer_id, next.producer_epoch) == (first.producer_id, first.producer_epoch)
-                && next.base_sequence > first.base_sequence
-        });
-        failed.extend(overtakes.then_some((key, (first, left - 1))));
-        overtakes
+    pub(crate) fn note_append(&self, append: &PartitionAppend) {
+        if let Some(stamp) = stamp_of(&append.records) {
+            self.note(append.topic.name.as_str(), append.partition, stamp);
+        }
     }
+
+    /// Refuses a batch that would overtake a failed one. Must be called for the batches of a connection in their order.
+    pub(crate) fn check_order(&self, append: &PartitionAppend) -> Result<(), Problem> {
+        let mut failed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if failed.is_empty() {
+            return Ok(());
+        }
+        let key = hash_of((append.topic.name.as_str(), append.partition.0));
+        match (failed.remove(&key), stamp_of(&append.records)) {
+            (Some((first, left @ 1..)), Some(next)) if follows(&next, &first) => {
+                failed.insert(key, (first, left - 1));
+                Err(Problem::new(ErrorCode::Unavailable, EARLIER_FAILURE))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The position of a batch in the sequence of its producer, if that is idempotent.
+pub(crate) fn stamp_of(records: &[u8]) -> Option<BatchStamp> {
+    let (header, _) = BatchHeader::peek(records).ok()?;
+    (header.producer_id >= 0).then_some(BatchStamp {
+        producer: KafkaProducerId(header.producer_id),
+        epoch: header.producer_epoch,
+        sequence: header.base_sequence,
+    })
+}
+
+fn follows(next: &BatchStamp, first: &BatchStamp) -> bool {
+    (next.producer, next.epoch) == (first.producer, first.epoch) && next.sequence > first.sequence
+}
+
+/// A key of fixed size for a name that a client has chosen.
+pub(crate) fn hash_of(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 fn is_temporary(error: KafkaError) -> bool {

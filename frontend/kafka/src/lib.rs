@@ -32,6 +32,7 @@ mod handlers;
 mod incoming;
 mod lanes;
 mod memory;
+mod recreated_topics;
 mod reply;
 mod response_spacing;
 mod server;

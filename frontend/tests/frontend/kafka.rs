@@ -17,6 +17,7 @@ mod old_versions;
 mod outages;
 mod put_budget;
 mod quotas;
+mod recreated_topics;
 mod refusals;
 mod repeated;
 mod scram;

@@ -23,8 +23,9 @@ use carnax_kafka::message::produce::{
     ProducePartition, ProduceRequest, ProduceResponse, ProduceTopic, ProducedPartition, ProducedTopic,
 };
 use carnax_kafka::{ApiKey, KafkaError, Uuid};
+use carnax_rpc::BatchStamp;
 use carnax_rpc::acl::Operation;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedRwLockReadGuard, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use super::producer_id;
@@ -32,6 +33,7 @@ use super::topic_lookup::TopicKey;
 use crate::connection_state::ConnectionState;
 use crate::engines::Answer;
 use crate::error;
+use crate::failed_appends::{FailedBatches, stamp_of};
 use crate::frame_reader::PRODUCE_OVERHEAD_BYTES;
 use crate::server::{KafkaServer, report};
 use rules::Rules;
@@ -49,6 +51,8 @@ struct PendingTopic {
     batching: Batching,
     /// The response for each partition that was refused or forwarded instead of submitted.
     partitions: Vec<Result<i32, ProducedPartition>>,
+    /// One for each partition.
+    stamps: Vec<Option<BatchStamp>>,
 }
 
 /// The client that has sent a request, and when.
@@ -97,6 +101,7 @@ pub(crate) async fn submit(
     let is_redirected = server.hand_over.redirecting.is_cancelled() && request.acks != 0;
     let mut pending = Vec::with_capacity(request.topics.len());
     let mut appends = Vec::new();
+    let recreated = &sender.connection.recreated_topics;
     for ProduceTopic { name, topic_id, partitions } in request.topics {
         if partitions.is_empty() {
             continue;
@@ -107,10 +112,12 @@ pub(crate) async fn submit(
             true => Err(draining()),
             false => key.find(server, caller, Operation::Write, last).await,
         };
-        let largest = partitions
-            .iter()
-            .filter_map(|partition| partition.records.as_deref())
-            .max_by_key(|records| records.len());
+        let stamps = Vec::from_iter(partitions.iter().map(|sent| stamp_of(sent.records.as_deref()?)));
+        if stamps.iter().any(Option::is_some) {
+            let topic = found.as_deref().ok();
+            recreated.settle(name_of(topic, &name), topic.map(|topic| topic.id)).await;
+        }
+        let largest = partitions.iter().filter_map(|sent| sent.records.as_deref()).max_by_key(|it| it.len());
         let batching = largest.map_or(Batching::Growing, batching::of);
         let check = |partition: ProducePartition| {
             let index = partition.index;
@@ -119,11 +126,15 @@ pub(crate) async fn submit(
             if is_misplaced(&append) {
                 return Err(not_produced(index, KafkaError::NotLeaderOrFollower));
             }
+            recreated
+                .failed
+                .check_order(&append)
+                .map_err(|late| failures.describe(key, index, late.into()))?;
             appends.push(append);
             Ok(index)
         };
         let partitions = partitions.into_iter().map(check).collect();
-        pending.push(PendingTopic { name, topic_id, found: found.ok(), batching, partitions });
+        pending.push(PendingTopic { name, topic_id, found: found.ok(), batching, partitions, stamps });
     }
     let (accept, throttle) = (&server.services.accept, &sender.connection.append_throttle);
     let admitted =
@@ -142,7 +153,13 @@ pub(crate) async fn submit(
         Err(problem) => appends.iter().map(|_| Err(problem.clone().into())).collect(),
     };
     failures.settle_forwarded(&mut pending, forwarded);
-    results(pending, submitted, failures, sender)
+    let in_progress = recreated.begin_request().await;
+    results(pending, submitted, failures, sender, in_progress)
+}
+
+/// A request that has the id of a topic lacks its name.
+fn name_of<'a>(found: Option<&'a Topic>, requested: &'a str) -> &'a str {
+    found.map_or(requested, |topic| topic.name.as_str())
 }
 
 /// Why a connection is closed after an append without a response, if it is. Its client learns of an error in no other way.
@@ -170,12 +187,13 @@ async fn results(
     submitted: Vec<Result<SubmittedAppend, RefusedAppend>>,
     mut failures: Failures,
     sender: Sender,
+    _in_progress: OwnedRwLockReadGuard<()>,
 ) -> (ProduceResponse, Duration) {
     let is_behind = pending.iter().any(|topic| topic.batching == Batching::Full);
     let mut longest_wait = Duration::ZERO;
     let mut submitted = submitted.into_iter();
     let mut topics = Vec::with_capacity(pending.len());
-    for PendingTopic { name, topic_id, found, batching, partitions: pending } in pending {
+    for PendingTopic { name, topic_id, found, batching, partitions: pending, stamps } in pending {
         let mut wait = Duration::ZERO;
         let mut partitions = Vec::with_capacity(pending.len());
         for partition in pending {
@@ -203,6 +221,8 @@ async fn results(
                 Err(failure) => failures.describe(TopicKey::new(&name, topic_id), index, failure),
             });
         }
+        let failed = &sender.connection.recreated_topics.failed;
+        note_unknown(failed, name_of(found.as_deref(), &name), &partitions, stamps);
         if let Some(topic) = &found {
             let (address, client) = (Some(sender.peer), sender.connection.client());
             BudgetWait { address, client, token: None, topic, arrived: sender.arrived, wait, batching }
@@ -212,6 +232,22 @@ async fn results(
         topics.push(ProducedTopic { name, topic_id, partitions });
     }
     (ProduceResponse { topics }, if is_behind { Duration::ZERO } else { longest_wait })
+}
+
+/// Notes the batches whose topic was not found.
+fn note_unknown(
+    failed: &FailedBatches,
+    topic: &str,
+    partitions: &[ProducedPartition],
+    stamps: Vec<Option<BatchStamp>>,
+) {
+    for (partition, stamp) in partitions.iter().zip(stamps) {
+        if let (KafkaError::UnknownTopicOrPartition | KafkaError::UnknownTopicId, Some(stamp)) =
+            (partition.error, stamp)
+        {
+            failed.note(topic, PartitionIndex(partition.index.cast_unsigned()), stamp);
+        }
+    }
 }
 
 fn produced(index: i32, appended: &AppendedPartition) -> ProducedPartition {

@@ -15,7 +15,7 @@ use carnax_platform::network::TcpNetwork;
 use carnax_platform::rpc::{Channel, ChannelSettings, Router, serve};
 use carnax_rpc::{ClusterStatus, DescribeCluster};
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ListGroupsRequest, MetadataRequest, SaslAuthenticateRequest,
+    ApiVersionsRequest, ListGroupsRequest, MetadataRequest, ProduceRequest, SaslAuthenticateRequest,
 };
 use tokio::net::TcpListener;
 
@@ -122,13 +122,18 @@ async fn requests_wait_for_the_feature_level_of_a_cluster_that_is_starting() {
     assert_eq!([offered[0].max_version, offered[1].max_version], [12, 12], "Produce and Fetch name topics");
 }
 
-/// Appends one record of the producer 7 with its sequence as the value, and returns the error.
-async fn append(kafka: &mut KafkaClient, sequence: i32) -> i16 {
+/// One record of the producer 7 with its sequence as the value.
+pub(super) fn numbered(sequence: i32) -> ProduceRequest {
     let mut records = BytesMut::from(batch(&[&sequence.to_string()], Compression::None));
     records[43..57].copy_from_slice(&[&7i64.to_be_bytes()[..], &[0; 2], &sequence.to_be_bytes()].concat());
     let checksum = crc32c(&records[21..]);
     records[17..21].copy_from_slice(&checksum.to_be_bytes());
-    kafka.call(9, &produce("t", records.freeze())).await.responses[0].partition_responses[0].error_code
+    produce("t", records.freeze())
+}
+
+/// Returns the error.
+pub(super) async fn append(kafka: &mut KafkaClient, sequence: i32) -> i16 {
+    kafka.call(9, &numbered(sequence)).await.responses[0].partition_responses[0].error_code
 }
 
 /// After `OUT_OF_ORDER`, librdkafka would send the first batch again under a new epoch, so that it is stored twice.

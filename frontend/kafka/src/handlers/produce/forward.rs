@@ -16,7 +16,7 @@ use carnax_frontend_log::append::accept::partitions::PartitionAppend;
 use carnax_frontend_services::Services;
 
 use crate::engines::Answer;
-use crate::failed_appends::FailedForwards;
+use crate::failed_appends::FailedBatches;
 use crate::server::KafkaServer;
 
 /// Topics that were queried after some moment.
@@ -26,14 +26,16 @@ struct Queried(BTreeMap<TopicId, Result<Arc<Topic>, Problem>>);
 /// Returns the answers by the position of the append, and leaves the other appends for this cluster.
 pub(super) async fn divert(
     KafkaServer { services, engines, .. }: &KafkaServer,
-    failed: &FailedForwards,
+    failed: &FailedBatches,
     appends: &mut Vec<PartitionAppend>,
 ) -> BTreeMap<usize, Answer> {
     let (mut before, mut after) = (Queried::default(), Queried::default());
     let (mut answers, mut forwarded, mut seen) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
     for (at, mut append) in std::mem::take(appends).into_iter().enumerate() {
-        if append.topic.mirror.is_some() && failed.overtakes(&append) {
-            answers.insert(at, Err(retry("an earlier append to the partition has failed")));
+        if append.topic.mirror.is_some()
+            && let Err(problem) = failed.check_order(&append)
+        {
+            answers.insert(at, Err(problem));
             continue;
         }
         match is_for_source(services, &mut before, &mut append).await {
@@ -42,7 +44,7 @@ pub(super) async fn divert(
                 drop(forwarded.insert(at, append))
             }
             refused => {
-                failed.note(&append);
+                failed.note_append(&append);
                 answers.insert(
                     at,
                     Err(refused.err().unwrap_or_else(|| retry("duplicate partition in a forwarded request"))),
@@ -57,7 +59,7 @@ pub(super) async fn divert(
                 after.get(services, &append.topic).await.and_then(|topic| check_forwards(&topic)).and(answer);
         }
         if let Err(problem) = &mut answer {
-            failed.note(append);
+            failed.note_append(append);
             *problem =
                 Problem::new(ErrorCode::OutcomeUnknown, format!("forwarding failed: {}", problem.detail));
         }
