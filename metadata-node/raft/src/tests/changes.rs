@@ -186,7 +186,9 @@ async fn acknowledged_entries_survive_a_simultaneous_crash_of_all_disks() {
         }
         let lost =
             leader(&nodes).await.raft.propose(super::cluster::command("lost"), Duration::from_millis(100));
-        assert_eq!(lost.await.unwrap_err().code, ErrorCode::OutcomeUnknown);
+        // On a busy machine, the deadline can pass before the command is in the log.
+        let code = lost.await.unwrap_err().code;
+        assert!(matches!(code, ErrorCode::OutcomeUnknown | ErrorCode::NoQuorum), "{code}");
 
         // Otherwise the others would replace the first one, and wait for the fsync of their votes.
         nodes.iter().for_each(TestNode::isolate);
@@ -199,6 +201,10 @@ async fn acknowledged_entries_survive_a_simultaneous_crash_of_all_disks() {
             disk.crash(0);
             disk.set_fsync_delay(Duration::ZERO);
         }
+        for (index, name) in &acknowledged {
+            let copies = (1..=3).filter(|id| testbed.memory(*id).holds(index.0, name.as_bytes())).count();
+            assert!(copies >= 2, "{name} at {index} is on {copies} disks");
+        }
         for (id, address) in addresses {
             nodes.push(testbed.start_at(id, &address).await);
         }
@@ -207,8 +213,10 @@ async fn acknowledged_entries_survive_a_simultaneous_crash_of_all_disks() {
             let view = retry("every node reads", || node.raft.linearizable(DEADLINE)).await;
             assert!(view.applied > acknowledged.last().unwrap().0);
             let disk = testbed.memory(node.raft.id().0);
+            // A node that was behind applies committed entries before its own fsync has ended.
             for (index, name) in &acknowledged {
-                assert!(disk.holds(index.0, name.as_bytes()), "{name} at {index} on node {}", node.raft.id());
+                let what = format!("node {} has {name} at {index}", node.raft.id());
+                wait_until(&what, || disk.holds(index.0, name.as_bytes())).await;
             }
         }
     }
