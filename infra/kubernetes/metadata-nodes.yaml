@@ -85,7 +85,7 @@ spec:
           labelSelector: { matchLabels: { app: carnax-metadata } }
       containers:
         - name: metadata-node
-          image: "carnax-metadata-node:0.5.0-dev"
+          image: "carnax-metadata-node:0.6.0-dev"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

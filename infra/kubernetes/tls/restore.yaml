@@ -25,7 +25,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: restore
-          image: "carnax-metadata-node:0.5.0-dev"
+          image: "carnax-metadata-node:0.6.0-dev"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
