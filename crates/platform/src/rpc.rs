@@ -30,7 +30,7 @@ pub use encoded::{AnyReply, EncodedCall};
 pub use server::{Incoming, RequestStream, Router, serve, serve_within};
 
 /// The highest feature level that this build supports. It is sent with each call.
-pub const LEVEL: u32 = 14;
+pub const LEVEL: u32 = 15;
 const LEVEL_HEADER: &str = "carnax-level";
 
 /// The gRPC service name, the first part of all paths.

@@ -157,6 +157,8 @@ pub const DELIBERATE_BUGS: bool = cfg!(feature = "deliberate-bugs");
 pub const LEVEL_0_4: u32 = 13;
 /// The feature level of version 0.5.
 pub const LEVEL_0_5: u32 = 14;
+/// The feature level of version 0.6.
+pub const LEVEL_0_6: u32 = 15;
 /// The fact `expected` of a refusal that keeps room in a limit of the cluster for others. The fact `actual` names the limit.
 pub const SHARE: &str = "share";
 /// The token id in the units of all SQS queues, which gives them one share of the cluster's limits. It grants no access.

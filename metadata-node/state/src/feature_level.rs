@@ -29,9 +29,12 @@ impl FeatureLevel {
     /// | 12 | all changes of version 0.3 (`CHANGELOG.md`) |
     /// | 13 | all changes of version 0.4 |
     /// | 14 | all changes of version 0.5 |
+    /// | 15 | all changes of version 0.6 |
     ///
     /// Each release has one level. What `apply` decides at the level of a release never changes again.
-    pub const CURRENT: Self = Self::V0_5;
+    pub const CURRENT: Self = Self::V0_6;
+    /// Introduced all changes of version 0.6.
+    pub const V0_6: Self = Self(15);
     /// Introduced all changes of version 0.5.
     pub const V0_5: Self = Self(14);
     /// Introduced all changes of version 0.4.

@@ -84,7 +84,7 @@ impl Scenario {
     pub(crate) fn new(seed: u64, hunted: Option<FrozenFault>) -> Self {
         let random = Random::new(seed, u64::MAX);
         let current = FeatureLevel::CURRENT.0;
-        let levels = [(12, 12), (12, current), (13, 13), (13, current), (13, current)];
+        let levels = [(12, 12), (12, current), (13, 13), (13, current), (14, current)];
         let levels = random.maybe(45, || random.one_of(&levels)).unwrap_or((current, current));
         let (first, last) = if hunted.is_some() { (13, 13) } else { levels };
         let features = FEATURES.iter().filter(|(_, percent)| random.chance(*percent));
