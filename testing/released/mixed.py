@@ -17,6 +17,8 @@ from harness.waiting import DEADLINE_SECONDS, wait_for
 
 # Frontends of earlier levels ignore ACLs.
 ACL_LEVEL = 13
+# Nodes of version 0.4 can lose jobs when they compare their states.
+UNSAFE_CHECKSUMS_LEVEL = 13
 
 
 def check_queue(frontend: Server, name: str) -> None:
@@ -127,13 +129,14 @@ def main() -> None:
         cluster.start(store_options=cluster.folder_store())
         cluster.programs = new
         [frontend] = cluster.frontends
-        knows_acls = frontend.call("GET", "/v1/cluster")["metadata"]["feature_level"] >= ACL_LEVEL
+        old_level = frontend.call("GET", "/v1/cluster")["metadata"]["feature_level"]
+        knows_acls = old_level >= ACL_LEVEL
         check(cluster, [new], "old nodes")
         first, *others = cluster.nodes
         replace(first, new, cluster)
         make_leader(cluster, others[0])
         check_upgrade_is_refused(frontend, "restart it with the new version")
-        if knows_acls:
+        if old_level == UNSAFE_CHECKSUMS_LEVEL:
             check_checksums_are_refused(frontend)
         make_leader(cluster, first)
         check(cluster, [old, new], "a new leader of old nodes")

@@ -28,9 +28,9 @@ def test_localstack() -> None:
     run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md")
 
 
-@cases(*VERSIONS)
+@cases(VERSIONS[0], VERSIONS[-1], long=VERSIONS[1:-1])
 def test_upgrades(case: str) -> None:
-    """Upgrades a cluster of each release under load, downgrades it, and upgrades it again."""
+    """Upgrades the oldest and the newest release under load, downgrades, and upgrades again; with --long, each release."""
     run(PROGRAMS / "carnax-acceptance", "upgrade", "--old-bin-dir", released_servers(case), "--chunk", "10", "--rounds", "1")
 
 
@@ -62,7 +62,7 @@ def test_kafka_upgrades(case: str) -> None:
 
 
 # Queues and transactions exist since version 0.3.
-@cases(*VERSIONS[2:])
+@cases(VERSIONS[2], VERSIONS[-1], long=VERSIONS[3:-1])
 def test_mixed_versions(case: str) -> None:
     """Compares old and new frontends in each phase of an upgrade."""
     need_modules(*KAFKA_CLIENTS)

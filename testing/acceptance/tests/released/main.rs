@@ -91,6 +91,7 @@ fn last_append_time(response: &Value) -> Option<i64> {
 async fn send_again(api: &Api, exchange: &Exchange) -> Result<Value> {
     let call = match exchange.method.as_str() {
         "GET" => Call::get(&exchange.path),
+        _ if exchange.key.is_empty() => Call::post(&exchange.path, &exchange.body)?,
         _ => Call::post(&exchange.path, &exchange.body)?.header("idempotency-key", &exchange.key),
     };
     send(api, call).await.with_context(|| exchange.path.clone())

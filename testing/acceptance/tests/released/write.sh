@@ -140,6 +140,15 @@ change POST /v1/topics/mistake/records '{"records":[{"value":"recoverable"}]}'
 change DELETE /v1/topics/mistake
 "$carnax" user set billing --password-stdin <<<"a password of public test data" >>"$scratch/log"
 "$carnax" acl add User:billing 'read:topic/codecs' >>"$scratch/log"
+"$carnax" principal disable User:ann --reason 'laptop stolen' >>"$scratch/log"
+
+# Of two scheduled jobs with once keys, one is cancelled and one is moved.
+for key in cancelled moved; do
+  change POST "/v1/topics/later/records?once=$key" '{"records":[{"value":"'"$key"'","deliver_at":'"$((($(date +%s) + 7200) * 1000))"'}]}'
+done
+later=$(call GET /v1/topics/later | jq --raw-output .topic_id)
+"$carnax" queue cancel reminders "$later-0-1" >>"$scratch/log"
+"$carnax" queue reschedule reminders "$later-0-2" --at 3d >>"$scratch/log"
 
 for job in merge compact_keys page_out collect_dead; do
   until has_finished "$job"; do sleep 0.2; done
@@ -170,6 +179,11 @@ for table in orders changes; do
     record GET "/iceberg/v1/namespaces/topics/tables/$table"
 done
 record GET '/v1/queues/reminders/messages?state=scheduled'
+for offset in 1 2; do
+  record GET "/v1/queues/reminders/messages/$later-0-$offset"
+done
+record POST '/v1/topics/later/records?once=moved' '{"records":[{"value":"a duplicate"}]}'
+record GET /v1/disabled-principals
 record GET /v1/deleted-topics
 record GET /v1/users
 record GET /v1/acls
