@@ -19,8 +19,8 @@ entries() {
 contents() {
   printf '# Summary\n\n[Carnax](README.md)\n[Contents](docs/README.md)\n\n'
   sed -n -e 's/^## \(.*\)/\n# \1\n/p' -e '/^ *- \[/s|](|](docs/|p' docs/README.md
-  # The index of the decisions is the last entry above.
-  entries '  ' docs/dev/adr/*/*.md
+  # The index of the design pages is the last entry above.
+  entries '  ' docs/dev/design/[[:lower:]]*.md
   printf '\n# Other pages\n\n'
   entries '' "${OTHER_PAGES[@]}"
 }
