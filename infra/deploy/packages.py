@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from commands import ROOT, Failure, Json, run, step
+from linux_program import advice
 from manifest import Worker, text_of
 from programs import architecture_of, package_program
 
@@ -29,7 +30,7 @@ def worker_variables(name: str, worker: Worker, architecture: str, deployment: P
         package = code
     elif code.is_file() and runtime.startswith("provided"):
         if (actual := architecture_of(code)) != architecture:
-            raise Failure(f"architecture mismatch of {code}: expected {architecture}, actual {actual}")
+            raise Failure(f"architecture mismatch of {code}: expected {architecture}, actual {actual}. {advice(architecture)}")
         package_program(code, package)
     else:
         files = files_of(code) if code.is_dir() else {code.name: code}

@@ -4,12 +4,4 @@
 #   glibc.sh PROGRAM
 set -euo pipefail
 
-GLIBC_MAX=2.34
-
-# A static program has no such symbols.
-newest=$(objdump -T "$1" 2>/dev/null | grep -o 'GLIBC_[0-9][0-9.]*' | sed 's/GLIBC_//' | sort -uV | tail -n 1) || true
-if [[ $(printf '%s\n%s\n' "$newest" "$GLIBC_MAX" | sort -V | tail -n 1) != "$GLIBC_MAX" ]]; then
-  echo "$1 needs glibc $newest, limit $GLIBC_MAX: build on an older system, such as Debian 12, or use cargo lambda for a function" >&2
-  exit 1
-fi
-echo "${newest:-none}"
+exec python3 "$(dirname "${BASH_SOURCE[0]}")/../deploy/linux_program.py" glibc "$@"

@@ -22,7 +22,10 @@ for binary in "${binaries[@]}"; do
   "$(dirname "${BASH_SOURCE[0]}")/glibc.sh" "$folder/$binary" >/dev/null
   install -m 0755 "$folder/$binary" "$staging/$binary"
 done
-(cd "$staging" && sha256sum "${binaries[@]}" >SHA256SUMS)
+# macOS has only shasum.
+checksum=(sha256sum)
+command -v sha256sum >/dev/null || checksum=(shasum -a 256)
+(cd "$staging" && "${checksum[@]}" "${binaries[@]}" >SHA256SUMS)
 
 # The checksums are uploaded last: a machine that starts earlier finds none and retries.
 destination=s3://$bucket/artifacts/$version/$architecture

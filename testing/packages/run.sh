@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
-# Tries the files of infra/package/release.sh as a user would, outside this folder: the programs of the archive, and the clients.
+# Tries the files of infra/package/release.sh as a user would, outside this folder: the archive, the wheels and the TypeScript client.
+# It also runs on macOS.
 #
 #   testing/packages/run.sh FOLDER
 set -euo pipefail
 
 cd "$1"
-sha256sum --check SHA256SUMS
+system=linux checksum=(sha256sum)
+[[ $(uname) != Darwin ]] || system=macos checksum=(shasum -a 256)
+"${checksum[@]}" -c SHA256SUMS
 packages=$PWD
 scratch=$(mktemp -d)
 cd "$scratch"
@@ -18,10 +21,15 @@ finish() {
 }
 trap finish EXIT
 
-tar --extract --file "$packages"/carnax-*-linux.tar.gz --strip-components 1
+tar -xzf "$packages"/carnax-*-$system.tar.gz --strip-components 1
 ./carnax demo
 ./carnax-frontend --version
 ./carnax-metadata-node --version
+./carnax-deploy --help >/dev/null
+
+python3 -m venv program
+program/bin/pip install --quiet --no-index "$packages"/carnax_server-*"$system"*.whl
+program/bin/carnax --version
 
 client=$(compgen -G "$packages/carnax-typescript-*.tgz" || true)
 if [[ -z $client ]]; then

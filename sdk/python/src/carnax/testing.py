@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import importlib.metadata
 import os
 import pathlib
 import shutil
@@ -52,9 +53,9 @@ def dev_server(program: str | os.PathLike[str] = "carnax") -> Iterator[str]:
 
     Meanwhile, all clients of this process that were created without an endpoint use it, and send no token.
     """
-    path = shutil.which(program)
+    path = find_program(program)
     if path is None:
-        raise FileNotFoundError(f"program not found: {os.fspath(program)}; install the Carnax server, or give its path")
+        raise FileNotFoundError(f"program not found: {os.fspath(program)}; install the file carnax_server-*.whl of a release, or give its path")
     # The variables of a real cluster must not configure this one.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("CARNAX_")}
     with tempfile.TemporaryDirectory(prefix="carnax-") as folder, contextlib.ExitStack() as cleanup:
@@ -72,6 +73,15 @@ def dev_server(program: str | os.PathLike[str] = "carnax") -> Iterator[str]:
         cleanup.callback(setattr, Settings, "test_endpoint", Settings.test_endpoint)
         Settings.test_endpoint = endpoint
         yield endpoint
+
+
+def find_program(program: str | os.PathLike[str]) -> str | None:
+    """Prefers the program of the wheel, which is not in PATH unless its environment is activated."""
+    with contextlib.suppress(importlib.metadata.PackageNotFoundError):
+        for file in importlib.metadata.files("carnax-server") or []:
+            if file.name == program and (path := shutil.which(str(file.locate()))):
+                return path
+    return shutil.which(program)
 
 
 def first_line(server: subprocess.Popen[str]) -> str:
