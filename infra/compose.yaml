@@ -1,11 +1,18 @@
-# A cluster on one machine: three metadata nodes, two frontends and an S3 server. Run from the root of the repository:
+# A cluster on one machine: three metadata nodes, two frontends and an S3 server. In the unpacked archive of a release:
 #
-#   docker compose -f infra/compose.yaml up --build
+#   docker compose -f infra/compose.yaml up --build --wait
 #   docker compose -f infra/compose.yaml run --rm carnax cluster status
 #
-# The frontends listen on 127.0.0.1:8081 and 127.0.0.1:8082, for Kafka clients on 127.0.0.1:9091 and 127.0.0.1:9092. Other containers use
-# frontends:8080 and frontends:9094. The access keys below are valid only for the S3 server in this file (docker/s3.json).
-# This file was parsed and linted, but not yet tested with a container engine.
+# The frontends listen on 127.0.0.1:8081 and 127.0.0.1:8082, for Kafka clients on 127.0.0.1:9091 and 127.0.0.1:9092. Query engines read the
+# files of tables from 127.0.0.1:8333. Other containers use frontends:8080, frontends:9094 and s3:8333.
+# The access keys below are valid only for the S3 server in this file (docker/s3.json).
+
+# The service `bucket` builds the image. It never comes from a registry.
+x-image: &image
+  image: carnax:local
+  pull_policy: never
+
+x-health: &health { interval: 2s, timeout: 5s, retries: 5, start_period: 3m }
 
 x-object-store: &object-store
   AWS_ENDPOINT_URL_S3: http://s3:8333
@@ -18,8 +25,9 @@ x-object-store: &object-store
 x-nodes: &nodes node-1:7001,node-2:7001,node-3:7001
 
 x-metadata-node: &metadata-node
-  image: carnax-metadata-node
-  build: { context: .., dockerfile: infra/docker/metadata-node.Dockerfile }
+  <<: *image
+  entrypoint: [carnax-metadata-node]
+  healthcheck: { <<: *health, test: [CMD, curl, -fsS, --noproxy, "*", "http://127.0.0.1:7101/readyz?voter"] }
   restart: unless-stopped
   mem_limit: 2g
   stop_grace_period: 60s
@@ -35,8 +43,9 @@ x-metadata-environment: &metadata-environment
   CARNAX_PLAINTEXT_BETWEEN_MACHINES: "true"
 
 x-frontend: &frontend
-  image: carnax-frontend
-  build: { context: .., dockerfile: infra/docker/frontend.Dockerfile }
+  <<: *image
+  entrypoint: [carnax-frontend]
+  healthcheck: { <<: *health, test: [CMD, curl, -fsS, --noproxy, "*", "http://127.0.0.1:8080/readyz"] }
   restart: unless-stopped
   # Without a limit, each frontend would plan with the memory of the whole machine.
   mem_limit: 3g
@@ -61,20 +70,30 @@ x-frontend-environment: &frontend-environment
 services:
   s3:
     # Any S3 server that supports conditional writes is suitable.
-    image: chrislusf/seaweedfs:latest
-    command: server -dir=/data -volume.max=100 -filer -s3 -s3.port=8333 -s3.config=/etc/seaweedfs/s3.json
-    volumes: ["s3:/data", "./docker/s3.json:/etc/seaweedfs/s3.json:ro"]
+    image: docker.io/chrislusf/seaweedfs:4.18
+    # The script of the image would preallocate gigabytes.
+    entrypoint: [weed]
+    command: >-
+      server -dir=/data -ip=s3 -ip.bind=0.0.0.0 -volume.max=100 -master.volumeSizeLimitMB=1024
+      -filer -s3 -s3.port=8333 -s3.config=/etc/seaweedfs/s3.json
+    restart: unless-stopped
+    ports: ["127.0.0.1:8333:8333"]
+    volumes: ["s3:/data", "./docker/s3.json:/etc/seaweedfs/s3.json:ro,z"]
 
-  # Creates the bucket, unless it exists, as soon as the server accepts requests.
+  # Waits until the S3 server accepts requests, and creates the bucket unless it exists.
   bucket:
-    image: amazon/aws-cli:latest
+    <<: *image
+    build: { context: .., dockerfile: infra/docker/carnax.Dockerfile }
     environment: *object-store
     entrypoint: ["/bin/sh", "-c"]
     command:
       - |
-        for try in $$(seq 60); do
-          aws s3api head-bucket --bucket carnax && exit 0
-          aws s3api create-bucket --bucket carnax && exit 0
+        bucket() {
+          curl -fsS --max-time 10 --noproxy '*' --aws-sigv4 "aws:amz:$$AWS_REGION:s3" --user "$$AWS_ACCESS_KEY_ID:$$AWS_SECRET_ACCESS_KEY" \
+            --header 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$$@" "$$AWS_ENDPOINT_URL_S3/carnax"
+        }
+        for try in $$(seq 120); do
+          if bucket --head || bucket --request PUT; then exit 0; fi
           sleep 1
         done
         exit 1
@@ -103,8 +122,8 @@ services:
     ports: ["127.0.0.1:8082:8080", "127.0.0.1:9092:9092"]
 
   carnax:
-    image: carnax
-    build: { context: .., dockerfile: infra/docker/carnax.Dockerfile }
+    <<: *image
+    command: [cluster, status]
     profiles: [tools]
     environment: { CARNAX_ENDPOINT: "http://frontend-1:8080,http://frontend-2:8080" }
 

@@ -17,6 +17,14 @@ jobs:
       # The servers and the programs of earlier releases come from the history.
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with: { persist-credentials: false, fetch-depth: 0 }
+      # The servers of each release are built once.
+      - uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        with:
+          path: |
+            target/released/*/carnax-frontend
+            target/released/*/carnax-metadata-node
+          key: released-${{ hashFiles('testing/released/releases.txt') }}
+          restore-keys: released-
       - run: docker build --tag carnax-checks - <.ci/Dockerfile
       # The tests of outages create network namespaces.
       - name: Run the checks

@@ -13,6 +13,7 @@ objectStore:
   credentials: {}
 
 image:
+  # No image is published yet: set the registry to which you have pushed `carnax`.
   registry: ghcr.io/carnax
   # Default: the version of the chart.
   tag: ""

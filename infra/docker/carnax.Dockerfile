@@ -1,18 +1,32 @@
-# The command line tool. Linted, but not yet built with a container engine.
+# The image, with the command line and both servers. In the unpacked archive of a release:
 #
-#   docker build -f infra/docker/carnax.Dockerfile -t carnax .
-FROM rust:1.95-bookworm AS build
-WORKDIR /build
-COPY . .
-RUN cargo build --locked --profile production -p carnax-cli
+#   docker build -f infra/docker/carnax.Dockerfile -t carnax:local .
+#   docker run --rm -p 127.0.0.1:8080:8080 -p 127.0.0.1:9092:9092 -v carnax:/var/lib/carnax carnax:local dev
+#
+# The servers run with `--entrypoint carnax-frontend` and `--entrypoint carnax-metadata-node`.
+ARG DEBIAN=13
 
-FROM debian:bookworm-slim
-# The CA certificates must be current at build time, so their version is not pinned.
+FROM docker.io/library/debian:${DEBIAN}-slim AS archive
+WORKDIR /archive
+COPY . .
+# The archive for macOS has the Linux programs in a subfolder.
+RUN if [ ! -f VERSION ]; then echo "not an unpacked archive of a release: make one with infra/package/release.sh" >&2; exit 1; fi \
+    && if [ -d linux ]; then mv linux/* .; fi \
+    && chmod -R a+rX .
+
+FROM docker.io/library/debian:${DEBIAN}-slim
+# The CA certificates must be current at build time, so versions are not pinned. curl is for health checks.
 # hadolint ignore=DL3008
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates \
+    && apt-get install -y --no-install-recommends ca-certificates curl \
     && rm -rf /var/lib/apt/lists/* \
-    && useradd --system --uid 890 --create-home --home-dir /var/lib/carnax carnax
-COPY --from=build /build/target/production/carnax /usr/local/bin/carnax
+    && useradd --system --uid 890 --home-dir /var/lib/carnax carnax \
+    && install -d -o carnax -g carnax /var/lib/carnax
+COPY --from=archive /archive/carnax /archive/carnax-frontend /archive/carnax-metadata-node /archive/infra/docker/entrypoint.sh /usr/local/bin/
+COPY --from=archive /archive/LICENSE /archive/NOTICES* /usr/share/doc/carnax/
 USER 890
-ENTRYPOINT ["/usr/local/bin/carnax"]
+WORKDIR /var/lib/carnax
+# HTTP and Kafka.
+EXPOSE 8080 9092
+ENTRYPOINT ["/usr/local/bin/entrypoint.sh"]
+CMD ["dev"]

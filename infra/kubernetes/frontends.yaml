@@ -77,6 +77,7 @@ spec:
       containers:
         - name: frontend
           image: "carnax-frontend:0.6.0-dev"
+          command: [carnax-frontend]
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

@@ -8,19 +8,29 @@ import tempfile
 from shell import run
 
 REGISTRY = "ghcr.io/carnax"
-PROGRAMS = ("carnax", "carnax-frontend", "carnax-metadata-node")
+SERVERS = ("carnax-frontend", "carnax-metadata-node")
 SANDBOX = "localhost/sandbox:1"
 
 
 def load_programs(programs: pathlib.Path, tag: str) -> None:
-    for program in filter(pathlib.Path.exists, (programs / name for name in PROGRAMS)):
-        name = program.name
-        files = f"""
-            mkdir -p usr/local/bin
-            strip -o usr/local/bin/{name} {program}
-            cp --parents --dereference $(ldd {program} | grep -o '/[^ ]*') /etc/ssl/certs/ca-certificates.crt .
-        """
-        load(f"{REGISTRY}/{name}:{tag}", [f"/usr/local/bin/{name}"], files)
+    """Loads one image, which also has the names of the servers, like that of a release."""
+    load(f"{REGISTRY}/carnax:{tag}", ["/usr/local/bin/carnax"], "".join(installation(programs / name) for name in ("carnax", *SERVERS)))
+    for name in SERVERS:
+        run(f"ctr --namespace k8s.io images tag {REGISTRY}/carnax:{tag} {REGISTRY}/{name}:{tag}")
+
+
+def load_separate_servers(programs: pathlib.Path, tag: str) -> None:
+    """Loads an image for each server, as before version 0.6."""
+    for name in SERVERS:
+        load(f"{REGISTRY}/{name}:{tag}", [f"/usr/local/bin/{name}"], installation(programs / name))
+
+
+def installation(program: pathlib.Path) -> str:
+    return f"""
+        mkdir -p usr/local/bin
+        strip -o usr/local/bin/{program.name} {program}
+        cp --parents --dereference $(ldd {program} | grep -o '/[^ ]*') /etc/ssl/certs/ca-certificates.crt .
+    """
 
 
 def load(name: str, entrypoint: list[str], files: str = "") -> None:

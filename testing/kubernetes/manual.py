@@ -5,6 +5,7 @@ import re
 import time
 import tomllib
 
+from images import REGISTRY
 from shell import run
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -16,7 +17,7 @@ def block(heading: str, language: str = "sh") -> str:
     """The first one after a heading, with the chart and the image of this build."""
     found = re.search(rf"^#+ {heading}\n.*?^```{language}\n(.*?)^```", TEXT, re.MULTILINE | re.DOTALL)
     assert found, heading
-    return re.sub(r"/carnax:[\d.]+", f"/carnax:{VERSION}", re.sub(r"oci://\S+", f"carnax-{VERSION}.tgz", found[1]))
+    return re.sub(r"\S+/carnax:[\d.]+", f"{REGISTRY}/carnax:{VERSION}", found[1].replace("CHART=infra/chart", f"CHART=carnax-{VERSION}.tgz"))
 
 
 def change(arguments: str) -> str:

@@ -66,7 +66,7 @@ def upgrade() -> None:
         for name in carnax-frontend carnax-metadata-node; do xz -dc "$RELEASED/{RELEASE_0_3}/$name.xz" >old/$name; chmod +x old/$name; done
         sed -i 's|registry.example.com|{images.REGISTRY}|; s|0.1.0|0.3.0|' old/kustomization.yaml
     """)
-    images.load_programs(pathlib.Path("old").resolve(), "0.3.0")
+    images.load_separate_servers(pathlib.Path("old").resolve(), "0.3.0")
     prepare_manifests("old")
     run("kubectl create secret generic admin-token --from-literal=token=carnax_ops_$(openssl rand -hex 32)")
     run(f"kubectl apply -k old && {READY}")

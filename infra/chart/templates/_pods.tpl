@@ -32,7 +32,11 @@ imagePullSecrets: {{ toJson . }}
 
 {{- define "carnax.container" -}}
 {{- $image := .root.Values.image -}}
-image: "{{ list $image.registry .image | compact | join "/" }}:{{ coalesce .part.imageTag $image.tag .root.Chart.AppVersion }}"
+{{- $tag := coalesce .part.imageTag $image.tag .root.Chart.AppVersion -}}
+{{- /* Before 0.6, each program had an image of its own. A tag without a version can be that old. */ -}}
+{{- $name := ternary "carnax" .program (regexMatch `^v?(0\.([6-9]|[1-9][0-9]+)|[1-9]\.[0-9]+)\.[0-9]` $tag) -}}
+image: "{{ list $image.registry $name | compact | join "/" }}:{{ $tag }}"
+command: [{{ .program }}]
 imagePullPolicy: {{ $image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:

@@ -47,7 +47,7 @@ spec:
 {{- /* A standby has no frontends. */}}
 {{- range $zone := eq .Values.standby.mode "none" | ternary ($frontend.zones | default (list "")) list }}
 {{- $name := list "frontend" $zone | compact | join "-" }}
-{{- $pod := dict "root" $ "part" (deepCopy $frontend) "image" "carnax-frontend" "labels" (dict "app" "carnax-frontend")
+{{- $pod := dict "root" $ "part" (deepCopy $frontend) "program" "carnax-frontend" "labels" (dict "app" "carnax-frontend")
   "folders" $folders "needsApiServer" $needsApiServer }}
 {{- if $zone }}
   {{- $_ := set $pod.labels "zone" $zone }}

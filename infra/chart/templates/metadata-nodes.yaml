@@ -1,4 +1,4 @@
-{{- $pod := dict "root" . "part" .Values.metadata "image" "carnax-metadata-node" "labels" (dict "app" "carnax-metadata") "folders" dict }}
+{{- $pod := dict "root" . "part" .Values.metadata "program" "carnax-metadata-node" "labels" (dict "app" "carnax-metadata") "folders" dict }}
 {{- if .Values.tls.betweenServers }}
   {{- $_ := set $pod.folders "cluster" (fromYamlArray "[secret: {name: metadata-tls}]") }}
 {{- end }}

@@ -1,5 +1,5 @@
 {{- if .Values.restore.enabled }}
-{{- $pod := dict "root" . "part" .Values.metadata "image" "carnax-metadata-node" "labels" (dict "app" "carnax-restore") "folders" dict }}
+{{- $pod := dict "root" . "part" .Values.metadata "program" "carnax-metadata-node" "labels" (dict "app" "carnax-restore") "folders" dict }}
 {{- if .Values.tls.betweenServers }}
   {{- $_ := set $pod.folders "cluster" (fromYamlArray "[secret: {name: metadata-tls}]") }}
 {{- end }}

@@ -1,5 +1,5 @@
 {{- $standby := .Values.standby }}
-{{- $pod := dict "root" . "part" .Values.metadata "image" "carnax-metadata-node" "labels" (dict "app" "carnax-standby") "folders" dict }}
+{{- $pod := dict "root" . "part" .Values.metadata "program" "carnax-metadata-node" "labels" (dict "app" "carnax-standby") "folders" dict }}
 {{- if eq $standby.mode "follow" }}
 apiVersion: v1
 kind: Service

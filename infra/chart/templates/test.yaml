@@ -1,5 +1,5 @@
 {{- if eq .Values.standby.mode "none" }}
-{{- $pod := dict "root" . "part" .Values.frontend "image" "carnax" }}
+{{- $pod := dict "root" . "part" .Values.frontend "program" "carnax" }}
 apiVersion: v1
 kind: Pod
 metadata:

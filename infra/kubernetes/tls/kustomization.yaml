@@ -8,9 +8,10 @@ resources:
   # Only during a restore, together with the next line:
   # - restore.yaml
 # replicas: [{ name: metadata, count: 0 }]
+# No image is published yet: enter the name under which you have pushed it.
 images:
-  - { name: carnax-metadata-node, newName: ghcr.io/carnax/carnax-metadata-node }
-  - { name: carnax-frontend, newName: ghcr.io/carnax/carnax-frontend }
+  - { name: carnax-metadata-node, newName: ghcr.io/carnax/carnax }
+  - { name: carnax-frontend, newName: ghcr.io/carnax/carnax }
 configMapGenerator:
   # Settings of all servers. A change restarts them, one after the other.
   - name: carnax

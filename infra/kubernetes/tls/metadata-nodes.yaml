@@ -86,6 +86,7 @@ spec:
       containers:
         - name: metadata-node
           image: "carnax-metadata-node:0.6.0-dev"
+          command: [carnax-metadata-node]
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

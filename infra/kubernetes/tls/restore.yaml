@@ -26,6 +26,7 @@ spec:
       containers:
         - name: restore
           image: "carnax-metadata-node:0.6.0-dev"
+          command: [carnax-metadata-node]
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

@@ -1,0 +1,13 @@
+#!/bin/sh
+# Runs `carnax`, with defaults that make `dev` reachable through published ports.
+# As variables of the image, they would also open a frontend of a real cluster.
+set -eu
+
+if [ "${1:-}" = dev ]; then
+  export CARNAX_LISTEN="${CARNAX_LISTEN:-0.0.0.0:8080}"
+  export CARNAX_KAFKA_LISTEN="${CARNAX_KAFKA_LISTEN:-0.0.0.0:9092}"
+  export CARNAX_KAFKA_ADVERTISE="${CARNAX_KAFKA_ADVERTISE:-127.0.0.1:${CARNAX_KAFKA_LISTEN##*:}}"
+  export CARNAX_PLAINTEXT_BETWEEN_MACHINES="${CARNAX_PLAINTEXT_BETWEEN_MACHINES:-true}"
+  [ -n "${CARNAX_ADMIN_TOKEN+set}" ] || export CARNAX_ACCESS="${CARNAX_ACCESS:-open-to-the-network}"
+fi
+exec carnax "$@"
