@@ -9,8 +9,8 @@ from carnax import Carnax, CarnaxError, Reason, Record
 
 
 class GatewayTest(unittest.TestCase):
-    def failure(self, *responses: tuple[int, str], retry_after: str = "soon") -> CarnaxError:
-        """The error of an append that gets these responses, and then none."""
+    def failure(self, *responses: tuple[int, str], retry_after: str = "soon", purge: bool = False) -> CarnaxError:
+        """The error of an append or purge that gets these responses, and then none."""
         remaining, ended = list(responses), threading.Event()
 
         class Gateway(http.server.BaseHTTPRequestHandler):
@@ -33,7 +33,10 @@ class GatewayTest(unittest.TestCase):
             threading.Thread(target=server.serve_forever, daemon=True).start()
             try:
                 with Carnax(f"http://127.0.0.1:{server.server_port}", timeout=3) as carnax, self.assertRaises(CarnaxError) as raised:
-                    carnax.topic("events").append(Record("x"))
+                    if purge:
+                        carnax.queue("jobs").purge()
+                    else:
+                        carnax.topic("events").append(Record("x"))
             finally:
                 ended.set()
                 server.shutdown()
@@ -51,3 +54,7 @@ class GatewayTest(unittest.TestCase):
     def test_the_limits_of_a_gateway_have_no_side_effects(self) -> None:
         error = self.failure((429, "<html>slow down</html>"), (413, "<html>too large</html>"))
         self.assertEqual((error.code, error.side_effects), ("too_large", False))
+
+    def test_a_purge_is_not_repeated_after_an_error_page(self) -> None:
+        error = self.failure((500, "<html>failed</html>"), (413, "second request"), purge=True)
+        self.assertEqual((error.status, error.retryable, error.side_effects), (500, True, True))

@@ -5,7 +5,7 @@ export class CarnaxError extends Error {
   override readonly name = 'CarnaxError';
   /**
    * The error code of the server (`topic_not_found`), or one of the client: `connection_failed`, `timeout`,
-   * `invalid_response`, `signing_failed`, `stream_failed`, `stream_idle`.
+   * `invalid_response`, `signing_failed`, `token_failed`, `stream_failed`, `stream_idle`.
    */
   readonly code: string;
   /** The cause, if the code has several, such as `topic_read_only`. Servers before version 0.5 send none. */

@@ -115,7 +115,8 @@ export class Queue<T> {
     const { signal } = options;
     type Response = Omit<QueueDescription, 'oldestAgeMs'> &
       Partial<QueueDetails & QueueCounts> & { oldest_age_ms?: number | null };
-    const response = await this.#transport.send<Response>({ method: 'GET', path: this.#path, signal });
+    const request = { method: 'GET', path: this.#path, expectedField: 'config', signal } as const;
+    const response = await this.#transport.send<Response>(request);
     const { topics, config, backlog, leased, waiting, dead, paused = false, scheduled = 0, kept = 0 } = response;
     const oldestAgeMs = response.oldest_age_ms ?? undefined;
     const counts = response.counts ?? { waiting: backlog + waiting, scheduled, leased, dead: dead + kept };

@@ -43,6 +43,8 @@ export interface ApiRequest {
   timeoutMs?: number;
   /** Returns an error that the body of a successful response contains. */
   check?: (body: unknown) => CarnaxError | undefined;
+  /** A successful response without this field is not from Carnax. */
+  expectedField?: string;
   /** Whether a retryable failure is repeated. Default: true. */
   retry?: boolean;
   /** If not, it is repeated only after failures without side effects. Default: true. */
@@ -64,6 +66,8 @@ export class Transport {
   readonly #options: TransportOptions;
   readonly #signers = new Map<string, Signer>();
   #endpoint = 0;
+  /** Whether a request has succeeded. Until then, a response that is not from Carnax suggests a wrong address. */
+  #hasSucceeded = false;
 
   constructor(options: TransportOptions) {
     this.#options = options;
@@ -135,7 +139,7 @@ export class Transport {
 
   async #attempt(endpoint: string, request: ApiRequest, timeoutMs: number): Promise<unknown> {
     const headers: Record<string, string> = { accept: 'application/json', ...request.headers };
-    const token = await this.token();
+    const token = await this.#tokenForRequest();
     if (token !== undefined) headers['authorization'] = `Bearer ${token}`;
     if (request.body !== undefined) headers['content-type'] = 'application/json';
     const fetch = this.#options.fetch;
@@ -167,10 +171,25 @@ export class Transport {
         if (second.refusal === undefined) exchanged = second;
       }
       const { response, text, refusal } = exchanged;
-      if (refusal === undefined) return readResponse(endpoint, response, text, request.check);
-      const properties = { code: 'invalid_response', status: response.status };
-      throw new CarnaxError(`unexpected response from ${endpoint}, status 403: ${refusal}`, properties);
+      if (refusal !== undefined) {
+        const properties = { code: 'invalid_response', status: response.status, retryable: this.#hasSucceeded };
+        throw new CarnaxError(`unexpected response from ${endpoint}, status 403: ${refusal}`, properties);
+      }
+      const body = readResponse(endpoint, response, text, request, this.#hasSucceeded);
+      this.#hasSucceeded = true;
+      return body;
     });
+  }
+
+  /** A function can fail for a while, such as one that asks an identity provider. */
+  async #tokenForRequest(): Promise<string | undefined> {
+    try {
+      return await this.token();
+    } catch (cause) {
+      if (typeof this.#options.token !== 'function') throw cause;
+      const properties = { code: 'token_failed', retryable: true, cause };
+      throw new CarnaxError(`cannot get the access token: ${String(cause)}`, properties);
+    }
   }
 
   /** The current access token, if there is one. */
@@ -195,9 +214,15 @@ function connectionError(endpoint: string, timeoutMs: number, isTimeout: boolean
   return new CarnaxError(`connection to ${endpoint} failed${reason}`, properties);
 }
 
-function readResponse(endpoint: string, response: Response, text: string, check: ApiRequest['check']): unknown {
+function readResponse(
+  endpoint: string,
+  response: Response,
+  text: string,
+  { check, expectedField }: ApiRequest,
+  hasSucceeded: boolean,
+): unknown {
   const { status } = response;
-  const redirect = redirectError(endpoint, response);
+  const redirect = redirectError(endpoint, response, hasSucceeded);
   if (redirect) throw redirect;
   let body: unknown;
   try {
@@ -205,41 +230,46 @@ function readResponse(endpoint: string, response: Response, text: string, check:
   } catch {
     body = undefined;
   }
-  if (response.ok && typeof body === 'object' && body !== null) {
+  if (response.ok && typeof body === 'object' && body !== null && (!expectedField || expectedField in body)) {
     const error = check?.(body);
     if (error) throw error;
     return body;
   }
-  const error = (response.ok ? undefined : errorFromProblem(body, status)) ?? foreignError(endpoint, status);
+  const error =
+    (response.ok ? undefined : errorFromProblem(body, status)) ?? foreignError(endpoint, status, hasSucceeded);
   const seconds = Number(response.headers.get('retry-after') ?? 0);
   if (seconds > 0 && error.code !== 'invalid_response') retryAfter.set(error, seconds * 1_000);
   throw error;
 }
 
 /** Browsers hide the status and the location of a redirect. A replacement of `fetch` may have followed it. */
-function redirectError(endpoint: string, response: Response): CarnaxError | undefined {
+function redirectError(endpoint: string, response: Response, hasSucceeded: boolean): CarnaxError | undefined {
   const { status, redirected } = response;
   if (!redirected && response.type !== 'opaqueredirect' && !(status >= 300 && status < 400)) return undefined;
   const location = redirected ? response.url : (response.headers.get('location') ?? 'another URL');
   return new CarnaxError(`${endpoint} redirects to ${location}, which is not followed: change the endpoint`, {
     code: 'invalid_response',
     status,
-    sideEffects: redirected ? 'possible' : 'none',
+    retryable: hasSucceeded,
+    sideEffects: 'possible',
     facts: { location },
   });
 }
 
 /** The error of a response that is not from Carnax, but from a gateway or another server. */
-function foreignError(endpoint: string, status: number): CarnaxError {
+function foreignError(endpoint: string, status: number, hasSucceeded: boolean): CarnaxError {
   // Gateways check their limits before they forward a request.
   if (status === 429) {
     return new CarnaxError(`throttled by ${endpoint}`, { code: 'too_many_requests', status, retryable: true });
   }
   if (status === 413) return new CarnaxError(`request too large for ${endpoint}`, { code: 'too_large', status });
-  return new CarnaxError(`unexpected response from ${endpoint}, status ${status}`, {
+  // Web servers answer an unknown method with 501.
+  const retryable = hasSucceeded || status === 408 || (status >= 500 && status !== 501);
+  const advice = retryable ? '' : ': not from Carnax, check the endpoint';
+  return new CarnaxError(`unexpected response from ${endpoint}, status ${status}${advice}`, {
     code: 'invalid_response',
     status,
-    retryable: isProxyFailure(status),
+    retryable,
     sideEffects: 'possible',
   });
 }
@@ -251,10 +281,7 @@ function retryAfterMs(error: CarnaxError): number {
   return retryAfter.get(error) ?? 0;
 }
 
-function isEndpointFailure({ status }: CarnaxError): boolean {
-  return status === undefined || isProxyFailure(status);
-}
-
-function isProxyFailure(status: number): boolean {
-  return status >= 502 && status <= 504;
+function isEndpointFailure({ code, status, retryable }: CarnaxError): boolean {
+  if (code === 'invalid_response') return retryable;
+  return status === undefined ? code !== 'token_failed' : status >= 502 && status <= 504;
 }

@@ -6,7 +6,7 @@ import { after, before, test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 
 import { Carnax, type Topic } from '../src/index.js';
-import { type Server, startServer } from './server.js';
+import { ADMIN_TOKEN, type Server, startServer } from './server.js';
 
 let server: Server;
 let carnax: Carnax;
@@ -62,6 +62,34 @@ test('a request that a gateway throttles is repeated', async () => {
   const later = behind(() => new Response('', { status: 429, headers: { 'retry-after': '3600' } }));
   const expected = { code: 'too_many_requests', retryable: true, sideEffects: 'none' };
   await assert.rejects(later.topic('throttled').append({ value: 2 }), expected);
+});
+
+test('a purge is not repeated after an error page', async () => {
+  let requests = 0;
+  const client = behind(() => new Response(`page ${++requests}`, { status: 500 }));
+  await assert.rejects(client.queue('purged').purge(), { retryable: true, sideEffects: 'possible' });
+  assert.equal(requests, 1);
+});
+
+test('a worker outlasts failures of its token function, and a call reports one that lasts', async t => {
+  const server = await startServer({ token: ADMIN_TOKEN });
+  t.after(() => server.stop());
+  const carnax = new Carnax({ endpoint: server.endpoint, token: ADMIN_TOKEN });
+  await carnax.topic('tokens').create();
+  await carnax.queue('tokens').declare({ topics: ['tokens'] });
+  await carnax.topic('tokens').append({ value: 1 });
+  const cause = new Error('provider unavailable');
+  let calls = 0;
+  const token = (): Promise<string> => (calls++ % 2 ? Promise.resolve(ADMIN_TOKEN) : Promise.reject(cause));
+  const stop = new AbortController();
+  const handler = (): void => {
+    stop.abort();
+  };
+  await new Carnax({ endpoint: server.endpoint, token }).queue('tokens').work(handler, { signal: stop.signal });
+  assert.ok(stop.signal.aborted);
+
+  const broken = new Carnax({ endpoint: server.endpoint, token: () => Promise.reject(cause), timeoutMs: 300 });
+  await assert.rejects(broken.queue('tokens').purge(), { code: 'token_failed', sideEffects: 'none', cause });
 });
 
 test('a writer sends smaller requests if they have too many bytes or partitions', async () => {

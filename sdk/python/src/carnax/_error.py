@@ -10,8 +10,9 @@ class CarnaxError(Exception):
     """A request that has failed, after all retries that could help."""
 
     code: str
-    """The error code of the server, such as `topic_not_found`, or `connection_failed`, `timeout`, `invalid_response` or `signing_failed`.
+    """The error code of the server, such as `topic_not_found`, or one of the client.
 
+    These are `connection_failed`, `timeout`, `invalid_response`, `signing_failed` and `token_failed`.
     Readers of a stream also get `stream_failed` and `stream_idle`.
     """
     reason: Reason | str | None

@@ -133,7 +133,7 @@ class Leases:
 
     async def receive(self, count: int, wait: float, lease: float | None, ack: list[str] | None = None) -> list[Message]:
         body = present(max=count, wait_ms=millis(wait), lease_ms=millis(lease), ack=ack)
-        response = await self._transport.send(Request("POST", f"{self._path}/receive?encoding=base64", body, wait=wait))
+        response = await self._transport.send(Request("POST", f"{self._path}/receive?encoding=base64", body, wait=wait, expected_field="messages"))
         warn_of_repeats(lost_receipts(response) if ack else set())
         return [
             Message(**decode(message), deliveries=message["deliveries"], receipt=message["receipt"], id=message.get("id"))
@@ -145,7 +145,8 @@ class Leases:
 
         async def send(body: dict[str, Any]) -> Any:
             body |= present(lease_ms=millis(lease))
-            return await self._transport.send(Request("POST", f"{self._path}/settle", body, attempt_seconds=min(attempt_seconds, ATTEMPT_SECONDS)))
+            seconds = min(attempt_seconds, ATTEMPT_SECONDS)
+            return await self._transport.send(Request("POST", f"{self._path}/settle", body, attempt_seconds=seconds, expected_field="results"))
 
         try:
             response = await send(settlement.body())

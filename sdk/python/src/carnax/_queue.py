@@ -92,7 +92,7 @@ class AsyncQueue:
         await self._transport.send(Request("PUT", self._path, {"topics": topics, "config": dict(config or {}), "start": start}))
 
     async def describe(self) -> QueueDescription:
-        response = await self._transport.send(Request("GET", self._path))
+        response = await self._transport.send(Request("GET", self._path, expected_field="config"))
         if "counts" not in response:
             waiting, dead = response["backlog"] + response["waiting"], response["dead"] + response.get("kept", 0)
             response["counts"] = {"waiting": waiting, "scheduled": response.get("scheduled", 0), "leased": response["leased"], "dead": dead}

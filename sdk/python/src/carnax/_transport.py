@@ -20,13 +20,13 @@ import httpx
 
 from carnax._error import CarnaxError
 from carnax._loopback import is_local, needs_loopback, send_to_loopback
+from carnax._response import connection_error, foreign_error, is_endpoint_failure, read_response
 from carnax._signer import Sign, Signer, sign_setting
 
 # Another endpoint may respond where one hangs.
 ATTEMPT_SECONDS = 10.0
 ATTEMPT_SECONDS_MIN = 0.1
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.05, 2.0
-GATEWAY_FAILURES = (502, 503, 504)
 POOL = httpx.Limits(max_connections=100, max_keepalive_connections=20)
 POOL_OF_POLLS = httpx.Limits(max_connections=10_000, max_keepalive_connections=20)
 
@@ -73,6 +73,8 @@ class Settings:
         # By name of a local function URL: whether its requests go to the loopback address.
         self.loopback: dict[str, bool] = {}
         self.timeout = timeout
+        # Whether a request has succeeded. Until then, a response that is not from Carnax suggests a wrong address.
+        self.has_succeeded = False
         # How far the clock of this machine is behind that of the cluster, once an idempotency key has expired because of it.
         self.clock_lag_ms = 0
         # Loading the authorities is slow.
@@ -97,6 +99,16 @@ class Settings:
             raise ValueError("invalid access token")
         return token
 
+    def token_for_request(self) -> str | None:
+        """A function can fail for a while, such as one that asks an identity provider."""
+        try:
+            return self.token()
+        except Exception as error:
+            if not callable(self._token):
+                raise
+            detail = f"cannot get the access token: {type(error).__name__}: {error}"
+            raise CarnaxError({"code": "token_failed", "detail": detail, "retryable": True, "side_effects": "none"}) from error
+
 
 @dataclasses.dataclass(frozen=True)
 class Request:
@@ -109,6 +121,8 @@ class Request:
     attempt_seconds: float = ATTEMPT_SECONDS
     check: Callable[[Any], None] | None = None
     """Raises an error that the body of a successful response contains."""
+    expected_field: str | None = None
+    """A successful response without this field is not from Carnax."""
     retry: bool = True
     is_idempotent: bool = True
     """If not, it is repeated only after failures without side effects."""
@@ -144,7 +158,7 @@ class Transport(abc.ABC):
             except CarnaxError as error:
                 error.side_effects = side_effects = side_effects or error.side_effects
                 delay = max(backoff * random.uniform(0.5, 1), error.facts.get("retry_after_seconds", 0))
-                if error.status is None or error.status in GATEWAY_FAILURES:
+                if is_endpoint_failure(error):
                     self._current = (current + 1) % len(endpoints)
                 may_repeat = request.retry and error.retryable and (request.is_idempotent or not side_effects)
                 if not may_repeat or time.monotonic() + delay + ATTEMPT_SECONDS_MIN > deadline:
@@ -161,7 +175,7 @@ class Transport(abc.ABC):
 
     async def _attempt(self, endpoint: str, request: Request, seconds: float) -> Any:
         headers = {"accept": "application/json", "content-type": "application/json", **request.headers}
-        if token := self.settings.token():
+        if token := self.settings.token_for_request():
             headers["authorization"] = f"Bearer {token}"
         url = f"{endpoint}/v1{request.path}"
         content = None if request.body is None else to_json(request.body)
@@ -184,8 +198,12 @@ class Transport(abc.ABC):
             response = response if signer.refusal(second, reason) else second
         elif cause := signer.refusal(response, unsigned):
             detail = f"unexpected response from {endpoint}, status 403: {cause}"
-            raise CarnaxError({"code": "invalid_response", "detail": detail, "status": 403, "side_effects": "none"})
-        body = read_response(endpoint, response)
+            retryable = self.settings.has_succeeded
+            raise CarnaxError({"code": "invalid_response", "detail": detail, "status": 403, "retryable": retryable, "side_effects": "none"})
+        body = read_response(response, request.expected_field)
+        if body is None:
+            raise foreign_error(endpoint, response, self.settings.has_succeeded)
+        self.settings.has_succeeded = True
         if request.check:
             request.check(body)
         return body
@@ -269,37 +287,6 @@ class BlockingTransport(Transport):
     async def close(self) -> None:
         self._http.close()
         await super().close()
-
-
-def connection_error(endpoint: str, error: httpx.RequestError) -> CarnaxError:
-    code = "timeout" if isinstance(error, httpx.TimeoutException) else "connection_failed"
-    side_effects = "none" if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout | httpx.PoolTimeout) else "possible"
-    return CarnaxError({"code": code, "detail": f"no response from {endpoint}: {error!r}", "retryable": True, "side_effects": side_effects})
-
-
-def read_response(endpoint: str, response: httpx.Response) -> Any:
-    try:
-        body = response.json()
-    except ValueError:
-        body = None
-    if isinstance(body, dict) and response.is_success:
-        return body
-    if isinstance(body, dict) and "code" in body and "retryable" in body:
-        raise CarnaxError(body)
-    # The response is from a gateway, or from another server.
-    status = response.status_code
-    # Gateways check their limits before they forward a request.
-    refusal = {"status": status, "side_effects": "none"}
-    if status == 413:
-        raise CarnaxError(refusal | {"code": "too_large", "detail": f"request too large for {endpoint}"})
-    if status == 429:
-        if re.fullmatch("[0-9]{1,9}", wait := response.headers.get("retry-after", "")):
-            refusal["retry_after_seconds"] = int(wait)
-        raise CarnaxError(refusal | {"code": "too_many_requests", "detail": f"throttled by {endpoint}", "retryable": True})
-    detail = f"unexpected response from {endpoint}, status {status}"
-    if response.has_redirect_location:
-        detail += f": the redirect to {response.headers['location']} is not followed"
-    raise CarnaxError({"code": "invalid_response", "detail": detail, "status": status, "retryable": status in GATEWAY_FAILURES})
 
 
 def to_json(value: object) -> str:

@@ -83,6 +83,7 @@ export class QueueRequests<T> {
       method: 'POST',
       path: `${this.#path}/receive?encoding=json`,
       body: JSON.stringify({ max, wait_ms: waitMs, lease_ms: leaseMs, ack }),
+      expectedField: 'messages',
       waitMs,
       signal,
     });
@@ -113,6 +114,7 @@ export class QueueRequests<T> {
       method: 'POST',
       path: `${this.#path}/settle`,
       body: JSON.stringify(body),
+      expectedField: 'results',
       attemptMs,
       signal,
     });
