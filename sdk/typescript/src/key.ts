@@ -1,5 +1,5 @@
 // The server has conditions only on whole partitions. So an append checks the key, requires that the partition still
-// ends where the check ended, and starts again if it does not. docs/dev/adr/frontend/0110-one-key.md has the reasons.
+// ends where the check ended, and starts again if it does not. docs/dev/design/key-reads.md has the reasons.
 import type { AppendResult } from './append.js';
 import { encodeBase64 } from './base64.js';
 import { CarnaxError, withSideEffects } from './error.js';

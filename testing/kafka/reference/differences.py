@@ -247,7 +247,7 @@ DIFFERENCES: dict[str, list[list[Difference]]] = {
         value("classic_groups/static_members", "/leader", "", "the leader restarts with v8"),
         value("classic_groups/rebalance", "*/a/member_assignment", "''", "preparing: describe", "completing: describe"),
     ],
-    "Each partition knows the epoch of its owner, so members are not fenced as a whole, and their epoch rises at once (ADR 0046).": [
+    "Each partition knows the epoch of its owner, so members are not fenced as a whole, and their epoch rises at once.": [
         value("consumer_groups/reconciliation", "/same epoch", False, "state before the release"),
         success("consumer_groups/reconciliation", "previous epoch without partitions", "previous epoch with lost partitions"),
         success("consumer_groups/offsets", "commit in v8", "fetch with a newer epoch", "fetch of an unknown member"),

@@ -1,7 +1,7 @@
 """One key of a topic.
 
 The server has conditions only on whole partitions. So an append checks the key, requires that the partition still ends where the check
-ended, and starts again if it does not. docs/dev/adr/frontend/0110-one-key.md has the reasons.
+ended, and starts again if it does not. docs/dev/design/key-reads.md has the reasons.
 """
 
 import dataclasses
