@@ -1,4 +1,6 @@
 //! The files of the web console. They are embedded here, so that an edit to one recompiles no other layer.
+//!
+//! Design: `docs/dev/design/console.md`.
 
 use carnax_frontend_http::Asset;
 

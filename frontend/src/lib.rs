@@ -21,6 +21,8 @@
 //! - Without appends and reads, the frontend sends no requests to the object store, except for probes in an outage.
 //!
 //! The feature `deliberate-bugs` (off by default, for the simulation only) enables the bugs in [`deliberate_bugs`].
+//!
+//! Design: `docs/dev/design/frontend.md`.
 
 mod console;
 mod run;

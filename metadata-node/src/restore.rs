@@ -13,6 +13,8 @@
 //!
 //! A restore into another place ([`restore_copy`]) makes the same plan, and copies the objects before it writes. A
 //! [`standby`] copies continuously, and its promotion is a restore.
+//!
+//! Design: `docs/dev/design/backup.md`.
 
 mod copy;
 mod error;
@@ -397,14 +399,22 @@ impl Gap {
 /// cluster of an earlier restore may have run, so the offsets that it skipped are skipped again. `inline` more offsets may
 /// have been assigned without an object.
 fn plan_gaps(state: &mut State, tail: &Tail, later: Option<&State>, margin: u32, inline: u64) -> Vec<Gap> {
+    // The lost tail may have added partitions. They are created here, so that they get a gap too. If an
+    // operator added them later, they would assign their offsets again from 0.
     let mut last_partitions: BTreeMap<_, TopicPartition> = BTreeMap::new();
     let in_tail: BTreeSet<TopicPartition> = tail.records.keys().chain(tail.skipped.keys()).copied().collect();
     last_partitions.extend(in_tail.into_iter().map(|on| (on.topic, on)));
     for on in last_partitions.into_values() {
         state_restore::grow_topic(state, on);
     }
+
     let later = later.into_iter().flat_map(state_restore::partition_ends);
     let later_ends: BTreeMap<_, _> = later.map(|end| (end.on, end.high_watermark)).collect();
+
+    // A segment is uploaded before its commit, so the records in unknown objects bound the offsets that
+    // uploaded segments got in the tail. Objects that were never committed only make the gap larger, which is
+    // harmless. A gap that is too small would give an offset to a second record, which a consumer of the
+    // first would skip.
     let gap = |end: PartitionEnd| {
         let archived = later_ends.get(&end.on).map_or(0, |later| later.since(end.high_watermark));
         let tail_records = tail.records.get(&end.on).copied().unwrap_or(0).max(archived);

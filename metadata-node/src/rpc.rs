@@ -1,4 +1,6 @@
 //! The RPC calls of frontends and other nodes. The [`Handle`] answers them.
+//!
+//! Design: `docs/dev/design/rpc.md`.
 
 mod released;
 

@@ -1,4 +1,6 @@
 //! Stamps entries with log time immediately before they are proposed.
+//!
+//! Design: `docs/dev/design/log-time.md`.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,6 +1,8 @@
 //! Repeats a request until it succeeds, must not be repeated, or reaches its deadline.
 //!
 //! Two properties of a failure determine whether the request may be repeated: `retryable` and `side_effects`.
+//!
+//! Design: `docs/dev/design/sdks.md`.
 
 use std::error::Error;
 use std::fmt;

@@ -1,5 +1,7 @@
 //! The names that released programs import from the root of the crate. The documentation shows them only in their modules.
 //! New names do not belong here. Each line has the attribute, because rustdoc ignores it on the re-export of this module.
+//!
+//! Design: `docs/dev/design/sdks.md`.
 
 #[doc(hidden)]
 pub use carnax_core::access::{Grant, InvalidGrant, InvalidToken, Names, Operation, TokenId};

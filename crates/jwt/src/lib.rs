@@ -6,6 +6,8 @@
 //!
 //! Invariants: no input causes a panic, and no [`Refusal`] contains the token. The crate is pure: the caller fetches the
 //! keys and passes the time.
+//!
+//! Design: `docs/dev/design/identity.md`.
 
 mod key;
 mod public_issuers;

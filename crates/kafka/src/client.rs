@@ -2,6 +2,8 @@
 //!
 //! A client needs other fields than a broker, so these messages have their own types. Each call starts with the version of
 //! Kafka 1.0, which Event Hubs offers, or else with that of Kafka 2.1. It ends with the last one that adds something we use.
+//!
+//! Design: `docs/dev/design/mirror-client.md`.
 
 pub mod cluster;
 pub mod groups;

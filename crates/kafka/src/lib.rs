@@ -10,6 +10,8 @@
 //!
 //! Invariants: no input causes a panic; no allocation is based on an unverified length, and the number of array elements
 //! in a request is limited. The crate is pure: no I/O, clock, randomness or async.
+//!
+//! Design: `docs/dev/design/kafka-protocol.md`.
 
 #[macro_use]
 mod schema;

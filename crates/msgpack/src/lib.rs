@@ -12,6 +12,8 @@
 //! | integer of 128 bits | 16 bytes, big-endian |
 //!
 //! A stored type therefore cannot change from one row of this table to another.
+//!
+//! Design: `docs/dev/design/rpc.md`.
 
 mod decoder;
 mod error;

@@ -11,6 +11,8 @@
 //! ```
 //!
 //! A store that passes can still fail in rarer races; a store that fails is not usable.
+//!
+//! Design: `docs/dev/design/object-stores.md`.
 
 use std::time::Duration;
 

@@ -16,6 +16,8 @@
 //! Invariants: the crate has no knowledge of segments, topics or offsets. [`ObjectStore::put_if_absent`] never changes
 //! an existing object, and no partial object is visible. Nothing is cached. There is no background work, so an idle
 //! store causes no cost.
+//!
+//! Design: `docs/dev/design/object-stores.md`.
 
 mod buffer;
 mod buffer_body;

@@ -3,6 +3,8 @@
 //! Requests are retried with exponential backoff and jitter, within a budget shared by all requests of the store
 //! (`retry`). The retries of the client libraries are disabled, because they do not track whether an earlier attempt may have been
 //! applied. `attempt` describes failed attempts.
+//!
+//! Design: `docs/dev/design/object-stores.md`.
 
 pub(crate) mod attempt;
 pub(crate) mod body;

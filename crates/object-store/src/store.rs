@@ -1,4 +1,6 @@
 //! The object store trait and its contract.
+//!
+//! Design: `docs/dev/design/object-stores.md`.
 
 use std::fmt;
 

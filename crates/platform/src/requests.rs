@@ -6,6 +6,8 @@
 //! ```
 //!
 //! The ids appear in the log lines of all involved processes, in the response header and in problem documents.
+//!
+//! Design: `docs/dev/design/frontend.md`.
 
 use std::fmt;
 use std::sync::Arc;

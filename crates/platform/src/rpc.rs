@@ -13,6 +13,8 @@
 //! message   gRPC frame: compressed flag (1 byte, 0) │ length (4 bytes, big-endian) │ MessagePack with named fields
 //! error     grpc-status + grpc-status-details-bin: the Problem as MessagePack
 //! ```
+//!
+//! Design: `docs/dev/design/rpc.md`.
 
 mod client;
 mod codec;

@@ -15,6 +15,8 @@
 //! Invariants: connections are returned only after their handshake. Handshakes run concurrently with a timeout, and a
 //! failed one does not affect other connections. Invalid files never replace valid certificates. Keys never appear in
 //! logs, errors or `Debug` output.
+//!
+//! Design: `docs/dev/design/tls.md`.
 
 mod certificates;
 mod cluster;

@@ -1,4 +1,6 @@
 //! Access control lists of Kafka's shape, and the decision that follows from them and the grants of a token.
+//!
+//! Design: `docs/dev/design/access.md`.
 
 mod decide;
 mod disabled;

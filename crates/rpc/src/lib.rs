@@ -5,6 +5,8 @@
 //!
 //! Releases up to 0.3 exported their messages from `carnax-core`, where they cannot change. A message is re-exported
 //! from there until it needs a change; a definition in this crate then takes its name, and it leaves the list below.
+//!
+//! Design: `docs/dev/design/rpc.md`.
 
 /// Implements [`Call`] for requests. The name of a request is its name on the wire.
 #[macro_export]

@@ -1,4 +1,6 @@
 //! Records that queues deliver at a time.
+//!
+//! Design: `docs/dev/design/scheduled-jobs.md`.
 
 mod block;
 

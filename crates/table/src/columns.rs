@@ -1,4 +1,6 @@
 //! The columns of a table: the envelope, and those of the values.
+//!
+//! Design: `docs/dev/design/table-columns.md`.
 
 mod captured;
 mod column;

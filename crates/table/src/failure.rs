@@ -1,4 +1,6 @@
 //! Values that are not in their columns. Each is a line of its row's `_error`, from which all counts are made.
+//!
+//! Design: `docs/dev/design/table-columns.md`.
 
 use std::collections::BTreeMap;
 

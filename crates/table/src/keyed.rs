@@ -5,6 +5,8 @@
 //!                       │     └─ keys ─ KeyIndex of each data file ─▶ positions ─▶ Deletes
 //!                    Capture ─▶ Lineage: source tables, their shapes and snapshots ─▶ doubts, Review
 //! ```
+//!
+//! Design: `docs/dev/design/keyed-tables.md`.
 
 mod capture;
 mod changes;

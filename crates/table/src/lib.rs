@@ -8,6 +8,8 @@
 //!
 //! Each record becomes one row. If the columns cannot hold all of a value, the row keeps it in `_value`.
 //! Paths are relative to the table's location, and times are milliseconds since 1970.
+//!
+//! Design: `docs/dev/design/tables.md`.
 #![warn(missing_docs)]
 
 mod change;

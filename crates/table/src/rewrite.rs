@@ -2,6 +2,8 @@
 //!
 //! Its steps take the files in the order of their addition, and stage the new ones outside of any snapshot. The last step
 //! replaces all files and the schema at once. Any change in between, other than an append, makes it start again.
+//!
+//! Design: `docs/dev/design/table-rewrites.md`.
 
 mod cast;
 mod repairs;

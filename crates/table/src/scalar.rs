@@ -1,4 +1,6 @@
 //! A value as Parquet stores it in a column of a primitive type. A conversion gives `None` if the value does not fit.
+//!
+//! Design: `docs/dev/design/table-columns.md`.
 
 mod target;
 

@@ -2,6 +2,8 @@
 //!
 //! Schemas change the columns at once. Fields without a declaration are only counted until the end, so their types never
 //! replace a declared one.
+//!
+//! Design: `docs/dev/design/table-columns.md`.
 
 mod digits;
 mod tally;

@@ -1,4 +1,6 @@
 //! The next version of a table: its manifests, its manifest list and its snapshot.
+//!
+//! Design: `docs/dev/design/tables.md`.
 
 use std::collections::BTreeMap;
 
@@ -175,8 +177,12 @@ impl Table {
         Ok(())
     }
 
-    /// A stream waits at the last append, and fails if that is dropped. So an idle table ends with one, which shares the
-    /// manifest list of its parent.
+    /// Adds an `append` snapshot without new files, after a `replace` or `delete` snapshot.
+    ///
+    /// A Spark stream skips those two kinds, so its offset stays at the last append, and it fails when that
+    /// snapshot is dropped. In an idle table, a later merge or expiry would drop it after the grace period.
+    /// The empty append lets the stream move to the newest snapshot, which always stays. It shares the
+    /// manifest list of its parent, so it costs no file and adds no row.
     fn add_empty_append(&mut self, snapshot_id: i64, commit: Commit) {
         let parent = self.metadata.snapshots.last().expect("it follows a new snapshot");
         let snapshot = Snapshot {

@@ -12,6 +12,8 @@
 //!
 //! The route table of the HTTP API contains the permission for each route. Handlers check the permissions
 //! for resources in the body with the [`Caller`].
+//!
+//! Design: `docs/dev/design/access.md`.
 
 pub mod admission;
 mod caller;

@@ -4,6 +4,8 @@
 //!  change ─▶ attempt ─▶ topic ─▶ the change itself ─▶ outcome ─┐
 //!  login, access, refusal ─▶ counted for an hour ──────────────┴─▶ buffer ─▶ topic
 //! ```
+//!
+//! Design: `docs/dev/design/audit-log.md`.
 
 mod buffer;
 mod record;

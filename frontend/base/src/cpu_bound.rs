@@ -4,6 +4,8 @@
 //! Work is first tried on the current thread, with a limit on the bytes. If it needs more, it is repeated as a blocking
 //! task. There are at most as many blocking tasks as cores, which also limits the memory that such work needs while it
 //! runs. Results that are kept for longer need a reservation.
+//!
+//! Design: `docs/dev/design/frontend-memory.md`.
 
 mod computation;
 

@@ -10,6 +10,8 @@
 //!
 //! Without a leader, the other frontends probably have none either, and a browser gives up an event stream for good if it
 //! cannot reconnect. If no other frontend works, nothing is gained by a withdrawal: requests are tried as usual.
+//!
+//! Design: `docs/dev/design/withdrawal.md`.
 
 mod observed_store;
 

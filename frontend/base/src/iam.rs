@@ -6,6 +6,8 @@
 //! | `arn:aws:iam::A:user/PATH/NAME`, `arn:aws:iam::A:root`, `arn:aws:sts::A:federated-user/NAME` | `User:` and the ARN |
 //!
 //! The ARN of a session omits the path of its role. The name of a role is unique in its account without the path.
+//!
+//! Design: `docs/dev/design/identity.md`.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;

@@ -2,6 +2,8 @@
 //!
 //! A request may exceed the remaining quota. The following ones are then rejected until the excess has been made up
 //! for; the error contains the time to wait. The environments of Lambda functions share their quotas (`sharing`).
+//!
+//! Design: `docs/dev/design/quotas.md`.
 
 mod sharing;
 pub mod usage;

@@ -1,4 +1,6 @@
 //! Announces this frontend to the metadata leader, and knows the others.
+//!
+//! Design: `docs/dev/design/kafka-brokers.md`.
 
 pub(crate) mod leaders;
 pub(crate) mod list;

@@ -10,6 +10,8 @@
 //!
 //! A client that does not read keeps little from the others: no request is handled until a large response is sent, and
 //! the connection is closed if it holds memory that other requests wait for.
+//!
+//! Design: `docs/dev/design/kafka-protocol.md`.
 
 use std::io;
 use std::net::IpAddr;

@@ -3,6 +3,8 @@
 //! After `OUT_OF_ORDER_SEQUENCE_NUMBER`, librdkafka raises its epoch and numbers all unacknowledged records again. If one of
 //! them was stored although its append timed out, it is then stored twice. After a temporary error, the producer repeats
 //! its batches unchanged instead.
+//!
+//! Design: `docs/dev/design/kafka-producers.md`.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -11,6 +11,8 @@
 //! ```
 //!
 //! All other requests are served until the end. An error for an offset commit would reach the application.
+//!
+//! Design: `docs/dev/design/kafka-brokers.md`.
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! A client that gives up a request closes its connection and continues with another frontend. The end of the stream
 //! comes after all requests that were not read yet, so finding it requires reading ahead.
+//!
+//! Design: `docs/dev/design/offset-commits.md`.
 
 use std::fmt;
 use std::future::poll_fn;

@@ -6,6 +6,8 @@
 //! A Metadata request does not show what its client is, so only a connection that an idempotent producer has used names
 //! lanes. librdkafka asks on a connection that it has used recently. If it still sends the partitions of several lanes on
 //! one connection, an error makes it ask again.
+//!
+//! Design: `docs/dev/design/kafka-brokers.md`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};

@@ -13,6 +13,8 @@
 //!
 //! Invariants: a request is never refused after a later one of the same connection was accepted, as far as memory and
 //! quotas are concerned: the connection waits instead. Responses have the order of the requests.
+//!
+//! Design: `docs/dev/design/kafka-protocol.md`.
 
 mod accept;
 mod broker;

@@ -2,6 +2,8 @@
 //!
 //! A request can need a hundred times its encoded size, so it reserves an estimate before it is handled. Once the
 //! response is encoded, its size replaces the estimate. If that is more than is free, other requests wait for longer.
+//!
+//! Design: `docs/dev/design/frontend-memory.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! The new topic accepts any first sequence number. Batches that were submitted to the deleted topic fail, so those in
 //! flight behind them must wait for their retry.
+//!
+//! Design: `docs/dev/design/kafka-producers.md`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

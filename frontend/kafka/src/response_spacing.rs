@@ -7,6 +7,8 @@
 //!
 //! A response is only delayed if the client has used the previous one for a further request. That request waits for the
 //! next segment, which takes longer than all delays, so neither a flush nor the end of a transaction is delayed.
+//!
+//! Design: `docs/dev/design/kafka-brokers.md`.
 
 use std::time::Duration;
 

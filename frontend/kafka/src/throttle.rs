@@ -1,4 +1,6 @@
 //! Delays the requests of clients that exceed a quota, as a Kafka broker does, instead of refusing them.
+//!
+//! Design: `docs/dev/design/quotas.md`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -4,6 +4,8 @@
 //! sends it again elsewhere and continues, and the first copy may still arrive. So EndTxn is passed on with the number of
 //! the latest transaction that its connection knew. If another one is open, the connection learns its number and the client
 //! is told to ask again, which only a client that still waits will do.
+//!
+//! Design: `docs/dev/design/transactions.md`.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,6 @@
 //! The execution environment of the function. It keeps a frontend between events, while Lambda suspends the process.
+//!
+//! Design: `docs/dev/design/lambda.md`.
 
 use std::ops::Deref;
 use std::sync::Arc;

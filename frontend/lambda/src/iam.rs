@@ -2,6 +2,8 @@
 //!
 //! The function cannot verify a signature, so it proves nothing here. The caller comes only from the request context, which
 //! the function URL or API Gateway writes.
+//!
+//! Design: `docs/dev/design/identity.md`.
 
 use carnax_frontend::IamCaller;
 use http::header::{AUTHORIZATION, Entry};

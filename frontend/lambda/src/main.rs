@@ -13,6 +13,8 @@
 //! - No work is in progress between two events, because Lambda suspends the process for milliseconds or hours. After a
 //!   long suspension, the connections are replaced. Caches stay, and their entries age during a suspension.
 //! - An append without a result at the deadline gets `outcome_unknown`.
+//!
+//! Design: `docs/dev/design/lambda.md`.
 
 mod clock;
 mod environment;

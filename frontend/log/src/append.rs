@@ -17,6 +17,8 @@
 //! Invariants: segments are committed in the order of closing. If one fails, all later ones that were not sent fail
 //! too, so that a client's appends are never reordered. Only a small segment passes uploads, also failed ones, if it shares
 //! no partition, producer or group with them. No request is acknowledged before the reply to its segment commit.
+//!
+//! Design: `docs/dev/design/append.md`.
 
 pub mod accept;
 mod accumulate;

@@ -12,6 +12,8 @@
 //! Invariants: every response, including an empty one, comes from a plan that was queried after the request arrived,
 //! except for [`idle`] partitions. A damaged batch is reported and never skipped silently. The object store is read only
 //! for fetches.
+//!
+//! Design: `docs/dev/design/fetch.md`.
 
 mod batch;
 mod failure;

@@ -9,6 +9,8 @@
 //! Invariants: all leases are in the metadata cluster, so any frontend serves any call. A message that is not in a
 //! response is given back without counting a delivery, unless it can never be read. A receive that finds no message
 //! causes no commit and no request to the object store.
+//!
+//! Design: `docs/dev/design/queues.md`.
 
 mod combine;
 mod leases;

@@ -11,6 +11,8 @@
 //! block, much less than copying the bytes into the response. Eviction depends only on the order of calls, so that
 //! simulations are reproducible. `moka` does not fit: it evicts in the background with randomized sketches and cannot
 //! merge reads of overlapping ranges.
+//!
+//! Design: `docs/dev/design/fetch.md`.
 
 mod buffers;
 mod exact;

@@ -9,6 +9,8 @@
 //! superseded by newer ones in the log. An interrupted round can therefore be repeated from its start. Memory: the map
 //! of the keys ([`COMPACT_KEYS_MAX`](limits::COMPACT_KEYS_MAX)) and about twice a group
 //! ([`MERGED_BYTES_TARGET`](limits::MERGED_BYTES_TARGET)).
+//!
+//! Design: `docs/dev/design/key-compaction.md`.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,6 @@
 //! Deletes dead objects: unreferenced objects that no reader can need any more.
+//!
+//! Design: `docs/dev/design/garbage-collection.md`.
 
 use carnax_core::id::Incarnation;
 use carnax_core::limits::FIND_DEAD_MAX;

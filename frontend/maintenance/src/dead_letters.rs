@@ -2,6 +2,8 @@
 //!
 //! The append of the copies also removes the dead messages, and is refused unless this worker still has their lease. So
 //! each copy exists exactly once, whichever step fails.
+//!
+//! Design: `docs/dev/design/failed-jobs.md`.
 
 mod copy;
 

@@ -8,6 +8,8 @@
 //!
 //! Each step ends with one report, and can be repeated. Records are counted before they are removed, so the count is right
 //! wherever a worker stops.
+//!
+//! Design: `docs/dev/design/erasure.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -8,6 +8,8 @@
 //! never referenced again. Two workers with the same job, or one that was suspended for hours, therefore delete no live
 //! data. The incarnation of the bucket is checked before each batch of deletions. If a worker fails, the next one
 //! continues after its last report.
+//!
+//! Design: `docs/dev/design/garbage-collection.md`.
 
 mod append_load;
 mod batch_limit;

@@ -9,6 +9,8 @@
 //! Each object has its own replacement, so a partly executed plan is valid. A failure before a replacement leaves an
 //! orphan, which is collected later. The sources of an object are freed once it is rewritten, so a worker needs memory for
 //! its plan and one more object.
+//!
+//! Design: `docs/dev/design/merges.md`.
 
 mod damage;
 mod object;

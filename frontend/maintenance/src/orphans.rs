@@ -1,4 +1,6 @@
 //! Lists the folders that frontends and workers write to, and deletes the orphans in them.
+//!
+//! Design: `docs/dev/design/garbage-collection.md`.
 
 mod covering;
 

@@ -1,4 +1,6 @@
 //! Moves the manifests of old slices from the metadata cluster into an object, a manifest page.
+//!
+//! Design: `docs/dev/design/manifest-pages.md`.
 
 use carnax_core::id::PageId;
 use carnax_core::manifest_page::ManifestPage;

@@ -2,6 +2,8 @@
 //! ranges. Bytes that this frontend has uploaded or fetched are taken from its cache while they are there.
 //!
 //! A footer gets a request of its own only if a batch might be packed, which depends on a flag in the footer.
+//!
+//! Design: `docs/dev/design/merges.md`.
 
 mod buffers;
 

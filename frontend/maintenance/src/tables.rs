@@ -1,5 +1,7 @@
 //! The jobs of tables: exports with their merges, and sweeps. Each table has its own lease, so workers take different
 //! tables, and one that fails does not delay the others.
+//!
+//! Design: `docs/dev/design/tables.md`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -9,6 +9,8 @@
 //!
 //! Invariants: a worker stores nothing itself. Each copy and each step has a condition that the state machine checks, so a
 //! second worker only wastes work. Without changes at the source, nothing is written.
+//!
+//! Design: `docs/dev/design/mirrors.md`.
 
 mod applications;
 pub(crate) mod config;

@@ -1,4 +1,6 @@
 //! Drives planned promotions. The topics that drain at the same time are promoted or given up together.
+//!
+//! Design: `docs/dev/design/mirrors.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -87,6 +89,9 @@ async fn attempt(part: &Part, topics: &[&TopicStatus]) -> Result<(), Problem> {
     if part.mirror().is_paused {
         return Err(impossible("the mirror was paused".to_owned()));
     }
+
+    // The fence comes first, so that the ends below are final. It is optional if the operator has declared
+    // the writers stopped.
     let source = part.source().await?;
     let needs_fence = topics.iter().any(|topic| topic.stored.phase == Phase::Draining { needs_fence: true });
     match set_fences(part, &source, topics, needs_fence).await {
@@ -95,6 +100,10 @@ async fn attempt(part: &Part, topics: &[&TopicStatus]) -> Result<(), Problem> {
         }
         result => result?,
     }
+
+    // The topics are draining, so every forwarded write that was acknowledged is below these ends. A direct
+    // write may have been authorized just before the fence, or come from a super user. The source cannot tell
+    // us about either, so the ends must stand still for a while.
     let ends = final_ends(&source, topics).await?;
     sleep(STANDSTILL).await;
     let again = final_ends(&source, topics).await?;
@@ -103,8 +112,14 @@ async fn attempt(part: &Part, topics: &[&TopicStatus]) -> Result<(), Problem> {
             "topic {name} still gets records at the source; a fence does not stop super users"
         )));
     }
+
+    // Positions must never be ahead of their records, so the copy is completed first.
     copied(part, &ends).await?;
     Box::pin(applications::finish(part, &source, topics)).await?;
+
+    // This worker may have been paused since it read the ends. The state machine therefore checks that the
+    // copy has exactly these ends, and that the phase is still the one that began at `since`. After an
+    // attempt was given up, forwarding resumed, and its ends prove nothing.
     let changes = Changes::of(topics.iter().copied(), |topic| TopicChange::Promote {
         since: topic.stored.since,
         ends: ends.get(topic.stored.name.as_str()).cloned().unwrap_or_default(),

@@ -6,6 +6,8 @@
 //!
 //! Invariants: a request is sent at most once, and has a deadline. A call can be dropped at any time, which closes its
 //! connection. Secrets appear in no error and no `Debug` output.
+//!
+//! Design: `docs/dev/design/mirror-client.md`.
 
 mod aws;
 mod client;

@@ -18,6 +18,8 @@
 //!
 //! Invariants: a message is reported as done only after its record is committed or the dead-letter queue has accepted
 //! it. The topic and the content of a record depend only on the message and the rule.
+//!
+//! Design: `docs/dev/design/sqs-ingest.md`.
 
 mod apply;
 mod message;

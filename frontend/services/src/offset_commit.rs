@@ -3,6 +3,8 @@
 //! A client gives up a commit that takes too long, and sends newer ones through another frontend. The abandoned one may
 //! still be on its way to the metadata leader. So each commit is conditional on the offsets that it replaces, and these
 //! were learned while the client was still waiting. Callers drop the future when the client closes its connection.
+//!
+//! Design: `docs/dev/design/offset-commits.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,16 +58,23 @@ pub async fn commit(
     if services.settings.deliberate_bugs.makes(DeliberateBug::ApplyAbandonedCommit) {
         return services.client.command(command.clone()).await.map_err(CommandError::into_problem);
     }
+
     let unconditional = || command.offsets.iter().filter(|offset| offset.from == CommittedNow::Any);
     let partitions: BTreeSet<TopicPartition> = unconditional().map(|offset| offset.on).collect();
     let mut remembered: Option<KnownOffsets> =
         partitions.iter().map(|on| Some((*on, *known.get(on)?))).collect();
+
     for _ in 0..ATTEMPTS_MAX {
         let is_own = remembered.is_some();
         let current = match remembered.take() {
             Some(remembered) => remembered,
             None => read(services, &command.group, &partitions).await?,
         };
+
+        // Offsets that were just read may include a newer commit of the same client, through another
+        // frontend. The condition would then hold, and this commit would undo the newer one. A rewind is
+        // therefore allowed only if the client is evidently still waiting after the read. Remembered offsets
+        // need no such evidence: they precede this request, so a newer commit fails the condition.
         if unconditional().any(|offset| offset.offset < current[&offset.on]) {
             if request.may_be_outdated {
                 let detail = "offset commit not applied: it follows a failure and would move an offset back";
@@ -76,6 +85,9 @@ pub async fn commit(
                 return Err(send_again("it was delayed and would move an offset back"));
             }
         }
+
+        // The condition covers the rest of the way to the leader. Only a refusal without an effect is
+        // repeated, with offsets that are read and judged again.
         match services.client.command(conditional(command, &current)).await {
             Err(CommandError::NotDone(problem)) if has_changed(&problem, &partitions) => {}
             result => return result.map_err(CommandError::into_problem),

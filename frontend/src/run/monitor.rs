@@ -1,4 +1,6 @@
 //! Finds the outages of a frontend and their ends, and logs one line for each.
+//!
+//! Design: `docs/dev/design/withdrawal.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -11,6 +11,8 @@
 //! Invariants: files never change. A row is converted from its record once, and later only copied, because the log and the
 //! registry may have lost its source; only a rebuild converts it again. An export needs no lease and can be cancelled at any
 //! time: only its table commit has an effect, and sweeps delete the rest.
+//!
+//! Design: `docs/dev/design/tables.md`.
 
 mod commit;
 mod compacted;

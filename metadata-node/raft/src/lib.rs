@@ -11,6 +11,8 @@
 //!
 //! This crate owns consensus: log, votes, snapshots, replication and membership. It never decides the effect of a
 //! command, reads the wall clock only to report it to peers, and never bootstraps a cluster by itself.
+//!
+//! Design: `docs/dev/design/raft.md`.
 
 mod applied_log;
 mod checkpoint;

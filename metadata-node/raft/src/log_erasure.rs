@@ -4,6 +4,8 @@
 //! ```text
 //!  close the newest log file ─▶ write a snapshot that covers it ─▶ purge, which deletes the file
 //! ```
+//!
+//! Design: `docs/dev/design/erasure.md`.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -13,6 +13,8 @@
 //! - after a failed write or fsync, nothing more is written, because the contents of the disk are unknown until the log
 //!   is reopened;
 //! - the contents of an opened log are durable, and include everything that was acknowledged.
+//!
+//! Design: `docs/dev/design/node-storage.md`.
 
 mod disk;
 mod end;

@@ -4,6 +4,8 @@
 //! the new ones. openraft writes the second entry only while the caller waits. If the caller or the leader fails
 //! between them, the cluster needs both majorities and accepts no other change until [`finish`] completes the first
 //! one.
+//!
+//! Design: `docs/dev/design/membership.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

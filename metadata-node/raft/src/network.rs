@@ -9,6 +9,8 @@
 //!
 //! Every message is an [`Envelope`](envelope::Envelope) with the target node and its cluster. Nodes reject messages for
 //! others.
+//!
+//! Design: `docs/dev/design/raft.md`.
 
 mod append;
 mod client;

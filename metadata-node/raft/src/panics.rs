@@ -3,6 +3,8 @@
 //! A named entry is skipped only if it really panics. No node of this version can then have applied it, so none of its
 //! commands was acknowledged, and a wrong number does no harm. A node that was not told stops at the entry. A node of another
 //! version may apply it; it then refuses the messages of those that have skipped it.
+//!
+//! Design: `docs/dev/design/snapshots.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -7,6 +7,8 @@
 //!
 //! There is no timer: an idle proposer writes a single command immediately, and a busy one fills entries while the
 //! previous ones are fsynced. The proposer makes no decisions; only `apply` assigns offsets.
+//!
+//! Design: `docs/dev/design/raft.md`.
 
 mod queue;
 

@@ -3,6 +3,8 @@
 //! A read first obtains a read index from the leader, which is not lower than the index of any acknowledged command.
 //! Then it waits until this node has applied that index. All waiting reads share one request for the index. This
 //! request must begin after the reads that it serves.
+//!
+//! Design: `docs/dev/design/raft.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! A new snapshot is read back before it replaces anything, on the disk and in the backup. Only the real reader can tell
 //! whether a node could start from it, and its checks refer to most tables. So a read-back builds a second state.
+//!
+//! Design: `docs/dev/design/snapshots.md`.
 
 use std::io::{self, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -10,6 +10,8 @@
 //!
 //! Integers are little-endian. A file gets its final name only after it is complete, fsynced and read back. Older
 //! snapshots are deleted afterwards.
+//!
+//! Design: `docs/dev/design/snapshots.md`.
 
 mod data;
 mod frame;

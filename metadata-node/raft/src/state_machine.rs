@@ -2,6 +2,8 @@
 //!
 //! `apply` never waits for a disk, a contended lock or a task. A snapshot is a clone of the state, which is cheap
 //! because its maps are persistent. A blocking thread writes it while further entries are applied.
+//!
+//! Design: `docs/dev/design/state-machine.md`.
 
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};

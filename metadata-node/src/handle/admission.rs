@@ -1,4 +1,6 @@
 //! Refuses frontends that do not support the feature level of the cluster: they would break its guarantees.
+//!
+//! Design: `docs/dev/design/feature-levels.md`.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

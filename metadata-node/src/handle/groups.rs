@@ -1,4 +1,6 @@
 //! The members of consumer groups, and their lag.
+//!
+//! Design: `docs/dev/design/consumer-groups.md`.
 
 use std::time::Duration;
 
@@ -55,6 +57,10 @@ impl Handle {
         let sessions = self.sessions();
         let deadline = Instant::now() + DEADLINE;
         loop {
+            // A reply lets the member use its partitions for another session, so no removal may follow within
+            // it. The heartbeat is recorded before the read: a later removal then takes it into account, and
+            // a finished one is in the state that is read. A pending removal is neither, so its outcome is
+            // awaited.
             let settled = sessions.watch_settled();
             let term = self.counted(self.raft().leading_term().ok_or_else(|| self.not_leading()))?;
             let status = sessions.record_heartbeat(request);
@@ -62,15 +68,23 @@ impl Handle {
                 self.counted(wait_settled(settled, deadline).await)?;
                 continue;
             }
+
+            // The read proves that no successor was elected before the heartbeat arrived, and a successor
+            // starts all sessions anew. Followers can read too, so this holds only if the node still leads in
+            // the same term.
             let view = self.linearizable_within(CONFIRM_TIMEOUT).await?;
             let assignment = self.counted(answer::member_assignment(&view.state, request))?;
             if self.raft().leading_term() != Some(term) {
                 return self.counted(Err(self.not_leading()));
             }
+
+            // A removal may have begun during the read.
             let timeout = assignment.session_timeout_millis;
             if !sessions.confirm(request, Duration::from_millis(timeout), status) {
                 continue;
             }
+
+            // Only a heartbeat that releases partitions needs a log entry.
             if !answer::must_confirm(&view.state, request) {
                 return Ok(assignment);
             }

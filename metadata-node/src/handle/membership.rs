@@ -2,6 +2,8 @@
 //!
 //! The state machine first registers the disk of a new node and assigns an id that is never reused. Then Raft adds the
 //! node as a learner. [`next_voter`] or an operator decides when it becomes a voter.
+//!
+//! Design: `docs/dev/design/membership.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Queues. Only the leader knows the log time, by which leases end, so it serves the receives.
+//!
+//! Design: `docs/dev/design/queues.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Raises the feature level of the cluster when all nodes support the new one.
+//!
+//! Design: `docs/dev/design/feature-levels.md`.
 
 use std::time::Duration;
 

@@ -5,6 +5,8 @@
 //! ```
 //!
 //! All of it is pure: time is passed as an argument.
+//!
+//! Design: `docs/dev/design/concerns.md`.
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! The frontends that serve Kafka clients, and those that work: soft state at the leader. Nothing depends on it but where
 //! clients are sent, so it is neither replicated nor confirmed by a quorum.
+//!
+//! Design: `docs/dev/design/kafka-brokers.md`.
 
 mod notices;
 mod ranks;

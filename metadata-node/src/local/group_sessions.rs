@@ -6,7 +6,7 @@
 //! a member takes the heartbeat into account, or the member learns that it was removed. While a removal is pending,
 //! heartbeats of the member wait for the result.
 //!
-//! `docs/dev/adr/metadata/0014-session-clock.md` describes what the session clock guarantees.
+//! Design: `docs/dev/design/consumer-groups.md`.
 
 mod table;
 

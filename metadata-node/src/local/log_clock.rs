@@ -13,6 +13,8 @@
 //! permanent because log time never decreases, and every new record would expire immediately.
 //!
 //! Pure: clocks are passed as arguments.
+//!
+//! Design: `docs/dev/design/log-time.md`.
 
 use std::cmp::Reverse;
 use std::time::Duration;

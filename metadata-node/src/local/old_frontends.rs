@@ -2,6 +2,8 @@
 //!
 //! Frontends up to version 0.4 send no feature level. The earlier ones are told apart by the calls with which they report to
 //! the leader every second. Their other calls share the connection.
+//!
+//! Design: `docs/dev/design/feature-levels.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

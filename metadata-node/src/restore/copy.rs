@@ -1,4 +1,6 @@
 //! Restores into another place, optionally to an earlier time. The original bucket is only read, and no node is contacted.
+//!
+//! Design: `docs/dev/design/backup.md`.
 
 pub(super) mod objects;
 

@@ -13,6 +13,8 @@
 //! - One process owns the standby, by compare-and-swap on its document. A process that has lost it may still add objects for a
 //!   moment, but deletes only those that no later state needs.
 //! - Nothing but the fence is written to the primary's bucket.
+//!
+//! Design: `docs/dev/design/standby.md`.
 
 mod advance;
 mod claim;

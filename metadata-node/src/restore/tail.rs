@@ -1,4 +1,6 @@
 //! The objects that were written after the end of the archive, which the restored state does not know.
+//!
+//! Design: `docs/dev/design/backup.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

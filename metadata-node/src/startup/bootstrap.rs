@@ -3,6 +3,8 @@
 //! Exactly one node succeeds in writing `cluster/bootstrap.json` with put-if-absent. Only that node initializes Raft,
 //! and only on the disk that the document names. A node that finds an existing document joins its cluster as a learner
 //! with a new id, regardless of its flags: flags alone never let an empty disk initialize a cluster or vote.
+//!
+//! Design: `docs/dev/design/membership.md`.
 
 use std::time::Duration;
 

@@ -10,6 +10,8 @@
 //!
 //! Disk and identity belong together permanently: a node whose folder was wiped returns with a new id, so that it
 //! cannot vote twice in one term.
+//!
+//! Design: `docs/dev/design/node-storage.md`.
 
 use std::collections::BTreeMap;
 use std::fs::File;

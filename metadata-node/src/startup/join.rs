@@ -1,4 +1,6 @@
 //! How a node with an empty disk gets an identity: it creates the cluster, or joins it.
+//!
+//! Design: `docs/dev/design/membership.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

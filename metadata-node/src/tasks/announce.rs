@@ -10,6 +10,8 @@
 //! others.
 //!
 //! Without commits, no queue receives a request.
+//!
+//! Design: `docs/dev/design/wake-ups.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -16,6 +16,8 @@
 //! The incarnation is checked before and after each write. If a restore has replaced it, the write does not count, and
 //! the node stops permanently, because its cluster no longer exists. A leader also stops if the backup is ahead of its log.
 //! While there are no new entries, the bucket receives no requests, except for the [heartbeat] that a standby needs.
+//!
+//! Design: `docs/dev/design/backup.md`.
 
 pub(crate) mod heartbeat;
 mod history;
@@ -220,10 +222,14 @@ impl Backup {
 
     async fn write(&mut self, mut progress: Progress) -> Result<(), WriteError> {
         self.check_incarnation().await?;
+
         // Before the write, which therefore includes everything that the mark counts.
         let mark = answer::new_inline_mark(&self.handle.raft().state().state);
         progress.applied_bytes = self.handle.raft().watch_archivable().borrow().bytes;
         let cut = self.uncovered_cut();
+
+        // A new leader learns from the bucket where its predecessors stopped. One of them may still be
+        // writing. That is harmless, because all leaders archive the same bytes for an entry.
         let mut snapshot_written = false;
         let mut stored = match progress.stored {
             Some(stored) => stored,
@@ -234,6 +240,7 @@ impl Backup {
                 stored
             }
         };
+
         snapshot_written |= self.archive(&mut stored).await?;
         let is_large = stored.archive_bytes >= self.settings.archive_bytes_after(stored.snapshot_bytes);
         let is_retry = self.handle.backup_read_backs().is_retry_due();
@@ -245,11 +252,17 @@ impl Backup {
                 Err(error) => return Err(error),
             }
         }
+
+        // `set_archived` allows the deletion of the objects that these entries have released, so every
+        // restore must see the entries. A restore takes the incarnation before its last read of the backup.
+        // If the incarnation is unchanged after the write, that read comes later. The check before the write
+        // cannot show this: the node may have been paused in between.
         self.check_incarnation().await?;
         progress.stored = Some(stored);
         self.progress = Some(progress);
         self.handle.set_archived(stored.end);
         self.note_archived(mark).await;
+
         if let Some(cut) = cut {
             let covered = self.cover(cut, &mut stored, progress.covered.is_none()).await;
             progress.stored = Some(stored);
@@ -257,6 +270,7 @@ impl Backup {
             covered?;
             progress.covered = Some(cut);
         }
+
         if snapshot_written || cut.is_some() || self.is_prune_due() {
             self.prune(progress).await?;
         }

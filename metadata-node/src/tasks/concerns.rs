@@ -1,4 +1,6 @@
 //! The leader checks for overdue work, and asks its followers what only they know. It never uses the object store or the log.
+//!
+//! Design: `docs/dev/design/concerns.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

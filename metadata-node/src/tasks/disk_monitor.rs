@@ -7,6 +7,8 @@
 //! A failed write to the log stops its node, because the result of the write is unknown. A node therefore stops
 //! proposing before the disk is full. It still votes and accepts entries from a leader with more space, which use the
 //! reserve. It recovers without a restart.
+//!
+//! Design: `docs/dev/design/node-storage.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

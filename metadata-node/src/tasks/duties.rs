@@ -1,6 +1,8 @@
 //! Periodic tasks of the leader: it finishes the bootstrap, promotes learners, removes lost nodes, expires frontend
 //! sessions, and gives up leadership if its clock is wrong. Each task is repeated until it succeeds, so the next leader
 //! completes what a failed one has begun.
+//!
+//! Design: `docs/dev/design/membership.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,4 +1,6 @@
 //! Removes group members whose sessions have expired, and ends what takes too long, while this node leads.
+//!
+//! Design: `docs/dev/design/consumer-groups.md`.
 
 mod phases;
 mod timers;

@@ -8,6 +8,8 @@
 //! This only frees memory, since the archive of the log contains the records already. A replacement that comes too late
 //! is refused, and a failure before it leaves an orphan, which is collected later. So it does not matter if a leader
 //! stops at any point, or if two nodes do this at the same time.
+//!
+//! Design: `docs/dev/design/small-appends.md`.
 
 mod object;
 

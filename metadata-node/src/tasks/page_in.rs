@@ -2,6 +2,8 @@
 //!
 //! A page is decided in `apply`, so it does not matter if a leader stops at any point, or if two nodes do this at the same
 //! time.
+//!
+//! Design: `docs/dev/design/manifest-pages.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,6 +3,8 @@
 //! A lease ends without a command, so there is no commit to [announce](super::announce), and no cursor. The leader looks at
 //! the queues once a second instead. It announces messages once, and again only if workers have received some and left
 //! others: these workers may have ended. A new leader announces all messages again.
+//!
+//! Design: `docs/dev/design/wake-ups.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //! offsets.
 //!
 //! This only moves log start offsets. Workers delete the unreferenced objects later.
+//!
+//! Design: `docs/dev/design/retention.md`.
 
 use std::time::Duration;
 

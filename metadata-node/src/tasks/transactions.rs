@@ -3,6 +3,8 @@
 //! Log time jumps after an outage, during which producers could not commit. An abort can lose records: Flink commits after
 //! its checkpoint, and does not write them again. So the leader first serves for
 //! [some time](carnax_core::limits::TRANSACTION_EXPIRY_DELAY) without interruption.
+//!
+//! Design: `docs/dev/design/transactions.md`.
 
 use std::time::Duration;
 

@@ -3,6 +3,8 @@
 //! The archive is not written for a report alone (`is_worth_archiving` in `carnax-metadata-raft`): writing it takes a
 //! request, which is reported in turn, and an idle cluster would never come to rest. A query for the usage includes the
 //! [unreported requests](crate::local::usage::StoreUsage::unreported) of the leader.
+//!
+//! Design: `docs/dev/design/usage.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! Every command is checked completely before it changes anything, so a refused command has no effect. The result
 //! depends only on the state and the entry.
+//!
+//! Design: `docs/dev/design/state-machine.md`.
 
 mod audit;
 mod cleanup;
@@ -88,6 +90,10 @@ impl State {
         self.applied = self.applied.max(index);
         let time_was_known = is_time_known(self.log_time);
         self.log_time = self.log_time.max(entry.log_time);
+
+        // Expiry depends on the log time of this entry, not on a timer, so all nodes forget a key between the
+        // same two commands. A cut also comes before the commands: their small appends then start the delay
+        // of the next cut.
         let at = self.moment(entry);
         self.forget_expired(at.level);
         if is_time_known(at.time) && !time_was_known {
@@ -95,14 +101,19 @@ impl State {
         }
         self.cut_log_if_due(at);
         *finished += 1;
+
         let mut outcomes = Vec::with_capacity(entry.commands.len());
         for command in &entry.commands {
             outcomes.push(self.decide(entry, command));
             *finished += 1;
         }
+
+        // The backlog comes last, so that a small deletion ends in its own entry. The moment is computed
+        // again, because a command may have raised the feature level.
         let at = self.moment(entry);
         self.purge_expired_topics(at, Budget::of(at.level));
         self.work_off_backlog(at, Budget::of(at.level));
+
         invariant::after(before, self);
         outcomes
     }

@@ -1,4 +1,6 @@
 //! Work that commands leave to the following entries, because it grows with the state.
+//!
+//! Design: `docs/dev/design/state-limits.md`.
 
 use imbl::Vector;
 

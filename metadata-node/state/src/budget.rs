@@ -1,4 +1,6 @@
 //! The bound on work that grows with the state.
+//!
+//! Design: `docs/dev/design/state-limits.md`.
 
 use crate::deliberate_bugs::Threshold;
 use crate::feature_level::FeatureLevel;

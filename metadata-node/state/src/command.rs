@@ -1,6 +1,8 @@
 //! The table of commands.
 //!
 //! The rows are described in `command/table.rs`. New ones go at the end. What a command does is in its `impl Apply`, in `apply/`.
+//!
+//! Design: `docs/dev/design/state-machine.md`.
 
 #[macro_use]
 mod table;

@@ -11,6 +11,8 @@
 //!
 //! A node stops at a version, feature level or command that it does not know: if one node skipped an entry that others
 //! applied, their states would differ.
+//!
+//! Design: `docs/dev/design/feature-levels.md`.
 
 use carnax_core::checksum;
 use carnax_core::limits;

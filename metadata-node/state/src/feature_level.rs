@@ -1,4 +1,6 @@
 //! Feature levels: what the nodes of a cluster must support before an entry is proposed.
+//!
+//! Design: `docs/dev/design/feature-levels.md`.
 
 use std::fmt;
 

@@ -20,6 +20,8 @@
 //!
 //! Invariants (see [`invariant`](crate::invariant)): a partition has at most one owner; a partition without owner is
 //! not promised; each subscribed partition is the target of one member; all partitions exist.
+//!
+//! Design: `docs/dev/design/consumer-groups.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

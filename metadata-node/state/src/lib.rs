@@ -15,6 +15,8 @@
 //!
 //! Feature `deliberate-bugs` (off; for the simulation only) enables the bugs in [`deliberate_bugs`] and optional
 //! invariant checks after every entry.
+//!
+//! Design: `docs/dev/design/state-machine.md`.
 
 pub mod answer;
 mod apply;

@@ -2,6 +2,8 @@
 //!
 //! So one holder gets 80% of a limit, the next one 80% of the rest, and nothing is refused below 80%. Most holders are
 //! tokens. A [`Holding`] belongs to the first token that changes it, until it is removed.
+//!
+//! Design: `docs/dev/design/state-limits.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -12,6 +12,8 @@
 //! Invariants (see [`invariant`](crate::invariant)): a queue has a position for each partition of its existing topics;
 //! runs do not overlap, and lie between the log start and `next`, which is not above the stable offset. Those on
 //! runs hold once the [`sweep`] is done.
+//!
+//! Design: `docs/dev/design/queues.md`.
 
 mod access;
 mod admin;

@@ -1,6 +1,8 @@
 //! The tables of the schema registry. Schemas are opaque text here, so that no update of a parser changes `apply`.
 //!
 //! A schema exists exactly as long as a version has it, and a version at least as long as a schema refers to it.
+//!
+//! Design: `docs/dev/design/schema-registry.md`.
 
 use std::sync::Arc;
 

@@ -19,6 +19,8 @@
 //! Tables continue from their restored versions and offsets. Tokens, ACLs and users are kept. Mirrors are paused.
 //!
 //! The log of a fenced cluster has no tail, so [`take_over`] replaces only its nodes and what belongs to its servers.
+//!
+//! Design: `docs/dev/design/backup.md`.
 
 pub mod added;
 pub mod copy;

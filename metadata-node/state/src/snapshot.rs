@@ -66,6 +66,8 @@
 //! The same state always gives the same bytes: rows are in the order of their keys, former topics in the order of their
 //! deletion, idempotency keys in the order of their acceptance. Reading and writing need memory for one frame besides
 //! the state.
+//!
+//! Design: `docs/dev/design/snapshots.md`.
 
 mod backlog;
 mod check;

@@ -1,4 +1,6 @@
 //! The tables of the metadata core.
+//!
+//! Design: `docs/dev/design/state-machine.md`.
 
 use std::time::Duration;
 

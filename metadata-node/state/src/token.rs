@@ -2,6 +2,8 @@
 //!
 //! Log time decides whether a token is valid. Expired tokens are kept until they are revoked, so that requests with
 //! them get a specific error.
+//!
+//! Design: `docs/dev/design/access.md`.
 
 mod account;
 mod disabled;

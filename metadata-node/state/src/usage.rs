@@ -2,6 +2,8 @@
 //!
 //! The totals include deleted topics and revoked tokens, whose usage is the difference between the total and the rows.
 //! So there are never more rows than topics, tokens and logins.
+//!
+//! Design: `docs/dev/design/usage.md`.
 
 use carnax_core::access::TokenId;
 use carnax_core::error_code::ErrorCode;

@@ -2,6 +2,8 @@
 //!
 //! The leader sends an event and moves the cursor after the queue has accepted it. If the leader fails in between, its
 //! successor sends the event again, so every commit is announced at least once.
+//!
+//! Design: `docs/dev/design/wake-ups.md`.
 
 use std::sync::Arc;
 

@@ -13,6 +13,8 @@
 //! The records of the remaining requests are then queued again in their original order.
 //!
 //! A producer without an id only uses the limit on requests in flight.
+//!
+//! Design: `docs/dev/design/sdks.md`.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -262,8 +264,15 @@ impl Window {
         let first = self.entries.keys().next().copied().unwrap_or(0);
         self.epoch = epoch;
         self.next_sequence = 0;
-        // All requests before the first remaining one are stored. If the server does not know them, its state was lost.
+
+        // All requests before the first remaining one are stored. If the server does not know them, it has
+        // lost its state, and `last` proves nothing about the requests with an unknown outcome.
         let state_lost = last.map_or(0, |last| last.saturating_add(1)) < u128::from(first);
+
+        // The new epoch fences every delayed attempt, and the server accepts sequences in order. So the
+        // requests up to `last` are stored, and the others never will be, which makes it safe to send their
+        // records again. The first two arms are exceptions: these requests were certainly refused, so a
+        // stored request with their sequence is a different one.
         self.resolve(|sequence, entry| match entry.state {
             State::SequenceReused => Resolution::Failed,
             State::Failed if !entry.may_be_stored => Resolution::Failed,

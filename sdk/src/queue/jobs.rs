@@ -1,4 +1,6 @@
 //! Single jobs, by their ids.
+//!
+//! Design: `docs/dev/design/job-ids.md`.
 
 use std::fmt::Display;
 use std::time::SystemTime;

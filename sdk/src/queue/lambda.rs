@@ -1,4 +1,6 @@
 //! Runs a worker for each invocation of a Lambda function.
+//!
+//! Design: `docs/dev/design/sdks.md`.
 
 use std::error::Error;
 use std::fmt;

@@ -7,6 +7,8 @@
 //! At most one receive and one settlement are in flight, so both carry more messages as the load grows. A message
 //! occupies one of the `concurrency` places until its outcome is sent, and a receive asks only for the free places.
 //! Acknowledgements travel in a receive that starts anyway, so a worker with a backlog needs one request for each job.
+//!
+//! Design: `docs/dev/design/sdks.md`.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -5,6 +5,8 @@
 //!
 //! Each attempt has its own idempotency key, which the server checks before the condition. So `condition_failed` proves that no
 //! copy of the attempt was stored, and none can be stored later, because the end never decreases.
+//!
+//! Design: `docs/dev/design/key-reads.md`.
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::offset::Offset;

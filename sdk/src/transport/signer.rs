@@ -1,4 +1,6 @@
 //! Decides whether the requests to an endpoint are signed for AWS, and explains refusals by AWS.
+//!
+//! Design: `docs/dev/design/sdks.md`.
 
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};

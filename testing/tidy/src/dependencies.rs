@@ -34,7 +34,7 @@ fn check_dependencies(document: &TextFile, manifests: &[Manifest]) -> Vec<Violat
     for manifest in manifests {
         let Some(row) = table.get(&manifest.package) else {
             let message = format!(
-                "`{}` is missing in the table of {}: add a row and an ADR",
+                "`{}` is missing in the table of {}: add a row, and its reason in docs/dev/design/",
                 manifest.package, document.path
             );
             violations.push(Violation::new(&manifest.path, 1, message));
@@ -49,7 +49,7 @@ fn check_dependencies(document: &TextFile, manifests: &[Manifest]) -> Vec<Violat
         for dependency in manifest.dependencies.iter().filter(|dependency| !dependency.is_for_tests) {
             if workspace.contains(dependency.name.as_str()) && !allowed.contains(&dependency.name) {
                 let message = format!(
-                    "`{}` must not depend on `{}` according to {}: remove the dependency, or write an ADR and change the table",
+                    "`{}` must not depend on `{}` according to {}: remove the dependency, or explain it in docs/dev/design/ and change the table",
                     manifest.package, dependency.name, document.path
                 );
                 violations.push(Violation::new(&manifest.path, dependency.line, message));

@@ -16,6 +16,8 @@
 //! | key, which can contain any bytes | `chat-7/51e0c6b2a9f4` |
 //!
 //! In a URL, it has the form `1.<token id>.<base64url of the HMAC, without padding>`.
+//!
+//! Design: `docs/dev/design/access.md`.
 
 use std::fmt;
 use std::str::FromStr;

@@ -3,6 +3,8 @@
 //! A row is `Name = "word", Code, "sentence";`. The code decides the HTTP status and whether a retry can succeed. The
 //! sentence describes a problem that has no detail of its own, with facts in place of the names in braces. A row has no
 //! sentence if its problems are described where they occur, or by a list of their facts.
+//!
+//! Design: `docs/dev/design/errors.md`.
 
 use std::fmt;
 

@@ -8,6 +8,8 @@
 //! |---|---|---|
 //! | `ProblemDocument` | `problem_type` | Servers always send `about:blank` |
 //! | `Problem` | `facts.leader_address` | Only `not_leader` has an address, and that code has no reasons |
+//!
+//! Design: `docs/dev/design/errors.md`.
 
 use serde::{Deserialize, Deserializer, Serialize};
 

@@ -2,6 +2,8 @@
 //!
 //! An event that sets a mark or truncates one of several source tables starts an export. So all rows below the mark are in
 //! the stored files, where a [`Review`] finds them.
+//!
+//! Design: `docs/dev/design/change-data-capture.md`.
 
 mod duplicates;
 mod migration;

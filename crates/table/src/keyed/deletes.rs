@@ -1,4 +1,6 @@
 //! Iceberg's position deletes. Each delete file belongs to one data file, and leaves the table with it.
+//!
+//! Design: `docs/dev/design/keyed-tables.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

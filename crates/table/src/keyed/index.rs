@@ -7,6 +7,8 @@
 //! | entries | 8: the rest of the hash; 4: the [`RowId`] |
 //!
 //! A row without a key has the hash 0. The prefixes show which few entries a lookup must read.
+//!
+//! Design: `docs/dev/design/keyed-tables.md`.
 #![allow(clippy::cast_possible_truncation, reason = "hashes are cut, and a file has fewer than 2^31 rows")]
 
 use std::ops::Range;

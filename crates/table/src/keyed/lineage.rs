@@ -1,6 +1,8 @@
 //! What a table with change data capture knows about its source tables, and which of its rows it cannot vouch for.
 //!
 //! A row is as old as its record. So a doubt about older rows is a [`Mark`], and ends when no row is below it.
+//!
+//! Design: `docs/dev/design/change-data-capture.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

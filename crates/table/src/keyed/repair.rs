@@ -2,6 +2,8 @@
 //!
 //! A repair notes the end of the topic, waits for a snapshot, and removes the rows that were not sent again. It is never
 //! automatic: a snapshot with a filter has the same events as one of a table that has lost rows.
+//!
+//! Design: `docs/dev/design/change-data-capture.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

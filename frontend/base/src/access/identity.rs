@@ -6,6 +6,8 @@
 //!
 //! Connections and streams keep their evidence, which is verified again and again. A removed provider, a withdrawn key and
 //! a revoked certificate therefore end them too. Only the file and the providers' own documents choose URLs.
+//!
+//! Design: `docs/dev/design/identity.md`.
 
 mod authority;
 mod certificate_errors;

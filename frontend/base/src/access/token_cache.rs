@@ -1,4 +1,6 @@
 //! A cache of access tokens.
+//!
+//! Design: `docs/dev/design/access.md`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

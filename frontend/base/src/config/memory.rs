@@ -1,4 +1,6 @@
 //! Derives the default budgets of a frontend from its memory. `docs/reference/limits.md` lists the parts of the sum.
+//!
+//! Design: `docs/dev/design/frontend-memory.md`.
 
 mod limit;
 

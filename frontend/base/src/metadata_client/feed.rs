@@ -9,6 +9,8 @@
 //!
 //! The feed moves with the queries: a node that cannot answer them may be partitioned from the others, and then has
 //! nothing to report.
+//!
+//! Design: `docs/dev/design/fetch.md`.
 
 mod subscription;
 

@@ -2,6 +2,8 @@
 //!
 //! An id is trusted for `ID_AGE_MAX`, so a permanently deleted schema is used for that long. Unknown ids are never
 //! cached, because another frontend may register them at any time; all those of one call share their queries.
+//!
+//! Design: `docs/dev/design/schema-registry.md`.
 
 mod cache;
 mod copied;

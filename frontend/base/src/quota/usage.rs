@@ -3,6 +3,8 @@
 //!
 //! Counts are held in memory until they are reported. If the process crashes, those of up to `REPORT_INTERVAL` are
 //! lost. A report without a response is sent again unchanged and counted once.
+//!
+//! Design: `docs/dev/design/usage.md`.
 
 use std::collections::BTreeMap;
 use std::fmt;

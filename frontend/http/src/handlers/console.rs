@@ -5,6 +5,8 @@
 //!
 //! [`POLICY`] restricts the browser to these scripts and to requests to this origin. It also forbids creating HTML from
 //! text (`require-trusted-types-for`), which a record could otherwise exploit.
+//!
+//! Design: `docs/dev/design/console.md`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Consumer groups of Kafka clients. The metadata nodes have the state, so that any frontend can serve any member.
+//!
+//! Design: `docs/dev/design/kafka-groups.md`.
 
 pub(crate) mod admin;
 pub(crate) mod consumer;

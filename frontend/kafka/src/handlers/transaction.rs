@@ -1,6 +1,8 @@
 //! The requests of transactional producers. The metadata nodes have the state, so any frontend serves any producer.
 //!
 //! Invariant: a command that may have taken effect gets an error after which clients send their request again.
+//!
+//! Design: `docs/dev/design/transactions.md`.
 
 pub(crate) mod admin;
 pub(crate) mod offsets;

@@ -2,6 +2,8 @@
 //!
 //! A frontend has no state, so it would get them again after each crash. The bucket therefore lists the allowances of
 //! the last day, and a frontend uses one only after it has added it to that list.
+//!
+//! Design: `docs/dev/design/put-budget.md`.
 
 use std::time::Duration;
 

@@ -7,6 +7,8 @@
 //! | an error without side effects, or not sent | this attempt had no effect; an earlier one may have had |
 //! | `session_expired` on the first attempt | no effect: a new session is opened |
 //! | `session_expired` or `stale_incarnation` after an unknown attempt | permanently unknown |
+//!
+//! Design: `docs/dev/design/append.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

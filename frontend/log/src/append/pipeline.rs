@@ -1,5 +1,7 @@
 //! The task that takes every unit from the open segment to its acknowledgement. This file has its state and its event loop;
 //! each module adds one job.
+//!
+//! Design: `docs/dev/design/append.md`.
 
 mod commits;
 mod failure;

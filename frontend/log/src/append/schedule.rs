@@ -1,4 +1,6 @@
 //! The timing policies of the append path: when a segment is closed, and where its records go.
+//!
+//! Design: `docs/dev/design/put-budget.md`.
 
 pub(crate) mod close;
 pub(crate) mod expected_appends;

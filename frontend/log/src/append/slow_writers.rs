@@ -2,6 +2,8 @@
 //!
 //! The savings of the PUT budget pay for their segments. When the savings have ended, the log and the status of the
 //! cluster name these writers.
+//!
+//! Design: `docs/dev/design/put-budget.md`.
 
 mod notice;
 mod window;

@@ -1,6 +1,8 @@
 //! Searches partitions for keys that are not where appends by key go: clients hash keys in different ways, and added partitions move them.
 //!
 //! Unless a client asks for the search, it must cost less than the read of the key's own partition.
+//!
+//! Design: `docs/dev/design/key-reads.md`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! There is no index of keys, so a read decodes all records of the partition after its start. A record with the
 //! header `end` is the last one of its key.
+//!
+//! Design: `docs/dev/design/key-reads.md`.
 
 use std::fmt;
 use std::ops::Range;

@@ -3,6 +3,8 @@
 //! The bytes of a response own their permit, which is released when they are dropped: after the connection has written
 //! them or has closed. It cannot be released when the body ends, because the HTTP server (HTTP/2 in particular) takes
 //! the bytes from the body long before it sends them.
+//!
+//! Design: `docs/dev/design/frontend-memory.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -38,9 +38,16 @@ impl Fetch {
         let mut end = Instant::now() + wait;
         let wake = idle.map(|idle| idle.restore(targets)).unwrap_or_default();
         let idle = idle.filter(|_| !wait.is_zero() && targets.len() > idle::ALWAYS_PLANNED_MAX);
+
         loop {
-            // The query includes all commits that were reported so far.
+            // The order is: clear the notification, register, query. The query is linearizable, so it
+            // includes every commit that was reported so far. A commit that it lacks comes after the
+            // registration, and notifies `wake` again. Clearing or registering after the query could lose
+            // that notification, and the poll would sleep although there are records.
             let _ = wake.notified().now_or_never();
+
+            // The end of the wait is tested before the query, so one more round follows the timeout. A
+            // lagging feed then only delays records, except for the idle partitions that are not due.
             let now = Instant::now();
             let wait_is_over = now >= end || self.draining.is_cancelled() || targets.is_empty();
             let mut due = Vec::new();
@@ -56,10 +63,15 @@ impl Fetch {
             if wait_is_over || has_enough(targets.iter().map(Target::plan), min_bytes) {
                 break;
             }
-            // A name now refers to another topic.
+
+            // A name now refers to another topic, whose commits are not reported yet. Waiting is safe only
+            // after another registration and query.
             if targets.iter().any(|target| target.registration.is_none()) {
                 continue;
             }
+
+            // One segment wakes the readers of many partitions, so whole blocks now cost fewer GETs than
+            // exact ranges.
             targets.iter_mut().for_each(|target| target.is_selective = false);
             tokio::select! {
                 () = wake.notified() => {}
@@ -68,6 +80,7 @@ impl Fetch {
                 () = &mut interrupt => end = Instant::now(),
             }
         }
+
         if let Some(idle) = idle {
             idle.remember(targets, wake, &self.idle_limit);
         }

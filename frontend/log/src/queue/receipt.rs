@@ -11,6 +11,8 @@
 //! | 29 | 8 | lease id |
 //! | 37 | n | queue name |
 //! | 37 + n | 4 | CRC-32C of the bytes before it, so that a damaged receipt names no other message |
+//!
+//! Design: `docs/dev/design/job-ids.md`.
 
 use std::fmt;
 

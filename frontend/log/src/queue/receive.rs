@@ -79,6 +79,7 @@ impl QueueEngine {
         let mut stop = pin!(timeout_at(end, draining.run_until_cancelled(interrupt)));
         let mut scope = self.scopes.get(&queue, partitions.as_deref(), caller).await?;
         quotas.charge_fetch_request(caller.account(), scope.topics.iter().map(|topic| &**topic))?;
+
         let mut command = ReceiveMessages {
             queue: queue.clone(),
             scope: scope.partitions.clone(),
@@ -92,13 +93,18 @@ impl QueueEngine {
             times: Vec::new(),
         };
         let (mut settled, mut waiter, mut attempts) = (None, None, 0);
+
         loop {
-            // Watching begins before the attempt, so that no commit is missed.
+            // Watching begins before the attempt. A message then either is in the reply, becomes due at the
+            // time that the reply names, or causes a notice.
             if Instant::now() < end {
                 waiter
                     .get_or_insert_with(|| self.waiters.join(queue.clone(), scope.listed()))
                     .watch(feed, &scope.topics);
             }
+
+            // Permissions were checked for the cached topics of the queue. The leader refuses an outdated
+            // version before it changes anything, so the same command can be sent again after a new check.
             attempts += 1;
             let (reply, leases) = match self.lease(command.clone()).await {
                 Err(problem) if problem.code == ErrorCode::StaleRouting && attempts < ATTEMPTS_MAX => {
@@ -109,6 +115,10 @@ impl QueueEngine {
                 }
                 leased => leased?,
             };
+
+            // The settlements and keys are applied now, and must not be sent again. The next attempt also
+            // needs its own lease id: the leader takes a known id for a retry, and would return the messages
+            // that it still has instead of leasing others.
             command = ReceiveMessages {
                 lease: LeaseId(entropy.next_u64()),
                 settlements: Vec::new(),
@@ -116,16 +126,22 @@ impl QueueEngine {
                 times: Vec::new(),
                 ..command
             };
+
+            // Another poll takes over the watch before this one reads, which can be slow.
             let count: u64 = leases.ranges.iter().map(MessageRange::count).sum();
             if let Some(waiter) = waiter.take_if(|_| count > 0) {
                 waiter.finish(count >= u64::from(command.max_messages));
             }
+
             let may_retry = !draining.is_cancelled() && (attempts < ATTEMPTS_MAX || Instant::now() < end);
             let next = Next::without_records(&reply, may_retry);
             let refill = self.refill(&queue, reply.unread);
             let settled = settled.get_or_insert(reply.settled);
             let (LeasedRead { partitions, memory, .. }, leases) =
                 self.read(reply.leased, leases, max_bytes, caller).await?;
+
+            // A lease can yield no record, because its offsets were holes, or because the queue first needs
+            // keys or delivery times. Such an attempt is progress, and is repeated without waiting.
             let continues = match (next, &mut waiter) {
                 _ if !partitions.is_empty() => false,
                 (Next::Respond, _) | (Next::Wait(_), None) => false,
@@ -150,6 +166,8 @@ impl QueueEngine {
                 let settled = std::mem::take(settled);
                 return Ok(Received { settled, lease_ms: reply.lease_ms, partitions, memory, leases });
             }
+
+            // The read has finished or returned all offsets of this lease, so there is nothing to give back.
             leases.deliver();
         }
     }

@@ -1,6 +1,8 @@
 //! Redrives dead messages. A retry creates no duplicates.
 //!
 //! A message without a dead letter is delivered again from its offset. A dead letter is appended to the partition that it came from.
+//!
+//! Design: `docs/dev/design/failed-jobs.md`.
 
 mod letters;
 

@@ -1,4 +1,6 @@
 //! Reads the delivery times that the metadata nodes have not kept.
+//!
+//! Design: `docs/dev/design/scheduled-jobs.md`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

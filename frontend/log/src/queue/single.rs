@@ -2,6 +2,8 @@
 //!
 //! The metadata nodes know neither the key of a message, nor each delivery time, nor whether its record was erased. The
 //! records supply these.
+//!
+//! Design: `docs/dev/design/job-ids.md`.
 
 pub mod letter;
 

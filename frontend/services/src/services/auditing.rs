@@ -1,4 +1,6 @@
 //! Stores the [audit log](carnax_frontend_base::audit): an attempt before each change, and the buffer in the background.
+//!
+//! Design: `docs/dev/design/audit-log.md`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

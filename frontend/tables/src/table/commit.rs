@@ -1,4 +1,6 @@
 //! The last step of an export: writes the next version and makes it the current one.
+//!
+//! Design: `docs/dev/design/tables.md`.
 
 use std::sync::Arc;
 

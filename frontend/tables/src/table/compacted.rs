@@ -2,6 +2,8 @@
 //!
 //! Version 0.3 knows no delete files and needs one partition in each file. So there, a changed partition gets new files: its
 //! rows whose keys have no newer record, followed by the newest record of each changed key.
+//!
+//! Design: `docs/dev/design/keyed-tables.md`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,8 @@
 //! Erases rows by copying the files that have one, and then the columns that are left empty.
 //!
 //! Files are checked in the order of their addition, so a row that a merge or a rewrite moves is met again.
+//!
+//! Design: `docs/dev/design/table-rewrites.md`.
 
 mod search;
 

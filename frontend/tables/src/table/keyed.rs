@@ -8,6 +8,8 @@
 //! deletes    at the table commit, write the positions of those rows to delete files
 //! purge      later, a worker copies data files without their deleted rows
 //! ```
+//!
+//! Design: `docs/dev/design/keyed-tables.md`.
 
 mod deletes;
 mod events;

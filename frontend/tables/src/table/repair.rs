@@ -1,4 +1,6 @@
 //! The steps of a repair, which makes a table with change data capture equal to its source.
+//!
+//! Design: `docs/dev/design/change-data-capture.md`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Rewrites a table from its own files. Each step is a version, so any request or worker continues it.
+//!
+//! Design: `docs/dev/design/table-rewrites.md`.
 
 use std::collections::BTreeSet;
 use std::slice::from_ref;
@@ -67,6 +69,9 @@ impl Tables {
     pub(super) async fn continue_rewrite(&self, plan: &Plan, is_late: IsLate<'_>) -> Result<bool, Problem> {
         let table = self.metadata(plan, plan.table.version).await?;
         let Some(rewrite) = table.rewrite().filter(|_| !plan.is_paused()) else { return Ok(false) };
+
+        // The progress is only a number of files. That is enough, because files are sorted by their addition,
+        // an append adds its files at the end, and any other change restarts the rewrite.
         let mut stored = self.files.runs(plan.table.id, &table.manifests()).await?;
         stored.sort_by_cached_key(Run::cursor);
         let cast = Cast::new(&table, rewrite);
@@ -87,6 +92,8 @@ impl Tables {
         output.end_file(Vec::new()).await?;
         let runs = output.runs;
 
+        // The last step replaces exactly the files of the plan's version, so it must not be committed on a
+        // newer one: files that were appended meanwhile would keep the old columns.
         let mut from = rewrite.clone();
         if rewrite.files + files >= stored.len() {
             let table = table.rewritten(rewrite, &runs);
@@ -106,9 +113,15 @@ impl Tables {
             if rewrite.holds_exports {
                 return Ok(true);
             }
-            // Otherwise constant exports would always come first.
+
+            // An export came first, and constant exports would do so every time. The files of this step are
+            // staged instead, and exports wait from now on.
             from.holds_exports = true;
         }
+
+        // Staged files stay valid after an append, so they can be committed on the newest version. That takes
+        // the table's turn, which the caller may already have if exports wait. A lost step is harmless: the
+        // next plan shows where to continue, and a sweep deletes its files.
         let change = Change::Stage { from, files, runs };
         let _lost_or_committed = if rewrite.holds_exports {
             self.commit(plan, &table, &change, Progress::unchanged(plan), &mut upload).await?

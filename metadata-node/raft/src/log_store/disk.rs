@@ -1,4 +1,6 @@
 //! A log on disk, in the format of `raft-log`.
+//!
+//! Design: `docs/dev/design/node-storage.md`.
 
 use std::fs::File;
 use std::io;

@@ -8,6 +8,8 @@
 //! |--|--|--|
 //! | 0 | 8 | the position after the last acknowledged record, counted over all files that the log ever had |
 //! | 8 | 4 | CRC32C of the position |
+//!
+//! Design: `docs/dev/design/node-storage.md`.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Seek};

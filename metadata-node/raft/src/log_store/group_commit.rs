@@ -3,6 +3,8 @@
 //! `raft-log` collects writes for a fixed time, which either delays a single write or leaves waiting ones behind. So it gets
 //! one request at a time. A write to an idle log makes that request itself. Otherwise a separate thread makes it when the
 //! fsync has ended. The thread of `raft-log` must not lock the log, because the holder of the lock may be waiting for it.
+//!
+//! Design: `docs/dev/design/node-storage.md`.
 
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};

@@ -6,6 +6,8 @@
 //!
 //! Such pages can be only in the newest file, because `raft-log` begins a new file only after a successful fsync of
 //! the previous one.
+//!
+//! Design: `docs/dev/design/node-storage.md`.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};

@@ -2,6 +2,8 @@
 //!
 //! openraft matches replies to requests by log id. It therefore takes a late reply to entries for the reply to a commit notice
 //! that it sent afterwards, and can confirm a read although no follower has received anything since.
+//!
+//! Design: `docs/dev/design/raft.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -6,6 +6,8 @@
 //!
 //! A slow, paused or unreachable leader is replaced only after the timeouts. A false detection costs one
 //! election and nothing else, because no read or write relies on a lease.
+//!
+//! Design: `docs/dev/design/raft.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,6 +1,8 @@
 //! The bodies of the messages between nodes, and their conversions from and to the types of openraft.
 //!
 //! Nodes of different releases exchange them during an upgrade, so the names here must not change.
+//!
+//! Design: `docs/dev/design/raft.md`.
 
 #[cfg(test)]
 mod tests;

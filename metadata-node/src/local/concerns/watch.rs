@@ -1,4 +1,6 @@
 //! Follows pending work from one check to the next, and decides what is overdue.
+//!
+//! Design: `docs/dev/design/concerns.md`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

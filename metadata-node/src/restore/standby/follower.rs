@@ -1,4 +1,6 @@
 //! One round of a follower: it brings the standby's backup to the end of the primary's.
+//!
+//! Design: `docs/dev/design/standby.md`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

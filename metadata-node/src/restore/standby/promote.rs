@@ -4,6 +4,8 @@
 //!  take the standby ─▶ catch up ─▶ request the fence ─▶ follow up to it ─▶ plan ─▶ promoted ─▶ delete unused objects ─▶ restore
 //!                      └─────────────── only if planned ──────────────┘            (no cancellation from here on)
 //! ```
+//!
+//! Design: `docs/dev/design/standby.md`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -1,5 +1,7 @@
 //! The leader's part in a standby. Once per `backup.heartbeat.ms`, it follows the fence that the bucket requests, completes
 //! the archive, and writes a heartbeat. Without that, a standby could not tell an idle cluster from a dead one.
+//!
+//! Design: `docs/dev/design/standby.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Key compaction: which partitions need it, and the plan of a round.
+//!
+//! Design: `docs/dev/design/key-compaction.md`.
 
 use std::ops::ControlFlow;
 

@@ -2,6 +2,8 @@
 //!
 //! The scan visits every partition, so the leader runs it once every [`DueWork::PERIOD`] and answers all workers from
 //! the result. An outdated result only costs an empty job or a short wait.
+//!
+//! Design: `docs/dev/design/garbage-collection.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Objects that can be deleted: orphans, and dead objects.
+//!
+//! Design: `docs/dev/design/garbage-collection.md`.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +35,11 @@ pub fn find_orphans(state: &State, request: &FindOrphans) -> Result<Orphans, Pro
         let detail = format_args!("too many candidates: limit {}", limits::FIND_ORPHANS_MAX);
         return Err(Problem::new(ErrorCode::InvalidValue, detail));
     }
+
+    // A worker may act on this answer days later, so an orphan must stay one. `orphan.age.ms` exceeds the
+    // commit deadline, so all entries after this state refuse ids older than `old`, even if the deadline is
+    // raised. The time must be that of the state: by a later clock, an object could look old while its commit
+    // is still waiting to be applied.
     let old = state.log_time.saturating_sub(state.settings.typed.orphan_age);
     let mut orphan_pages: Vec<PageId> = pages
         .iter()
@@ -45,13 +52,17 @@ pub fn find_orphans(state: &State, request: &FindOrphans) -> Result<Orphans, Pro
         return Ok(Orphans { orphans: Vec::new(), orphan_pages, covering: Vec::new() });
     };
     let ids = first..=last;
-    // A segment is committed at about the time in its id, or up to the deadline later.
+
+    // There is no index by id, but segments are ordered by the time of their commit. That is at about the
+    // time in the id, or up to the deadline later. The largest possible deadline is used, because the setting
+    // may have been lowered since.
     let from = first.time().saturating_sub(limits::CLOCK_AHEAD_MAX);
     let to = last.time().saturating_add(limits::COMMIT_DEADLINE);
     for committed in state.segments.committed_between(from, to) {
         orphans.remove(&committed);
     }
-    // Except for those that were paged in, which contain only one partition.
+
+    // Segments that were paged in have a much later time. Each contains only one partition.
     if let Some(partition) = on.and_then(|on| partition_of(state, on)) {
         partition.slices.visit(&mut |slice| {
             if let Some(segment) = state.segments.get(slice.segment) {
@@ -59,9 +70,12 @@ pub fn find_orphans(state: &State, request: &FindOrphans) -> Result<Orphans, Pro
             }
         });
     }
+
+    // Dead objects are no orphans: readers and the backup may still need them.
     for dead in state.segments.dead().values().filter(|dead| ids.contains(&dead.id)) {
         orphans.remove(&dead.id);
     }
+
     let covering = on.map_or_else(Vec::new, |on| covering(state, on, first, last));
     Ok(Orphans { orphans: orphans.into_iter().collect(), orphan_pages, covering })
 }

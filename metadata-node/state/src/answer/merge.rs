@@ -4,6 +4,8 @@
 //! partitions. The rounds of a busy cluster [grow](growth), and are [divided](waiting) into many plans. The leader
 //! remembers its plans, so that parallel workers get different slices. Correctness does not depend on this memory: a
 //! replacement is a compare-and-swap.
+//!
+//! Design: `docs/dev/design/merges.md`.
 
 mod claims;
 mod erasure;

@@ -1,4 +1,6 @@
 //! Plans of manifest pages: which slices move into one, and which pages return to the state.
+//!
+//! Design: `docs/dev/design/manifest-pages.md`.
 
 use std::collections::BTreeSet;
 

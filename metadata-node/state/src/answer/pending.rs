@@ -1,6 +1,8 @@
 //! The background work that is due and not done. The leader watches it over time, and reports what is overdue.
 //!
 //! Everything is read from the state, not from the tasks that do the work, so a task that has stopped hides nothing.
+//!
+//! Design: `docs/dev/design/concerns.md`.
 
 use std::time::Duration;
 

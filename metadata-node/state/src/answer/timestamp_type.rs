@@ -1,4 +1,6 @@
 //! The timestamp type of merged records.
+//!
+//! Design: `docs/dev/design/append.md`.
 
 use carnax_core::topic::TimestampType;
 

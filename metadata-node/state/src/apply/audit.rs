@@ -1,4 +1,6 @@
 //! Protects the topic of the audit log from every caller, including frontends that do not know of it.
+//!
+//! Design: `docs/dev/design/audit-log.md`.
 
 use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::{AUDIT_TOPIC, AlterTopic, TopicRef, UnitCommit, audit_topic_id};

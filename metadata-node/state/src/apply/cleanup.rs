@@ -2,6 +2,8 @@
 //!
 //! Each entry takes one step, and the leader proposes entries while work is [due](super::due). An expired row stays valid until
 //! it is removed.
+//!
+//! Design: `docs/dev/design/state-limits.md`.
 
 use carnax_core::id::TopicId;
 use carnax_core::offset::Offset;

@@ -2,6 +2,8 @@
 //!
 //! A refused *command* (session, number, incarnation) uses no commit number. A refused *segment* (its time) leaves its
 //! units undecided. Each *unit* is decided alone, in order: see [`unit`](super::unit).
+//!
+//! Design: `docs/dev/design/append.md`.
 
 use std::sync::Arc;
 

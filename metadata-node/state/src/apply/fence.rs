@@ -1,4 +1,6 @@
 //! Closes a cluster for writes. Each write is a command, so none that follows the fence in the log is acknowledged.
+//!
+//! Design: `docs/dev/design/standby.md`.
 
 use carnax_core::problem::{Problem, Reason};
 

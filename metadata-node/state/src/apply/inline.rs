@@ -9,6 +9,8 @@
 //! | the archive of the log lacks few of the offsets, and none for long | a [restore](crate::restore) |
 //!
 //! If a condition does not hold, nothing changes, and the frontend uploads the same object.
+//!
+//! Design: `docs/dev/design/small-appends.md`.
 
 use std::collections::BTreeSet;
 

@@ -2,6 +2,8 @@
 //!
 //! A command is checked on its result, and undone if it exceeds a share. Append units are too frequent for that, and are
 //! checked beforehand.
+//!
+//! Design: `docs/dev/design/state-limits.md`.
 
 use std::mem::take;
 
@@ -40,12 +42,21 @@ impl State {
     /// Applies a command, unless its result exceeds a share.
     pub(super) fn dispatch_within_shares(&mut self, at: Moment, command: &Command) -> Outcome {
         let (token, limits) = self.demand(command);
-        // No command takes a limit from half to 80%, so the state is rarely copied.
+
+        // Predicting what a command adds would need a second implementation of each. It is applied instead,
+        // and undone by returning to a clone. The clone makes the command copy what it changes, so it is
+        // taken only when a refusal is possible: no share ends below 80% of a limit, and no command takes a
+        // limit from half to 80%.
         let is_scarce = limits.iter().map(|limit| self.fill(*limit)).any(|fill| fill.used >= fill.max / 2);
         let before = (is_scarce && at.level >= FeatureLevel::V0_4).then(|| self.clone());
+
         let outcome = command.dispatch(self, at);
         let owners = self.count_shares(token.as_ref());
         let Some(before) = before else { return outcome };
+
+        // Only growth is checked. A token can exceed its share without any action, when others use the free
+        // room. It must still be able to change and delete what it has. The growth counts for the owner of a
+        // holding, which need not be the caller.
         let mut grown = limits.iter().filter(|limit| self.fill(**limit).used > before.fill(**limit).used);
         let checked = grown.try_for_each(|&limit| {
             let has_grown =
@@ -53,6 +64,7 @@ impl State {
             let own = owners.iter().filter(has_grown).map(|owner| self.shares.held(owner, limit)).max();
             self.check_growth(limit, own.unwrap_or(0), 0)
         });
+
         if checked.is_err() {
             *self = before;
         }

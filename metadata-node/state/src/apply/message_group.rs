@@ -7,6 +7,8 @@
 //! | their whole share of the producers | the messages of further groups are remembered by idempotency keys |
 //!
 //! A message may be delivered again after room was made. So the choice is made here, where both tables are seen at once.
+//!
+//! Design: `docs/dev/design/sqs-ingest.md`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

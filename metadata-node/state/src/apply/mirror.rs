@@ -1,4 +1,6 @@
 //! Changes of mirrors, and what they forbid in their topics.
+//!
+//! Design: `docs/dev/design/mirrors.md`.
 
 mod applications;
 mod follow;

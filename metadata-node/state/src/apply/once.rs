@@ -1,4 +1,6 @@
 //! Decides units with a [once key](crate::producer::once).
+//!
+//! Design: `docs/dev/design/deduplication.md`.
 
 use std::time::Duration;
 

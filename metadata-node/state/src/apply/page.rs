@@ -1,4 +1,6 @@
 //! Replaces the oldest slices of a partition by a manifest page.
+//!
+//! Design: `docs/dev/design/manifest-pages.md`.
 
 use carnax_core::id::SegmentId;
 use carnax_core::limits;

@@ -1,6 +1,8 @@
 //! Replaces the last manifest page of a partition by its slices, so that key compaction can rewrite them.
 //!
 //! No object is copied: each one that the page lists becomes a segment again, under a new number.
+//!
+//! Design: `docs/dev/design/manifest-pages.md`.
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;

@@ -1,4 +1,6 @@
 //! Changes of the schema registry. Frontends check compatibility and modes; the revision keeps their checks valid.
+//!
+//! Design: `docs/dev/design/schema-registry.md`.
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,8 @@
 //! A replacement covers exactly the offsets of its sources, and the holes between them. It is refused if these have changed
 //! since the worker made its plan, or if an abort could later remove only some of them.
 //! From level 13 on, it may omit offsets below the log start.
+//!
+//! Design: `docs/dev/design/merges.md`.
 
 use carnax_core::id::{LogIndex, PageId, SegmentNumber};
 use carnax_core::limits;
@@ -182,14 +184,25 @@ fn new_slice(
     let found = partition.slices.some_from(*base_offset, sources.len());
     let first = found.first()?;
     let last = found.last()?;
+
+    // This is the compare-and-swap. Every rewrite gives its slice a new segment number, and numbers are never
+    // reused. So the same numbers over the same offsets are the bytes that the worker has read, and it cannot
+    // bring back a record that was compacted, erased or aborted since. Only the start may differ: a worker
+    // may omit records below the log start, which never moves back.
     let same_segments = found.iter().map(|slice| slice.segment).eq(sources.iter().copied());
     let is_cut = at.level >= FeatureLevel::V0_4 && (first.base..=partition.log_start).contains(base_offset);
     if !same_segments || (first.base != *base_offset && !is_cut) || last.end() != *end_offset {
         return None;
     }
+
+    // An abort removes whole slices. A slice across the boundary of an open range would lose the records of
+    // other producers with it.
     if !found.is_sorted_by(|first, second| partition.can_join(first, second)) {
         return None;
     }
+
+    // The newest append time of the sources lets no record expire early. With the time of this rewrite
+    // instead, regular erasures could keep records from ever expiring.
     let appended = found.iter().map(|slice| slice.append_time(segments).unwrap_or(at.time)).max()?;
     Some(Slice {
         base: *base_offset,

@@ -3,6 +3,8 @@
 //!
 //! A cluster that exceeds the limit when it is enabled or lowered keeps accepting appends: its ceiling is set to a
 //! quarter above the current number of slices and follows that number down until the limit applies.
+//!
+//! Design: `docs/dev/design/state-limits.md`.
 
 use carnax_core::problem::{Problem, Reason};
 use carnax_rpc::UnitCommit;

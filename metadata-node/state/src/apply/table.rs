@@ -1,4 +1,6 @@
 //! Changes of tables, and what a table forbids its topic.
+//!
+//! Design: `docs/dev/design/tables.md`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,9 +32,15 @@ impl Apply for CommitTable {
         check_incarnation(state, self.incarnation)?;
         let table = state.tables.get_mut(self.table).ok_or_else(not_found)?;
         let topic = table.topic.and_then(|topic| state.topics.live(topic)).ok_or_else(not_found)?;
+
+        // A version names its unique metadata file, so this is a retry after a lost reply.
         if table.current.version == Some(self.version) {
             return CHANGED;
         }
+
+        // Of concurrent exports, only one gets the next version, and its offsets change with it. So no record
+        // is exported twice, with or without a lease. The time check keeps out the files of a suspended
+        // export, which a sweep may already have deleted.
         let new = Exported { version: Some(self.version), offsets: self.offsets.as_slice().into() };
         check_version(table, self)?;
         check_file_times(self, table.open_from(&state.settings.typed, at.time), at.time)?;
@@ -40,12 +48,19 @@ impl Apply for CommitTable {
 
         let since = table.behind_since.max(self.complete_at).unwrap_or(at.time);
         table.behind_since = new.is_behind(topic).then_some(since.min(at.time));
+
+        // A rebuild starts with an empty version. Readers keep the last published one until the rebuild has
+        // reached its offsets, even if another rebuild starts meanwhile.
         let replaced = std::mem::replace(&mut table.current, new);
         let published = table.former.take().or(self.restart.then_some(replaced));
         table.former = published.filter(|published| !table.current.has_reached(published));
+
         table.schedule = self.schedule;
         let unchanged = table.fault.filter(|(fault, _)| Some(*fault) == self.fault);
         table.fault = unchanged.or(self.fault.map(|fault| (fault, at.time)));
+
+        // Sweeps continue until their cutoff has passed this time. The time of a file can be ahead of log
+        // time.
         table.last_active = table.last_active.map(|last| last.max(self.version.file.time()));
         table.note_activity(&state.settings.typed, at);
         CHANGED

@@ -3,6 +3,8 @@
 //! The *previous pair* lets a producer continue after its epoch was raised without its knowledge: by a request whose
 //! reply was lost, or by a timeout. It is removed when a transaction begins with the current pair, so the recorded
 //! outcome always belongs to the last transaction of the previous pair.
+//!
+//! Design: `docs/dev/design/transactions.md`.
 
 mod end;
 mod unit;

@@ -18,6 +18,8 @@
 //! The session stores the outcomes of units, including the text of each refusal, and snapshots contain them. Nodes of
 //! different versions must produce the same bytes, so **these texts must not change**. A new reason for a unit or
 //! segment needs a new feature level.
+//!
+//! Design: `docs/dev/design/deduplication.md`, `docs/dev/design/append.md`.
 
 use std::collections::BTreeMap;
 

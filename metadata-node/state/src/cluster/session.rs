@@ -1,5 +1,7 @@
 //! Sessions of frontends. Each session stores its last commit number with the reply, so that a retry after an unknown
 //! outcome changes nothing and gets the first reply (Ongaro, *Consensus: bridging theory and practice*, 6.3).
+//!
+//! Design: `docs/dev/design/deduplication.md`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! The fields of messages that are nested in commands. The table of commands names all other fields of the log.
+//!
+//! Design: `docs/dev/design/feature-levels.md`.
 
 use carnax_rpc as rpc;
 

@@ -1,4 +1,6 @@
 //! Fields that a cluster of a lower feature level works without.
+//!
+//! Design: `docs/dev/design/feature-levels.md`.
 
 use carnax_rpc as rpc;
 use carnax_rpc::mirror::{MirrorChange, TopicChange};

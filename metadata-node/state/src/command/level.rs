@@ -1,4 +1,6 @@
 //! The feature levels that the values in a command need.
+//!
+//! Design: `docs/dev/design/feature-levels.md`.
 
 use carnax_core::access::Grant;
 use carnax_core::name::{GroupName, TopicPattern};

@@ -8,6 +8,8 @@
 //! Invariants (see [`invariant`](crate::invariant)): the members support a common protocol; within a generation, an
 //! assignment is stored once; joining ends as soon as all members have joined, except for the first members of an empty
 //! group, which wait for others.
+//!
+//! Design: `docs/dev/design/kafka-groups.md`.
 
 mod consumer;
 mod membership;

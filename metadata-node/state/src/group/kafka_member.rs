@@ -7,6 +7,8 @@
 //!
 //! The process of a static member can leave for a restart. Its member stays *away* until another process with the same
 //! instance id takes over its partitions, or its session expires.
+//!
+//! Design: `docs/dev/design/kafka-groups.md`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! When records were appended, which their rewrites keep from feature level 14 on.
+//!
+//! Design: `docs/dev/design/retention.md`.
 
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -3,6 +3,8 @@
 //! The [window](InlineWindow) limits how many of their offsets the archive of the log may lack. A restore of the cluster
 //! from its bucket cannot see these offsets, so it skips as many as the window allows. There is one window for the
 //! cluster instead of one per partition, so it does not depend on the number of partitions.
+//!
+//! Design: `docs/dev/design/small-appends.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

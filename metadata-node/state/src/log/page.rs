@@ -5,6 +5,8 @@
 //!
 //! Key compaction needs the slices in the state, so the pages of a compacted topic are *paged in*: their slices return, and
 //! the page dies without them.
+//!
+//! Design: `docs/dev/design/manifest-pages.md`.
 
 use std::sync::Arc;
 

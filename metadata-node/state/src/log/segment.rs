@@ -2,6 +2,8 @@
 //!
 //! Inside the state, segments have consecutive numbers in the order of their commits. A slice needs eight bytes for
 //! such a number instead of 16 for an id, and the table has no unused rows.
+//!
+//! Design: `docs/dev/design/garbage-collection.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

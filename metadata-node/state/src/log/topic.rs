@@ -1,4 +1,6 @@
 //! Topics: names, ids, configuration and partitions.
+//!
+//! Design: `docs/dev/design/topics.md`.
 
 mod deletion;
 

@@ -13,6 +13,8 @@
 //!
 //! A topic that had no key compaction before may have manifest pages. Tombstones are kept as long as pages exist, since
 //! these may contain older records of their keys. The leader pages them in, after which the whole partition counts as new.
+//!
+//! Design: `docs/dev/design/key-compaction.md`.
 
 use std::time::Duration;
 
@@ -84,15 +86,26 @@ impl Compactions {
         let FinishCompaction { on, follows, clean_until, tombstones_until, tombstones_left, .. } = *request;
         let partition = topics.get(on.topic).and_then(|topic| topic.partition(on.partition).ok());
         let known = self.get(on);
+
+        // The result is valid only for the progress that its plan saw. In particular, paging in adds older
+        // records that the round has not read. Calling these clean would let a later round remove a tombstone
+        // and keep its value.
         let Some(partition) = partition.filter(|_| known.finished.0 == follows) else { return Ok(false) };
+
         let bounds = known.clean_until..=compactable_end(partition);
         if !bounds.contains(&clean_until) || tombstones_until > known.clean_until {
             let detail = format_args!("invalid end of the clean part of {on}: {clean_until}");
             return Err(Problem::new(ErrorCode::InvalidValue, detail));
         }
+
+        // The mark stays until a round has removed the tombstones below it. Moving it with each round would
+        // restart its time, so a busy partition would keep all tombstones. A new mark starts now, because
+        // readers could see older values until this round. With pages there is none: they may still have such
+        // values.
         let mark = known.mark.filter(|(until, _)| *until > tombstones_until);
         let has_pages = !partition.pages.all().is_empty();
         let mark = (tombstones_left && !has_pages).then(|| mark.unwrap_or((clean_until, at.time)));
+
         self.0.insert(on, Compaction { finished: (at.index, at.time), clean_until, mark });
         Ok(true)
     }

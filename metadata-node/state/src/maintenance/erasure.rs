@@ -5,6 +5,8 @@
 //! | dead bytes in an object with live slices | `Segments::partly_dead` | a merge of the live slices |
 //! | records below the log start in a manifest page | `trimmed_pages` | paging in, then the same |
 //! | small appends in the Raft log, its snapshots and the backup | `logged_since` | new snapshots at a [`LogCut`] |
+//!
+//! Design: `docs/dev/design/erasure.md`.
 
 use std::time::Duration;
 

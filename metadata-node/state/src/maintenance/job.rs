@@ -3,6 +3,8 @@
 //! The search for orphans runs in passes. Each pass starts where the last one ended and covers all objects that are old
 //! enough to be orphans. It goes folder by folder, so that a worker that fails or runs out of time loses little. The
 //! other kinds of jobs store no progress: their work is derived from the rest of the state.
+//!
+//! Design: `docs/dev/design/garbage-collection.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

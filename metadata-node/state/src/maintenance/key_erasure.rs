@@ -1,6 +1,8 @@
 //! The erasures of keys: how far each has searched its topic, and which [stage](ErasureStage) it has reached.
 //!
 //! Positions are offsets, so merges may change the slices at any time: a replacement never brings a removed record back.
+//!
+//! Design: `docs/dev/design/erasure.md`.
 
 use std::sync::Arc;
 

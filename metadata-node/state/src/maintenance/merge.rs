@@ -8,6 +8,8 @@
 //!
 //! A merged slice is deleted when its last record expires, so its size is limited to an eighth of the retention of the
 //! topic.
+//!
+//! Design: `docs/dev/design/merges.md`.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Retention of records by `retention.ms` and `retention.bytes`. Whole pages and slices are removed, as Kafka removes
 //! whole segments.
+//!
+//! Design: `docs/dev/design/retention.md`.
 
 use std::cell::LazyCell;
 use std::ops::ControlFlow;
@@ -91,9 +93,12 @@ pub(crate) fn log_start(
     if !config.cleanup_delete || (config.retention.is_none() && config.retention_bytes.is_none()) {
         return None;
     }
+
     let mut start = partition.log_start;
     let mut left = config.retention_bytes.map_or(0, |_| partition.bytes());
     let holds = LazyCell::new(holds);
+
+    // Must be called once for each page and slice, in order: `left` is then the size of all that follows it.
     let mut is_removable = |age: Age, end: Offset, bytes: u64| {
         left = left.saturating_sub(bytes);
         let is_due = |time: Timestamp| {
@@ -103,10 +108,17 @@ pub(crate) fn log_start(
         if !is_due(at.time) {
             return false;
         }
+
+        // A hold applies if it begins below `end`, and the longest one counts. Expiry by age is postponed by
+        // asking whether the records were due that long ago. Expiry by size does not depend on the time, so
+        // the records must also have been readable for that long.
         let wait =
             holds.iter().filter(|(from, _)| *from < end).map(|(_, wait)| *wait).max().unwrap_or_default();
         at.time.since(age.readable) >= wait && is_due(at.time.saturating_sub(wait))
     };
+
+    // Records from `end` on are not readable yet, or not yet in the table. Only a prefix of the log can be
+    // removed, so the first page or slice that must stay ends the search. Pages precede all slices.
     let end = partition.stable_offset().min(tables.held_from(known));
     for page in partition.pages.all() {
         if page.end > end || !is_removable(Age::of_page(partition, page, at.level), page.end, page.bytes) {
@@ -114,6 +126,7 @@ pub(crate) fn log_start(
         }
         start = start.max(page.end);
     }
+
     partition.slices.visit_from(start, &mut |slice| {
         if slice.end() > end || *slices_left == 0 {
             return ControlFlow::Break(());

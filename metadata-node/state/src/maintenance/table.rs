@@ -3,6 +3,8 @@
 //! A *mark* records the versions of a table at one moment. When it is older than the grace period and archived, no reader
 //! and no restore needs an earlier version, and a *sweep* deletes the files that the marked versions do not use. Files
 //! that could still be committed at that moment stay, so marks follow each other until one is later than all uploads.
+//!
+//! Design: `docs/dev/design/tables.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

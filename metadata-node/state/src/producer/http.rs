@@ -12,6 +12,8 @@
 //!
 //! A producer expires one window of log time after its last change. A message group of SQS may expire earlier: see
 //! `apply/message_group.rs`.
+//!
+//! Design: `docs/dev/design/deduplication.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

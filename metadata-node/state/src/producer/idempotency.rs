@@ -5,6 +5,8 @@
 //! From feature level 14 on, a key of the form `carnax-until-MILLIS-…` also expires at that log time, and is refused from
 //! then on. All attempts of a request have the same key, so none can be accepted after the first one is forgotten, whatever
 //! their delays and the clock of the client.
+//!
+//! Design: `docs/dev/design/deduplication.md`.
 
 use std::sync::Arc;
 use std::time::Duration;

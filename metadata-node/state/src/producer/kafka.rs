@@ -19,6 +19,8 @@
 //! any sequence in a newer topic: they may continue the sequence of the deleted one.
 //!
 //! In a full table, a new producer takes the place of the oldest one without batches, which is unknown from then on.
+//!
+//! Design: `docs/dev/design/kafka-producers.md`.
 
 pub(crate) mod ids;
 mod partitions;

@@ -1,4 +1,6 @@
 //! The Kafka producers of a state, or the two facts that a [view](crate::State::view) keeps of them.
+//!
+//! Design: `docs/dev/design/state-machine.md`.
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;

@@ -1,6 +1,8 @@
 //! Once keys: where the first record with a key was stored.
 //!
 //! Unlike an idempotency key, a once key belongs to a topic, ignores the content of the request and has its own lifetime.
+//!
+//! Design: `docs/dev/design/deduplication.md`.
 
 use carnax_core::id::{PartitionIndex, TopicId};
 use carnax_core::offset::Offset;

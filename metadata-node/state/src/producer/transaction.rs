@@ -10,6 +10,8 @@
 //!  last use ──── recent ────▶ sequence numbers removed ──── idle ────▶ id removed
 //!                            (one hour)                      (kafka.transaction.id.window.ms)
 //! ```
+//!
+//! Design: `docs/dev/design/transactions.md`.
 
 mod parts;
 

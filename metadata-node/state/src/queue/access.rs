@@ -3,6 +3,8 @@
 //!
 //! Dead letters are copied in the name of the principal that has set their topic, so its permissions are checked again
 //! before each copy.
+//!
+//! Design: `docs/dev/design/failed-jobs.md`.
 
 use carnax_core::name::TokenId;
 use carnax_core::problem::{Problem, Reason};

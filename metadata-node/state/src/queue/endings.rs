@@ -2,6 +2,8 @@
 //!
 //! From `next` on, the bits of cancelled messages decide that these are not delivered. Below it, all bits only answer
 //! questions, so the lowest ones can make room.
+//!
+//! Design: `docs/dev/design/job-ids.md`.
 
 use std::ops::{Bound, Range};
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! What keeps messages from vanishing: a queue remembers the dead ones that get no dead letter, and retention waits.
+//!
+//! Design: `docs/dev/design/failed-jobs.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Leases messages to workers, and dead messages to the workers that copy them.
+//!
+//! Design: `docs/dev/design/queues.md`.
 
 use std::ops::Bound;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! The scheduled records of all partitions, as their appends have marked them. Queues and retention read these marks.
+//!
+//! Design: `docs/dev/design/scheduled-jobs.md`.
 
 use std::ops::Range;
 use std::sync::Arc;

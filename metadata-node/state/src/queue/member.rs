@@ -1,4 +1,6 @@
 //! Members of queues. They own nothing: they add topics, and prevent resets and the deletion of their queue.
+//!
+//! Design: `docs/dev/design/share-groups.md`.
 
 use std::sync::Arc;
 

@@ -1,5 +1,7 @@
 //! Sends dead messages back. Those that the queue has become due in place. Dead letters are claimed in a second queue,
 //! and the append that sends them back acknowledges them there.
+//!
+//! Design: `docs/dev/design/failed-jobs.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

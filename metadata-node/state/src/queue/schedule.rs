@@ -3,6 +3,8 @@
 //! When `next` passes [marked](super::marks) offsets, the queue copies their blocks into its schedule. A receive promotes
 //! the messages that are due to runs, in order of time and offset. If the first time of a partition is not known, its
 //! scheduled messages wait until a frontend has read that block from the log.
+//!
+//! Design: `docs/dev/design/scheduled-jobs.md`.
 
 use std::ops::Range;
 

@@ -1,4 +1,6 @@
 //! Settlements, and the death of messages.
+//!
+//! Design: `docs/dev/design/failed-jobs.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! The state of a single message, and its cancellation, rescheduling and removal.
+//!
+//! Design: `docs/dev/design/job-ids.md`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Makes a restored state consistent by dropping as little as possible: single rows, or else one queue or group.
+//!
+//! Design: `docs/dev/design/snapshots.md`.
 
 use carnax_core::name::GroupName;
 

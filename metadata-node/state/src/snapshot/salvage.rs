@@ -1,5 +1,7 @@
 //! Decides which inconsistent rows a reader drops instead of refusing the snapshot. The same bytes and the same
 //! [`Tolerance`] always give the same state.
+//!
+//! Design: `docs/dev/design/snapshots.md`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,7 @@
 //! `/iceberg/v1`: the part of Iceberg's REST catalog that readers need. Unknown parameters are ignored, and lists have
 //! one page.
+//!
+//! Design: `docs/dev/design/tables.md`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Share groups (KIP-932). A share group is the queue with its name, and the id of a member is the holder of its leases.
+//!
+//! Design: `docs/dev/design/share-groups.md`.
 
 pub(crate) mod acknowledge;
 pub(crate) mod config;

@@ -2,6 +2,8 @@
 //!
 //! The answer of the source is passed on only if the topic still follows *afterwards*. A promotion reads the ends of the
 //! source later than that, so they include every acknowledged record.
+//!
+//! Design: `docs/dev/design/mirrors.md`.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

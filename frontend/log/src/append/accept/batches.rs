@@ -1,4 +1,6 @@
 //! Reads the record batches of a request and checks every record, so that all clients can read what is stored.
+//!
+//! Design: `docs/dev/design/append.md`.
 
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;

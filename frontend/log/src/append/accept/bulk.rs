@@ -1,5 +1,7 @@
 //! Appends the messages of SQS queues. They share segments, but each is its own unit. All queues together have the share of
 //! one token in the producers and idempotency keys of the cluster.
+//!
+//! Design: `docs/dev/design/sqs-ingest.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

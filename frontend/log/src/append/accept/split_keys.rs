@@ -2,6 +2,8 @@
 //!
 //! The writers may use different frontends, on different days. So a sample of the appended keys is compared with a sample of the stored
 //! ones, in the background. No append is handled differently because of it.
+//!
+//! Design: `docs/dev/design/key-reads.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -53,14 +53,23 @@ impl AppendPipeline {
         let mut segments = Vec::new();
         let mut passed = 0;
         let mut room = limits::COMMIT_BYTES_MAX;
+
+        // Offsets follow the order of the commit, so a segment normally waits for all earlier ones. The first
+        // `passed` segments stay behind. An inline segment may overtake them, so that it does not depend on
+        // the object store, but only if it shares no partition, producer or group with any of them. An inline
+        // segment that has to wait joins them, and holds back its own successors.
         while passed < self.in_flight.len() && segments.len() < limits::COMMIT_SEGMENTS_MAX {
             let segment = &self.in_flight[passed];
             let follows = |earlier: &InFlightSegment| segment.subjects.overlaps(&earlier.subjects);
             let is_next = passed == 0 || segment.is_inline() && !self.in_flight.range(..passed).any(follows);
+
+            // A full commit ends the search: the next commit continues here. The first segment is always
+            // taken, so that its size cannot stop the pipeline.
             let bytes = segment.commit_bytes;
             if is_next && bytes > room && !segments.is_empty() {
                 break;
             }
+
             if is_next && self.in_flight[passed].make_ready(context) {
                 room = room.saturating_sub(bytes);
                 segments.extend(self.in_flight.remove(passed));
@@ -68,6 +77,7 @@ impl AppendPipeline {
                 passed += 1;
             }
         }
+
         segments.iter_mut().for_each(|segment| segment.add_arrivals(context));
         segments
     }

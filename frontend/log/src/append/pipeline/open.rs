@@ -8,6 +8,8 @@
 //! | only `quorum` topics, small | the metadata nodes | the inline budget |
 //! | only `quorum` topics, large | the object store | the PUT budget; if that is used up, the inline budget |
 //! | all others | the object store | the PUT budget |
+//!
+//! Design: `docs/dev/design/small-appends.md`.
 
 use std::time::Duration;
 

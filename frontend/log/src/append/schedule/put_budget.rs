@@ -6,6 +6,8 @@
 //! ```text
 //!  time ─▶ recent: up to a minute, for all segments ─overflow─▶ savings: up to a day, for writers that are held back
 //! ```
+//!
+//! Design: `docs/dev/design/put-budget.md`.
 
 use std::time::Duration;
 

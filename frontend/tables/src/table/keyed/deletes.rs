@@ -39,8 +39,15 @@ impl Tables {
     ) -> Result<Deletes, Problem> {
         let id = plan.table.id;
         let mut deletes = self.files.deletes(id, table).await?;
+
+        // A merge or purge has copied its rows from an older version, and exports may have deleted some of
+        // them since. Their delete files leave the table with the source files, which would revive these
+        // rows. So each copied row whose old position is deleted in `table` is also deleted at its new
+        // position. The commit succeeds only directly after `table`, so no deletion can come in between:
+        // after a conflict, this step runs again.
         for (path, copies) in change.copies() {
-            // The copy began with a version that had these rows.
+            // The copy began with a version that had these rows, so their deletions are not older than its
+            // backlog. The deadline of their purge counts from then.
             let mut moved =
                 Deletion { path: path.to_owned(), rows: Vec::new(), since_ms: upload.behind_since.millis() };
             for copied in copies {
@@ -50,11 +57,16 @@ impl Tables {
             }
             deletions.extend((!moved.rows.is_empty()).then_some(moved));
         }
+
+        // A delete file subtracts the failed values of its rows from the counts of the table. Finding them
+        // costs further reads, which only rows with an error need.
         let has_errors = |deletion: &Deletion| deletion.rows.iter().any(|row| row.has_error());
         let stored = match deletions.iter().any(has_errors) {
             true => self.files.cached_runs(id, table).await?,
             false => Vec::new(),
         };
+
+        // A new delete file can absorb earlier ones of its data file, so it needs their positions.
         while !deletions.is_empty() {
             let next = deletions.split_off(deletions.len().saturating_sub(CONCURRENT_FILES));
             let former =
@@ -66,6 +78,7 @@ impl Tables {
                 self.failed_rows(plan, run, FailedRows::of_new_file(change, &deletion.path))
             });
             let failed = try_join_all(Vec::from_iter(failed)).await?;
+
             for ((deletion, former), failed) in next.into_iter().zip(former).zip(failed) {
                 let name = upload.new_id(plan).to_string();
                 if let Some((path, bytes)) =

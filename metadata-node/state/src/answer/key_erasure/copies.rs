@@ -1,5 +1,7 @@
 //! The copies of erased records that may be left. The state does not know which dead bytes had a key, so an erasure waits for
 //! all that are older than it, unless their object has only ever had records of another topic.
+//!
+//! Design: `docs/dev/design/erasure.md`.
 
 use std::cell::OnceCell;
 
@@ -30,6 +32,12 @@ impl<'a> Copies<'a> {
         let state = self.state;
         let KeyErasure { updated, copied_until, cut, .. } = *erasure;
         let precedes_stage = |time: Option<Timestamp>| time.is_some_and(|time| time <= updated);
+
+        // The order of the stages matters, because removing one copy can leave another. A merge that has read
+        // the key can still commit its object, with dead bytes. Rewriting that leaves a dead object, and a
+        // cut leaves an old backup. Each stage therefore waits for all that existed when it began, which
+        // includes the remains of the stage before. Later dead bytes and objects do not count, or a busy
+        // cluster would never finish.
         let waits: &[_] = match erasure.stage {
             ErasureStage::Log | ErasureStage::Table | ErasureStage::Done => &[],
             ErasureStage::Uploads => &[

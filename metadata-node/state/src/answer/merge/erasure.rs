@@ -4,6 +4,8 @@
 //! misses, for example a damaged object, is in the next one, and does not hold up other merges.
 //!
 //! New objects are small, and contain slices that are expected to die together. So retention rewrites a slice at most once.
+//!
+//! Design: `docs/dev/design/erasure.md`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

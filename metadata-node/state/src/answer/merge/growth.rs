@@ -1,4 +1,6 @@
 //! Wide rounds: a round of a busy cluster grows until one merge gives most of its bytes their final size.
+//!
+//! Design: `docs/dev/design/merges.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

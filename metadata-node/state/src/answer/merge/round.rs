@@ -3,6 +3,8 @@
 //! Partitions reach `merge.slices` slices at different times. If each were merged then, every plan would read the same
 //! segments again. A round reads each segment once, and leaves none of its slices behind. In a busy cluster, it
 //! [grows](super::growth) beyond one object.
+//!
+//! Design: `docs/dev/design/merges.md`.
 
 use std::ops::ControlFlow;
 

@@ -2,6 +2,8 @@
 //!
 //! A deletion removes what refers to the name of the topic. What refers to its id stays until the purge: records, table,
 //! committed offsets, sequence numbers, open transactions, wake-ups and the rows of queues.
+//!
+//! Design: `docs/dev/design/topics.md`.
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;

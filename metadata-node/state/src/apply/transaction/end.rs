@@ -1,4 +1,6 @@
 //! The end of a transaction: by its producer, an operator, its timeout, or a restore.
+//!
+//! Design: `docs/dev/design/transactions.md`.
 
 use std::ops::Bound;
 
@@ -28,19 +30,32 @@ impl Apply for EndTransaction {
             let status = known.status();
             Ok(Reply::TransactionEnded(TransactionEnded { status, must_repeat, released: Vec::new() }))
         };
+
+        // A retry gets the recorded outcome. This precedes the check of the epoch, which the first attempt
+        // may have raised. The outcome cannot be that of a later epoch, because `previous` is removed when
+        // the next transaction begins.
         if let Some(known) = state.transactions.get(id).filter(|known| known.state == outcome(commit))
             && (known.previous == Some(pair) || (known.pair == pair && !raises_epoch))
         {
             return unchanged(known, false);
         }
+
+        // Without an open transaction, only an abort that raises the epoch is valid. Its producer may have
+        // batches in flight, which the new epoch fences.
         let known = state.check_pair(id, pair)?;
         if !known.is_open() && (commit || !raises_epoch) {
             return Err(invalid_state());
         }
+
+        // If the epoch is not raised, successive transactions share a pair, and a delayed request could end
+        // the next one with only a part of its records. The request must therefore name the number of the
+        // open transaction. Otherwise the reply tells the connection that number, and only a client that
+        // still waits repeats its request.
         let is_named = raises_epoch || transaction == Some(known.number);
         if !is_named && !deliberate_bugs::makes(DeliberateBug::IgnoreTransactionNumber) {
             return unchanged(&known, true);
         }
+
         Ok(Reply::TransactionEnded(state.end_transaction(at, id, known, commit, raises_epoch)))
     }
 }

@@ -1,4 +1,6 @@
 //! A deleted topic gives up its name, and keeps its id and its records until it is purged.
+//!
+//! Design: `docs/dev/design/topics.md`.
 
 use std::sync::Arc;
 use std::time::Duration;
