@@ -146,15 +146,15 @@ step_acceptance() {
 
 # Runs the Rust tests that need other programs.
 step_external_tests() {
-  local skipped=() pythons="${PYENV_ROOT:-$HOME/.pyenv}/versions/3.13.*/bin/python3.13"
+  local skipped=()
   if ! has chromedriver; then
     left_out "the test of the console in a browser (there is no chromedriver)"
     skipped+=(--skip in_a_browser)
   fi
   if ! is_long; then
     skipped+=(--skip on_localstack)
-  elif ! has terraform node || { [[ -z ${LOCALSTACK_ENDPOINT:-} ]] && ! python3.13 --version && ! compgen -G "$pythons"; } >/dev/null 2>&1; then
-    left_out "the test on LocalStack (there is no Terraform, Node.js or Python 3.13)"
+  elif ! has terraform node; then
+    left_out "the test on LocalStack (there is no Terraform or Node.js)"
     skipped+=(--skip on_localstack)
   fi
   if ! has azurite-blob; then

@@ -1,17 +1,24 @@
-"""Installs and starts LocalStack without Docker, with the files of localstack-tests/python. Run as a script, it only installs."""
+"""Installs and starts LocalStack without Docker, with the files of infra/localstack. Run as a script, it only installs."""
 
 import fcntl
+import importlib.util
 import os
 import shutil
 import sys
+import tempfile
 from pathlib import Path
 
 from background import Background
-from commands import ROOT, TARGET, Failure, run, step
+from commands import INFRA, ROOT, TARGET, Failure, run, step
 
-SOURCES = ROOT / "localstack-tests/python"
-CACHE = Path(os.environ.get("CARNAX_LOCALSTACK_CACHE", TARGET / "localstack")).resolve()
+SOURCES = INFRA / "localstack"
+# An unpacked release has no build folder, and may be read-only.
+CACHES = TARGET if (ROOT / "Cargo.toml").exists() else Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "carnax"
+CACHE = Path(os.environ.get("CARNAX_LOCALSTACK_CACHE", CACHES / "localstack")).resolve()
 PYTHON = CACHE / "python/bin/python"
+# LocalStack does not run on older versions, and some of its requirements have no wheels for newer ones.
+PYTHON_VERSION = "3.13"
+CONDA_CLIENT = "py-rattler==0.30.0"
 # LocalStack finds the executor of functions through the entry point of a distribution.
 EXECUTOR = {
     "METADATA": "Metadata-Version: 2.1\nName: carnax-lambda-executor\nVersion: 1\n",
@@ -26,36 +33,58 @@ def install() -> None:
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if installed.exists() and installed.read_text() == contents:
+        # PYTHON can be a link to a version that the user has since removed.
+        if PYTHON.exists() and installed.exists() and installed.read_text() == contents:
             return
-        python = find_python()
+
         step(f"installing LocalStack in {CACHE}, which takes a minute or two")
+        installed.unlink(missing_ok=True)
         shutil.rmtree(environment, ignore_errors=True)
-        # uv needs a tenth of the time. Only a small part of the modules is ever imported, so neither compiles them.
-        if shutil.which("uv"):
+        if python := find_python():
             run(python, "-m", "venv", "--without-pip", environment)
-            run("uv", "pip", "install", "--quiet", "--no-deps", "--python", PYTHON, "-r", requirements)
         else:
-            run(python, "-m", "venv", environment)
-            run(PYTHON, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", "-r", requirements)
-        distribution = environment / "lib/python3.13/site-packages/carnax_lambda_executor-1.dist-info"
+            download_python(environment)
+        install_packages(PYTHON, "--requirement", requirements)
+
+        distribution = environment / f"lib/python{PYTHON_VERSION}/site-packages/carnax_lambda_executor-1.dist-info"
         distribution.mkdir()
         for name, text in EXECUTOR.items():
             (distribution / name).write_text(text)
         installed.write_text(contents)
 
 
-def find_python() -> str | Path:
+def find_python() -> str | Path | None:
     """Each candidate is run, because pyenv creates commands for versions that are not active."""
-    pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
-    candidates: list[str | Path] = ["python3.13", *pyenv.glob("versions/*/bin/python3.13")]
+    name, pyenv = f"python{PYTHON_VERSION}", Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
+    candidates: list[str | Path] = [name, *pyenv.glob(f"versions/*/bin/{name}")]
     for python in candidates:
         try:
             run(python, "--version")
         except (Failure, OSError):
             continue
         return python
-    raise Failure("Python 3.13 not found, which LocalStack needs: install it as `python3.13` or with pyenv, or set LOCALSTACK_ENDPOINT")
+    return None
+
+
+def download_python(environment: Path) -> None:
+    step(f"python{PYTHON_VERSION} not found, downloading it from conda-forge")
+    with tempfile.TemporaryDirectory(dir=CACHE) as client:
+        install_packages(sys.executable, "--target", client, "--only-binary", ":all:", CONDA_CLIENT)
+        variables = os.environ | {"PYTHONPATH": client, "RATTLER_CACHE_DIR": f"{client}/cache"}
+        try:
+            run(sys.executable, SOURCES / "download_python.py", PYTHON_VERSION, environment, environment=variables)
+        except Failure as failure:
+            raise Failure(f"{failure}\nLocalStack needs Python {PYTHON_VERSION}: install it as `python{PYTHON_VERSION}` or with pyenv") from None
+
+
+def install_packages(python: str | Path, *arguments: str | Path) -> None:
+    """uv needs a tenth of the time. Only a small part of the modules is ever imported, so neither tool compiles them."""
+    if shutil.which("uv"):
+        run("uv", "pip", "install", "--python", python, "--quiet", "--no-deps", *arguments)
+    elif importlib.util.find_spec("pip"):
+        run(sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-deps", "--no-compile", *arguments)
+    else:
+        raise Failure("pip not found: install it (the package python3-pip on Debian and Ubuntu), or uv")
 
 
 def start(process: Background, port: int, api_port: int, function: str) -> None:

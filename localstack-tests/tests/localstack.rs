@@ -32,7 +32,7 @@ const RECORDS: usize = 500;
 
 mod external {
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "needs Terraform, Node.js and Python 3.13"]
+    #[ignore = "needs Terraform, Node.js and Python"]
     async fn a_cluster_on_localstack_loses_no_records_when_a_leader_and_a_frontend_are_killed()
     -> anyhow::Result<()> {
         Box::pin(super::scenario()).await

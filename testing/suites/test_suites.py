@@ -24,7 +24,7 @@ def test_localstack() -> None:
     run("infra/deploy/test_deploy.py", PROGRAMS)
     run("infra/deploy/test_steps.py")
     need_modules(*QUERY_ENGINES)
-    need_programs("curl", "terraform", "python3.13")
+    need_programs("curl", "terraform")
     run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md")
 
 
