@@ -23,10 +23,11 @@ umask 077
 OBJECT_STORE_SETTINGS=(CARNAX_OBJECT_STORE CARNAX_S3_PATH_STYLE AWS_ENDPOINT_URL_S3 AWS_REGION AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY
   AWS_ENDPOINT_URL AWS_DEFAULT_REGION AWS_SESSION_TOKEN)
 # Other variables with these prefixes can be the secrets of other services.
+# shellcheck disable=SC2206 # Without quotes, an empty list of names is no word in any version of bash.
 case ${CARNAX_OBJECT_STORE:-} in
-  az://*) OBJECT_STORE_SETTINGS+=("${!AZURE_STORAGE_@}" "${!AZURE_MSI_@}"
+  az://*) OBJECT_STORE_SETTINGS+=(${!AZURE_STORAGE_*} ${!AZURE_MSI_*}
     AZURE_{CLIENT_ID,CLIENT_SECRET,TENANT_ID,OBJECT_ID,AUTHORITY_HOST,ENDPOINT,FEDERATED_TOKEN_FILE,USE_AZURE_CLI}) ;;
-  gs://*) OBJECT_STORE_SETTINGS+=(GOOGLE_{BASE_URL,BEARER_TOKEN,APPLICATION_CREDENTIALS} "${!GOOGLE_SERVICE_ACCOUNT@}") ;;
+  gs://*) OBJECT_STORE_SETTINGS+=(GOOGLE_{BASE_URL,BEARER_TOKEN,APPLICATION_CREDENTIALS} ${!GOOGLE_SERVICE_ACCOUNT*}) ;;
 esac
 CA_DAYS=3650
 CERTIFICATE_DAYS=365
@@ -77,16 +78,20 @@ had_low_latency() {
 }
 
 # Creates an elliptic curve key, and a certificate or a request for one, with the arguments for `openssl req`.
+# It relies on no default: LibreSSL, the `openssl` of macOS, would not name the curve, and would not mark the CA as one.
 request() {
-  openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes "$@" 2>"$scratch/openssl" || fail "openssl failed: $(cat "$scratch/openssl")"
+  printf '%s\n' '[req]' distinguished_name=name x509_extensions=ca '[name]' '[ca]' basicConstraints=critical,CA:TRUE \
+    keyUsage=critical,keyCertSign,cRLSign subjectKeyIdentifier=hash >"$scratch/config"
+  openssl req -config "$scratch/config" -newkey ec -pkeyopt ec_paramgen_curve:P-256 -pkeyopt ec_param_enc:named_curve -sha256 -nodes "$@" \
+    2>"$scratch/openssl" || fail "openssl failed: $(cat "$scratch/openssl")"
 }
 
 # Issues FILE.pem and FILE.key with these alternative names.
 issue() {
   local file=$1 names=$2
   request -new -subj "/CN=carnax" -keyout "$file.key" -out "$scratch/request"
-  printf 'subjectAltName=%s\nextendedKeyUsage=serverAuth,clientAuth\n' "$names" >"$scratch/extensions"
-  openssl x509 -req -in "$scratch/request" -CA "$folder/ca.pem" -CAkey "$folder/ca.key" -set_serial "0x$(openssl rand -hex 16)" \
+  printf 'subjectAltName=%s\nextendedKeyUsage=serverAuth,clientAuth\nauthorityKeyIdentifier=keyid\n' "$names" >"$scratch/extensions"
+  openssl x509 -req -sha256 -in "$scratch/request" -CA "$folder/ca.pem" -CAkey "$folder/ca.key" -set_serial "0x$(openssl rand -hex 16)" \
     -days "$CERTIFICATE_DAYS" -extfile "$scratch/extensions" -out "$file.pem" 2>"$scratch/openssl" || fail "openssl failed: $(cat "$scratch/openssl")"
 }
 
@@ -162,10 +167,11 @@ for host in "${nodes[@]}"; do configure_node "$host"; done
 for host in "${frontends[@]}"; do configure_frontend "$host"; done
 
 endpoints=$(printf ',https://%s:8080' "${frontends[@]}")
+absolute=$(CDPATH='' cd -- "$folder" && pwd -P)
 cat <<TEXT
 The certificates of the metadata nodes are valid for node.$cluster.carnax.internal.
 Copy each folder in $folder to /etc/carnax of its host. Keep $folder/ca.key offline. For the command line:
 
 export CARNAX_ENDPOINT=${endpoints:1}
-export CARNAX_CA_FILE=$(realpath "$folder")/ca.pem CARNAX_TOKEN_FILE=$(realpath "$folder")/admin-token
+export CARNAX_CA_FILE=$absolute/ca.pem CARNAX_TOKEN_FILE=$absolute/admin-token
 TEXT
