@@ -38,6 +38,21 @@ install_conda() {
   done
 }
 
+# A mirror of Terraform's provider, so that no suite downloads it. The tests of upgrades need the version of the last release.
+install_providers() {
+  has micromamba || return 0
+  local mirror=$tools/mirror version package file
+  rm -rf "$mirror" "$tools"/provider-*
+  for version in 5.100.0 6.46.0; do
+    package=$tools/provider-$version
+    micromamba create --quiet --yes --prefix "$package" --override-channels --channel conda-forge --no-deps "terraform-provider-aws=$version"
+    file=$(find "$package/plugins" -type f -printf %P)
+    # Each command of Terraform computes the checksum of this file at least twice, which takes seconds for the gigabyte of the program itself.
+    install -D <(printf '#!/bin/bash\nexec %q "$@"\n' "$package/plugins/$file") "$mirror/$file"
+  done
+  printf 'provider_installation {\n  filesystem_mirror {\n    path = "%s"\n  }\n}\n' "$mirror" >"$tools/terraform.rc"
+}
+
 install_debian() {
   has apt-get || return 0
   local as_root=() packages=()
@@ -78,7 +93,8 @@ version() {
     declare -f "install_$1"
     case $1 in
       python) pwd; cat testing/{kafka/interop,tables,schemas}/requirements.txt sdk/python/pyproject.toml ;;
-      localstack) cat localstack-tests/python/requirements.lock ;;
+      localstack) cat infra/localstack/requirements.lock ;;
+      providers) echo "$tools" ;&
       conda) command -v micromamba || true ;;
     esac
   } | cksum
@@ -88,7 +104,7 @@ mkdir -p "$tools/bin"
 [[ -x $tools/bin/uv ]] || { python3 -m venv "$tools" && "$tools/bin/pip" install --quiet --disable-pip-version-check uv==0.13.15; } ||
   echo "failed to create a Python environment"
 declare -A jobs
-for part in python checkov conda debian node localstack; do
+for part in python checkov conda providers debian node localstack; do
   # Debian packages are outside the build folder, so that part always looks for its programs.
   [[ $part == debian || $(cat "$tools/$part.installed" 2>/dev/null) != "$(version "$part")" ]] || continue
   rm -f "$tools/$part.installed"

@@ -19,6 +19,10 @@ has() {
   done
 }
 
+# .ci/install.sh writes this file, which names a mirror of the providers. Without micromamba, Terraform downloads them.
+! has micromamba || export TF_CLI_CONFIG_FILE=$target/ci-tools/terraform.rc
+export CHECKPOINT_DISABLE=1
+
 # Prints a result, and adds it to the summary of .ci/run.
 report() {
   printf '%-8s %s\n' "$1" "$2" | tee --append "${CARNAX_CI_SUMMARY:-/dev/null}"

@@ -12,16 +12,6 @@ cd infra
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
-# `terraform init` downloads the provider, unless a local folder mirrors it.
-configure_terraform() {
-  local mirror
-  mirror=$(scripts/provider-mirror.sh)
-  if [[ -n $mirror ]]; then
-    printf 'provider_installation {\n  filesystem_mirror {\n    path = "%s"\n  }\n}\n' "$mirror" >"$scratch/terraform.rc"
-    export TF_CLI_CONFIG_FILE=$scratch/terraform.rc
-  fi
-}
-
 validate() {
   local root=$1
   # Works on a copy, so that lock and state files of the user are not changed.
@@ -29,13 +19,13 @@ validate() {
   rm -rf "$scratch/environments/$root/.terraform" "$scratch/environments/$root/.terraform.lock.hcl"
   if ! terraform -chdir="$scratch/environments/$root" init -backend=false -input=false -no-color >"$scratch/init.log" 2>&1; then
     if grep -q "Failed to query available provider packages\|Failed to install provider" "$scratch/init.log"; then
-      offline "terraform validate of environments/$root (provider not available: no network, and CARNAX_TERRAFORM_MIRROR is not set to a mirror)"
+      offline "terraform validate of environments/$root (the provider cannot be downloaded, and .ci/install.sh has not installed it)"
       return
     fi
     cat "$scratch/init.log" >&2
     return 1
   fi
-  terraform -chdir="$scratch/environments/$root" validate -no-color
+  terraform -chdir="$scratch/environments/$root" validate -no-tests -no-color
   # Plans with a mocked provider, which needs no account.
   [[ ! -d environments/$root/tests ]] || terraform -chdir="$scratch/environments/$root" test -no-color
   [[ $root != aws ]] || check_rules
@@ -50,7 +40,6 @@ check_rules() {
 check_changes() {
   has terraform jq uv || { left_out "changes of variables (terraform, jq or uv is not installed)"; return; }
   has_history "${RELEASES[-1]}" || { left_out "changes of variables (the clone lacks the last release)"; return; }
-  configure_terraform
   uv run --quiet --no-project --isolated --with 'moto[server]==5.2.1' python plans/changes.py "$@"
 }
 
@@ -119,13 +108,13 @@ if [[ ${1:-} == changes ]]; then
 fi
 
 python3 lint_policies.py
+python3 ../.ci/portable_scripts.py
 python3 plans/test_architecture.py
 check_other_clouds
 check_cluster_name
 check_low_latency
 
 if has terraform; then
-  configure_terraform
   terraform fmt -check -recursive -diff .
   for root in localstack aws; do
     validate "$root"

@@ -28,6 +28,9 @@ from models import Json
 INFRA = Path(__file__).resolve().parent.parent
 NODE = 'module.metadata_cluster.aws_instance.node["{}"]'
 SCHEDULE = 'module.frontend_lambda.aws_cloudwatch_event_rule.schedule["maintenance"]'
+# Up to version 0.5, it allowed direct invocations.
+OLD_PERMISSION = 'module.frontend_lambda.aws_lambda_permission.public_invoke["http-tokens"]'
+NEW_PERMISSION = 'module.frontend_lambda.aws_lambda_permission.invoke_through_url["http-tokens"]'
 DEADLINE_SECONDS = 1200
 
 # By folder. moto stores neither the policy of a dead-letter queue nor the network of a zone.
@@ -72,7 +75,7 @@ TOKEN = {
     "parameter_arn": "arn:aws:ssm:us-east-1:000000000000:parameter/token",
     "extension_layer_arn": "arn:aws:lambda:us-east-1:000000000000:layer:extension:1",
 }
-PYTHON_WORKER = {"zip": "first.zip", "queue": "mail", "runtime": "python3.13"}
+PYTHON_WORKER = {"zip": "first.zip", "queue": "mail", "runtime": "python3.14"}
 ADMINS = ["arn:aws:iam::000000000000:role/operators"]
 CHANGES = {
     "access": Change("iam", together={"iam_admins": ADMINS}),
@@ -145,7 +148,7 @@ class Workspace:
                 file.unlink()
         for part in ("modules", "environments"):
             shutil.copytree(INFRA / part, self.folder / part, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*", "*.tfstate*", "*.tfvars*"))
-        self.terraform("init")
+        self.terraform("init", "-upgrade")
 
     def default_network(self) -> Json:
         ec2 = botocore.session.Session().create_client(
@@ -163,6 +166,9 @@ class Workspace:
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "TF_VAR_"))}
         environment |= {"AWS_ENDPOINT_URL": self.endpoint, "AWS_CONFIG_FILE": os.devnull, "AWS_EC2_METADATA_DISABLED": "true"}
         environment |= {"CHECKPOINT_DISABLE": "1", "TF_CLI_ARGS": "-no-color", "TF_INPUT": "0"}
+        if arguments[0] != "init":
+            # The client of S3 Control puts the account before the host of the endpoint.
+            environment |= {"HTTP_PROXY": self.endpoint, "NO_PROXY": "", "no_proxy": ""}
         result = subprocess.run(["terraform", *arguments], cwd=self.root, env=environment, capture_output=True, text=True, timeout=DEADLINE_SECONDS)
         if result.returncode != 0:
             raise Refused(result.stderr)
@@ -195,9 +201,11 @@ def check_release(workspace: Workspace) -> None:
     workspace.use_current()
     upgrade = workspace.plan({"carnax_version": "0"})
     for address, change in changes_of(upgrade).items():
-        assert "delete" not in change["actions"], f"the upgrade deletes {address}"
+        assert "delete" not in change["actions"] or address == OLD_PERMISSION, f"the upgrade deletes {address}"
         assert ".aws_instance." not in address or change["actions"] == ["no-op"], f"the upgrade changes {address}"
     assert warnings_of(upgrade) == {"nodes_are_current"}, warnings_of(upgrade)
+    first_step = changes_of(workspace.plan({}, f"-target={NEW_PERMISSION}"))
+    assert NEW_PERMISSION in first_step and OLD_PERMISSION not in first_step, "the public URL would refuse requests during the upgrade"
 
     replacement = workspace.plan({}, *(f"-replace={NODE.format(node)}" for node in (1, 2, 3)))
     assert NODE.format(2) in unsafe_changes(replacement), "the script would replace all nodes"
@@ -208,6 +216,16 @@ def check_release(workspace: Workspace) -> None:
     assert not warnings_of(settled), warnings_of(settled)
     # All values are known now, also those with ids and ARNs.
     assert not (violations := check_plan.check(settled).violations), violations
+
+
+def check_order_of_removal(workspace: Workspace) -> None:
+    """Terraform deletes a resource before its dependencies, and waits for network interfaces when it deletes their security group."""
+    state = json.loads((workspace.root / "terraform.tfstate").read_text())
+    instances = {resource["type"]: resource["instances"] for resource in state["resources"] if resource.get("module") == "module.frontend_lambda"}
+    [group] = instances["aws_security_group"]
+    assert {f"module.frontend_lambda.{kind}.function" for kind in ("aws_iam_role", "aws_iam_role_policy")} <= set(group["dependencies"])
+    for function in instances["aws_lambda_function"]:
+        assert group["attributes"]["id"] in function["attributes"]["vpc_config"][0]["security_group_ids"], function["index_key"]
 
 
 def check_variable(workspace: Workspace, name: str, change: Change, unchanged: dict[str, Json]) -> None:
@@ -257,6 +275,7 @@ def main() -> None:
     with emulator() as endpoint, tempfile.TemporaryDirectory() as folder:
         workspace = Workspace(Path(folder), endpoint)
         check_release(workspace)
+        check_order_of_removal(workspace)
         check_variables(workspace)
     print("changes: all plans are safe")
 

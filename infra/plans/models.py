@@ -12,6 +12,7 @@ from operations import OPERATIONS, Operations
 
 # A shape of a model, or a value of a plan.
 Json = Any
+UNSENT = ("region", "tags_all")
 
 
 @dataclass(frozen=True)
@@ -54,8 +55,8 @@ class Request:
         self.root = {"type": "structure", "members": {name: member for shape in inputs for name, member in shape["members"].items()}}
 
     def check(self, values: dict[str, Json]) -> Iterator[str | Unchecked]:
-        # The provider omits the limit -1, and `tags_all` repeats `tags`.
-        sent = {name: value for name, value in values.items() if name != "tags_all" and (name, value) != ("reserved_concurrent_executions", -1)}
+        # The provider omits the limit -1, and `tags_all` repeats `tags`. The region selects the endpoint.
+        sent = {name: value for name, value in values.items() if name not in UNSENT and (name, value) != ("reserved_concurrent_executions", -1)}
         yield from self.check_block("", sent, self.root)
 
     def check_block(self, prefix: str, values: dict[str, Json], shape: Json) -> Iterator[str | Unchecked]:

@@ -62,6 +62,11 @@ class Rules(unittest.TestCase):
         watched = [values["dimensions"]["FunctionName"] for _, values in planned if values.get("metric_name") == "Url5xxCount"]
         self.assertCountEqual(watched, served)
 
+    def test_the_public_invokes_functions_only_through_their_urls(self) -> None:
+        permissions = [resource["change"]["after"] for resource in self.plan["resource_changes"] if resource["type"] == "aws_lambda_permission"]
+        public = [(values["action"], values["invoked_via_function_url"]) for values in permissions if values["principal"] == "*"]
+        self.assertCountEqual(public, [("lambda:InvokeFunctionUrl", None), ("lambda:InvokeFunction", True)])
+
     def test_refused_values_are_found(self) -> None:
         for kind, name, value, reason in REFUSED:
             with self.subTest(kind=kind, name=name):

@@ -93,6 +93,9 @@ impl AwsTemplates {
             .args(arguments)
             .args(if with_variables { self.variables.as_slice() } else { &[] })
             .env("AWS_ENDPOINT_URL", &self.endpoint)
+            // The client of S3 Control puts the account before the host. With a proxy, that name need not resolve.
+            .env("HTTP_PROXY", &self.endpoint)
+            .env("NO_PROXY", "localstack.cloud")
             .env("AWS_ACCESS_KEY_ID", "test")
             .env("AWS_SECRET_ACCESS_KEY", "test")
             .env("AWS_EC2_METADATA_DISABLED", "true")
@@ -106,7 +109,7 @@ pub(crate) fn infra_folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join("infra")
 }
 
-/// Copies the templates to a temporary folder, with a configuration that uses the local mirror of the provider, if any.
+/// Copies the templates to a temporary folder.
 fn copy_templates() -> Result<TempDir> {
     ensure!(Command::new("terraform").arg("version").output().is_ok(), TERRAFORM_MISSING);
     let infra = infra_folder();
@@ -114,15 +117,6 @@ fn copy_templates() -> Result<TempDir> {
     for part in ["modules", "environments"] {
         run(Command::new("cp").arg("-R").arg(infra.join(part)).arg(folder.path()))?;
     }
-    let mirror = Command::new(infra.join("scripts").join("provider-mirror.sh")).output()?;
-    let mirror = String::from_utf8(mirror.stdout)?;
-    let configuration = match mirror.trim() {
-        "" => String::new(),
-        mirror => {
-            format!("provider_installation {{\n filesystem_mirror {{\n path = \"{mirror}\"\n }}\n}}\n")
-        }
-    };
-    fs::write(folder.path().join("terraform.rc"), configuration)?;
     Ok(folder)
 }
 
@@ -132,7 +126,6 @@ fn terraform(folder: &Path) -> Command {
     let mut command = Command::new("terraform");
     command
         .arg(format!("-chdir={}", root.display()))
-        .env("TF_CLI_CONFIG_FILE", folder.join("terraform.rc"))
         .env("TF_CLI_ARGS", "-no-color")
         .env("CHECKPOINT_DISABLE", "1");
     command

@@ -40,7 +40,7 @@ COMPUTED: dict[str, dict[str, object]] = {
     "aws_caller_identity": {"account_id": ACCOUNT},
     "aws_instance": {"private_ip": "10.60.0.1"},
     "aws_partition": {"partition": "aws"},
-    "aws_region": {"name": REGION},
+    "aws_region": {"region": REGION},
     "aws_s3_bucket": {"id": BUCKET, "arn": f"arn:aws:s3:::{BUCKET}"},
 }
 PROVIDER = f"""
@@ -103,9 +103,6 @@ def apply(root: pathlib.Path) -> list[dict[str, Any]]:
     (root / "render.tftest.hcl").write_text("".join([PROVIDER, *overrides(root, ""), *instance_overrides(), run]))
 
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "TF_VAR_"))}
-    if mirror := subprocess.check_output([ROOT / "infra/scripts/provider-mirror.sh"], text=True).strip():
-        (root / "terraform.rc").write_text(f'provider_installation {{\n  filesystem_mirror {{\n    path = "{mirror}"\n  }}\n}}\n')
-        environment["TF_CLI_CONFIG_FILE"] = str(root / "terraform.rc")
     # If a resource were not overridden, this socket would refuse its request.
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))

@@ -6,7 +6,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = "~> 5.100"
+      version = "~> 6.46"
     }
   }
 }
@@ -116,6 +116,7 @@ module "frontend_lambda" {
     subnet_ids         = module.network.subnets[*].id
     security_group_ids = [module.network.security_groups.lambda]
   }
+  interfaces_group = { vpc_id = module.network.vpc_id }
 
   ingest = [
     for name, queue in var.queues : {
@@ -192,6 +193,7 @@ module "workers" {
     subnet_ids         = module.network.subnets[*].id
     security_group_ids = [module.network.security_groups.worker]
   }
+  interfaces_group = { vpc_id = module.network.vpc_id }
 }
 
 module "monitoring" {

@@ -6,7 +6,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = "~> 5.100"
+      version = "~> 6.46"
     }
   }
 }
@@ -19,6 +19,12 @@ provider "aws" {
   skip_metadata_api_check     = true
   skip_requesting_account_id  = false
   s3_use_path_style           = true
+
+  # The tags of the bucket go to S3 Control, whose client puts the account before the host: 000000000000.127.0.0.1. With LocalStack as the proxy,
+  # that name need not resolve. All names in LocalStack's own domain do.
+  http_proxy  = var.endpoint
+  https_proxy = ""
+  no_proxy    = "localstack.cloud"
 
   endpoints {
     cloudwatch     = var.endpoint

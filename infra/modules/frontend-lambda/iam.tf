@@ -107,7 +107,7 @@ data "aws_iam_policy_document" "function" {
         test     = "ArnEquals"
         variable = "lambda:SourceFunctionArn"
         values = [join(":", [
-          "arn:${data.aws_partition.current.partition}:lambda:${data.aws_region.current.name}",
+          "arn:${data.aws_partition.current.partition}:lambda:${data.aws_region.current.region}",
           "${data.aws_caller_identity.current.account_id}:function:${each.value}",
         ])]
       }

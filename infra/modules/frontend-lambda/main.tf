@@ -62,6 +62,16 @@ resource "aws_cloudwatch_log_group" "function" {
   retention_in_days = var.log_retention_days
 }
 
+# Lambda releases network interfaces up to 20 minutes after their last function is deleted, with the role of that function. The provider waits for
+# them only when it deletes a subnet or a security group. This group has no rules: it puts that wait between the functions and their rights.
+resource "aws_security_group" "interfaces" {
+  count       = var.interfaces_group == null ? 0 : 1
+  name        = "${var.name}-interfaces"
+  description = "Marks the network interfaces of functions"
+  vpc_id      = var.interfaces_group.vpc_id
+  depends_on  = [aws_iam_role_policy.function]
+}
+
 resource "aws_lambda_function" "function" {
   for_each         = local.function_names
   function_name    = each.value
@@ -86,7 +96,7 @@ resource "aws_lambda_function" "function" {
     for_each = var.vpc == null ? [] : [var.vpc]
     content {
       subnet_ids         = vpc_config.value.subnet_ids
-      security_group_ids = vpc_config.value.security_group_ids
+      security_group_ids = concat(vpc_config.value.security_group_ids, aws_security_group.interfaces[*].id)
     }
   }
 
@@ -123,15 +133,16 @@ resource "aws_lambda_permission" "public_url" {
   function_url_auth_type = "NONE"
 }
 
-# Function URLs that were created since October 2025 require this permission as well. Version 5 of the provider cannot restrict it to
-# requests through the URL; direct invocations have the same rights.
-resource "aws_lambda_permission" "public_invoke" {
+# Function URLs that were created since October 2025 require this permission as well. In a direct invocation, the caller would write the request
+# context itself. The name and the id differ from those of version 0.5, so that an upgrade can add this permission before it removes that one.
+resource "aws_lambda_permission" "invoke_through_url" {
   #checkov:skip=CKV_AWS_301:the function requires an access token, or the user has chosen NONE
-  for_each      = local.public_functions
-  statement_id  = "public-invoke"
-  action        = "lambda:InvokeFunction"
-  function_name = aws_lambda_function.function[each.key].function_name
-  principal     = "*"
+  for_each                 = local.public_functions
+  statement_id             = "invoke-through-url"
+  action                   = "lambda:InvokeFunction"
+  function_name            = aws_lambda_function.function[each.key].function_name
+  principal                = "*"
+  invoked_via_function_url = true
 }
 
 moved {

@@ -202,6 +202,12 @@ variable "vpc" {
   default     = null
 }
 
+variable "interfaces_group" {
+  description = "Network of an additional security group, which keeps roles until Lambda has released its network interfaces. Set it with `vpc`."
+  type        = object({ vpc_id = string })
+  default     = null
+}
+
 variable "log_retention_days" {
   type    = number
   default = 30

@@ -26,7 +26,7 @@ resource "aws_launch_template" "frontend" {
   user_data = base64encode(templatefile("${path.module}/templates/cloud-init.yaml.tftpl", {
     install = templatefile("${path.module}/templates/install.sh.tftpl", {
       artifacts = var.artifacts
-      region    = data.aws_region.current.name
+      region    = data.aws_region.current.region
     })
     send_logs = local.send_logs
     unit      = file("${path.module}/templates/carnax-frontend.service")
@@ -34,7 +34,7 @@ resource "aws_launch_template" "frontend" {
     environment = templatefile("${path.module}/templates/frontend.env.tftpl", {
       metadata     = join(",", var.metadata_addresses)
       object_store = var.object_store
-      region       = data.aws_region.current.name
+      region       = data.aws_region.current.region
       access       = var.access
       settings     = var.settings
     })

@@ -25,7 +25,7 @@ locals {
     for node in keys(local.nodes) : node => templatefile("${path.module}/templates/cloud-init.yaml.tftpl", {
       install = templatefile("${path.module}/templates/install.sh.tftpl", {
         artifacts = var.artifacts
-        region    = data.aws_region.current.name
+        region    = data.aws_region.current.region
         volume_id = "@VOLUME@"
       })
       send_logs     = local.send_logs
@@ -37,7 +37,7 @@ locals {
         bootstrap    = join(",", local.addresses)
         name         = local.names[node]
         object_store = var.object_store
-        region       = data.aws_region.current.name
+        region       = data.aws_region.current.region
         queue        = var.maintenance_queue == null ? null : "@QUEUE@"
         settings     = var.settings
       })

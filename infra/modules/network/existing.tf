@@ -9,7 +9,7 @@ data "aws_subnet" "existing" {
 
 data "aws_prefix_list" "s3" {
   count = local.is_own ? 0 : 1
-  name  = "com.amazonaws.${data.aws_region.current.name}.s3"
+  name  = "com.amazonaws.${data.aws_region.current.region}.s3"
 }
 
 resource "aws_vpc_security_group_egress_rule" "services" {

@@ -87,7 +87,7 @@ data "aws_iam_policy_document" "s3_endpoint" {
   statement {
     sid       = "OperatingSystemPackages"
     actions   = ["s3:GetObject"]
-    resources = ["arn:${data.aws_partition.current.partition}:s3:::al2023-repos-${data.aws_region.current.name}-de612dc2/*"]
+    resources = ["arn:${data.aws_partition.current.partition}:s3:::al2023-repos-${data.aws_region.current.region}-de612dc2/*"]
     principals {
       type        = "AWS"
       identifiers = ["*"]
@@ -100,7 +100,7 @@ resource "aws_vpc_endpoint" "s3" {
   count             = local.is_own ? 1 : 0
   vpc_id            = local.vpc_id
   vpc_endpoint_type = "Gateway"
-  service_name      = "com.amazonaws.${data.aws_region.current.name}.s3"
+  service_name      = "com.amazonaws.${data.aws_region.current.region}.s3"
   route_table_ids   = [aws_route_table.private[0].id]
   policy            = data.aws_iam_policy_document.s3_endpoint.json
   tags              = { Name = "${var.name}-s3" }
@@ -111,7 +111,7 @@ resource "aws_vpc_endpoint" "sqs" {
   count               = local.is_own && var.sqs_endpoint ? 1 : 0
   vpc_id              = local.vpc_id
   vpc_endpoint_type   = "Interface"
-  service_name        = "com.amazonaws.${data.aws_region.current.name}.sqs"
+  service_name        = "com.amazonaws.${data.aws_region.current.region}.sqs"
   subnet_ids          = aws_subnet.private[*].id
   security_group_ids  = [aws_security_group.endpoint.id]
   private_dns_enabled = true
@@ -123,7 +123,7 @@ resource "aws_vpc_endpoint" "logs" {
   count               = local.is_own && var.logs_endpoint ? 1 : 0
   vpc_id              = local.vpc_id
   vpc_endpoint_type   = "Interface"
-  service_name        = "com.amazonaws.${data.aws_region.current.name}.logs"
+  service_name        = "com.amazonaws.${data.aws_region.current.region}.logs"
   subnet_ids          = aws_subnet.private[*].id
   security_group_ids  = [aws_security_group.endpoint.id]
   private_dns_enabled = true
@@ -135,7 +135,7 @@ resource "aws_vpc_endpoint" "ssm" {
   count               = local.is_own && var.ssm_endpoint ? 1 : 0
   vpc_id              = local.vpc_id
   vpc_endpoint_type   = "Interface"
-  service_name        = "com.amazonaws.${data.aws_region.current.name}.ssm"
+  service_name        = "com.amazonaws.${data.aws_region.current.region}.ssm"
   subnet_ids          = aws_subnet.private[*].id
   security_group_ids  = [aws_security_group.endpoint.id]
   private_dns_enabled = true

@@ -6,6 +6,16 @@ resource "aws_cloudwatch_log_group" "worker" {
   retention_in_days = var.log_retention_days
 }
 
+# Keeps the rights of the role until Lambda has released the network interfaces, as in the module `frontend-lambda`. It also exists without `vpc`:
+# when a worker leaves the network, Terraform would try to delete the group before it updates the function.
+resource "aws_security_group" "interfaces" {
+  count       = var.interfaces_group == null ? 0 : 1
+  name        = "${var.name}-interfaces"
+  description = "Marks the network interfaces of functions"
+  vpc_id      = var.interfaces_group.vpc_id
+  depends_on  = [aws_iam_role_policy.worker]
+}
+
 resource "aws_lambda_function" "worker" {
   #checkov:skip=CKV_AWS_115:the event source mapping limits the concurrency, without throttled invocations
   function_name    = var.name
@@ -31,7 +41,7 @@ resource "aws_lambda_function" "worker" {
     for_each = var.vpc == null ? [] : [var.vpc]
     content {
       subnet_ids         = vpc_config.value.subnet_ids
-      security_group_ids = vpc_config.value.security_group_ids
+      security_group_ids = concat(vpc_config.value.security_group_ids, aws_security_group.interfaces[*].id)
     }
   }
 

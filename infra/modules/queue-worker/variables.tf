@@ -17,7 +17,7 @@ variable "zip" {
 }
 
 variable "runtime" {
-  description = "Runtime of Lambda: provided.al2023 for Rust, or one such as python3.13 or nodejs22.x."
+  description = "Runtime of Lambda: provided.al2023 for Rust, or one such as python3.14 or nodejs24.x."
   type        = string
   default     = "provided.al2023"
   nullable    = false
@@ -90,6 +90,12 @@ variable "memory_mib" {
 variable "vpc" {
   description = "Network in which the function reaches the frontends. Null if they have public addresses."
   type        = object({ subnet_ids = list(string), security_group_ids = list(string) })
+  default     = null
+}
+
+variable "interfaces_group" {
+  description = "Network of an additional security group, which keeps roles until Lambda has released its network interfaces. Set it with `vpc`."
+  type        = object({ vpc_id = string })
   default     = null
 }
 

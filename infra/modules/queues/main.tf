@@ -14,7 +14,7 @@ locals {
 
   # Each queue and its dead-letter queue refer to each other. Building this ARN from its parts avoids a dependency cycle.
   arn_prefix = join(":", [
-    "arn", data.aws_partition.current.partition, "sqs", data.aws_region.current.name,
+    "arn", data.aws_partition.current.partition, "sqs", data.aws_region.current.region,
     data.aws_caller_identity.current.account_id,
   ])
 }

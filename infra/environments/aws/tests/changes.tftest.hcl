@@ -5,7 +5,7 @@ mock_provider "aws" {
     defaults = { json = "{}" }
   }
   mock_data "aws_region" {
-    defaults = { name = "us-east-1" }
+    defaults = { region = "us-east-1" }
   }
 }
 

@@ -38,8 +38,8 @@ run "everything" {
       clicks = { fifo = false, topic = "clicks", batch_size = 100, batching_window_seconds = 1, concurrency_max = 2 }
     }
     workers = {
-      mail = { zip = "main.tf", queue = "mail", runtime = "python3.13" }
-      push = { zip = "main.tf", queue = "push", runtime = "nodejs22.x", handler = "index.handler" }
+      mail = { zip = "main.tf", queue = "mail", runtime = "python3.14" }
+      push = { zip = "main.tf", queue = "push", runtime = "nodejs24.x", handler = "index.handler" }
       count = {
         zip   = "main.tf"
         queue = "work"
