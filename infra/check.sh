@@ -130,7 +130,7 @@ else
 fi
 
 if has shellcheck; then
-  shellcheck --external-sources --source-path=.. check.sh scripts/*.sh package/*.sh package/debian/{postinst,prerm,postrm}
+  shellcheck --external-sources --source-path=.. check.sh docker/*.sh scripts/*.sh package/*.sh package/debian/{postinst,prerm,postrm}
   for template in modules/*/templates/*.sh.tftpl; do
     sed 's/\${[a-z_]*}/value/g' "$template" | shellcheck -
   done

@@ -77,6 +77,7 @@ services:
       server -dir=/data -ip=s3 -ip.bind=0.0.0.0 -volume.max=100 -master.volumeSizeLimitMB=1024
       -filer -s3 -s3.port=8333 -s3.config=/etc/seaweedfs/s3.json
     restart: unless-stopped
+    stop_grace_period: 30s
     ports: ["127.0.0.1:8333:8333"]
     volumes: ["s3:/data", "./docker/s3.json:/etc/seaweedfs/s3.json:ro,z"]
 

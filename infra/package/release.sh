@@ -173,5 +173,5 @@ fi
 folder=${1:-${CARGO_TARGET_DIR:-target}/dist}
 mkdir -p "$folder"
 rm -f "$folder"/carnax[-_]*.{tar.gz,deb,whl,tgz}
-mv "$files"/* "$folder/"
+install -m 0644 "$files"/* "$folder/"
 ls -l "$folder"

@@ -26,6 +26,8 @@ tar -xzf "$packages"/carnax-*-$system.tar.gz --strip-components 1
 ./carnax-frontend --version
 ./carnax-metadata-node --version
 ./carnax-deploy --help >/dev/null
+grep -q '^imbl .*: MPL-2.0.*https://' NOTICES.txt
+grep -q 'Mozilla Public License Version 2.0' NOTICES.txt
 
 python3 -m venv program
 program/bin/pip install --quiet --no-index "$packages"/carnax_server-*"$system"*.whl

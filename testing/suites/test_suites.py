@@ -3,6 +3,8 @@
 The longest suites come first, so that parallel workers finish at about the same time.
 """
 
+from pathlib import Path
+
 import pytest
 
 from commands import PROGRAMS, RELEASES, ROOT, need_modules, need_namespaces, need_programs, released_servers, run
@@ -185,6 +187,12 @@ def test_recovery(case: str) -> None:
     run("testing/faults/recovery.py", PROGRAMS, case, *released)
 
 
+def test_program_checks() -> None:
+    """Tests which programs and images a deployment selects or refuses."""
+    need_programs("helm", "objdump")
+    run("testing/packages/test_programs.py")
+
+
 def test_links() -> None:
     """Starts the scripts of the checks through symbolic links."""
     run("testing/suites/links.py")
@@ -210,6 +218,20 @@ def test_transactions(case: str) -> None:
     """Counts flights in transactions while workers and servers are killed."""
     need_modules(*KAFKA_CLIENTS)
     run("testing/faults/transactions.py", PROGRAMS, *case.split())
+
+
+@pytest.mark.long
+def test_packages(tmp_path: Path) -> None:
+    """Makes a release, and tries it on clean systems, in containers and with the serverless tutorial. It needs --long."""
+    need_modules(*QUERY_ENGINES)
+    need_programs("apt-get", "curl", "docker-compose", "kcat", "micromamba", "npm", "terraform")
+    need_namespaces()
+    release = tmp_path / "release"
+    run("env", f"PROGRAMS={PROGRAMS}", "COMPRESSION=fast", "infra/package/release.sh", release)
+    run("testing/packages/run.sh", release)
+    run("testing/packages/containers.sh", release)
+    run("tar", "-xzf", *release.glob("*.tar.gz"), "-C", tmp_path)
+    run("testing/tutorials/main.py", *tmp_path.glob("carnax-*"), "docs/tutorials/serverless.md")
 
 
 @pytest.mark.long
