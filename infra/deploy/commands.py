@@ -1,11 +1,13 @@
 """Runs other programs, and reports progress."""
 
+import contextlib
+import fcntl
 import json
 import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -15,10 +17,17 @@ INFRA = ROOT / "infra"
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 
 Json = Any
+# Runs the AWS command line with these arguments, and returns its result.
+Aws = Callable[..., Json]
 
 
 class Failure(Exception):
     """An error whose message is meant for the user."""
+
+
+def has_code(failure: Failure, *codes: str) -> bool:
+    """Whether the AWS command line has failed with one of these error codes."""
+    return any(f"({code})" in str(failure) for code in codes)
 
 
 def step(text: str) -> None:
@@ -43,10 +52,21 @@ def run(*arguments: str | Path, environment: Mapping[str, str] | None = None, fo
             process.communicate()
             raise
     if process.returncode != 0:
-        name = " ".join([Path(arguments[0]).name, *map(str, arguments[1:3])])
+        name = " ".join([Path(arguments[0]).name, *map(str, arguments[1:4])])
         text = b"".join([output or b"", errors or b""]).decode(errors="replace").strip()
         raise Failure(f"`{name}` failed with exit code {process.returncode}" + (f":\n{text}" if text else ""))
     return (output or b"").decode()
+
+
+@contextlib.contextmanager
+def locked(file: Path) -> Iterator[None]:
+    """Two runs in one folder would start processes twice, and replace each other's variables."""
+    with file.open("w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise Failure("another carnax-deploy is running for this deployment") from None
+        yield
 
 
 @dataclass(frozen=True)

@@ -1,17 +1,33 @@
 """Creates the topics, queues, ACLs and wake-ups of the manifest.
 
-Topics and queues hold data, so nothing is deleted or reset. The ACLs and wake-ups of an earlier run are removed if the manifest no longer has them.
+Topics and queues hold data, so nothing is deleted or reset. An ACL or wake-up is removed if the deployment has made it, and the manifest no longer
+has it. It is added to the record before it is made, and leaves the record after its removal, so an interrupted run forgets none.
 """
 
-import json
+import shlex
 from collections.abc import Mapping
-from pathlib import Path
 
-from commands import CommandLine, Failure, Json
+from commands import CommandLine, Failure, Json, step
 from manifest import Manifest, Queue, Topic, entries_of
+from record import Record
 
 
-def declare(carnax: CommandLine, manifest: Manifest, outputs: Mapping[str, Json], record: Path) -> None:
+def check_against_cluster(carnax: CommandLine, manifest: Manifest) -> None:
+    """Fails before the apply. If the cluster does not respond, the apply may repair it, and `declare` makes these checks."""
+    try:
+        topics = {topic["name"]: topic for topic in carnax.json("topic", "list", "--timeout=5", "--connect-timeout=2")}
+    except Failure:
+        return
+    for name, topic in manifest.topics.items():
+        check_partitions(name, topic, topics.get(name))
+    wanted = [(wakeup.topic, name) for name, wakeup in manifest.wakeups.items()]
+    wanted += [(topic, name) for name, worker in manifest.workers.items() for topic in manifest.queues[worker.queue].topics]
+    for topic_name, name in wanted:
+        if topic_name in topics:
+            check_wakeup(carnax, manifest, topic_name, name)
+
+
+def declare(carnax: CommandLine, manifest: Manifest, outputs: Mapping[str, Json], record: Record) -> None:
     topics = {topic["name"]: topic for topic in carnax.json("topic", "list")}
     for name, topic in manifest.all_topics().items():
         declare_topic(carnax, name, topic, topics.get(name))
@@ -21,33 +37,71 @@ def declare(carnax: CommandLine, manifest: Manifest, outputs: Mapping[str, Json]
 
     # A queue keeps topics that are no longer declared, and its workers must still be able to read them.
     queue_topics = {queue["name"]: queue["topics"] for queue in carnax.json("queue", "list")}
-    acls = acls_of(manifest, queue_topics, outputs["worker_principals"])
-    wakeups = wakeups_of(manifest, queue_topics, outputs["wakeup_queues"])
-    current = {"acls": acls, "wakeups": [wakeup[:2] for wakeup in wakeups]}
-    earlier = json.loads(record.read_text()) if record.exists() else current
-    for acl in earlier["acls"]:
-        try:
-            if acl not in acls:
-                carnax.text("acl", "remove", *acl)
-        except Failure as failure:
-            if "no such ACL" not in str(failure):
-                raise
-    for topic_name, name in earlier["wakeups"]:
-        is_stale = [topic_name, name] not in current["wakeups"] and topic_name in topics
-        if is_stale and any(wakeup["name"] == name for wakeup in carnax.json("wakeup", "list", topic_name)):
-            carnax.text("wakeup", "delete", topic_name, name)
-    record.write_text(json.dumps(current))
     # A wake-up starts its worker at once if the queue has messages, so the ACLs come first.
-    for acl in acls:
+    declare_acls(carnax, manifest, acls_of(manifest, queue_topics, outputs["worker_principals"]), record)
+    declare_wakeups(carnax, manifest, wakeups_of(manifest, queue_topics, outputs["wakeup_queues"]), record, set(topics))
+
+
+def declare_acls(carnax: CommandLine, manifest: Manifest, wanted: list[list[str]], record: Record) -> None:
+    actual = [arguments_of(acl) for acl in carnax.json("acl", "list") if acl["permission"] == "allow"]
+    missing = [acl for acl in wanted if acl not in actual]
+    # A state that was adopted without a record has made what its file declares.
+    made = union(record.get("acls", wanted), missing)
+    record.update(acls=made)
+    for acl in missing:
         carnax.text("acl", "add", *acl)
+    for acl in (acl for acl in actual if acl not in wanted):
+        if acl in made:
+            carnax.text("acl", "remove", *acl)
+        elif f":role/{manifest.name}-worker-" in acl[0]:
+            step(f"warning: a worker keeps an ACL that the deployment has not made; to remove it: carnax acl remove {shlex.join(acl)}")
+    record.update(acls=[acl for acl in made if acl in wanted])
+
+
+def declare_wakeups(carnax: CommandLine, manifest: Manifest, wakeups: list[list[str]], record: Record, topics: set[str]) -> None:
+    wanted = [wakeup[:2] for wakeup in wakeups]
+    for topic, name in wanted:
+        check_wakeup(carnax, manifest, topic, name)
+    made = union(record.get("wakeups", []), wanted)
+    record.update(wakeups=made)
     for wakeup in wakeups:
         carnax.text("wakeup", "put", *wakeup)
+    # The entries of a deleted topic stay, because it can be undeleted.
+    stale = [wakeup for wakeup in made if wakeup not in wanted and wakeup[0] in topics]
+    for topic, name in stale:
+        if notified_queue(carnax, topic, name) == f"{manifest.name}-{name}":
+            carnax.text("wakeup", "delete", topic, name)
+    record.update(wakeups=[wakeup for wakeup in made if wakeup not in stale])
+
+
+def check_wakeup(carnax: CommandLine, manifest: Manifest, topic: str, name: str) -> None:
+    if (queue := notified_queue(carnax, topic, name)) not in (None, f"{manifest.name}-{name}"):
+        raise Failure(f"the wake-up {name} of {topic} exists, and notifies the SQS queue {queue}: rename the entry, or delete the wake-up")
+
+
+def notified_queue(carnax: CommandLine, topic: str, name: str) -> str | None:
+    return next((wakeup["queue"].rpartition("/")[2] for wakeup in carnax.json("wakeup", "list", topic) if wakeup["name"] == name), None)
+
+
+def arguments_of(acl: Json) -> list[str]:
+    """An entry of `carnax acl list`, in the form of `acls_of`."""
+    kind = acl["resource_type"].replace("_", "-")
+    resource = kind if kind == "cluster" else f"{kind}/{acl['name']}{'*' if acl['pattern'] == 'prefixed' else ''}"
+    return [acl["principal"], "--operation", acl["operation"].title().replace("_", ""), "--resource", resource]
+
+
+def union(first: list[list[str]], second: list[list[str]]) -> list[list[str]]:
+    return first + [item for item in second if item not in first]
+
+
+def check_partitions(name: str, topic: Topic, existing: Json) -> None:
+    if existing and topic.partitions is not None and topic.partitions < existing["partitions"]:
+        raise Failure(f"topics.{name}.partitions cannot shrink: declared {topic.partitions}, actual {existing['partitions']}")
 
 
 def declare_topic(carnax: CommandLine, name: str, topic: Topic, existing: Json) -> None:
     options = config_options(topic.config, existing["config"] if existing else {})
-    if existing and topic.partitions is not None and topic.partitions < existing["partitions"]:
-        raise Failure(f"topics.{name}.partitions cannot shrink: declared {topic.partitions}, actual {existing['partitions']}")
+    check_partitions(name, topic, existing)
     if topic.partitions is not None and topic.partitions != (existing["partitions"] if existing else None):
         options.append(f"--partitions={topic.partitions}")
     if options or not existing:

@@ -1,35 +1,36 @@
 #!/usr/bin/env python3
 """Deploy Carnax with Lambda functions as its frontends, on LocalStack or on AWS (docs/operate/aws.md).
 
-The file carnax.toml declares the deployment. The folder .carnax beside it holds the Terraform state.
+The file carnax.toml declares the deployment, and its entry `name` identifies it. On AWS, the state is in a bucket, so any checkout can be used.
 """
 
 import argparse
-import contextlib
-import fcntl
 import os
+import signal
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
-if sys.version_info < (3, 11) or sys.platform != "linux":  # noqa: UP036
-    sys.exit("carnax-deploy needs Linux, and Python 3.11 or newer")
+if sys.version_info < (3, 11) or os.name != "posix":  # noqa: UP036
+    sys.exit("carnax-deploy needs Linux or macOS, and Python 3.11 or newer")
 
 import checks
 import declarations
 import manifest
 import packages
-from commands import Failure, step
+import upgrade
+from commands import Failure, locked, step
 from on_aws import OnAws
 from on_localstack import OnLocalStack
-from programs import Programs
+from programs import IN_ARCHIVE, Programs
+from rehearsal import rehearse
 from target import Options, Target
 
-TARGETS = {"localstack": OnLocalStack, "aws": OnAws}
+TARGETS: dict[str, type[Target]] = {"localstack": OnLocalStack, "aws": OnAws}
 COMMANDS = {
     "up": "Create or update the deployment, then append and read a record",
     "check": "Check the status, an append, a read, the workers and maintenance",
     "down": "Remove the deployment with all its records",
+    "unlock": "Remove the lock that a killed run has left",
 }
 
 
@@ -37,13 +38,14 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="carnax-deploy",
         description=__doc__,
-        epilog="commands:\n" + "".join(f"  {name:7}{text}\n" for name, text in COMMANDS.items()) + "\nExample: carnax-deploy up localstack",
+        epilog="commands:\n" + "".join(f"  {name:8}{text}\n" for name, text in COMMANDS.items()) + "\nExample: carnax-deploy up localstack",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("command", choices=COMMANDS)
     parser.add_argument("target", choices=TARGETS)
     parser.add_argument("--file", type=Path, default="carnax.toml", help="Read this file (default: carnax.toml)")
     parser.add_argument("--yes", action="store_true", help="Change or remove a deployment on AWS without confirmation")
+    parser.add_argument("--keep-nodes", action="store_true", help="Do not replace outdated metadata nodes on AWS")
 
     def option(name: str, variable: str, metavar: str, text: str, default: str | None = None, kind: type = str) -> None:
         text += f" [{variable}]" + (f" (default: {default})" if default else "")
@@ -62,34 +64,45 @@ def up(target: Target, programs: Path | None) -> None:
         step(f"warning: {warning}")
     step("checking prerequisites")
     given = Programs.find(programs) if programs else None
-    target.check_prerequisites()
+    if not given and IN_ARCHIVE:
+        given = Programs.build(target.profile)
+    target.folder.mkdir(exist_ok=True)
+    target.check_prerequisites(given)
     built = given or Programs.build(target.profile)
     built.remember(target.folder)
     step("packaging functions")
     workers = {name: packages.worker_variables(name, worker, built.architecture, target.folder) for name, worker in target.manifest.workers.items()}
-    variables = target.manifest.variables() | {"architecture": built.architecture, "workers": workers}
-    outputs = target.apply(built, variables)
+    target.check_packages(built, workers)
+    rehearse(built.command_line(), target.manifest, target.environment())
+    if "function_url" in (outputs := target.outputs()):
+        declarations.check_against_cluster(target.command_line(built, outputs), target.manifest)
 
-    carnax = target.command_line(built, outputs)
-    step("waiting for the cluster")
-    checks.wait_for_cluster(carnax, target)
-    step("creating topics, queues and wake-ups")
-    declarations.declare(carnax, target.manifest, outputs, target.folder / "declared.json")
-    step("appending and reading a record")
-    checks.append_and_read(carnax)
-    checks.workers(target, outputs["worker_functions"])
+    with target.locked():
+        outputs = target.apply(built, target.manifest.variables() | {"architecture": built.architecture, "workers": workers})
+        carnax = target.command_line(built, outputs)
+        step("waiting for the cluster")
+        checks.wait_for_cluster(carnax, target)
+        step("creating topics, queues and wake-ups")
+        declarations.declare(carnax, target.manifest, outputs, target.record)
+        step("appending and reading a record")
+        checks.append_and_read(carnax)
+        checks.workers(target, outputs["worker_functions"])
+
     print(f"API: {target.api(outputs)}")
     for name, queue in outputs["queues"].items():
         print(f"SQS queue {name}: {queue['url']}")
-    for node in outputs.get("outdated_metadata_nodes", []):
-        print(f"outdated metadata node: run infra/scripts/replace-metadata-node.sh {node} in {target.terraform.root}")
+    if remaining := upgrade.remaining_step(carnax, outputs):
+        print(remaining)
 
 
 def check(target: Target, programs: Path | None) -> None:
-    outputs = target.terraform.outputs()
-    if "function_url" not in outputs:
-        raise Failure(f"no deployment in {target.folder}: run `carnax-deploy up` first")
-    carnax = target.command_line(Programs.find(programs) if programs else Programs.remembered(target.folder), outputs)
+    if not target.exists() or "function_url" not in (outputs := target.outputs()):
+        raise Failure(f"no deployment named {target.manifest.name}: run `carnax-deploy up` first")
+    if programs:
+        found = Programs.find(programs)
+    else:
+        found = Programs.remembered(target.folder) if (target.folder / "programs").exists() else Programs.build(target.profile)
+    carnax = target.command_line(found, outputs)
     step("appending and reading a record")
     checks.append_and_read(carnax)
     checks.workers(target, outputs.get("worker_functions", {}))
@@ -100,37 +113,43 @@ def check(target: Target, programs: Path | None) -> None:
     print("all checks passed")
 
 
-@contextlib.contextmanager
-def locked(file: Path) -> Iterator[None]:
-    """Two runs would start processes twice, and replace each other's variables."""
-    file.parent.mkdir(exist_ok=True)
-    (file.parent / ".gitignore").write_text("*\n")
-    with file.open("w") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise Failure("another carnax-deploy is running for this deployment") from None
-        yield
+def down(target: Target) -> None:
+    if target.exists():
+        target.remove()
+        print("removed")
+    else:
+        step(f"no deployment named {target.manifest.name}")
+
+
+def execute(arguments: argparse.Namespace) -> None:
+    ports = arguments.localstack_port, arguments.api_port
+    options = Options(arguments.yes, *ports, arguments.localstack_endpoint, arguments.node_host, arguments.keep_nodes)
+    declared = manifest.read(arguments.file, needs_code=arguments.command == "up")
+    kind = TARGETS[arguments.target]
+    folder = kind.folder_of(arguments.file.resolve().parent / ".carnax", declared.name)
+    folder.parent.mkdir(exist_ok=True)
+    (folder.parent / ".gitignore").write_text("*\n")
+
+    with locked(folder.with_suffix(".lock")):
+        target = kind(folder, declared, options)
+        if arguments.command == "up":
+            up(target, arguments.programs)
+        elif arguments.command == "check":
+            check(target, arguments.programs)
+        elif arguments.command == "down":
+            down(target)
+        else:
+            target.unlock()
+            print("unlocked")
 
 
 def main() -> None:
-    arguments = parse_arguments()
-    options = Options(arguments.yes, arguments.localstack_port, arguments.api_port, arguments.localstack_endpoint, arguments.node_host)
-    folder = arguments.file.resolve().parent / ".carnax" / arguments.target
+    # A cancelled job or a closed terminal must also release the lock.
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
     try:
-        # The removal must also work if the file or the code of a worker is gone.
-        declared = manifest.read(arguments.file) if arguments.command == "up" else manifest.Manifest()
-        if arguments.command != "up" and not folder.exists():
-            print(f"no deployment in {folder}", file=sys.stderr)
-            sys.exit(0 if arguments.command == "down" else 1)
-        with locked(folder.with_suffix(".lock")):
-            folder.mkdir(exist_ok=True)
-            target = TARGETS[arguments.target](folder, declared, options)
-            if arguments.command == "down":
-                target.remove()
-                print("removed")
-            else:
-                (up if arguments.command == "up" else check)(target, arguments.programs)
+        execute(parse_arguments())
     except (Failure, OSError) as failure:
         sys.exit(f"carnax-deploy: {failure}")
     except (KeyboardInterrupt, EOFError):

@@ -18,6 +18,7 @@ from commands import Failure, Json
 # With the prefixes and suffixes of the modules, names of functions and roles must fit into 64 characters.
 NAME = r"[a-z][a-z0-9-]{0,22}[a-z0-9]"
 ENTRY_NAME = r"[A-Za-z0-9_-]{1,32}"
+BUCKET_NAME = r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]"
 # The command sets these variables of Terraform.
 MANAGED = {"name", "architecture", "carnax_version", "queues", "wakeup_queues", "workers", "destroy_bucket", "endpoint", "metadata_addresses"}
 
@@ -75,6 +76,7 @@ class Manifest:
     workers: dict[str, Worker] = field(default_factory=dict)
     aws: dict[str, Json] = field(default_factory=dict)
     localstack: dict[str, Json] = field(default_factory=dict)
+    state_bucket: str | None = None
 
     def variables(self) -> dict[str, Json]:
         """The variables of both environments that need no built program."""
@@ -122,17 +124,17 @@ def entries_of(config: Mapping[str, Json], prefix: str = "") -> dict[str, str]:
     return entries
 
 
-def read(file: Path) -> Manifest:
+def read(file: Path, needs_code: bool = True) -> Manifest:
     try:
         manifest = parse(text_of(file))
     except FileNotFoundError:
-        raise Failure(f"{file} not found: an empty file declares a cluster without topics (docs/operate/aws.md)") from None
+        raise Failure(f"{file} not found: it names the deployment; an empty one declares a cluster without topics (docs/operate/aws.md)") from None
     except (Failure, ValueError) as error:
         raise Failure(f"{file}: {error}") from None
     folder = file.resolve().parent
     workers = {name: dataclasses.replace(worker, code=str(folder / worker.code)) for name, worker in manifest.workers.items()}
     for name, worker in workers.items():
-        if not Path(worker.code).exists():
+        if needs_code and not Path(worker.code).exists():
             raise Failure(f"{file}: workers.{name}.code: {worker.code} not found")
     return dataclasses.replace(manifest, workers=workers)
 
@@ -148,6 +150,12 @@ def text_of(file: Path) -> str:
 
 def parse(text: str) -> Manifest:
     manifest = convert(tomllib.loads(text), Manifest, "")
+    for name, value in (("state_bucket", manifest.state_bucket), *((f"aws.{name}", manifest.aws.get(name)) for name in ("bucket", "region"))):
+        if value is not None and not re.fullmatch(BUCKET_NAME, convert(value, str, name)):
+            raise Failure(f"invalid {name} {value!r}: expected 3 to 63 lower-case letters, digits, dots and hyphens")
+    if manifest.state_bucket and manifest.state_bucket == manifest.aws.get("bucket"):
+        raise Failure("state_bucket is the bucket of the records: expected another one")
+    convert(manifest.aws.get("iam_admins", []), list[str], "aws.iam_admins")
     if not re.fullmatch(NAME, manifest.name):
         raise Failure(f"invalid name {manifest.name!r}: expected 2 to 24 lower-case letters, digits and hyphens")
     # Each of these entries gets an SQS queue of its name.

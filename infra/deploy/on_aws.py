@@ -1,115 +1,247 @@
-"""Deploys infra/environments/aws with the credentials of the environment."""
+"""Deploys infra/environments/aws with the credentials of the environment. The local folder is only a cache: the state is in a bucket.
 
-import json
+Design: docs/dev/design/deployment.md.
+"""
+
+import contextlib
+import dataclasses
+import functools
 import os
 import re
 import shutil
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from commands import INFRA, Failure, Json, need, run, step
+import quotas
+import removal
+import upgrade
+from adoption import LocalState
+from commands import INFRA, Failure, Json, has_code, need, run, step
 from manifest import Manifest
-from programs import Programs
+from plan import Plan, check_losses, check_new_queues
+from programs import THIS_ARCHITECTURE, Programs
+from record import Record
+from state import State
+from state_bucket import LOCK, RECORD, STATE, TERRAFORM_LOCK, StateBucket
 from target import Options, Target
 
-BUCKET = "module.storage.aws_s3_bucket.log"
 # Of a zip that is uploaded directly to Lambda.
 PACKAGE_BYTES_MAX = 50 * 1024 * 1024
+# The first version that locks a state in S3 without DynamoDB.
+TERRAFORM_MIN = (1, 10)
+# Terraform reads the packages even for a plan or a removal, but any file will do.
+NO_PACKAGE = "main.tf"
 
 
 class OnAws(Target):
+    kind = "aws"
     profile = "production"
     start_seconds = 900
 
     def __init__(self, folder: Path, manifest: Manifest, options: Options) -> None:
-        super().__init__(folder, manifest, options, os.environ)
-        self.approval = ["-input=false", "-auto-approve"] if options.is_confirmed else []
-        self.caller = ""
-
-    def check_prerequisites(self) -> None:
         for name in ("region", "bucket"):
-            if name not in self.manifest.aws:
+            if name not in manifest.aws:
                 raise Failure(f"missing entry aws.{name}")
-        self.check_confirmation()
-        self.terraform.check_version()
+        super().__init__(folder, manifest, options)
+        self.state = State({})
+
+    @functools.cached_property
+    def caller(self) -> str:
         need("aws", "install the AWS command line")
-        self.caller = self.identify()
-        step(f"deploying to {self.manifest.aws['region']} as {self.caller}")
+        return principal_of(self.aws("sts", "get-caller-identity")["Arn"])
 
-    def check_confirmation(self) -> None:
-        if not self.options.is_confirmed and not sys.stdin.isatty():
-            raise Failure("confirmation needed: run the command on a terminal, or add --yes")
+    @functools.cached_property
+    def state_bucket(self) -> StateBucket:
+        account, region = self.caller.split(":")[4], self.manifest.aws["region"]
+        return StateBucket(self.aws, self.manifest.state_bucket or f"carnax-state-{account}-{region}", account, region, self.manifest.name)
 
-    def apply(self, programs: Programs, variables: dict[str, Json]) -> dict[str, Json]:
-        programs.command_line()
-        for name, worker in variables["workers"].items():
+    @functools.cached_property
+    def local_state(self) -> LocalState:
+        return LocalState(self.folder.with_name("aws"), self.state_bucket)
+
+    def check_prerequisites(self, programs: Programs | None) -> None:
+        self.check_confirmation()
+        self.terraform.check_version(TERRAFORM_MIN)
+        self.terraform.check_names(self.manifest.aws)
+        step(f"deploying {self.manifest.name} to {self.manifest.aws['region']} as {self.caller}")
+        self.state_bucket.check_unlocked()
+        # Otherwise, the plan of `apply` comes before anything is built or created.
+        if not self.exists() or self.local_state.find() or not programs:
+            step("checking the plan")
+            self.copy_overrides()
+            variables = self.variables_without_programs(programs.architecture if programs else THIS_ARCHITECTURE)
+            self.check_plan(self.terraform.trial_plan(self.state, variables))
+
+    def check_packages(self, programs: Programs, workers: Mapping[str, Json]) -> None:
+        for name, worker in workers.items():
             if (size := Path(worker["zip"]).stat().st_size) > PACKAGE_BYTES_MAX:
                 raise Failure(f"package of the worker {name} too large: {size} bytes, limit {PACKAGE_BYTES_MAX} (Lambda)")
-        version = programs.version()
-        variables = {"lambda_zip": str(programs.lambda_package(self.folder)), "carnax_version": version} | variables
-        self.terraform.initialize()
-        outputs = self.terraform.outputs()
-        check_account(self.caller, outputs)
-        # An interrupted first apply may have stored the URL, but not yet the output `access`.
-        outputs = {name: value for name, value in self.terraform.variables().items() if name in ("access", "iam_admins")} | outputs
-        self.terraform.set_variables(variables | self.manifest.aws | access_variables(self.manifest.aws, outputs, self.caller))
-        if "bucket" not in outputs:
+        programs.check_for_aws()
+
+    def exists(self) -> bool:
+        self.load()
+        if self.state.resources() or self.record.get("variables", {}).get("bucket") == self.manifest.aws["bucket"]:
+            return True
+        self.check_names_are_free()
+        return False
+
+    def load(self) -> None:
+        """Reads the state and the record, and fails unless they are those of the file."""
+        stored, local = self.state_bucket.state(), self.local_state.find()
+        self.state = local if local and not stored.document else stored
+        self.record = Record(self.state_bucket.read(RECORD), functools.partial(self.state_bucket.write, RECORD))
+        if self.state.resources():
+            # An interrupted removal may have deleted the bucket.
+            check_identity(self.manifest, self.record.get("variables", {}) | self.state.identity())
+
+    def check_names_are_free(self) -> None:
+        """Finds a deployment whose state is elsewhere. Names of roles are unique in an account, and those of buckets in all accounts."""
+        name, bucket = self.manifest.name, self.manifest.aws["bucket"]
+        for subject, call in (
+            (f"the bucket {bucket}", ["s3api", "head-bucket", f"--bucket={bucket}"]),
+            (f"the role {name}-metadata", ["iam", "get-role", f"--role-name={name}-metadata"]),
+        ):
+            try:
+                self.aws(*call)
+            except Failure as failure:
+                if has_code(failure, "404", "NoSuchEntity"):
+                    continue
+                if not has_code(failure, "403", "301"):
+                    raise
+            raise Failure(
+                f"{subject} exists, but {self.state_bucket} has no deployment: check the name, the region, the bucket and the account. "
+                "For a deployment of version 0.5, run the command once beside its folder .carnax"
+            )
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        # A bucket that the user names keeps its settings.
+        if not self.manifest.state_bucket and not self.record.entries:
+            self.state_bucket.create()
+        with self.state_bucket.locked(self.caller):
+            self.copy_overrides()
+            self.local_state.adopt()
+            # Another run may have ended since the checks.
+            self.load()
+            self.terraform.initialize(self.state_bucket.backend())
+            yield
+
+    def copy_overrides(self) -> None:
+        self.terraform.root.mkdir(parents=True, exist_ok=True)
+        for file in self.local_state.overrides() if self.local_state.find() else []:
+            shutil.copy(file, self.terraform.root)
+
+    def unlock(self) -> None:
+        holder = self.state_bucket.holder() or (self.state_bucket.read(TERRAFORM_LOCK) and "Terraform")
+        if holder:
+            self.confirm(f"The deployment {self.manifest.name} is locked by {holder}. Type yes if that run has ended: ", "yes")
+            if (self.state_bucket.holder() or "Terraform") != holder:
+                raise Failure("the lock has changed: repeat the command")
+            self.state_bucket.delete(TERRAFORM_LOCK)
+            self.state_bucket.delete(LOCK)
+
+    def outputs(self) -> dict[str, Json]:
+        return self.state.outputs()
+
+    def apply(self, programs: Programs, variables: dict[str, Json]) -> dict[str, Json]:
+        version, outputs = programs.version(), self.outputs()
+        variables = variables | {
+            "carnax_version": version,
+            "lambda_zip": self.terraform.add_package("carnax-lambda", programs.lambda_package(self.folder)),
+            "workers": {
+                name: worker | {"zip": self.terraform.add_package(f"{name}-worker", Path(worker["zip"]))}
+                for name, worker in variables["workers"].items()
+            },
+        }
+        variables |= self.manifest.aws | self.access()
+        self.terraform.set_variables(variables)
+        plan = self.terraform.plan(shown=True)
+        self.check_plan(plan)
+        nodes = []
+        if "function_url" in outputs:
+            carnax = self.command_line(programs, outputs)
+            upgrade.check_version(carnax, self.record.get("variables", {}).get("carnax_version"), version)
+            nodes = [] if self.options.keeps_nodes else upgrade.nodes_to_replace(plan, carnax)
+        if nodes or plan.changes("create", "update", "delete"):
+            self.confirm(f"Type yes to apply this to the deployment {self.manifest.name}: ", "yes")
+        self.record.update(variables=variables, iam_admins=self.manifest.aws.get("iam_admins", []), snapshots={})
+
+        needs_bucket = bool(plan.changes("create", kind="aws_s3_bucket"))
+        if needs_bucket:
             step("creating the bucket")
-            self.terraform.run("apply", "-target=module.storage", "-compact-warnings", *self.approval, shown=True)
-        step("publishing programs")
-        bucket = self.terraform.outputs()["bucket"]
-        run(INFRA / "scripts/publish-artifacts.sh", bucket, version, programs.architecture, programs.folder, environment=self.environment())
+            self.apply_plan(self.terraform.plan("-target=module.storage"), plan)
+        self.publish(programs, version)
+        if nodes:
+            # This also completes a replacement that was interrupted.
+            self.apply_plan(self.terraform.plan(upgrade.ONLY_NODES), plan)
+            upgrade.replace_nodes(nodes, self.command_line(programs, outputs), self)
         step("applying the Terraform modules")
-        self.terraform.run("apply", *self.approval, shown=True)
-        return self.terraform.outputs()
+        if needs_permission := upgrade.replaces_public_permission(plan):
+            self.apply_plan(self.terraform.plan(upgrade.ONLY_PUBLIC_PERMISSION), plan)
+        self.apply_plan(self.terraform.plan() if needs_bucket or nodes or needs_permission else plan, plan)
+        return self.state_bucket.state().outputs()
+
+    def check_plan(self, plan: Plan) -> None:
+        check_losses(plan, self.aws)
+        check_new_queues(plan, self.aws, self.manifest.name)
+        quotas.check(plan, self.aws)
+
+    def apply_plan(self, latest: Plan, confirmed: Plan) -> None:
+        if others := latest.addresses("delete") - confirmed.addresses("create", "delete"):
+            raise Failure(f"the plan has changed, and would delete {min(others)}: repeat the command")
+        # Messages may have arrived since the confirmation.
+        check_losses(latest, self.aws)
+        self.terraform.apply_plan()
+
+    def publish(self, programs: Programs, version: str) -> None:
+        bucket = self.manifest.aws["bucket"]
+        # The checksums are uploaded last.
+        prefix = f"artifacts/{version}/{programs.architecture}/SHA256SUMS"
+        if not (self.aws("s3api", "list-objects-v2", f"--bucket={bucket}", f"--prefix={prefix}") or {}).get("Contents"):
+            step("publishing programs")
+            run(INFRA / "scripts/publish-artifacts.sh", bucket, version, programs.architecture, programs.folder, environment=self.environment())
 
     def check_processes(self) -> None:
         """The machines cannot be observed from here."""
 
     def remove(self) -> None:
-        if variables := self.terraform.variables():
-            self.check_confirmation()
-            check_account(self.identify(), self.terraform.outputs())
-            question = f"This deletes all records in the bucket {variables['bucket']}. Type its name to continue: "
-            if not self.options.is_confirmed and input(question).strip() != variables["bucket"]:
-                raise Failure("not confirmed")
+        name, bucket = self.manifest.name, self.manifest.aws["bucket"]
+        self.terraform.check_version(TERRAFORM_MIN)
+        self.confirm(f"This deletes the deployment {name}, with all records in the bucket {bucket}. Type the name of the bucket: ", bucket)
+        with self.locked():
             step("removing all resources")
-            self.destroy(variables)
-        elif any(self.terraform.root.glob("*.tfstate")) or any(self.terraform.root.glob("*_override.tf")):
-            raise Failure(f"the state in {self.terraform.root} has no variables: run `carnax-deploy up aws` first")
+            variables = self.record.get("variables") or self.variables_without_programs(removal.architecture_of(self.state))
+            workers = {name: worker | {"zip": NO_PACKAGE} for name, worker in variables["workers"].items()}
+            self.terraform.set_variables(variables | {"lambda_zip": NO_PACKAGE, "workers": workers})
+            removal.destroy(self.terraform, self.state, self.record, self.aws)
+            self.state_bucket.delete(STATE)
+            self.state_bucket.delete(RECORD)
         shutil.rmtree(self.folder)
 
-    def destroy(self, variables: Mapping[str, Json]) -> None:
-        # Terraform reads the packages even to destroy their functions, but any file will do.
-        workers = {name: worker | {"zip": "main.tf"} for name, worker in variables["workers"].items()}
-        file = self.folder / "removal.tfvars.json"
-        file.write_text(json.dumps({"destroy_bucket": True, "lambda_zip": "main.tf", "workers": workers}))
-        arguments = [f"-var-file={file}", "-input=false", "-auto-approve", "-compact-warnings"]
-        resources = json.loads(self.terraform.run("state", "pull").strip() or "{}").get("resources", [])
-        existing = [(resource["type"], instance["attributes"].get("id")) for resource in resources for instance in resource["instances"]]
-        # The snapshots that each volume had before. A repeated removal must also know the volumes that have left the state.
-        record = self.folder / "snapshots.json"
-        earlier = json.loads(record.read_text()) if record.exists() else {}
-        earlier |= {name: self.snapshots_of(name) for kind, name in existing if kind == "aws_ebs_volume" and name not in earlier}
-        record.write_text(json.dumps(earlier))
-        if any(kind == "aws_s3_bucket" for kind, _ in existing):
-            self.terraform.run("apply", f"-target={BUCKET}", *arguments, shown=True)
-        self.terraform.run("destroy", *arguments, shown=True)
-        # Terraform has made a snapshot of each volume. Disabling that fails, because the provider then sends an empty ModifyVolume request.
-        for volume, kept in earlier.items():
-            for snapshot in set(self.snapshots_of(volume)) - set(kept):
-                self.aws("ec2", "delete-snapshot", "--snapshot-id", snapshot)
+    def variables_without_programs(self, architecture: str) -> dict[str, Json]:
+        workers = {name: dataclasses.asdict(worker) | {"zip": NO_PACKAGE} for name, worker in self.manifest.workers.items()}
+        variables = {"architecture": architecture, "carnax_version": "none", "lambda_zip": NO_PACKAGE, "workers": workers}
+        return self.manifest.variables() | variables | self.manifest.aws | self.access()
 
-    def snapshots_of(self, volume: str) -> list[str]:
-        found = self.aws("ec2", "describe-snapshots", "--filters", f"Name=volume-id,Values={volume}")
-        return [snapshot["SnapshotId"] for snapshot in found["Snapshots"]]
+    def access(self) -> dict[str, Json]:
+        # An interrupted apply may have stored the URL, but not yet the outputs `access` and `iam_admins`.
+        earlier = self.outputs() | self.record.get("variables", {})
+        # An administrator that came from the file leaves with its entry.
+        earlier["iam_admins"] = set(earlier.get("iam_admins", [])) - set(self.record.get("iam_admins", []))
+        return access_variables(self.manifest.aws, earlier, self.caller)
 
-    def identify(self) -> str:
-        return principal_of(self.aws("sts", "get-caller-identity")["Arn"])
+    def check_confirmation(self) -> None:
+        if not self.options.is_confirmed and not sys.stdin.isatty():
+            raise Failure("confirmation needed: run the command on a terminal, or add --yes")
+
+    def confirm(self, question: str, answer: str) -> None:
+        self.check_confirmation()
+        if not self.options.is_confirmed and input(question).strip() != answer:
+            raise Failure("not confirmed")
 
     def environment(self) -> dict[str, str]:
-        region = self.manifest.aws.get("region") or self.terraform.variables()["region"]
+        region = self.manifest.aws["region"]
         return os.environ | {"AWS_REGION": region, "AWS_DEFAULT_REGION": region}
 
 
@@ -118,11 +250,14 @@ def principal_of(arn: str) -> str:
     return re.sub(r"^arn:([^:]+):sts::(\d+):assumed-role/([^/]+)/.*", r"arn:\1:iam::\2:role/\3", arn)
 
 
-def check_account(caller: str, outputs: Mapping[str, Json]) -> None:
-    """In another account, Terraform could take the resources for deleted, and drop them from its state."""
-    expected, actual = outputs.get("function_url_arn", caller).split(":")[4], caller.split(":")[4]
-    if actual != expected:
-        raise Failure(f"account mismatch: the deployment is in {expected}, the credentials are of {actual}")
+def check_identity(manifest: Manifest, existing: Mapping[str, Json]) -> None:
+    """A copied file often keeps the name, or has none."""
+    for entry in ("bucket", "region"):
+        if (actual := existing.get(entry)) and actual != manifest.aws[entry]:
+            raise Failure(
+                f"the deployment {manifest.name} has the {entry} {actual}, but the file declares {manifest.aws[entry]}: "
+                "another deployment needs another `name`"
+            )
 
 
 def access_variables(declared: Mapping[str, Json], outputs: Mapping[str, Json], caller: str) -> dict[str, Json]:

@@ -1,5 +1,6 @@
 """Deploys infra/environments/localstack. The metadata nodes are processes of this machine, and so is LocalStack, unless the user has one."""
 
+import contextlib
 import dataclasses
 import itertools
 import json
@@ -8,10 +9,11 @@ import random
 import shlex
 import shutil
 import socket
+import sys
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -20,9 +22,13 @@ from background import Background
 from commands import Failure, Json, need, step
 from manifest import Manifest
 from packages import write_zip
-from programs import THIS_ARCHITECTURE, Programs
+from plan import check_losses
+from programs import Programs
+from record import Record
 from target import Options, Target
+from terraform import PLAN, Terraform
 
+TERRAFORM_MIN = (1, 9)
 NODES = 3
 # Below the ephemeral ports, so that they are still free when the nodes start.
 NODE_PORTS = range(12_000, 31_000)
@@ -54,18 +60,34 @@ class Addresses:
 
 
 class OnLocalStack(Target):
+    kind = "localstack"
     profile = "dev"
     start_seconds = 120
 
     def __init__(self, folder: Path, manifest: Manifest, options: Options) -> None:
         self.file = folder / "addresses.json"
         self.addresses = Addresses(**json.loads(self.file.read_text())) if self.file.exists() else choose_addresses(options)
-        super().__init__(folder, manifest, options, self.environment())
+        super().__init__(folder, manifest, options)
         self.localstack = Background(folder / "localstack")
         self.nodes = [Background(folder / f"node-{number + 1}") for number in range(NODES)]
 
-    def check_prerequisites(self) -> None:
-        self.terraform.check_version()
+    @classmethod
+    def folder_of(cls, parent: Path, name: str) -> Path:
+        """A deployment of version 0.5 stays in its folder, in which its processes run."""
+        unnamed = parent / cls.kind
+        return unnamed if Terraform(unnamed, cls.kind, {}).variables().get("name") == name else super().folder_of(parent, name)
+
+    def exists(self) -> bool:
+        return self.folder.exists()
+
+    def outputs(self) -> dict[str, Json]:
+        return self.terraform.local_state().outputs()
+
+    def check_prerequisites(self, programs: Programs | None) -> None:
+        if sys.platform != "linux":
+            raise Failure("`up localstack` needs Linux, because it runs the programs for AWS on this machine: use `carnax dev`, or `up aws`")
+        self.terraform.check_version(TERRAFORM_MIN)
+        self.terraform.check_names(self.manifest.localstack)
         if self.addresses.localstack_port is not None and not self.localstack.is_running():
             # Its data is lost, so the cluster can move.
             self.file.unlink(missing_ok=True)
@@ -79,21 +101,38 @@ class OnLocalStack(Target):
             need("aws", "install the AWS command line")
             if self.bucket_status() is None:
                 raise Failure(f"no LocalStack at {self.addresses.localstack}")
+            if not self.file.exists() and self.bucket_status() == 200:
+                raise Failure(f"the deployment {self.manifest.name} on {self.addresses.localstack} belongs to another folder: choose another name")
         elif not self.localstack.is_running():
             if is_used(self.addresses.localstack_port):
                 raise Failure(f"port {self.addresses.localstack_port} in use: choose another with --localstack-port. {EXTERNAL_ADVICE}")
             if is_used(self.addresses.api_port):
                 raise Failure(f"port {self.addresses.api_port} in use: choose another with --api-port")
             localstack_host.install()
-        if (name := self.terraform.variables().get("name", self.manifest.name)) != self.manifest.name:
-            raise Failure(f"the name cannot change: expected {name}, actual {self.manifest.name}; run `carnax-deploy down localstack` first")
+        self.terraform.initialize()
+
+    def check_packages(self, programs: Programs, workers: Mapping[str, Json]) -> None:
+        if not programs.run_here():
+            raise Failure(f"the programs in {programs.folder} do not run on this machine: they are for Linux on {programs.architecture}")
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """The deployment exists only in its folder, whose lock the command holds."""
+        file = self.folder / "declared.json"
+
+        def save(text: str) -> None:
+            file.with_suffix(".partial").write_text(text)
+            file.with_suffix(".partial").replace(file)
+
+        self.record = Record(file.read_text() if file.exists() else None, save)
+        yield
+
+    def unlock(self) -> None:
+        """The lock of the folder ends with its process."""
 
     def apply(self, programs: Programs, variables: dict[str, Json]) -> dict[str, Json]:
-        if programs.architecture != THIS_ARCHITECTURE:
-            raise Failure(f"architecture mismatch of the programs: expected {THIS_ARCHITECTURE}, actual {programs.architecture}")
         addresses = self.addresses
         self.file.write_text(json.dumps(dataclasses.asdict(addresses)))
-        self.terraform.initialize()
         variables |= {"endpoint": addresses.localstack, "metadata_addresses": addresses.nodes, "public_url": False}
         variables["lambda_zip"] = str(programs.lambda_package(self.folder) if addresses.api_port is None else self.launcher(programs))
         self.terraform.set_variables(variables | self.manifest.localstack)
@@ -103,8 +142,12 @@ class OnLocalStack(Target):
         # LocalStack creates its default event bus at the first request. Two parallel ones create two, and a rule is lost.
         self.aws("events", "list-event-buses")
         step("applying the Terraform modules, which takes about two minutes")
-        self.terraform.run_counting("apply")
-        outputs = self.terraform.outputs()
+        if self.terraform.local_state().resources():
+            check_losses(self.terraform.plan(), self.aws)
+            self.terraform.run_counting("apply", PLAN)
+        else:
+            self.terraform.run_counting("apply")
+        outputs = self.outputs()
         self.start_nodes(programs, outputs)
         return outputs
 
@@ -149,7 +192,7 @@ class OnLocalStack(Target):
             step("LocalStack has lost its data, creating a new cluster")
         for node in self.nodes:
             node.remove()
-        (self.folder / "declared.json").unlink(missing_ok=True)
+        self.record.update(acls=[], wakeups=[])
 
     def start_nodes(self, programs: Programs, outputs: dict[str, Json]) -> None:
         environment = CREDENTIALS | outputs["node_settings"] | {

@@ -1,6 +1,7 @@
 """What differs between LocalStack and AWS."""
 
 import abc
+import contextlib
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -9,6 +10,7 @@ from pathlib import Path
 from commands import CommandLine, Json, run
 from manifest import Manifest
 from programs import Programs
+from record import Record
 from terraform import Terraform
 
 
@@ -19,20 +21,48 @@ class Options:
     api_port: int
     localstack_endpoint: str | None
     node_host: str | None
+    keeps_nodes: bool = False
 
 
 class Target(abc.ABC):
-    # The profile of Cargo, and the time in which a new cluster must start.
+    # The folder in infra/environments, the profile of Cargo, and the time in which a new cluster must start.
+    kind: str
     profile: str
     start_seconds: int
+    # It is current inside `locked`.
+    record: Record
 
-    def __init__(self, folder: Path, manifest: Manifest, options: Options, environment: Mapping[str, str]) -> None:
+    def __init__(self, folder: Path, manifest: Manifest, options: Options) -> None:
         self.folder, self.manifest, self.options = folder, manifest, options
-        self.terraform = Terraform(folder, folder.name, environment)
+        self.terraform = Terraform(folder, self.kind, self.environment())
+
+    @classmethod
+    def folder_of(cls, parent: Path, name: str) -> Path:
+        return parent / f"{cls.kind}-{name}"
 
     @abc.abstractmethod
-    def check_prerequisites(self) -> None:
-        """Fails before anything is built or created."""
+    def exists(self) -> bool:
+        """Whether any part of the deployment exists. Fails if the file does not fit it."""
+
+    @abc.abstractmethod
+    def outputs(self) -> dict[str, Json]:
+        """The outputs of Terraform from the last run. Call `exists` first."""
+
+    @abc.abstractmethod
+    def check_prerequisites(self, programs: Programs | None) -> None:
+        """Fails before anything is built or created. There are no programs if they must be built."""
+
+    @abc.abstractmethod
+    def check_packages(self, programs: Programs, workers: Mapping[str, Json]) -> None:
+        """Fails before anything is created."""
+
+    @abc.abstractmethod
+    def locked(self) -> contextlib.AbstractContextManager[None]:
+        """Excludes runs in other folders, and prepares Terraform."""
+
+    @abc.abstractmethod
+    def unlock(self) -> None:
+        """Removes the lock of a killed run."""
 
     @abc.abstractmethod
     def apply(self, programs: Programs, variables: dict[str, Json]) -> dict[str, Json]:

@@ -4,24 +4,31 @@ Method: the declarations are applied to a development server. The tutorial and l
 """
 
 import os
-import socket
 import subprocess
 import sys
 import tempfile
 import unittest
 import zipfile
 from pathlib import Path
+from unittest import mock
 
 import declarations
 import manifest
 import packages
-from background import Background
 from commands import INFRA, ROOT, CommandLine, Failure
-from on_aws import access_variables, check_account, principal_of
+from on_aws import access_variables, principal_of
+from record import Record
+from rehearsal import rehearse, temporary_server
 
 PROGRAMS = Path(sys.argv.pop()).resolve()
 EXAMPLE = (Path(__file__).parent / "carnax.toml").read_text()
 CALLER, OTHER = "arn:aws:iam::000000000000:role/caller", "arn:aws:iam::000000000000:user/other"
+NO_CREDENTIALS = {
+    "AWS_EC2_METADATA_DISABLED": "true",
+    "AWS_REGION": "us-east-1",
+    "AWS_CONFIG_FILE": os.devnull,
+    "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
+}
 
 REFUSED = {
     "topic = 1": "unknown entry topic: expected name, topics",
@@ -36,6 +43,10 @@ REFUSED = {
     "ingest.a.topic = 'a'\ningest.a-dead.topic = 'a'": "name 'a-dead' already used",
     "wakeups.'a/b'.topic = 'a'": "invalid name 'a/b'",
     "workers.a = { queue = 'b', code = 'c' }": "unknown queue 'b'",
+    "aws.bucket = 1": "aws.bucket: expected str",
+    "aws.bucket = 'file://name'": "invalid aws.bucket",
+    "aws.iam_admins = 'me'": "aws.iam_admins: expected list",
+    "state_bucket = 'shop'\naws.bucket = 'shop'": "state_bucket is the bucket of the records",
     "aws.destroy_bucket = true": "destroy_bucket is set by carnax-deploy",
 }
 
@@ -65,7 +76,7 @@ class Deploy(unittest.TestCase):
                 self.assertIn(report, warning)
 
     def test_warnings_and_missing_programs_come_before_any_other_step(self) -> None:
-        (self.folder / "carnax.toml").write_text("topics.orders = {}\nqueues.billing.topics = ['ordres']")
+        (self.folder / "carnax.toml").write_text("topics.orders = {}\nqueues.billing.topics = ['ordres']\naws = {region='abc', bucket='abc'}")
         command = [sys.executable, str(INFRA / "carnax-deploy"), "up", "aws", "--programs", "."]
         result = subprocess.run(command, cwd=self.folder, env={"PATH": str(self.folder)}, capture_output=True, text=True)
         self.assertRegex(result.stderr, r"^warning: undeclared topic 'ordres' .*\nchecking prerequisites\ncarnax-deploy: programs not found .*\n$")
@@ -87,10 +98,13 @@ class Deploy(unittest.TestCase):
         self.assertEqual(access_variables({}, existing, CALLER)["iam_admins"], [CALLER, OTHER])
         self.assertEqual(access_variables({"iam_admins": []}, existing, CALLER)["iam_admins"], [CALLER])
 
-    def test_credentials_of_another_account_are_refused(self) -> None:
-        check_account(CALLER, {"function_url_arn": "arn:aws:lambda:us-east-1:000000000000:function:http"})
-        with self.assertRaisesRegex(Failure, "account mismatch"):
-            check_account(CALLER, {"function_url_arn": "arn:aws:lambda:us-east-1:111111111111:function:http"})
+    def test_the_rehearsal_finds_unusable_credentials_and_invalid_declarations(self) -> None:
+        credentials = NO_CREDENTIALS | {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}
+        rehearse(PROGRAMS / "carnax", manifest.parse(EXAMPLE), credentials)
+        with self.assertRaisesRegex(Failure, "carnax cannot use the AWS credentials"):
+            rehearse(PROGRAMS / "carnax", manifest.parse(EXAMPLE), NO_CREDENTIALS)
+        with self.assertRaisesRegex(Failure, "(?s)invalid declaration: .*receipts.*table.mode"):
+            rehearse(PROGRAMS / "carnax", manifest.parse(EXAMPLE.replace('"columns"', '"colums"')), credentials)
 
     def test_a_package_has_linked_libraries_and_no_state(self) -> None:
         for name in ("code/worker.mjs", "code/.carnax/state", "code/node_modules/a/index.js", "sdk/index.js"):
@@ -108,18 +122,7 @@ class Deploy(unittest.TestCase):
         self.assertEqual(package.read_bytes(), first)
 
     def test_the_cluster_follows_a_changed_file_and_keeps_its_data(self) -> None:
-        carnax = self.start_server()
-        outputs = {
-            "worker_principals": {"billing": f"User:{CALLER}"},
-            "wakeup_queues": {name: {"url": f"{carnax.endpoint}/000000000000/{name}"} for name in ("audit", "billing")},
-        }
-
-        def declare(text: str) -> set[str]:
-            declarations.declare(carnax, manifest.parse(text), outputs, self.folder / "declared.json")
-            acls = {f"{acl['operation']} {acl['name']}" for acl in carnax.json("acl", "list")}
-            topics = [topic["name"] for topic in carnax.json("topic", "list") if not topic["name"].startswith("_")]
-            return acls | {f"{topic} wakes {wakeup['name']}" for topic in topics for wakeup in carnax.json("wakeup", "list", topic)}
-
+        carnax, declare = self.start_server(), self.declare
         kept = {"read billing", "read orders", "read prices.", "orders wakes billing"}
         for _ in range(2):
             self.assertEqual(declare(EXAMPLE), kept | {"write receipts", "receipts wakes audit"})
@@ -131,23 +134,55 @@ class Deploy(unittest.TestCase):
         config = carnax.json("queue", "describe", "billing")[0]["config"]
         self.assertEqual((config["deliveries.max"], config["lease.ms"]), ("7", "12345"))
         with self.assertRaisesRegex(Failure, "cannot shrink: declared 4, actual 6"):
-            declare(EXAMPLE)
+            declarations.check_against_cluster(carnax, manifest.parse(EXAMPLE))
 
         carnax.text("acl", "remove", f"User:{CALLER}", "--operation=Read", "--resource=topic/orders")
-        self.assertEqual(declare(""), set())
+        self.assertEqual(declare("name = 'shop'"), set())
         self.assertLessEqual({"failed", "orders", "receipts", "refunds"}, {topic["name"] for topic in carnax.json("topic", "list")})
 
+    def test_only_what_the_deployment_has_made_is_removed(self) -> None:
+        carnax = self.start_server()
+        self.declare("name = 'shop'\ntopics.receipts = {}")
+        for topic in ("orders", "private"):
+            carnax.text("acl", "add", f"User:{CALLER}", "--operation=Read", f"--resource=topic/{topic}")
+        carnax.text("wakeup", "put", "receipts", "audit", f"--queue={carnax.endpoint}/000000000000/other")
+        with self.assertRaisesRegex(Failure, "the wake-up audit of receipts exists"):
+            declarations.check_against_cluster(carnax, manifest.parse(EXAMPLE))
+        self.declare(EXAMPLE.replace("wakeups.audit", "wakeups.mail"))
+        self.assertEqual(self.declare("name = 'shop'"), {"read orders", "read private", "receipts wakes audit"})
+
+    def test_an_interrupted_run_leaves_no_right_behind(self) -> None:
+        self.start_server()
+        text = CommandLine.text
+        for last in (("acl", "add"), ("wakeup", "put")):
+
+            def interrupted(carnax: CommandLine, *arguments: str, last: tuple[str, str] = last) -> str:
+                output = text(carnax, *arguments)
+                if arguments[:2] == last:
+                    raise KeyboardInterrupt
+                return output
+
+            with mock.patch.object(CommandLine, "text", interrupted), self.assertRaises(KeyboardInterrupt):
+                self.declare(EXAMPLE)
+            self.assertEqual(self.declare("name = 'shop'"), set())
+
     def start_server(self) -> CommandLine:
-        with socket.create_server(("127.0.0.1", 0)) as listener:
-            address = f"127.0.0.1:{listener.getsockname()[1]}"
-        server, environment = Background(self.folder / "server"), {"AWS_EC2_METADATA_DISABLED": "true"}
-        self.addCleanup(server.kill)
-        server.start([PROGRAMS / "carnax", "dev"], environment | {"CARNAX_LISTEN": address, "CARNAX_KAFKA_LISTEN": "127.0.0.1:0"})
-        carnax = CommandLine(PROGRAMS / "carnax", f"http://{address}", environment)
-        carnax.text("topic", "list", "--connect-timeout=60")
-        return carnax
+        self.carnax = self.enterContext(temporary_server(PROGRAMS / "carnax"))
+        self.records = [""]
+        return self.carnax
+
+    def declare(self, text: str) -> set[str]:
+        """Returns the ACLs and wake-ups of the cluster. Each call knows only the stored record."""
+        carnax = self.carnax
+        outputs = {
+            "worker_principals": {"billing": f"User:{CALLER}"},
+            "wakeup_queues": {name: {"url": f"{carnax.endpoint}/000000000000/shop-{name}"} for name in ("audit", "billing", "mail")},
+        }
+        declarations.declare(carnax, manifest.parse(text), outputs, Record(self.records[-1], self.records.append))
+        acls = {f"{acl['operation']} {acl['name']}" for acl in carnax.json("acl", "list")}
+        topics = [topic["name"] for topic in carnax.json("topic", "list") if not topic["name"].startswith("_")]
+        return acls | {f"{topic} wakes {wakeup['name']}" for topic in topics for wakeup in carnax.json("wakeup", "list", topic)}
 
 
 if __name__ == "__main__":
-    # Background does not wait for its process.
-    unittest.main(warnings="ignore")
+    unittest.main()

@@ -16,10 +16,13 @@ from unittest import mock
 
 import checks
 import packages
+import removal
 from commands import Failure
 from manifest import Manifest
 from on_aws import PACKAGE_BYTES_MAX, OnAws
 from programs import THIS_ARCHITECTURE, Programs
+from record import Record
+from state import State
 from target import Options
 
 
@@ -30,7 +33,8 @@ class Steps(unittest.TestCase):
         self.progress = self.enterContext(contextlib.redirect_stderr(io.StringIO()))
         for name in ("aws", "terraform"):
             self.script(name, "exit 1")
-        self.target = OnAws(self.folder / "aws-deployment", Manifest(aws={"region": "eu-central-1"}), Options(True, 0, 0, None, None))
+        declared = Manifest(aws={"region": "eu-central-1", "bucket": "shop"})
+        self.target = OnAws(self.folder / "aws-deployment", declared, Options(True, 0, 0, None, None))
         self.target.terraform.root.mkdir(parents=True)
 
     def script(self, name: str, body: str) -> None:
@@ -58,7 +62,7 @@ class Steps(unittest.TestCase):
         package.touch()
         os.truncate(package, PACKAGE_BYTES_MAX + 1)
         with self.assertRaisesRegex(Failure, "package of the worker mail too large: 52428801 bytes, limit 52428800"):
-            self.target.apply(Programs(self.folder, THIS_ARCHITECTURE), {"workers": {"mail": {"zip": str(package)}}})
+            self.target.check_packages(Programs(self.folder, THIS_ARCHITECTURE), {"mail": {"zip": str(package)}})
         self.assertEqual(self.calls("terraform") + self.calls("aws"), [])
 
     def test_requirements_are_resolved_by_the_python_of_the_runtime(self) -> None:
@@ -79,19 +83,18 @@ class Steps(unittest.TestCase):
 
     def test_an_interrupted_removal_later_deletes_only_the_snapshots_that_it_has_made(self) -> None:
         kinds = {"aws_ebs_volume": "vol-1", "aws_s3_bucket": "shop"}
-        resources = [{"type": kind, "instances": [{"attributes": {"id": name}}]} for kind, name in kinds.items()]
-        (self.folder / "state").write_text(json.dumps({"resources": resources}))
+        resources = [{"mode": "managed", "type": kind, "instances": [{"attributes": {"id": name}}]} for kind, name in kinds.items()]
+        records = [""]
         (self.folder / "snapshots").write_text('{"SnapshotId": "backup"}')
         # The first `destroy` deletes the volume with a final snapshot, and then fails. `delete-snapshot` prints nothing.
         self.script(
             "terraform",
-            """[[ $1 != state ]] || cat state
-            if [[ $1 == destroy && -s state ]]; then : >state; echo ', {"SnapshotId": "final"}' >>snapshots; exit 1; fi""",
+            """if [[ $1 == destroy && ! -e failed ]]; then touch failed; echo ', {"SnapshotId": "final"}' >>snapshots; exit 1; fi""",
         )
         self.script("aws", """[[ $2 != describe-snapshots ]] || echo "{\\"Snapshots\\": [$(cat snapshots)]}" """)
         with self.assertRaisesRegex(Failure, "`terraform destroy"):
-            self.target.destroy({"workers": {}})
-        self.target.destroy({"workers": {}})
+            removal.destroy(self.target.terraform, State({"resources": resources}), Record(None, records.append), self.target.aws)
+        removal.destroy(self.target.terraform, State({}), Record(records[-1], records.append), self.target.aws)
         self.assertEqual([call.split()[3] for call in self.calls("aws") if "delete-snapshot" in call], ["final"])
         self.assertEqual([call.split()[1] for call in self.calls("terraform") if "apply" in call], ["-target=module.storage.aws_s3_bucket.log"])
 

@@ -1,0 +1,71 @@
+"""Reads a plan of Terraform, and refuses one that would lose data."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from commands import Aws, Failure, Json, has_code
+
+NEVER_DELETED = ("aws_s3_bucket", "aws_ebs_volume", "aws_instance")
+COUNTS = {
+    "ApproximateNumberOfMessages": "waiting",
+    "ApproximateNumberOfMessagesNotVisible": "in flight",
+    "ApproximateNumberOfMessagesDelayed": "delayed",
+}
+
+
+@dataclass(frozen=True)
+class Plan:
+    # The output of `terraform show -json`.
+    document: Mapping[str, Json]
+
+    def changes(self, *actions: str, kind: str | None = None) -> list[Json]:
+        """The resources with one of these actions. A replacement has both `delete` and `create`."""
+        changes = self.document.get("resource_changes", [])
+        return [each for each in changes if kind in (None, each["type"]) and set(actions) & set(each["change"]["actions"])]
+
+    def output(self, name: str, when: str) -> Json:
+        """The value `before` or `after` the apply, or None if it is unknown."""
+        return self.document.get("output_changes", {}).get(name, {}).get(when)
+
+    def addresses(self, *actions: str) -> set[str]:
+        return {change["address"] for change in self.changes(*actions)}
+
+
+def check_losses(plan: Plan, aws: Aws) -> None:
+    for change in plan.changes("delete"):
+        # A resource is tainted if its creation was interrupted, so it was never used.
+        if change["type"] in NEVER_DELETED and change.get("action_reason") != "replace_because_tainted":
+            raise Failure(f"the change would delete {change['address']}: undo it, or create another deployment")
+
+    # The messages for a worker only start it. Its jobs are in the cluster.
+    workers = plan.output("worker_functions", "before") or {}
+    losses = []
+    for change in plan.changes("delete", kind="aws_sqs_queue"):
+        url = change["change"]["before"]["id"]
+        if change.get("index") not in workers and (messages := messages_in(url, aws)):
+            losses.append(f"  {url}: {messages}\n")
+    if losses:
+        raise Failure(
+            f"the change would delete SQS queues that have messages:\n{''.join(losses)}"
+            "Stop their senders, and keep their entries until they are empty, or discard the messages with `aws sqs purge-queue --queue-url URL`."
+        )
+
+
+def messages_in(url: str, aws: Aws) -> str:
+    try:
+        counts = aws("sqs", "get-queue-attributes", "--queue-url", url, "--attribute-names", *COUNTS)["Attributes"]
+    except Failure as failure:
+        if has_code(failure, "AWS.SimpleQueueService.NonExistentQueue", "QueueDoesNotExist"):
+            return ""
+        raise
+    return ", ".join(f"{counts[name]} {text}" for name, text in COUNTS.items() if int(counts[name]))
+
+
+def check_new_queues(plan: Plan, aws: Aws, name: str) -> None:
+    """SQS answers a creation with an existing queue of that name, which `down` would then delete."""
+    new = {change["change"]["after"]["name"] for change in plan.changes("create", kind="aws_sqs_queue")}
+    if not new:
+        return
+    for url in (aws("sqs", "list-queues", "--queue-name-prefix", f"{name}-") or {}).get("QueueUrls", []):
+        if url.rpartition("/")[2] in new and (aws("sqs", "list-queue-tags", "--queue-url", url) or {}).get("Tags", {}).get("System") != name:
+            raise Failure(f"the SQS queue {url} exists, and is not part of the deployment {name}: rename the entry")
