@@ -25,6 +25,7 @@ def test_localstack() -> None:
     """Follows the serverless tutorial, which deploys to LocalStack without Docker, and tests the rest of carnax-deploy."""
     run("infra/deploy/test_deploy.py", PROGRAMS)
     run("infra/deploy/test_steps.py")
+    run("infra/deploy/test_refusals.py")
     need_modules(*QUERY_ENGINES)
     need_programs("curl", "terraform")
     run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md")
