@@ -1,7 +1,6 @@
 """Installs and starts LocalStack without Docker, with the files of infra/localstack. Run as a script, it only installs."""
 
 import fcntl
-import importlib.util
 import os
 import shutil
 import sys
@@ -44,6 +43,8 @@ def install() -> None:
             run(python, "-m", "venv", "--without-pip", environment)
         else:
             download_python(environment)
+        if not shutil.which("uv"):
+            run(PYTHON, "-m", "ensurepip")
         install_packages(PYTHON, "--requirement", requirements)
 
         distribution = environment / f"lib/python{PYTHON_VERSION}/site-packages/carnax_lambda_executor-1.dist-info"
@@ -54,12 +55,12 @@ def install() -> None:
 
 
 def find_python() -> str | Path | None:
-    """Each candidate is run, because pyenv creates commands for versions that are not active."""
+    """Each candidate is run, because pyenv creates commands for versions that are not active, and Debian packages ensurepip separately."""
     name, pyenv = f"python{PYTHON_VERSION}", Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
     candidates: list[str | Path] = [name, *pyenv.glob(f"versions/*/bin/{name}")]
     for python in candidates:
         try:
-            run(python, "--version")
+            run(python, "-c", "import ensurepip")
         except (Failure, OSError):
             continue
         return python
@@ -67,24 +68,23 @@ def find_python() -> str | Path | None:
 
 
 def download_python(environment: Path) -> None:
-    step(f"python{PYTHON_VERSION} not found, downloading it from conda-forge")
+    step(f"python{PYTHON_VERSION} with venv not found, downloading it from conda-forge")
     with tempfile.TemporaryDirectory(dir=CACHE) as client:
-        install_packages(sys.executable, "--target", client, "--only-binary", ":all:", CONDA_CLIENT)
-        variables = os.environ | {"PYTHONPATH": client, "RATTLER_CACHE_DIR": f"{client}/cache"}
+        variables = os.environ | {"PYTHONPATH": client, "RATTLER_CACHE_DIR": f"{client}/cache", "XDG_CACHE_HOME": f"{client}/cache"}
         try:
+            install_packages(sys.executable, "--target", client, "--only-binary", ":all:", CONDA_CLIENT)
             run(sys.executable, SOURCES / "download_python.py", PYTHON_VERSION, environment, environment=variables)
         except Failure as failure:
-            raise Failure(f"{failure}\nLocalStack needs Python {PYTHON_VERSION}: install it as `python{PYTHON_VERSION}` or with pyenv") from None
+            advice = f"the download needs pip (python3-pip on Debian and Ubuntu) or uv; or install python{PYTHON_VERSION} with venv yourself"
+            raise Failure(f"{failure}\n{advice}") from None
 
 
 def install_packages(python: str | Path, *arguments: str | Path) -> None:
     """uv needs a tenth of the time. Only a small part of the modules is ever imported, so neither tool compiles them."""
     if shutil.which("uv"):
         run("uv", "pip", "install", "--python", python, "--quiet", "--no-deps", *arguments)
-    elif importlib.util.find_spec("pip"):
-        run(sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-deps", "--no-compile", *arguments)
     else:
-        raise Failure("pip not found: install it (the package python3-pip on Debian and Ubuntu), or uv")
+        run(python, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", *arguments)
 
 
 def start(process: Background, port: int, api_port: int, function: str) -> None:
