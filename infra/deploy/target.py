@@ -88,4 +88,8 @@ class Target(abc.ABC):
         return CommandLine(programs.command_line(), outputs["function_url"], self.environment())
 
     def aws(self, *arguments: str) -> Json:
-        return json.loads(run("aws", *arguments, "--output", "json", environment=self.environment()).strip() or "null")
+        environment, options = self.environment(), ["--output", "json"]
+        # For SQS, version 1 of the command line ignores these variables, and would call AWS instead of LocalStack.
+        if arguments[0] == "sqs" and (endpoint := environment.get("AWS_ENDPOINT_URL_SQS") or environment.get("AWS_ENDPOINT_URL")):
+            options += ["--endpoint-url", endpoint]
+        return json.loads(run("aws", *arguments, *options, environment=environment).strip() or "null")

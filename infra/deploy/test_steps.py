@@ -57,6 +57,12 @@ class Steps(unittest.TestCase):
         with self.assertRaisesRegex(Failure, "the function broken failed: Runtime.ImportModuleError"):
             checks.workers(self.target, {"billing": "working", "mail": "broken"})
 
+    def test_calls_of_sqs_name_the_endpoint_of_the_environment(self) -> None:
+        self.script("aws", "")
+        os.environ["AWS_ENDPOINT_URL"] = "http://127.0.0.1:1"
+        self.target.aws("sqs", "list-queues")
+        self.assertEqual(self.calls("aws"), ["sqs list-queues --output json --endpoint-url http://127.0.0.1:1"])
+
     def test_a_package_that_lambda_would_refuse_changes_nothing(self) -> None:
         package = self.folder / "worker.zip"
         package.touch()
