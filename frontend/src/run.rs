@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_frontend_base::access::admission::RequestLimiter;
+use carnax_frontend_base::bucket_check::BucketCheck;
 use carnax_frontend_base::config::{AccessRule, AppendSettings, Role, Settings, TokenRequirement};
 use carnax_frontend_base::health::{Health, ObservedStore};
 use carnax_frontend_base::metadata_client::MetadataClient;
@@ -226,6 +227,8 @@ impl Frontend {
         let object_store: Arc<dyn ObjectStore> = Arc::<ObservedStore>::clone(&store);
         let tls = tls::open(settings, &clock)?;
         let client = metadata_client(settings, tls.network(Arc::clone(&network)), health.clone())?;
+        let url = settings.object_store.clone();
+        let bucket = BucketCheck::new(url, Arc::clone(&object_store), Arc::clone(&client), health.clone());
         let metrics = Arc::new(Metrics::new());
         let usage = Usage::new(
             Arc::clone(&client),
@@ -251,6 +254,8 @@ impl Frontend {
             name: name.to_owned(),
             clock: Arc::clone(&clock),
             log_clock: Default::default(),
+            unused_session: Default::default(),
+            bucket: Arc::new(bucket),
             entropy: Arc::clone(&entropy),
             object_store: Arc::clone(&object_store),
             client: Arc::clone(&client),

@@ -187,7 +187,7 @@ fn advice_for(error: &RequestError) -> Option<&'static str> {
     Some(if error.is(ErrorCode::NoQuorum) {
         START_NODES
     } else if error.is(ErrorCode::ObjectStoreUnavailable) {
-        "check the network, credentials and permissions with which this frontend reaches the object store"
+        "check the URL, network, credentials and permissions with which this frontend reaches the object store"
     } else if error.is(ErrorCode::Unauthenticated) || error.is(ErrorCode::Forbidden) {
         "set CARNAX_TOKEN to a token that may describe the cluster"
     } else {

@@ -163,6 +163,8 @@ pub const LEVEL_0_5: u32 = 14;
 pub const LEVEL_0_6: u32 = 15;
 /// The fact `expected` of a refusal that keeps room in a limit of the cluster for others. The fact `actual` names the limit.
 pub const SHARE: &str = "share";
+/// The `disk` in the bootstrap document of a standby, which keeps nodes and frontends from writing to its bucket.
+pub const STANDBY_DISK: &str = "standby";
 /// The token id in the units of all SQS queues, which gives them one share of the cluster's limits. It grants no access.
 pub const INGEST_TOKEN: &str = "sqsingest";
 /// Bytes of metadata in the committed and pending offsets of all groups, from feature level 13 on.

@@ -28,6 +28,8 @@ pub struct Health(watch::Sender<Status>);
 pub struct Status {
     pub nodes: Option<NodesOutage>,
     pub store: Option<Problem>,
+    /// Set while the object store is not that of the metadata nodes.
+    pub wrong_bucket: Option<Problem>,
     /// Whether another frontend can take over the clients, according to the last answer of the metadata leader.
     pub others_work: bool,
 }
@@ -87,9 +89,14 @@ impl Status {
         self.nodes.as_ref().filter(|outage| outage.is_silent).map(|outage| &outage.problem)
     }
 
-    /// The object store does not answer.
+    /// The object store does not answer, or is the wrong one.
     pub fn store_lost(&self) -> Option<&Problem> {
-        self.store.as_ref()
+        self.wrong_bucket.as_ref().or(self.store.as_ref())
+    }
+
+    /// No request should be sent to this frontend.
+    pub fn unready(&self) -> Option<&Problem> {
+        self.wrong_bucket.as_ref().or(self.nodes_lost()).or(self.cut_off())
     }
 
     /// Clients should use another frontend, for any reason.
@@ -104,7 +111,7 @@ impl Status {
 
     /// Withdrawn because the object store does not answer.
     pub(crate) fn cut_off_from_store(&self) -> Option<&Problem> {
-        self.store_lost().filter(|_| self.others_work)
+        self.store.as_ref().filter(|_| self.others_work)
     }
 
     /// Withdrawn for a reason that the other frontends probably do not share.

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod audit;
+pub mod bucket_check;
 pub mod config;
 pub mod cpu_bound;
 pub mod deliberate_bugs;

@@ -36,6 +36,7 @@ pub mod placement;
 mod schedule;
 mod seal;
 mod sequence;
+mod session;
 mod slow_writer_report;
 mod slow_writers;
 mod subjects;

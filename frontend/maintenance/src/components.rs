@@ -34,6 +34,7 @@ impl MaintenanceComponents {
         Maintenance {
             client: Arc::clone(&context.client),
             object_store: Arc::clone(&context.object_store),
+            bucket: Arc::clone(&context.bucket),
             cache: Arc::clone(&context.cache),
             metrics: Arc::clone(&context.metrics),
             entropy: Arc::clone(&context.entropy),

@@ -38,6 +38,7 @@ use carnax_core::cluster_document::{self, BYTES_MAX, IncarnationDocument};
 use carnax_core::id::{ClusterId, Incarnation, TopicPartition};
 use carnax_core::object_key;
 use carnax_core::problem::Problem;
+use carnax_frontend_base::bucket_check::BucketCheck;
 use carnax_frontend_base::deliberate_bugs::DeliberateBugs;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_frontend_base::metrics::Metrics;
@@ -75,6 +76,7 @@ pub(crate) type StopCheck<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 pub struct Maintenance {
     pub client: Arc<MetadataClient>,
     pub object_store: Arc<dyn ObjectStore>,
+    pub(crate) bucket: Arc<BucketCheck>,
     pub(crate) cache: Arc<ReadCache>,
     pub metrics: Arc<Metrics>,
     pub entropy: Arc<dyn Entropy>,
@@ -368,6 +370,7 @@ async fn delete_many(
     keys: &[String],
 ) -> Result<Vec<Result<(), ObjectStoreError>>, MaintenanceError> {
     check_incarnation(maintenance, incarnation).await?;
+    maintenance.bucket.confirm(incarnation).await?;
     maintenance.throttle.wait().await;
     let requests = keys.chunks(DELETE_KEYS_MAX).map(|keys| maintenance.object_store.delete_many(keys));
     let results = join_all(requests).await.concat();

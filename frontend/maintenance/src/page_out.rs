@@ -46,6 +46,7 @@ async fn write(maintenance: &Maintenance, key: PageKey, part: PagePart) -> Resul
         sources,
     };
     let name = key.to_string();
+    maintenance.bucket.confirm(key.incarnation).await?;
     let put = maintenance.object_store.put_if_absent(&name, bytes::Bytes::from(bytes).into());
     maintenance.throttle.request(put).await?;
     let replaced = maintenance.client.command(request).await.map_err(CommandError::into_problem)?.replaced;

@@ -51,6 +51,7 @@ pub(super) async fn upload(
     let key = SegmentKey::rewritten(incarnation, segment, slices.iter().map(on));
     let payload = Payload::with_checksum(chunks, crc32c);
     let name = key.to_string();
+    maintenance.bucket.confirm(incarnation).await?;
     maintenance.throttle.request(maintenance.object_store.put_if_absent(&name, payload)).await?;
     Ok(Uploaded { key, size, slices })
 }

@@ -117,6 +117,7 @@ pub(super) fn tables(
     fetch: Arc<Fetch>,
 ) -> Arc<Tables> {
     Arc::new(Tables {
+        bucket: Arc::clone(&context.bucket),
         files: TableFiles::new(Arc::clone(&context.object_store)),
         client: Arc::clone(&context.client),
         topics,

@@ -20,6 +20,8 @@ use tokio::time::{sleep, timeout};
 
 /// Time between two reports to the metadata leader.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two comparisons of the bucket with the cluster, until one succeeds.
+const BUCKET_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay after a failed report, which has had its own retries.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -33,7 +35,17 @@ pub(crate) struct Monitor {
 impl Monitor {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        tokio::join!(self.watch_nodes(), self.watch_store());
+        tokio::join!(self.watch_nodes(), self.watch_store(), self.watch_bucket());
+    }
+
+    /// Reports a wrong bucket before the first write does, and notices when it has become the right one.
+    async fn watch_bucket(&self) {
+        loop {
+            while self.services.accept.context.bucket.compare().await.is_err() {
+                sleep(BUCKET_INTERVAL).await;
+            }
+            self.services.health.when(|status| status.wrong_bucket.as_ref()).await;
+        }
     }
 
     async fn watch_store(&self) {

@@ -40,6 +40,7 @@ use std::sync::Arc;
 
 use carnax_core::id::TableId;
 use carnax_core::object_key::table_folder;
+use carnax_frontend_base::bucket_check::BucketCheck;
 use carnax_frontend_base::deliberate_bugs::DeliberateBugs;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_frontend_base::metadata_client::schemas::Schemas;
@@ -62,6 +63,7 @@ type IsLate<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 /// Exports tables, for workers and for readers.
 #[derive(Debug)]
 pub struct Tables {
+    pub bucket: Arc<BucketCheck>,
     pub files: TableFiles,
     pub client: Arc<MetadataClient>,
     pub topics: Arc<Topics>,

@@ -8,3 +8,4 @@ pub(crate) mod request_bodies;
 pub(crate) mod round_trips;
 pub(crate) mod timestamps;
 pub(crate) mod unset_timestamps;
+mod wrong_machine;

@@ -17,6 +17,7 @@ use carnax_object_store::{
     ConditionalWriteError, GetRange, ObjectStore, ObjectStoreError, Payload, check_conditional_writes,
 };
 use carnax_platform::entropy::Entropy;
+pub(crate) use carnax_rpc::STANDBY_DISK;
 use serde::{Deserialize, Serialize};
 
 /// `cluster/bootstrap.json`: written once, and replaced only by a restore.
@@ -193,9 +194,6 @@ pub(crate) fn restored_document(
         created,
     }
 }
-
-/// The `disk` in the document of a standby, which keeps nodes from creating a cluster in its bucket.
-pub(crate) const STANDBY_DISK: &str = "standby";
 
 /// The pause before the bucket is read again.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);

@@ -39,9 +39,7 @@ pub(crate) async fn readiness(State(services): State<Arc<Services>>) -> Result<J
         return Err(draining().into());
     }
     // The object store is not asked: readiness probes must not cause S3 requests.
-    if let Some(problem) =
-        services.health.get(Status::nodes_lost).or_else(|| services.health.get(Status::cut_off))
-    {
+    if let Some(problem) = services.health.get(Status::unready) {
         return Err(Failure(problem));
     }
     let view = cluster::view(&services.client).await?;

@@ -25,6 +25,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicId;
 use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 use carnax_core::topic::{SchemaValidation, TopicName};
 use carnax_frontend_base::access::memory::reserve;
 use carnax_frontend_base::cpu_bound::{run_blocking, with_bytes};
@@ -112,7 +113,8 @@ impl Accept {
             self.context.quotas.charge_append(request.token.as_ref(), by_topic)?;
             let mut fresh = false;
             for _ in 0..ROUTINGS_MAX {
-                let routed = self.route(&request, &topics).await.and_then(|content| {
+                let now = self.context.now().await?;
+                let routed = self.route(&request, &topics, now).await.and_then(|content| {
                     limit.map_or(Ok(()), |limit| readable::check(&content, limit)).map(|()| content)
                 });
                 let submitted = match routed {
@@ -198,10 +200,14 @@ impl Accept {
         Ok(Arc::new(Topic { value_rules: Some(rules), ..topic.clone() }))
     }
 
-    async fn route(&self, request: &AppendRequest, topics: &TopicsByName) -> Result<Content, Problem> {
-        let wall = self.context.clock.wall();
+    async fn route(
+        &self,
+        request: &AppendRequest,
+        topics: &TopicsByName,
+        now: Timestamp,
+    ) -> Result<Content, Problem> {
         let deduplication = &request.deduplication;
-        let now = RequestTime { default: wall, log_time: self.context.log_time().unwrap_or(wall) };
+        let now = RequestTime { default: now, log_time: self.context.log_time().unwrap_or(now) };
         let spread = || self.context.entropy.next_u64();
         if !deduplication.is_some() {
             request.check_ids(topics)?;

@@ -15,28 +15,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::id::{CommitNumber, Incarnation, SessionId};
-use carnax_core::problem::{Problem, Reason};
+use carnax_core::id::Incarnation;
+use carnax_core::problem::Problem;
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
-use carnax_frontend_base::metadata_client::{Retries, is_node_error, no_quorum};
+use carnax_frontend_base::metadata_client::{Retries, no_quorum};
 use carnax_platform::rpc::CallError;
-use carnax_rpc::{CommitSegments, OpenSession, SegmentCommit, SegmentOutcome};
+use carnax_rpc::{CommitSegments, SegmentCommit, SegmentOutcome};
 use tokio::time::Instant;
 
 use super::context::AppendContext;
+use super::session::{Session, is_worth_retrying};
 
 /// Sends segment commits.
 #[derive(Debug)]
 pub(crate) struct Committer {
     context: Arc<AppendContext>,
     session: Option<Session>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Session {
-    id: SessionId,
-    incarnation: Incarnation,
-    next: CommitNumber,
 }
 
 /// The result of a segment commit.
@@ -73,9 +67,7 @@ impl Committer {
 
     async fn open_until(&mut self, end: Instant) -> Result<(), Problem> {
         if self.session.is_none() || !self.context.log_clock.is_known() {
-            let frontend = self.context.name.clone();
-            // If a response is lost, the unused session expires.
-            self.session = Some(self.open_session(OpenSession { frontend }, end).await?);
+            self.session = Some(self.context.open_session(end).await?.into());
         }
         Ok(())
     }
@@ -96,6 +88,8 @@ impl Committer {
         let end = started + self.context.settings.commit_deadline;
         let mut retries = Retries::new(2);
         let mut may_be_done = false;
+        // Only here: all attempts of a commit with an unknown outcome need the same session.
+        self.session = self.context.take_unused_session().or(self.session);
         loop {
             if let Err(problem) = self.open_until(end).await {
                 return CommitResult::NotDone(problem);
@@ -175,31 +169,6 @@ impl Committer {
         }
         result
     }
-
-    async fn open_session(&self, request: OpenSession, end: Instant) -> Result<Session, Problem> {
-        let context = &self.context;
-        let mut retries = Retries::new(2);
-        loop {
-            let timeout = end.duration_since(Instant::now()).min(context.try_timeout);
-            match context.client.try_command(request.clone(), timeout).await {
-                Ok(opened) => {
-                    let incarnation = opened.incarnation;
-                    context.log_clock.update(incarnation, opened.log_time, context.clock.as_ref());
-                    return Ok(Session { id: opened.session, incarnation, next: CommitNumber::FIRST });
-                }
-                Err(CallError::Refused(problem))
-                    if problem.code.side_effects() == SideEffects::None && !is_worth_retrying(&problem) =>
-                {
-                    return Err(problem);
-                }
-                Err(error) => {
-                    if !retries.wait_until(end).await {
-                        return Err(no_quorum("opening a session", &error));
-                    }
-                }
-            }
-        }
-    }
 }
 
 /// Interprets a failed attempt. `may_be_done`: whether this or an earlier attempt may have taken effect.
@@ -226,13 +195,10 @@ fn classify(error: CallError, may_be_done: &mut bool) -> Attempt {
     }
 }
 
-/// No node of a fenced cluster accepts writes, so the client must learn it in time to try another address.
-fn is_worth_retrying(problem: &Problem) -> bool {
-    is_node_error(problem.code) && problem.reason() != Some(Reason::ClusterFenced)
-}
-
 #[cfg(test)]
 mod tests {
+    use carnax_core::problem::Reason;
+
     use super::*;
 
     fn refused(code: ErrorCode) -> CallError {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_frontend_base::bucket_check::BucketCheck;
 use carnax_frontend_base::config::AppendSettings;
 use carnax_frontend_base::deliberate_bugs::DeliberateBugs;
 use carnax_frontend_base::metadata_client::MetadataClient;
@@ -14,6 +15,8 @@ use carnax_frontend_base::quota::usage::Usage;
 use carnax_object_store::ObjectStore;
 use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
+use carnax_rpc::SessionOpened;
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -30,6 +33,9 @@ pub struct AppendContext {
     pub name: String,
     pub clock: Arc<dyn Clock>,
     pub log_clock: LogClock,
+    /// A session that was opened for its log time, until the next commit takes it.
+    pub unused_session: Mutex<Option<SessionOpened>>,
+    pub bucket: Arc<BucketCheck>,
     pub entropy: Arc<dyn Entropy>,
     pub object_store: Arc<dyn ObjectStore>,
     pub client: Arc<MetadataClient>,

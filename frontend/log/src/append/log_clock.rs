@@ -7,6 +7,9 @@ use carnax_core::id::Incarnation;
 use carnax_core::time::Timestamp;
 use carnax_platform::clock::Clock;
 
+/// The wall clock counts as right while it is this close to log time.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
+
 /// The log time last reported by a metadata node, extrapolated with the local clocks.
 #[derive(Debug, Default)]
 pub struct LogClock(Mutex<Option<Reading>>);
@@ -51,6 +54,20 @@ impl LogClock {
         Some(reading.log_time.saturating_add(elapsed))
     }
 
+    /// The wall clock if it agrees with log time, and otherwise log time. The former is preferred because the latter lags
+    /// by the duration of a call, so that a record could seem older than its request.
+    ///
+    /// `None` if only the leader can tell: before the first reading, and after the wall clock has jumped. A suspension
+    /// of the machine looks the same as a jump.
+    pub(super) fn checked_time(&self, clock: &dyn Clock) -> Option<Timestamp> {
+        let reading = (*self.lock())?;
+        let elapsed = clock.monotonic().saturating_sub(reading.monotonic);
+        let wall = clock.wall();
+        let agrees = |time: Timestamp| wall.since(time).max(time.since(wall)) <= CLOCK_TOLERANCE;
+        let log_time = reading.log_time.saturating_add(elapsed);
+        agrees(reading.wall.saturating_add(elapsed)).then(|| if agrees(log_time) { wall } else { log_time })
+    }
+
     /// The incarnation and log time for new segment ids, if known. The wall clock is not used.
     pub(super) fn segment_time(&self, clock: &dyn Clock) -> Option<(Incarnation, Timestamp)> {
         let reading = (*self.lock())?;
@@ -78,6 +95,18 @@ mod tests {
 
         fn monotonic(&self) -> Duration {
             Duration::from_secs(self.0)
+        }
+    }
+
+    #[test]
+    fn a_wall_clock_is_used_only_while_it_agrees_with_log_time() {
+        let log_clock = LogClock::default();
+        let seconds = |clocks: Clocks| log_clock.checked_time(&clocks).map(|time| time.millis() / 1_000);
+        assert_eq!(seconds(Clocks(5, 1_000)), None);
+        for (wall, expected) in [(1_001, 1_003), (100, 1_002), (9_000, 1_002)] {
+            log_clock.update(Incarnation(1), Timestamp::from_millis(1_000_000), &Clocks(5, wall));
+            assert_eq!(seconds(Clocks(7, wall + 2)), Some(expected));
+            assert_eq!([wall - 60, wall + 60].map(|jumped| seconds(Clocks(7, jumped))), [None; 2]);
         }
     }
 

@@ -66,7 +66,11 @@ async fn put(
     let mut failures = 0;
     let mut key = new_key(context)?;
     loop {
-        match context.object_store.put_if_absent(&key.to_string(), object.payload.clone()).await {
+        let stored = match context.bucket.confirm(key.incarnation).await {
+            Ok(()) => context.object_store.put_if_absent(&key.to_string(), object.payload.clone()).await,
+            refused => refused,
+        };
+        match stored {
             Ok(()) => return Ok(key),
             Err(ObjectStoreError::AlreadyExists { .. }) => {
                 match is_uploaded(context.object_store.as_ref(), &key.to_string(), object).await {

@@ -128,7 +128,7 @@ impl Tables {
         for (path, bytes) in files {
             upload.add(plan, &path, bytes);
         }
-        upload.flush().await?;
+        upload.flush(plan).await?;
 
         if plan.keys().is_some() {
             // Plans return it as `needs_purge_since`: the released type cannot get a further field.

@@ -106,7 +106,7 @@ impl Tables {
                 }
             }
             current = std::mem::take(&mut output.runs);
-            output.upload.flush().await?;
+            output.upload.flush(output.plan).await?;
         }
         let (removed, runs) = (without(&stored, &current), without(&current, &stored));
         // A paused table stays due until it has a version that is newer than the last key compaction.

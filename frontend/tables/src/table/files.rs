@@ -136,7 +136,7 @@ impl TableFiles {
 }
 
 /// Converts an error of the object store. A write with an unknown outcome has no effect: no version refers to its file.
-fn unavailable(error: &ObjectStoreError) -> Problem {
+pub(super) fn unavailable(error: &ObjectStoreError) -> Problem {
     Problem::new(ErrorCode::ObjectStoreUnavailable, error)
 }
 

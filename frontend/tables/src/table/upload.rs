@@ -13,6 +13,7 @@ use carnax_frontend_base::cpu_bound::compute;
 use carnax_table::{Columns, OffsetRange, PartitionedWriter, Run};
 
 use super::Tables;
+use super::files::unavailable;
 use super::plan::Plan;
 
 /// More waiting bytes are uploaded before the next data file is started.
@@ -63,7 +64,8 @@ impl<'a> Upload<'a> {
         self.waiting.push((key, bytes));
     }
 
-    pub(super) async fn flush(&mut self) -> Result<(), Problem> {
+    pub(super) async fn flush(&mut self, plan: &Plan) -> Result<(), Problem> {
+        self.tables.bucket.confirm(plan.incarnation).await.map_err(|error| unavailable(&error))?;
         self.tables.files.put_all(std::mem::take(&mut self.waiting)).await?;
         self.tables.metrics.tables.written_bytes.inc_by(std::mem::take(&mut self.waiting_bytes) as u64);
         Ok(())
@@ -93,7 +95,11 @@ impl<'a, 'b> DataFiles<'a, 'b> {
             self.upload.add(self.plan, run.path(), bytes);
             self.runs.push(run);
         }
-        if self.upload.waiting_bytes > WAITING_BYTES_MAX { self.upload.flush().await } else { Ok(()) }
+        if self.upload.waiting_bytes > WAITING_BYTES_MAX {
+            self.upload.flush(self.plan).await
+        } else {
+            Ok(())
+        }
     }
 }
 

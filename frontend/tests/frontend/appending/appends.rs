@@ -94,6 +94,7 @@ async fn a_segment_uploaded_before_a_restore_is_not_committed_after_it() {
     frontend.metadata.script([CommitFault::LoseRequest; 40]);
     frontend.append("t", "b").await.unwrap_err().problem("outcome_unknown");
     frontend.metadata.restore(Incarnation(2));
+    crate::frontend::jobs::maintenance::restore(&frontend.store).await;
     frontend.create_topic("t", 1).await;
     // The object belongs to the earlier incarnation: a manifest of the later one would refer to a missing object.
     let rejected = frontend.append("t", "c").await.unwrap_err();

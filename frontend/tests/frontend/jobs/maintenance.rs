@@ -270,7 +270,7 @@ async fn a_maintenance_process_without_a_queue_polls_for_jobs() {
 }
 
 /// Assigns the bucket to another incarnation, as a restore does.
-async fn restore(store: &FaultStore<MemoryStore>) {
+pub async fn restore(store: &FaultStore<MemoryStore>) {
     let range = GetRange::WholeUpTo(BYTES_MAX);
     let (_, version) = store.inner().get(object_key::INCARNATION, range).await.unwrap();
     let document = incarnation_document(Incarnation(2));

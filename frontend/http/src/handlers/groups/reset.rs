@@ -167,7 +167,7 @@ async fn plan(
     match to {
         ResetTo::Timestamp(time) => plan_by_time(services, time, committed).await,
         ResetTo::DurationMs(millis) => {
-            let time = services.clock.wall().saturating_sub(Duration::from_millis(millis));
+            let time = services.accept.context.now().await?.saturating_sub(Duration::from_millis(millis));
             plan_by_time(services, time, committed).await
         }
         ResetTo::Earliest | ResetTo::Latest | ResetTo::Offset(_) | ResetTo::ShiftBy(_) => {

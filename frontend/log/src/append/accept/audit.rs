@@ -28,7 +28,7 @@ impl Accept {
         memory: OwnedSemaphorePermit,
     ) -> BoxFuture<'a, Result<(), Problem>> {
         Box::pin(async move {
-            let timestamp = self.context.clock.wall();
+            let timestamp = self.context.now().await?;
             let mut builder = BatchBuilder::new(limits::BATCH_BYTES_MAX);
             for value in values {
                 let record = NewRecord { timestamp, key: None, value: Some(value.as_bytes()), headers: &[] };

@@ -10,6 +10,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::TokenId;
 use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
 use carnax_rpc::INGEST_TOKEN;
 use futures::future::BoxFuture;
@@ -96,7 +97,10 @@ impl Accept {
                     results.replace_by_id_errors(&requests, &topics);
                     break;
                 }
-                self.submit_round(&requests, &topics, &mut results).await;
+                match self.context.now().await {
+                    Ok(now) => self.submit_round(&requests, &topics, now, &mut results).await,
+                    Err(problem) => return results.finish(&problem),
+                }
                 previous_topics = Some(topics);
             }
             results.finish(&predecessor_failed())
@@ -112,7 +116,13 @@ impl Accept {
     }
 
     /// Submits all requests without a final result whose predecessors have not failed.
-    async fn submit_round(&self, requests: &[AppendRequest], topics: &TopicsByName, results: &mut Results) {
+    async fn submit_round(
+        &self,
+        requests: &[AppendRequest],
+        topics: &TopicsByName,
+        now: Timestamp,
+        results: &mut Results,
+    ) {
         let mut failed_keys = FailedKeys::new();
         let mut segment = SegmentRequests::default();
         for (position, request) in requests.iter().enumerate() {
@@ -124,7 +134,7 @@ impl Accept {
             if results.has_failed_predecessor(position, &failed_keys) {
                 continue;
             }
-            let content = match self.route(request, topics).await {
+            let content = match self.route(request, topics, now).await {
                 Ok(content) => content,
                 Err(problem) => {
                     let result = request.deduplication.stored_or(&self.context.client, problem).await;

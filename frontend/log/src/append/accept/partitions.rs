@@ -235,6 +235,12 @@ impl Accept {
         let on = TopicPartition { topic: topic.id, partition: valid.partition };
         let commit = UnitCommit { batch: stamp, transaction, ..UnitCommit::default() };
         let mut checked = self.check_limits(&topic, &valid);
+        if checked.as_ref().is_err_and(|refused| refused.has_invalid_timestamp) {
+            // The clock of this frontend may be the wrong one.
+            queries.failed.clone().map_or(Ok(()), Err)?;
+            self.context.now().await.inspect_err(|problem| queries.failed = Some(problem.clone()))?;
+            checked = self.check_limits(&topic, &valid);
+        }
         if checked.is_ok() && topic.validation != SchemaValidation::Off {
             checked = Box::pin(self.check_values(&topic, &valid, queries)).await;
         }

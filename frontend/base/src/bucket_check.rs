@@ -1,0 +1,160 @@
+//! Checks that the object store of a frontend is that of its metadata nodes.
+//!
+//! A commit names an object by its key alone. So the nodes would accept an object in any bucket, and no other frontend
+//! could read it. Design: `docs/dev/design/object-stores.md`.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use carnax_core::cluster_document::{self, BYTES_MAX};
+use carnax_core::id::{ClusterId, Incarnation};
+use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
+use carnax_core::problem::Problem;
+use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError, ObjectStoreUrl, Verb};
+use carnax_rpc::{DescribeCluster, STANDBY_DISK};
+use futures::future::BoxFuture;
+use serde::Deserialize;
+
+use crate::health::Health;
+use crate::metadata_client::MetadataClient;
+
+/// Compares the bucket with the cluster. While they agree, the bucket is read only once.
+#[derive(Debug)]
+pub struct BucketCheck {
+    url: ObjectStoreUrl,
+    store: Arc<dyn ObjectStore>,
+    client: Arc<MetadataClient>,
+    health: Health,
+    last_match: Mutex<Option<Match>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Match {
+    cluster: ClusterId,
+    incarnation: Incarnation,
+    /// False if the addresses of the nodes may lead to another cluster by now.
+    is_current: bool,
+}
+
+/// The fields of the documents under `cluster/` that say whose bucket it is.
+#[derive(Debug, Deserialize)]
+struct Owner {
+    cluster: ClusterId,
+    incarnation: Incarnation,
+    #[serde(default)]
+    disk: String,
+}
+
+impl BucketCheck {
+    pub fn new(
+        url: ObjectStoreUrl,
+        store: Arc<dyn ObjectStore>,
+        client: Arc<MetadataClient>,
+        health: Health,
+    ) -> Self {
+        Self { url, store, client, health, last_match: Mutex::default() }
+    }
+
+    /// Must succeed before an object is written or deleted for `incarnation`.
+    ///
+    /// # Errors
+    /// As [`compare`](Self::compare).
+    pub async fn confirm(&self, incarnation: Incarnation) -> Result<(), ObjectStoreError> {
+        if self.last_match().is_some_and(|known| known.is_current && known.incarnation == incarnation) {
+            return Ok(());
+        }
+        // Work of an earlier incarnation passes: the nodes refuse its commit, from which the caller learns the new one.
+        let found = self.compare().await?;
+        if found >= incarnation {
+            return Ok(());
+        }
+        let url = &self.url;
+        let detail = format!(
+            "{url} belongs to incarnation {found}, but a metadata node to incarnation {incarnation}; \
+             correct --object-store and --metadata"
+        );
+        Err(ObjectStoreError::Misconfigured { detail, source: None })
+    }
+
+    /// Makes the next [`confirm`](Self::confirm) ask the nodes for their cluster again.
+    pub fn expire(&self) {
+        if let Some(known) = &mut *self.last_match() {
+            known.is_current = false;
+        }
+    }
+
+    /// Returns the incarnation on which the bucket and the nodes agree, and updates the health of the frontend.
+    ///
+    /// # Errors
+    /// `Misconfigured` if they disagree. Other errors mean that one of them has not answered.
+    pub fn compare(&self) -> BoxFuture<'_, Result<Incarnation, ObjectStoreError>> {
+        Box::pin(async move {
+            let (cluster, incarnation) = self.ask_nodes().await?;
+            let is_known = self
+                .last_match()
+                .is_some_and(|known| (known.cluster, known.incarnation) == (cluster, incarnation));
+            if !is_known && let Some(found) = difference(self.read_owner().await?, cluster, incarnation) {
+                return Err(self.refuse(format!(
+                    "{} {found}, but the metadata nodes serve incarnation {incarnation} of cluster {cluster}; \
+                     give this frontend the --object-store of its --metadata nodes",
+                    self.url
+                )));
+            }
+            *self.last_match() = Some(Match { cluster, incarnation, is_current: true });
+            if self.health.update(|status| status.wrong_bucket = None).wrong_bucket.is_some() {
+                tracing::info!(%cluster, "object store matches the metadata nodes again");
+            }
+            Ok(incarnation)
+        })
+    }
+
+    fn refuse(&self, detail: String) -> ObjectStoreError {
+        *self.last_match() = None;
+        let error = ObjectStoreError::Misconfigured { detail, source: None };
+        let problem = Problem::new(error.code(), &error);
+        if self.health.update(|status| status.wrong_bucket = Some(problem)).wrong_bucket.is_none() {
+            tracing::error!(%error, "refusing to write to the object store");
+        }
+        error
+    }
+
+    async fn ask_nodes(&self) -> Result<(ClusterId, Incarnation), ObjectStoreError> {
+        let unknown = |reason: String| ObjectStoreError::Unavailable {
+            verb: Verb::Get,
+            key: BOOTSTRAP.to_owned(),
+            source: Arc::new(std::io::Error::other(format!("id of the cluster unknown: {reason}"))),
+        };
+        let status =
+            self.client.query(DescribeCluster {}).await.map_err(|error| unknown(error.to_string()))?;
+        status.cluster.zip(status.incarnation).ok_or_else(|| unknown("not initialized".to_owned()))
+    }
+
+    /// Only the bootstrap document distinguishes a standby from its primary. The other one serves if it was deleted,
+    /// which running nodes tolerate too.
+    async fn read_owner(&self) -> Result<Option<Owner>, ObjectStoreError> {
+        for key in [BOOTSTRAP, INCARNATION] {
+            let bytes = match self.store.get(key, GetRange::WholeUpTo(BYTES_MAX)).await {
+                Err(ObjectStoreError::NotFound { .. }) => continue,
+                read => read?.0,
+            };
+            let unreadable = |error| self.refuse(format!("cannot read {key} in {}: {error}", self.url));
+            return cluster_document::parse(&bytes).map(Some).map_err(unreadable);
+        }
+        Ok(None)
+    }
+
+    fn last_match(&self) -> MutexGuard<'_, Option<Match>> {
+        self.last_match.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Describes a bucket, unless the given cluster runs on it.
+fn difference(owner: Option<Owner>, cluster: ClusterId, incarnation: Incarnation) -> Option<String> {
+    match owner {
+        None => Some("contains no cluster".to_owned()),
+        Some(owner) if owner.disk == STANDBY_DISK => Some("is a standby".to_owned()),
+        Some(owner) if (owner.cluster, owner.incarnation) == (cluster, incarnation) => None,
+        Some(owner) => {
+            Some(format!("belongs to incarnation {} of cluster {}", owner.incarnation, owner.cluster))
+        }
+    }
+}
