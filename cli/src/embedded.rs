@@ -1,8 +1,10 @@
-//! A metadata node and a frontend in this process, on a local folder.
+//! A metadata node and a frontend in this process.
+
+mod storage;
 
 use std::error::Error;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use carnax::Client;
 use carnax_frontend::{AccessRule, CorsSettings, HttpsSettings, KafkaSettings, MirrorSettings};
 use carnax_metadata_node::{ADMIN_TOKEN_VARIABLE, Disk};
-use carnax_object_store::{ObjectStore, ObjectStoreSettings, ObjectStoreUrl};
+use carnax_object_store::ObjectStore;
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::{TcpNetwork, is_loopback};
@@ -18,6 +20,8 @@ use carnax_queue::SqsQueues;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
+
+pub(crate) use storage::Storage;
 
 /// Short, because a single node has no other candidate.
 const ELECTION: Duration = Duration::from_millis(300);
@@ -71,16 +75,14 @@ struct Server {
 }
 
 impl Embedded {
-    /// Starts both servers on `dir/metadata` and `dir/objects`. They serve requests when it returns.
+    /// Starts both servers. They serve requests when it returns.
     ///
     /// # Errors
     /// A server cannot start, or other machines can reach the address and no access rule or token is set.
-    pub(crate) async fn start(dir: &Path, options: FrontendOptions) -> Result<Self> {
-        let objects = dir.join("objects");
-        std::fs::create_dir_all(&objects).with_context(|| format!("cannot create {}", objects.display()))?;
-        let url = ObjectStoreUrl::Folder(objects.canonicalize()?);
-        let store = carnax_object_store::open(&url, &ObjectStoreSettings::default()).await?;
-        let mut settings = node_settings(dir, &url);
+    pub(crate) async fn start(storage: Storage, options: FrontendOptions) -> Result<Self> {
+        let mut settings = storage.node_settings();
+        settings.heartbeat = ELECTION / 5;
+        settings.election = ELECTION;
         settings.skip_entry.clone_from(&options.skip_entry);
         settings.read_admin_token(options.admin_token.clone())?;
         ensure!(
@@ -93,8 +95,9 @@ impl Embedded {
             options.identity.is_none() || settings.admin_token.is_some(),
             "--identity needs an administrator who grants permissions: set {ADMIN_TOKEN_VARIABLE} to a new token (carnax_<id>_<secret>)"
         );
-        let (node, node_http) = start_node(settings, &store).await?;
-        let (frontend, kafka) = start_frontend(options, node.address, url, store).await?;
+        storage.check().await?;
+        let (node, node_http) = start_node(settings, &storage.store).await?;
+        let (frontend, kafka) = start_frontend(options, node.address, storage).await?;
         let mut embedded = Self { kafka, frontend, node };
         embedded.wait_until_ready(node_http).await?;
         Ok(embedded)
@@ -147,14 +150,6 @@ impl Embedded {
     }
 }
 
-fn node_settings(dir: &Path, url: &ObjectStoreUrl) -> carnax_metadata_node::Settings {
-    carnax_metadata_node::Settings {
-        heartbeat: ELECTION / 5,
-        election: ELECTION,
-        ..carnax_metadata_node::Settings::local(dir.join("metadata"), url.clone())
-    }
-}
-
 async fn start_node(
     settings: carnax_metadata_node::Settings,
     store: &Arc<dyn ObjectStore>,
@@ -182,10 +177,9 @@ async fn start_node(
 async fn start_frontend(
     options: FrontendOptions,
     node: SocketAddr,
-    url: ObjectStoreUrl,
-    object_store: Arc<dyn ObjectStore>,
+    storage: Storage,
 ) -> Result<(Server, Option<SocketAddr>)> {
-    let mut settings = carnax_frontend::Settings::new(vec![node.to_string()], url);
+    let mut settings = carnax_frontend::Settings::new(vec![node.to_string()], storage.url);
     settings.listen = options.listen;
     settings.kafka.kafka_listen = options.kafka.kafka_listen;
     settings.kafka.kafka_advertise = options.kafka.kafka_advertise;
@@ -196,13 +190,13 @@ async fn start_frontend(
     settings.https = options.https;
     settings.mirrors = options.mirrors;
     settings.tls.plaintext_between_machines = options.plaintext_between_machines;
-    settings.memory.cache_bytes = Some(CACHE_BYTES);
+    settings.memory.cache_bytes = (!storage.is_separate).then_some(CACHE_BYTES);
     settings.fit_server();
     let components = carnax_frontend::Components {
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(SystemEntropy),
         network: Arc::new(TcpNetwork),
-        object_store,
+        object_store: storage.store,
         queues: Arc::new(SqsQueues::default()),
     };
     let (sender, address) = oneshot::channel();

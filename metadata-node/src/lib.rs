@@ -40,4 +40,5 @@ pub use run::{Listening, RunError, run};
 pub use startup::bootstrap::BootstrapError;
 pub use startup::components::Components;
 pub use startup::identity::{Disk, IdentityError, MemoryNodeDisk, Space};
+pub use startup::pairing::Pairing;
 pub use tasks::backup::{BackupMode, BackupSettings, VaultError};

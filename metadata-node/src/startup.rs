@@ -4,3 +4,4 @@ pub(crate) mod bootstrap;
 pub(crate) mod components;
 pub(crate) mod identity;
 pub(crate) mod join;
+pub(crate) mod pairing;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use carnax::{Client, ConsumedRecord, Offset, PartitionIndex, Record, Start};
 use clap::Args;
 
-use crate::embedded::{Embedded, FrontendOptions};
+use crate::embedded::{Embedded, FrontendOptions, Storage};
 
 /// Flights that departed from New York in January 2013.
 const SAMPLE: &str = include_str!("../../samples/flights.ndjson");
@@ -35,7 +35,7 @@ impl Demo {
     pub(crate) async fn run(self) -> Result<()> {
         let temporary = tempfile::tempdir().context("cannot create a temporary folder")?;
         let dir = self.dir.unwrap_or_else(|| temporary.path().to_owned());
-        let embedded = Embedded::start(&dir, FrontendOptions::loopback()).await?;
+        let embedded = Embedded::start(Storage::in_folder(&dir).await?, FrontendOptions::loopback()).await?;
         let url = format!("http://{}", embedded.address());
         print(&format!("started    metadata node and frontend on {url}, data in {}", dir.display()));
         let client = Client::builder().endpoints([url]).build()?;

@@ -1,16 +1,18 @@
 //! `carnax dev`: a metadata node and a frontend in one process.
 
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use carnax_frontend::{AccessRule, CorsSettings, HttpsSettings, KafkaSettings, MirrorSettings};
 use carnax_metadata_node::ADMIN_TOKEN_VARIABLE;
+use carnax_object_store::ObjectStoreUrl;
 use carnax_platform::telemetry::LogSettings;
 use clap::Args;
 
-use crate::embedded::{Embedded, FrontendOptions};
+use crate::embedded::{Embedded, FrontendOptions, Storage};
 use crate::interrupt::interrupted;
+use crate::object_store::S3Options;
 use crate::options::DEFAULT_ENDPOINT;
 use crate::output::message;
 
@@ -23,6 +25,18 @@ pub(crate) struct Dev {
     /// Store the metadata log and the objects in this folder
     #[arg(long, value_name = "DIR", default_value = "data")]
     dir: PathBuf,
+
+    /// Store the objects and a backup of the metadata log here instead: s3://bucket/prefix, gs://…, az://… or file:///dir
+    // It ignores CARNAX_OBJECT_STORE, which names a production cluster in the shell of an operator.
+    #[arg(long, value_name = "URL")]
+    object_store: Option<ObjectStoreUrl>,
+
+    #[command(flatten)]
+    s3: S3Options,
+
+    /// Restore a lost folder from the backup in --object-store; a server on the former folder stops permanently
+    #[arg(long, requires = "object_store")]
+    restore: bool,
 
     /// Serve HTTP on this address
     #[arg(long, env = "CARNAX_LISTEN", value_name = "HOST:PORT", default_value = "127.0.0.1:8080")]
@@ -68,6 +82,8 @@ pub(crate) struct Dev {
 impl Dev {
     /// Runs until a signal arrives or a server fails.
     pub(crate) async fn run(self) -> Result<()> {
+        let storage = Box::pin(self.open_storage()).await?;
+        let advertised = self.kafka_advertise.clone();
         let scheme = if self.https.https_cert.is_some() { "https" } else { "http" };
         let options = FrontendOptions {
             listen: self.listen,
@@ -86,15 +102,21 @@ impl Dev {
             skip_entry: self.skip_entry,
             admin_token: std::env::var(ADMIN_TOKEN_VARIABLE).ok(),
         };
-        let mut embedded = Embedded::start(&self.dir, options).await?;
-        let url = format!("{scheme}://{}", embedded.address());
-        let kafka = embedded.kafka_address();
+        let mut embedded = Embedded::start(storage, options).await?;
+        let url = format!("{scheme}://{}", reachable(embedded.address()));
+        let kafka =
+            embedded.kafka_address().map(|address| advertised.unwrap_or(reachable(address).to_string()));
         print_endpoint(&url);
         if self.log.json {
             let kafka = kafka.map(tracing::field::display);
             tracing::info!(endpoint = url, kafka, console = format!("{url}/console"), dir = %self.dir.display(), "ready");
         } else {
-            message(&greeting(&url, kafka, &self.dir));
+            let dir = self.dir.display();
+            let stored = match &self.object_store {
+                Some(store) => format!("its records in {store}, and its metadata in {dir}"),
+                None => format!("its data in {dir}"),
+            };
+            message(&greeting(&url, kafka, &stored));
         }
         tokio::select! {
             error = embedded.failure() => return Err(error),
@@ -107,6 +129,32 @@ impl Dev {
         }
         embedded.stop().await
     }
+
+    async fn open_storage(&self) -> Result<Storage> {
+        let Some(url) = &self.object_store else { return Storage::in_folder(&self.dir).await };
+        let storage = Storage::in_bucket(&self.dir, url.clone(), self.s3.open(url).await?);
+        if self.restore {
+            self.tell("restoring the folder; this waits up to 30 s for a former server");
+            match storage.restore().await? {
+                Some(restored) => self.tell(format!("{restored:#}").trim_end()),
+                None => self.tell("nothing to restore: the folder belongs to the cluster in this bucket"),
+            }
+        }
+        Ok(storage)
+    }
+
+    fn tell(&self, text: &str) {
+        if self.log.json { tracing::info!("{text}") } else { message(text) }
+    }
+}
+
+/// An address at which this machine reaches a listener.
+fn reachable(address: SocketAddr) -> SocketAddr {
+    match address {
+        _ if !address.ip().is_unspecified() => address,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, address.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, address.port()).into(),
+    }
 }
 
 #[expect(clippy::print_stdout, reason = "the line can be copied, or evaluated by a shell")]
@@ -114,7 +162,7 @@ fn print_endpoint(url: &str) {
     println!("export CARNAX_ENDPOINT={url}");
 }
 
-fn greeting(url: &str, kafka: Option<SocketAddr>, dir: &Path) -> String {
+fn greeting(url: &str, kafka: Option<String>, stored: &str) -> String {
     let export =
         if url == DEFAULT_ENDPOINT { String::new() } else { format!("  export CARNAX_ENDPOINT={url}\n") };
     let kafka = match kafka {
@@ -122,7 +170,7 @@ fn greeting(url: &str, kafka: Option<SocketAddr>, dir: &Path) -> String {
         None => format!("off, because {KAFKA_ADDRESS} is in use; choose another address with --kafka-listen"),
     };
     format!(
-        "Carnax is running and stores its data in {}.
+        "Carnax is running and stores {stored}.
 Console: {url}/console
 Kafka clients: {kafka}
 
@@ -137,7 +185,6 @@ Or with curl:
   curl {url}/v1/topics/greetings/records -H 'content-type: application/json' -d '{{\"records\":[{{\"value\":\"hello\"}}]}}'
   curl '{url}/v1/topics/greetings/partitions/0/records?at=earliest'
 
-Press Ctrl-C to stop.",
-        dir.display()
+Press Ctrl-C to stop."
     )
 }

@@ -16,9 +16,14 @@ struct Server {
 
 impl Server {
     fn start(dir: &Path, variables: &[(&str, &Path)]) -> Self {
+        Self::start_with(dir, &[], variables)
+    }
+
+    fn start_with(dir: &Path, options: &[&str], variables: &[(&str, &Path)]) -> Self {
         let mut process = Command::new(env!("CARGO_BIN_EXE_carnax"))
             .args(["dev", "--listen", "127.0.0.1:0", "--dir"])
             .arg(dir)
+            .args(options)
             .envs(variables.iter().copied())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -55,6 +60,41 @@ impl Drop for Server {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+#[test]
+fn a_development_server_uses_only_its_own_bucket_and_restores_a_lost_folder() {
+    let folder = tempfile::tempdir().expect("temporary folder");
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let [bucket, empty] = ["bucket", "empty"].map(|name| format!("file://{}", path(name)));
+    let start = |dir: &str, options: &[&str]| Server::start_with(path(dir).as_ref(), options, &[]);
+    let assert_refused = |dir: &str, options: &[&str], reason: &str| {
+        let output = carnax(&[&["dev", "--listen", "127.0.0.1:0", "--dir", &path(dir)], options].concat());
+        assert!(!output.status.success() && text(&output.stderr).contains(reason), "{reason}: {output:?}");
+    };
+    let restore = ["--object-store", &bucket, "--restore"];
+    let own = &restore[..2];
+    std::fs::write(path("lines"), "a\nb\n").expect("writable");
+    start("other", &[]).stop();
+
+    let mut server = start("first", own);
+    assert_refused("other", own, "belongs to another cluster");
+    assert_refused("other", &restore, "belongs to another cluster");
+    assert_refused("second", own, "with --restore");
+    assert_refused("second", &["--object-store", &empty, "--restore"], "no cluster to restore");
+    server.run(&["topic", "create", "t", "--partitions", "1"]);
+    server.run(&["produce", "t", "--file", &path("lines")]);
+    server.stop();
+    assert_refused("first", &[], "whose records are not in");
+    assert_refused("first", &["--object-store", &empty], "whose records are not in");
+
+    for (report, records) in [("restored incarnation 1", "a\nb\n"), ("nothing to restore", "a\nb\na\nb\n")] {
+        let mut server = start("second", &restore);
+        assert_eq!(server.run(&["consume", "t"]), records);
+        server.run(&["produce", "t", "--file", &path("lines")]);
+        assert!(server.stop().contains(report), "{report}");
+    }
+    assert_refused("first", own, "belongs to another cluster");
 }
 
 #[test]

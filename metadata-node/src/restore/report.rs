@@ -174,6 +174,7 @@ pub struct SkippedOffsets {
     pub tail_records: u64,
 }
 
+/// The alternate form, `{:#}`, omits the instructions for starting the nodes.
 impl fmt::Display for Restored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let restored = if self.dry_run { "would restore" } else { "restored" };
@@ -232,6 +233,9 @@ impl fmt::Display for Restored {
         }
         if self.dry_run {
             return write!(f, "dry run: nothing was changed");
+        }
+        if f.alternate() {
+            return Ok(());
         }
         write!(
             f,

@@ -9,6 +9,9 @@ use carnax_platform::clock::{Clock, SystemClock};
 use carnax_platform::quantity;
 use clap::Args;
 
+const OFFSET_MARGIN: u32 = 10_000;
+const SETTLE_MS: u64 = 15_000;
+
 /// The settings of `carnax-metadata-node restore`.
 #[derive(Debug, Clone, Args)]
 pub struct RestoreSettings {
@@ -38,12 +41,12 @@ pub struct RestoreSettings {
 
     /// Minimum number of offsets to skip in each partition, in addition to those of the objects written after the end
     /// of the archive.
-    #[arg(long, default_value_t = 10_000, value_name = "OFFSETS")]
+    #[arg(long, default_value_t = OFFSET_MARGIN, value_name = "OFFSETS")]
     pub offset_margin: u32,
 
     /// Time to wait after the former cluster is fenced off, in milliseconds. Use at least the --backup-interval-ms of the former
     /// cluster, because its leader stops only at its next write to the archive. Use 0 if none of its nodes is running.
-    #[arg(long, default_value_t = 15_000, value_name = "MS", value_parser = carnax_platform::quantity::whole_millis::<u64>)]
+    #[arg(long, default_value_t = SETTLE_MS, value_name = "MS", value_parser = carnax_platform::quantity::whole_millis::<u64>)]
     pub settle_ms: u64,
 
     /// Delete the objects with records that were written after the end of the archive, instead of keeping them.
@@ -85,6 +88,21 @@ pub struct CopyOptions {
 }
 
 impl RestoreSettings {
+    /// The defaults of the command.
+    pub fn new(object_store: ObjectStoreUrl, dir: PathBuf, node_listen: String) -> Self {
+        Self {
+            object_store,
+            s3_path_style: false,
+            dir,
+            node_listen,
+            node_advertise: None,
+            voters: None,
+            offset_margin: OFFSET_MARGIN,
+            settle_ms: SETTLE_MS,
+            discard_tail: false,
+        }
+    }
+
     pub(super) fn address(&self) -> &str {
         self.node_advertise.as_deref().unwrap_or(&self.node_listen)
     }

@@ -148,6 +148,10 @@ impl Disk {
         Ok(disk)
     }
 
+    pub(crate) fn has_id(&self, id: &str) -> bool {
+        matches!(self.read(DISK), Ok(Some(DiskDocument { disk, .. })) if disk == id)
+    }
+
     /// The free space; none if the disk does not report it.
     pub(crate) async fn space(&self) -> io::Result<Option<Space>> {
         match self {

@@ -38,12 +38,12 @@ use carnax_metadata_state::archive::ArchivedEntry;
 use carnax_metadata_state::{Command, InlineMark, LogCut, answer};
 use carnax_platform::entropy::Entropy;
 use carnax_platform::log_repeated;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use off::BackupOff;
 pub use settings::{BackupMode, BackupSettings};
-use settings::{POLL_INTERVAL, RETRY_PAUSE_MIN};
+use settings::{LAST_WRITE_TIMEOUT, POLL_INTERVAL, RETRY_PAUSE_MIN};
 use snapshot::PART_BYTES;
 pub use vault::VaultError;
 pub(crate) use vault::{Vault, get_small, list_each};
@@ -139,9 +139,17 @@ impl Backup {
     /// Runs until `shutdown`, or until the bucket shows that this cluster is outdated, which it returns.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) -> Option<BootstrapError> {
         tokio::select! {
-            () = shutdown.cancelled() => None,
-            superseded = self.write_periodically() => Some(superseded),
+            () = shutdown.cancelled() => {}
+            superseded = self.write_periodically() => return Some(superseded),
         }
+        self.next_write = Instant::now();
+        if self.settings.at_shutdown
+            && let Some(progress) = self.due()
+            && !matches!(timeout(LAST_WRITE_TIMEOUT, Box::pin(self.write(progress))).await, Ok(Ok(())))
+        {
+            tracing::warn!("failed to complete the backup before stopping");
+        }
+        None
     }
 
     async fn write_periodically(&mut self) -> BootstrapError {

@@ -6,6 +6,8 @@ use clap::{Args, ValueEnum};
 
 /// How often a leader checks whether a write is due.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time for the write at a shutdown.
+pub(super) const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum pause after a failure.
 pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 
@@ -39,6 +41,10 @@ pub struct BackupSettings {
         value_name = "BYTES"
     )]
     pub backup_snapshot_bytes: u64,
+
+    /// Whether the leader completes the archive when it stops. In a cluster of several nodes, its successor does.
+    #[arg(skip)]
+    pub at_shutdown: bool,
 }
 
 /// Whether the cluster has a backup.
@@ -58,6 +64,7 @@ impl BackupSettings {
             backup_interval_ms: 10_000,
             backup_bytes: 4 * 1024 * 1024,
             backup_snapshot_bytes: 64 * 1024 * 1024,
+            at_shutdown: false,
         }
     }
 
