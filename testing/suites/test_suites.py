@@ -90,6 +90,12 @@ def test_sdks(case: str) -> None:
     run("testing/sdks/run.sh", case)
 
 
+def test_aws_profiles() -> None:
+    """Signs requests with the profiles of `aws sso login` and `aws login`."""
+    need_programs("openssl")
+    run("testing/sdks/profiles.py", PROGRAMS)
+
+
 @cases("--seed 1", "--old-servers", long=["--seed 2 3 4 5 6 7 --rounds 2"])
 def test_jobs(case: str) -> None:
     """Drives the workers of all SDKs through deployments, cancellations, stalls, signals and kills, and accounts for each job."""
