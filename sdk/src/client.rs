@@ -19,7 +19,7 @@ use crate::error::{BuildError, RequestError};
 use crate::retry::{AttemptListener, FirstContact, Operation, RetryingTransport};
 use crate::route::RouteCache;
 use crate::transport::{
-    ApiRequest, ApiResponse, Authorization, Endpoint, Endpoints, PooledConnector, Tls, Transport,
+    ApiRequest, ApiResponse, Authorization, Endpoint, Endpoints, PooledConnector, Proxies, Tls, Transport,
 };
 
 pub use crate::retry::RetrySettings;
@@ -152,6 +152,7 @@ pub struct ClientBuilder {
     token_file: Option<PathBuf>,
     sign: Sign,
     connector: Arc<dyn Connector>,
+    proxies: Proxies,
     ca_certificates: Option<Vec<u8>>,
     connect_timeout: Duration,
     request_timeout: Duration,
@@ -174,6 +175,7 @@ impl Default for ClientBuilder {
             token_file: None,
             sign: Sign::default(),
             connector: Arc::new(TcpConnector),
+            proxies: Proxies::from_env(),
             ca_certificates: None,
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(30),
@@ -303,10 +305,14 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the component that opens connections (default: [`TcpConnector`]).
+    /// Sets the component that opens connections. The client then uses no proxy for its endpoints.
+    ///
+    /// The default is [`TcpConnector`] with the proxies in `HTTPS_PROXY`, `HTTP_PROXY` and `ALL_PROXY`, except for this
+    /// machine and the hosts in `NO_PROXY`.
     #[must_use]
     pub fn connector(mut self, connector: impl Connector) -> Self {
         self.connector = Arc::new(connector);
+        self.proxies = Proxies::default();
         self
     }
 
@@ -337,10 +343,11 @@ impl ClientBuilder {
         if endpoints.is_empty() {
             return Err(BuildError::NoEndpoint);
         }
-        let needs_tls = self.ca_certificates.is_some() || endpoints.iter().any(Endpoint::is_https);
+        let needs_tls = self.ca_certificates.is_some()
+            || endpoints.iter().any(|endpoint| self.proxies.needs_tls(&endpoint.base()));
         let tls = if needs_tls { Some(Tls::new(self.ca_certificates.as_deref())?) } else { None };
         let endpoints = Endpoints::new(endpoints, self.endpoint_cooldown);
-        let connector = PooledConnector::new(self.connector, tls, self.connect_timeout);
+        let connector = PooledConnector::new(self.connector, self.proxies, tls, self.connect_timeout);
         let token = self.token.map(|token| Authorization::new(&token, self.token_file)).transpose()?;
         let transport = RetryingTransport {
             transport: Transport::new(endpoints, connector, token, self.sign),

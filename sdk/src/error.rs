@@ -43,8 +43,9 @@ pub enum RequestError {
         /// The cause.
         source: SharedError,
     },
-    /// The connection was lost before the response was complete. The request may have taken effect.
-    #[error("connection to {endpoint} lost before the response was complete")]
+    /// The connection was lost before the response was complete, or a gateway responded instead of a cluster that has
+    /// responded before. The source is then an [`Answer`](Self::Answer). The request may have taken effect.
+    #[error("{}", describe_loss(endpoint, source))]
     Lost {
         /// The endpoint.
         endpoint: String,
@@ -197,9 +198,17 @@ impl RequestError {
     }
 }
 
-/// Whether a proxy uses this status for an unavailable server.
-fn is_proxy_failure(status: u16) -> bool {
-    matches!(status, 502..=504)
+/// Whether a proxy uses this status for a temporary failure. Web servers answer an unknown method with 501.
+pub(crate) fn is_proxy_failure(status: u16) -> bool {
+    matches!(status, 408 | 500 | 502..)
+}
+
+fn describe_loss(endpoint: &str, source: &SharedError) -> String {
+    if source.is::<RequestError>() {
+        format!("a gateway at {endpoint} responded instead of Carnax")
+    } else {
+        format!("connection to {endpoint} lost before the response was complete")
+    }
 }
 
 /// The endpoint is an `http` URL of an HTTPS server, or the reverse. Retries do not help.

@@ -7,12 +7,14 @@ mod connector;
 mod endpoint;
 mod failure;
 mod pool;
+mod proxy;
 mod request;
 mod signer;
 mod tls;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +30,7 @@ pub(crate) use authorization::Authorization;
 pub use connector::{Connection, Connector, TcpConnector};
 pub(crate) use endpoint::{Endpoint, Endpoints};
 pub(crate) use pool::PooledConnector;
+pub(crate) use proxy::Proxies;
 pub(crate) use request::{ApiRequest, ApiResponse, header_value, parse, percent_encoded};
 pub use signer::Sign;
 use signer::{Signer, Unsigned};
@@ -38,10 +41,12 @@ const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The connections of a client.
 pub(crate) struct Transport {
     client: Client<PooledConnector, Full<Bytes>>,
+    proxies: Proxies,
     endpoints: Endpoints,
     authorization: Option<Authorization>,
     /// One for each endpoint.
     signers: Vec<Signer>,
+    has_succeeded: AtomicBool,
 }
 
 impl Transport {
@@ -51,13 +56,14 @@ impl Transport {
         authorization: Option<Authorization>,
         sign: Sign,
     ) -> Self {
+        let proxies = connector.proxies.clone();
         let client = Client::builder(TokioExecutor::new())
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_CONNECTION_TIMEOUT)
             .build(connector);
         let signers = endpoints.all().iter().map(|endpoint| Signer::new(endpoint, sign)).collect();
-        Self { client, endpoints, authorization, signers }
+        Self { client, proxies, endpoints, authorization, signers, has_succeeded: AtomicBool::new(false) }
     }
 
     pub(crate) fn endpoints(&self) -> &Endpoints {
@@ -98,7 +104,11 @@ impl Transport {
         } else if let Some(error) = signer.refusal(&response, unsigned.as_deref()) {
             return Err(error);
         }
-        if response.status.is_success() { Ok(response) } else { Err(response.into_error()) }
+        if !response.is_success() {
+            return Err(response.into_error(request));
+        }
+        self.has_succeeded.store(true, Ordering::Relaxed);
+        Ok(response)
     }
 
     async fn exchange(
@@ -117,6 +127,8 @@ impl Transport {
         }
         let mut http_request = builder.body(request.body.clone()).map_err(RequestError::invalid)?;
         let unsigned = signer.sign(&mut http_request).await?;
+        // The proxy removes its credentials, so they must not be signed.
+        self.proxies.authorize(&mut http_request);
         let response = self.client.request(http_request.map(Full::new)).await;
         let response = response.map_err(|error| failure::request_error(endpoint, error))?;
         let (head, body) = response.into_parts();
@@ -128,6 +140,7 @@ impl Transport {
             status: head.status,
             headers: head.headers,
             body: body.to_bytes(),
+            follows_success: self.has_succeeded.load(Ordering::Relaxed),
         };
         Ok((response, unsigned))
     }

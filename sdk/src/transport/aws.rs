@@ -24,6 +24,7 @@ use tokio::sync::OnceCell;
 
 use super::connector::TcpConnector;
 use super::pool::PooledConnector;
+use super::proxy::Proxies;
 use super::tls::Tls;
 
 /// Credentials are replaced this long before they expire.
@@ -139,10 +140,13 @@ impl HttpConnector for Sender {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
         let Self { connect_timeout, timeout } = *self;
         HttpConnectorFuture::new(async move {
-            let tls = request.uri().starts_with("https:").then(|| Tls::new(None)).transpose();
+            let mut request =
+                request.try_into_http1x().map_err(|error| ConnectorError::user(error.into()))?;
+            let proxies = Proxies::from_env();
+            proxies.authorize(&mut request);
+            let tls = proxies.needs_tls(request.uri()).then(|| Tls::new(None)).transpose();
             let tls = tls.map_err(|error| ConnectorError::user(error.into()))?;
-            let request = request.try_into_http1x().map_err(|error| ConnectorError::user(error.into()))?;
-            let connector = PooledConnector::new(Arc::new(TcpConnector), tls, connect_timeout);
+            let connector = PooledConnector::new(Arc::new(TcpConnector), proxies, tls, connect_timeout);
             let client: Client<_, SdkBody> = Client::builder(TokioExecutor::new()).build(connector);
             let response = tokio::time::timeout(connect_timeout + timeout, client.request(request))
                 .await

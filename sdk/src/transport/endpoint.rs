@@ -21,10 +21,13 @@ impl Endpoint {
         format!("{}{path}", self.base)
     }
 
+    pub(crate) fn base(&self) -> Uri {
+        self.base.parse().unwrap_or_default()
+    }
+
     /// In lower case.
     pub(crate) fn host(&self) -> String {
-        let uri = self.base.parse::<Uri>().unwrap_or_default();
-        uri.host().unwrap_or_default().to_ascii_lowercase()
+        self.base().host().unwrap_or_default().to_ascii_lowercase()
     }
 
     pub(crate) fn is_https(&self) -> bool {

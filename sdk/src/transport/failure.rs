@@ -33,7 +33,7 @@ fn wrong_scheme(endpoint: &Endpoint, error: &legacy::Error) -> Option<WrongSchem
 }
 
 /// The error of the connector, without the layers of the HTTP client around it.
-fn connection_error(error: &(dyn Error + 'static)) -> io::Error {
+pub(super) fn connection_error(error: &(dyn Error + 'static)) -> io::Error {
     let mut cause = error;
     loop {
         if let Some(io) = cause.downcast_ref::<io::Error>() {

@@ -2,16 +2,17 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use carnax_core::error_code::{ErrorCode, SideEffects};
-use carnax_core::http::content_type;
+use carnax_core::http::{content_type, header};
 use carnax_core::problem::{Facts, Problem, ProblemDocument};
 use http::header::{ACCEPT, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
-use crate::error::RequestError;
+use crate::error::{RequestError, is_proxy_failure};
 
 const DOCUMENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Characters of an unexpected response that an error quotes.
@@ -59,6 +60,8 @@ pub(crate) struct ApiResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
+    /// Whether an earlier request of the client has succeeded.
+    pub(super) follows_success: bool,
 }
 
 impl ApiResponse {
@@ -66,17 +69,41 @@ impl ApiResponse {
         serde_json::from_slice(&self.body).map_err(|error| self.unexpected(error))
     }
 
-    /// The error for a response that does not follow the API.
+    /// The error for a response that does not follow the API. If it is not from a frontend, it suggests a wrong address
+    /// until a request has succeeded, and is a temporary failure of a gateway afterwards.
     pub(crate) fn unexpected(&self, reason: impl fmt::Display) -> RequestError {
-        RequestError::Answer {
+        let error = RequestError::Answer {
             endpoint: self.endpoint.clone(),
             status: self.status.as_u16(),
             reason: reason.to_string(),
+        };
+        if !self.follows_success || self.has_request_id() || error.retryable() || error.is_too_large() {
+            return error;
         }
+        RequestError::Lost { endpoint: self.endpoint.clone(), source: Arc::new(error) }
     }
 
-    /// The error that a response with an error status describes.
-    pub(super) fn into_error(self) -> RequestError {
+    /// Gateways also send their pages for maintenance or logins with status 200. Some add this type to a response
+    /// that has none.
+    pub(super) fn is_success(&self) -> bool {
+        let is_html =
+            self.headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
+        self.status.is_success() && (!is_html || self.body.is_empty() || self.has_request_id())
+    }
+
+    /// Frontends add it to their responses, but a gateway may remove it.
+    fn has_request_id(&self) -> bool {
+        self.headers.contains_key(header::REQUEST_ID)
+    }
+
+    fn foreign_error(&self) -> RequestError {
+        let is_temporary = self.follows_success || is_proxy_failure(self.status.as_u16());
+        let advice = if is_temporary { "" } else { ", check the endpoint" };
+        self.unexpected(format_args!("not from Carnax{advice}: {}", quoted(&self.body)))
+    }
+
+    /// The error that an unsuccessful response describes.
+    pub(super) fn into_error(self, request: &ApiRequest) -> RequestError {
         if let Some(location) = self.headers.get(LOCATION).filter(|_| self.status.is_redirection()) {
             let location = quoted(location.as_bytes());
             return self.unexpected(format_args!(
@@ -91,10 +118,8 @@ impl ApiResponse {
                 ProblemDocument::from_problem(&Problem::new(ErrorCode::TooManyRequests, detail), None)
             }
             Err(_) => match serde_json::from_slice::<RegistryError>(&self.body) {
-                Ok(error) => error.into_document(self.status),
-                Err(_) => {
-                    return self.unexpected(format_args!("not a problem document: {}", quoted(&self.body)));
-                }
+                Ok(error) if !request.path.starts_with("/v1/") => error.into_document(self.status),
+                _ => return self.foreign_error(),
             },
         };
         let header = self.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());

@@ -161,6 +161,28 @@ async fn unexpected_responses_of_a_proxy_are_errors() {
 }
 
 #[tokio::test]
+async fn after_a_success_a_foreign_page_is_temporary_and_has_unknown_effects() {
+    let log = Log::new(1);
+    let server = Server::start(move |received| {
+        let page = http::Response::builder().status(404).body("<html>".into()).unwrap();
+        std::future::ready(if received.method == "GET" {
+            log.serve(&received)
+        } else {
+            Reply::Response(page)
+        })
+    })
+    .await;
+    let admin = client(&server).admin();
+    admin.topic_details("t").await.unwrap();
+    // Deleting a topic is not idempotent.
+    let error = in_time(admin.delete_topic("t")).await.unwrap_err();
+    assert_eq!((error.retryable(), error.side_effects()), (true, SideEffects::Possible));
+    assert_eq!(server.received_with(&http::Method::DELETE).len(), 1);
+    let text = format!("{:#}", anyhow::Error::new(error));
+    assert!(text.contains("responded instead of Carnax") && text.contains("status 404"), "{text}");
+}
+
+#[tokio::test]
 async fn a_request_that_a_gateway_throttles_is_repeated() {
     let calls = AtomicUsize::new(0);
     let server = Server::start(move |_| {
