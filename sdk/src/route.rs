@@ -1,6 +1,7 @@
 //! The properties of topics that appends depend on.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::sync::{Mutex, PoisonError};
 
 use carnax_core::id::TopicId;
@@ -15,6 +16,10 @@ pub(crate) struct Route {
     pub(crate) partition_count: u32,
     pub(crate) batch_bytes_max: usize,
     pub(crate) can_schedule: bool,
+    /// How many concurrent requests of a producer the frontend keeps in order. Only Lambda functions state a limit.
+    pub(crate) in_flight_max: Option<NonZeroUsize>,
+    /// The size of the batches in a request, if the frontend states a limit.
+    pub(crate) append_bytes_max: Option<NonZeroUsize>,
 }
 
 /// Routes can be outdated. Requests therefore carry the topic id and the partition count, so that the server can reject

@@ -1,4 +1,4 @@
-"""Compares the Lambda functions of two builds, which take turns: the wait of a follower, and a cold start with one append.
+"""Compares the Lambda functions of two builds, which take turns: a follower's wait, a cold start, and a producer's repeated requests.
 
 Each build has a cluster of its own, whose store answers after 30 ms. Requests go to a function URL with buffered responses and an access token.
 """
@@ -12,6 +12,7 @@ import statistics
 import time
 from collections.abc import Callable
 
+import repeats
 import templates
 from harness.waiting import wait_for
 from lambda_cluster import LambdaCluster
@@ -20,6 +21,7 @@ RECORDS = "/v1/topics/events/records"
 STORE_LATENCY_MS = 30
 # The follower then waits in the function.
 FOLLOWER_LEAD_SECONDS = 1
+LOADS = [repeats.Load("steady", 3_000, 100, 0.005), repeats.Load("bulk", 200, 100_000, 0)]
 
 
 def append(cluster: LambdaCluster, value: str) -> int:
@@ -58,6 +60,8 @@ def follower_wait(cluster: LambdaCluster) -> float:
 
 
 def compare(title: str, measure: Callable[[LambdaCluster], float], clusters: list[LambdaCluster], rounds: int) -> None:
+    if not rounds:
+        return
     times: list[list[float]] = [[] for _ in clusters]
     for number in range(rounds):
         for index in [0, 1] if number % 2 else [1, 0]:
@@ -70,13 +74,23 @@ def compare(title: str, measure: Callable[[LambdaCluster], float], clusters: lis
     print(f"\nnew minus old: median {statistics.median(differences):+.1f} ms; new is slower in {slower} of {rounds} rounds", flush=True)
 
 
+def compare_producers(clusters: list[LambdaCluster], rounds: int) -> None:
+    print(f"\n| producer, {rounds} rounds | load | requests | repeated | MB sent | seconds |\n|---|---|--:|--:|--:|--:|")
+    for load in LOADS:
+        counts = [[repeats.produce(cluster, load) for cluster in clusters] for _ in range(rounds)]
+        for cluster, runs in zip(clusters, zip(*counts, strict=True), strict=False):
+            requests, repeated, sent, seconds = map(sum, zip(*runs, strict=True))
+            print(f"| {cluster.programs} | {load.name} | {requests} | {repeated / requests:.1%} | {sent / 1e6:.1f} | {seconds:.1f} |", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("old", type=pathlib.Path, help="folder with carnax-lambda and carnax-metadata-node")
+    parser.add_argument("old", type=pathlib.Path, help="folder with carnax, carnax-lambda and carnax-metadata-node")
     parser.add_argument("new", type=pathlib.Path, help="the same, of the other build")
     parser.add_argument("--store", type=pathlib.Path, help="the current carnax-s3-test-server (default: the one in NEW)")
     parser.add_argument("--cold-starts", type=int, default=100)
     parser.add_argument("--follows", type=int, default=5, help="each takes 30 s with version 0.4.0")
+    parser.add_argument("--producers", type=int, default=3, help="rounds of each load")
     arguments = parser.parse_args()
     store, deployment = arguments.store or arguments.new / "carnax-s3-test-server", templates.render()
     with contextlib.ExitStack() as stack:
@@ -90,6 +104,7 @@ def main() -> None:
         print(f"{os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}")
         compare("cold start with one append", cold_start, clusters, arguments.cold_starts)
         compare("from an append to a follower", follower_wait, clusters, arguments.follows)
+        compare_producers(clusters, arguments.producers)
 
 
 if __name__ == "__main__":

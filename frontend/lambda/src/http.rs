@@ -11,7 +11,7 @@ use carnax_frontend::{Deadline, Peer, ResponseLimit};
 use futures::StreamExt;
 use http::header::CONTENT_TYPE;
 use http::uri::PathAndQuery;
-use http::{HeaderValue, Method, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use lambda_http::request::RequestContext;
 use lambda_http::{Request, RequestExt};
@@ -107,12 +107,13 @@ async fn handle(
     };
     let deadlines = environment.deadlines(end);
     let method = request.method().clone();
+    let gateway = Gateway::of(&request);
     let mut request = for_router(request, deadlines.work);
     if let Some(limit) = limit {
         request.extensions_mut().insert(limit);
     }
     let routed = invocation.router().oneshot(request);
-    let response = match tokio::time::timeout_at(deadlines.response, routed).await {
+    let mut response = match tokio::time::timeout_at(deadlines.response, routed).await {
         Ok(Ok(response)) => response,
         Ok(Err(never)) => match never {},
         Err(_) => {
@@ -121,7 +122,15 @@ async fn handle(
             problem_response(&timed_out(&method)).map(Body::from)
         }
     };
+    advise_producers(response.headers_mut(), gateway);
     (Some(invocation), response)
+}
+
+/// Concurrent requests of a producer reach separate environments, which cannot restore their order: one that overtakes
+/// another is uploaded, refused and sent again. Batches in a request have the same limit as those in a response.
+fn advise_producers(headers: &mut HeaderMap, gateway: Gateway) {
+    headers.insert("carnax-max-in-flight", HeaderValue::from_static("1"));
+    headers.insert("carnax-max-append-bytes", HeaderValue::from(gateway.records.batch_bytes));
 }
 
 /// Converts a request for the router: removes the stage of an API Gateway from the path, and sets the IAM caller and the

@@ -1,9 +1,11 @@
 //! Route lookups for producers and atomic appends.
 
+use std::num::NonZeroUsize;
+
 use carnax_core::http::TopicResponse;
 use carnax_core::limits;
 use carnax_core::topic::{TopicConfig, TopicName};
-use http::Method;
+use http::{HeaderMap, Method};
 use serde::Deserialize;
 
 use super::topic_request;
@@ -40,7 +42,8 @@ impl Client {
     /// Requests the current route of a topic and caches it.
     pub(crate) async fn refresh_route(&self, topic: &TopicName) -> Result<Route, RequestError> {
         let request = topic_request(Method::GET, topic.as_str(), "")?;
-        let Described { description, can_schedule } = self.admin().send(&request, true).await?.json()?;
+        let response = self.admin().send(&request, true).await?;
+        let Described { description, can_schedule } = response.json()?;
         if description.partitions == 0 {
             return Err(RequestError::invalid("topic has no partitions"));
         }
@@ -53,8 +56,14 @@ impl Client {
             topic_id: description.topic_id,
             partition_count: description.partitions,
             batch_bytes_max: usize::try_from(config.max_message_bytes).unwrap_or(limits::BATCH_BYTES_DEFAULT),
+            in_flight_max: limit(&response.headers, "carnax-max-in-flight"),
+            append_bytes_max: limit(&response.headers, "carnax-max-append-bytes"),
         };
         self.routes().insert(topic.clone(), route);
         Ok(route)
     }
+}
+
+fn limit(headers: &HeaderMap, name: &str) -> Option<NonZeroUsize> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
 }

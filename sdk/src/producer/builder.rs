@@ -40,6 +40,7 @@ pub struct ProducerBuilder {
     settings: Settings,
     idempotent: bool,
     producer_id: Option<String>,
+    max_in_flight: Option<usize>,
     max_in_flight_per_partition: Option<usize>,
 }
 
@@ -66,6 +67,7 @@ impl Client {
             settings,
             idempotent: true,
             producer_id: None,
+            max_in_flight: None,
             max_in_flight_per_partition: None,
         }
     }
@@ -87,7 +89,8 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets the size of all batches in a request, before compression (default and maximum 8 MiB).
+    /// Sets the size of all batches in a request, before compression (default and maximum 8 MiB). A Lambda frontend
+    /// lowers the maximum.
     #[must_use]
     pub fn request_bytes(mut self, bytes: usize) -> Self {
         self.settings.request_bytes = bytes.min(REQUEST_BYTES_MAX);
@@ -128,10 +131,10 @@ impl ProducerBuilder {
     }
 
     /// Sets the number of requests in flight (default 5, at least 1). With idempotence, the maximum is 8, the number of
-    /// replies that the cluster keeps.
+    /// replies that the cluster keeps, and the default for a Lambda frontend is 1.
     #[must_use]
     pub fn max_in_flight(mut self, requests: usize) -> Self {
-        self.settings.max_in_flight = requests.max(1);
+        self.max_in_flight = Some(requests.max(1));
         self
     }
 
@@ -202,6 +205,12 @@ impl ProducerBuilder {
         let topic: TopicName = parse(&self.topic)?;
         let route = Box::pin(self.client.refresh_route(&topic)).await?;
         let mut settings = self.settings;
+        if let Some(bytes) = route.append_bytes_max {
+            // The rest is for the headers of the batches.
+            settings.request_bytes = settings.request_bytes.min(bytes.get() / 8 * 7);
+        }
+        let in_order = route.in_flight_max.filter(|_| self.idempotent).map_or(usize::MAX, usize::from);
+        settings.max_in_flight = self.max_in_flight.unwrap_or(settings.max_in_flight.min(in_order));
         let default_per_partition = if self.idempotent { settings.max_in_flight } else { 1 };
         settings.max_in_flight_per_partition =
             self.max_in_flight_per_partition.unwrap_or(default_per_partition);
