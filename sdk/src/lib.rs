@@ -81,3 +81,9 @@ pub use self::{
     producer::Producer, queue::Queue, record::Record, topic::Topic,
 };
 pub use root_names::*;
+
+/// Compiles the examples of the README and the manual.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+#[doc = include_str!("../../docs/log/rust.md")]
+struct Manual;
