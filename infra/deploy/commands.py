@@ -5,6 +5,7 @@ import fcntl
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -41,15 +42,20 @@ def need(program: str, advice: str) -> None:
 
 def run(*arguments: str | Path, environment: Mapping[str, str] | None = None, folder: Path | None = None, shown: bool = False) -> str:
     """Returns the output of a program, unless it is shown. Only a shown program can read from the terminal."""
-    stdin = None if shown else subprocess.DEVNULL
-    with subprocess.Popen(
-        arguments, env=environment, cwd=folder, stdin=stdin, stdout=None if shown else subprocess.PIPE, stderr=None if shown else subprocess.PIPE
-    ) as process:
+    stdin, pipe = (None, None) if shown else (subprocess.DEVNULL, subprocess.PIPE)
+    # Terraform saves its state after one signal, and aborts after two. A terminal signals the whole group, but a CI system may signal only this
+    # process. Without a terminal, the program therefore gets a group of its own, and exactly one signal from here.
+    is_apart = shown and not os.isatty(0)
+    with subprocess.Popen(arguments, env=environment, cwd=folder, stdin=stdin, stdout=pipe, stderr=pipe, start_new_session=is_apart) as process:
         try:
             output, errors = process.communicate()
         except KeyboardInterrupt:
-            # The program has got the signal too. Terraform needs time to save its state.
-            process.communicate()
+            if is_apart and process.poll() is None:
+                os.killpg(process.pid, signal.SIGINT)
+            # The lock must outlast the program, also after further signals.
+            while process.poll() is None:
+                with contextlib.suppress(KeyboardInterrupt):
+                    process.communicate()
             raise
     if process.returncode != 0:
         name = " ".join([Path(arguments[0]).name, *map(str, arguments[1:4])])

@@ -178,7 +178,8 @@ class OnAws(Target):
             upgrade.replace_nodes(nodes, self.command_line(programs, outputs), self)
         step("applying the Terraform modules")
         if needs_permission := upgrade.replaces_public_permission(plan):
-            self.apply_plan(self.terraform.plan(upgrade.ONLY_PUBLIC_PERMISSION), plan)
+            # Terraform cannot show a plan that omits instances in the format of an older provider.
+            self.apply_plan(self.terraform.plan(upgrade.ONLY_PUBLIC_PERMISSION, upgrade.ONLY_NODES), plan)
         self.apply_plan(self.terraform.plan() if needs_bucket or nodes or needs_permission else plan, plan)
         return self.state_bucket.state().outputs()
 

@@ -12,15 +12,15 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import declarations
-from commands import CommandLine, Failure
+from commands import CommandLine, Failure, step
 from manifest import Manifest
 from record import Record
 
 
 def rehearse(program: Path, manifest: Manifest, environment: Mapping[str, str]) -> None:
     check_credentials(program, environment)
-    # Internal topics exist only in the real cluster.
-    if any(name.startswith("__") for name in manifest.all_topics()):
+    if internal := [name for name in manifest.all_topics() if name.startswith("__")]:
+        step(f"warning: declarations not checked before the apply: only the real cluster has the topic {internal[0]}")
         return
 
     # The real cluster may allow more partitions.

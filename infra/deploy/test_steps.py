@@ -113,6 +113,13 @@ class Steps(unittest.TestCase):
         self.assertTrue((self.folder / "saved").exists())
         self.assertIn("waiting for Terraform to save its state", self.progress.getvalue())
 
+    def test_a_signal_for_the_command_alone_reaches_terraform_once(self) -> None:
+        self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+        self.script("terraform", "trap 'echo signal >>events' INT; sleep 1; (kill -INT $PPID; sleep 60); echo saved >>events")
+        with mock.patch("os.isatty", return_value=False), self.assertRaises(KeyboardInterrupt):
+            self.target.terraform.apply_plan()
+        self.assertEqual((self.folder / "events").read_text().split(), ["signal", "saved"])
+
 
 if __name__ == "__main__":
     unittest.main()
