@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import itertools
 import os
 import pathlib
 import unittest.mock
@@ -168,6 +169,8 @@ class KeyTest(DevCase):
         self.assertEqual((values(self.topic.key("a")), faults), ([1], []))
 
     def test_a_call_with_an_unknown_outcome_can_be_repeated(self) -> None:
+        # The second response ends the retries.
+        statuses = itertools.cycle([500, 413])
         for is_stored, failure in [(True, "gateway"), (False, "gateway"), (True, "interrupt")]:
 
             async def fail(request: httpx.Request, send: Send, is_stored: bool = is_stored, failure: str = failure) -> httpx.Response:
@@ -177,7 +180,7 @@ class KeyTest(DevCase):
                     await send()
                 if failure == "interrupt":
                     raise KeyboardInterrupt
-                return httpx.Response(500)
+                return httpx.Response(next(statuses))
 
             async def refuse(request: httpx.Request, send: Send) -> httpx.Response:
                 return httpx.Response(413)

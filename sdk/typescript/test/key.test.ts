@@ -202,11 +202,13 @@ test('a call with an unknown outcome can be repeated', OPTIONS, async () => {
   const { topic, intercept, appendOtherKey } = await fixture('unknown');
   for (const fault of ['stored', 'lost', 'aborted']) {
     const [key, stop] = [topic.key(fault), new AbortController()];
+    let attempts = 0;
     intercept(async ({ method }, send) => {
       if (method === 'GET') return send();
       if (fault !== 'lost') await (await send()).text();
       if (fault === 'aborted') stop.abort();
-      return new Response('', { status: 500 });
+      // The second response ends the retries.
+      return new Response('', { status: ++attempts === 1 ? 500 : 413 });
     });
     await assert.rejects(key.appendIfUnchanged({ value: 1 }, undefined, { signal: stop.signal }));
     intercept(() => Promise.resolve(new Response('', { status: 413 })));
