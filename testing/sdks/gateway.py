@@ -3,6 +3,8 @@
 It uses no library of AWS, so that it is independent of all clients.
 """
 
+import collections
+import contextlib
 import datetime
 import hashlib
 import hmac
@@ -10,9 +12,10 @@ import http.client
 import http.server
 import json
 import re
+import sys
 import threading
 import urllib.parse
-from typing import NamedTuple, Self
+from typing import Any, NamedTuple, Self
 
 from harness.waiting import DEADLINE_SECONDS
 
@@ -26,8 +29,20 @@ class Signed(NamedTuple):
     target: str
 
 
+class Page(NamedTuple):
+    """A response of the gateway itself."""
+
+    status: int
+    body: bytes = b"<html>Try again later</html>"
+    content_type: str = "text/html"
+    is_forwarded: bool = False
+    """Whether the frontend gets the request first."""
+
+
 def credentials(key: str) -> dict[str, str]:
-    return {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": f"secret-of-{key}", "AWS_SESSION_TOKEN": f"session/of+{key}="}
+    """As on AWS, a key that starts with AKIA has no session."""
+    session = "" if key.startswith("AKIA") else f"session/of+{key}="
+    return {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": f"secret-of-{key}", "AWS_SESSION_TOKEN": session}
 
 
 class Gateway(http.server.ThreadingHTTPServer):
@@ -41,6 +56,17 @@ class Gateway(http.server.ThreadingHTTPServer):
         # The numbers of signed requests, and of requests for credentials after the first, that still have to fail.
         self.failures = self.credential_failures = 0
         self.issued = 0
+        # The responses to the next requests whose paths have these endings.
+        self.pages: dict[str, list[Page]] = collections.defaultdict(list)
+
+    def take_page(self, target: str) -> Page | None:
+        path = target.partition("?")[0]
+        return next((pages.pop(0) for ending, pages in self.pages.copy().items() if pages and path.endswith(ending)), None)
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        """Workers are killed during their requests."""
+        if not isinstance(sys.exception(), ConnectionError):
+            super().handle_error(request, client_address)
 
     def __enter__(self) -> Self:
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -73,14 +99,19 @@ class Exchange(http.server.BaseHTTPRequestHandler):
         elif gateway.failures:
             gateway.failures -= 1
             return self.respond(503, b"{}")
-        headers = {name: value for name, value in self.headers.items() if name.lower() not in ("authorization", "host")}
-        connection = http.client.HTTPConnection(gateway.frontend, timeout=DEADLINE_SECONDS)
-        connection.request(self.command, self.path, body, headers)
-        with connection.getresponse() as response:
-            self.respond(response.status, response.read(), response.headers["content-type"])
-        connection.close()
+        page = gateway.take_page(self.path)
+        if page and page.is_forwarded:
+            self.forward(body)
+        self.respond(*(page[:3] if page else self.forward(body)))
 
     do_GET = do_PUT = do_POST = do_DELETE = serve
+
+    def forward(self, body: bytes) -> tuple[int, bytes, str]:
+        headers = {name: value for name, value in self.headers.items() if name.lower() not in ("authorization", "host")}
+        with contextlib.closing(http.client.HTTPConnection(self.server.frontend, timeout=DEADLINE_SECONDS)) as connection:
+            connection.request(self.command, self.path, body, headers)
+            response = connection.getresponse()
+            return response.status, response.read(), response.headers["content-type"]
 
     def issue_credentials(self) -> None:
         """They expire so soon that a client replaces them at once."""
@@ -99,7 +130,8 @@ class Exchange(http.server.BaseHTTPRequestHandler):
             return None
         key, scope, names, signature = match.groups()
         _, secret, session = credentials(key).values()
-        if self.headers["x-amz-security-token"] != session or not {"host", "x-amz-date", "x-amz-security-token"} <= set(names.split(";")):
+        required = {"host", "x-amz-date", *(["x-amz-security-token"] if session else [])}
+        if self.headers["x-amz-security-token"] != (session or None) or not required <= set(names.split(";")):
             return None
         parameters = sorted((encoded(name), encoded(value)) for name, value in urllib.parse.parse_qsl(query, keep_blank_values=True))
         canonical = [
@@ -123,6 +155,8 @@ class Exchange(http.server.BaseHTTPRequestHandler):
         self.send_header("content-type", content_type)
         self.send_header("content-length", str(len(body)))
         self.send_header("connection", "close")
+        if status == 302:
+            self.send_header("location", "/login")
         self.end_headers()
         self.wfile.write(body)
 

@@ -9,9 +9,12 @@ import time
 import traceback
 from collections.abc import Callable, Sequence
 
+import error_pages
 import examples
 import invocations
+import proxies
 import scenarios
+import signed_curl
 import signing
 from harness.servers import on_folder
 from sdk import Sdk
@@ -22,9 +25,18 @@ LISTS: dict[str, Sequence[Callable[[Sdk], None]]] = {
     "long": scenarios.LONG,
     "released": scenarios.RELEASED,
     "lambda": [examples.the_example_stores_a_result_for_each_job, *invocations.INVOCATIONS, *signing.SIGNING],
+    "gateways": [*error_pages.ERROR_PAGES, *proxies.PROXIES, signed_curl.the_tutorial_signs_with_curl],
     "without-aws": signing.WITHOUT_LIBRARIES,
 }
 CONCURRENT_SCENARIOS = 9
+
+
+def clients_of(scenario: Callable[[Sdk], None]) -> list[str]:
+    if scenario is signed_curl.the_tutorial_signs_with_curl:
+        return ["cli"]
+    if scenario in proxies.PROXIES:
+        return ["rust", "python", "cli"]
+    return ["rust", "typescript", "python", *(["cli"] if scenario in signing.SIGNING else [])]
 
 
 def passes(scenario: Callable[[Sdk], None], sdk: Sdk) -> bool:
@@ -62,7 +74,7 @@ def main() -> None:
             pool.submit(passes, scenario, Sdk(cluster, driver, f"{language}.{scenario.__name__}"))
             for scenario in LISTS[options.list]
             for language, driver in drivers.items()
-            if language in (options.only or drivers) and (language != "cli" or scenario in signing.SIGNING)
+            if language in (options.only or drivers) and language in clients_of(scenario)
         ]
         assert runs, "no scenario is selected"
         assert all(run.result() for run in runs), "a scenario has failed"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the Python package, and runs the scenarios of all SDKs:
-# `testing/sdks/run.sh [package] [python] [streams] [short] [lambda] [released] [previous] [long]`,
+# `testing/sdks/run.sh [package] [python] [streams] [short] [lambda] [gateways] [released] [previous] [long]`,
 # all but the last by default. `released` uses the servers of version 0.3, and `previous` those of the newest release.
 # Needs .ci/install.sh, `cargo test --workspace --no-run` and the build of .ci/typescript.sh.
 set -euo pipefail
@@ -43,11 +43,16 @@ scenarios() {
   "$scratch/wheel/bin/python" testing/sdks/main.py "$1" "$2" "$programs/examples/scenario-driver"
 }
 
+scenarios_with_aws() {
+  local wheels=("$scratch"/*.whl)
+  install_client aws "${wheels[0]}[aws]"
+  "$scratch/aws/bin/python" testing/sdks/main.py "$1" "$programs" "$programs/examples/scenario-driver"
+}
+
 # Signatures and Lambda handlers, and then the packages without the libraries of AWS.
 check_lambda() {
-  local wheels=("$scratch"/*.whl) driver=$programs/examples/scenario-driver
-  install_client aws "${wheels[0]}[aws]"
-  "$scratch/aws/bin/python" testing/sdks/main.py lambda "$programs" "$driver"
+  local driver=$programs/examples/scenario-driver
+  scenarios_with_aws lambda
   cp -R sdk/typescript/{dist,package.json} "$scratch"
   "$scratch/wheel/bin/python" testing/sdks/main.py without-aws "$programs" "$driver" --only python --only typescript --typescript "$scratch/dist"
 }
@@ -62,13 +67,14 @@ on_release() {
 has uv node || { left_out "the scenarios of the SDKs (there is no uv or Node.js)"; exit; }
 uv build --quiet --wheel --out-dir "$scratch" sdk/python
 install_client wheel "$scratch"/*.whl
-(($#)) || set -- package python streams short lambda released previous
+(($#)) || set -- package python streams short lambda gateways released previous
 for part; do
   case $part in
     package) check_package ;;
     python) check_python ;;
     streams) check_streams ;;
     lambda) check_lambda ;;
+    gateways) scenarios_with_aws gateways ;;
     released) on_release released 2b60981 ;;
     previous) on_release short "${RELEASES[-1]}" ;;
     *) scenarios "$part" "$programs" ;;

@@ -9,14 +9,15 @@ import sys
 
 INFRA = pathlib.Path(__file__).resolve().parents[2] / "infra"
 # The settings of this machine that `carnax-deploy` and its programs need.
-INHERITED = ("CARGO_TARGET_DIR", "CARNAX_LOCALSTACK_CACHE", "PIP_", "SSL_CERT_")
+INHERITED = ("CARGO_TARGET_DIR", "CARNAX_LOCALSTACK_CACHE", "PIP_", "SSL_CERT_", "TF_CLI_CONFIG_FILE")
 
 
 def prepare(folder: pathlib.Path, environment: dict[str, str], cleanup: contextlib.ExitStack) -> None:
     subprocess.run([sys.executable, INFRA / "deploy/localstack_host.py"], check=True)
     environment |= {name: value for name, value in os.environ.items() if name.startswith(INHERITED)}
+    # The archive of a release would install LocalStack again, in the empty home folder.
+    environment.setdefault("CARNAX_LOCALSTACK_CACHE", str(INFRA.parent / os.environ.get("CARGO_TARGET_DIR", "target") / "localstack"))
     environment["PATH"] += f":{INFRA}"
-    environment["CARNAX_TERRAFORM_MIRROR"] = subprocess.check_output(INFRA / "scripts/provider-mirror.sh", text=True).strip()
     install_duckdb_extensions(folder)
     # The deployment runs in the background. The pipe also closes if this process is killed.
     remove = ["sh", "-c", "cat; exec carnax-deploy down localstack >/dev/null 2>&1"]
@@ -36,5 +37,5 @@ def install_duckdb_extensions(home: pathlib.Path) -> None:
 
 
 def print_logs(folder: pathlib.Path) -> None:
-    for log in [*folder.glob(".carnax/localstack/*/log"), *folder.glob(".carnax/localstack/localstack/temporary/*.log")]:
+    for log in [*folder.glob(".carnax/localstack-*/*/log"), *folder.glob(".carnax/localstack-*/localstack/temporary/*.log")]:
         print(f"--- {log.relative_to(folder)}", *log.read_text(errors="replace").splitlines()[-20:], sep="\n")

@@ -1,6 +1,7 @@
 """Follows tutorials as a reader would: `main.py FOLDER_OF_CARNAX docs/tutorials/*.md`.
 
-Each one runs in an empty folder, which is kept after a failure. Only its ports are replaced, by free ones. page.py describes the steps.
+Each one runs in an empty folder, which is kept after a failure. Only its ports are replaced, by free ones, and Cargo by cargo.py.
+page.py describes the steps.
 """
 
 import contextlib
@@ -15,6 +16,7 @@ import sys
 import tempfile
 import urllib.request
 
+import cargo
 import deployment
 from harness.browser import Browser
 from harness.process import Process
@@ -28,7 +30,7 @@ DEPLOY_SECONDS = 900
 
 class Reader:
     def __init__(self, programs: pathlib.Path, folder: pathlib.Path, cleanup: contextlib.ExitStack) -> None:
-        self.folder, self.cleanup = folder, cleanup
+        self.programs, self.folder, self.cleanup = programs, folder, cleanup
         self.ports = free_ports([HTTP, KAFKA, WEB, DRIVER, LOCALSTACK])
         self.browser: Browser | None = None
         self.environment = {
@@ -40,11 +42,19 @@ class Reader:
             "CARNAX_API_PORT": str(self.ports[HTTP]),
             "CARNAX_LOCALSTACK_PORT": str(self.ports[LOCALSTACK]),
             "CARNAX_BIN_DIR": str(programs),
+            "AWS_EC2_METADATA_DISABLED": "true",
+            "CHECKPOINT_DISABLE": "1",
         }
+        # The archive of a release must find its programs by itself.
+        if (programs / "carnax-deploy").exists():
+            del self.environment["CARNAX_BIN_DIR"]
 
     def follow(self, page: str) -> None:
         if "$ carnax-deploy" in page:
             deployment.prepare(self.folder, self.environment, self.cleanup)
+        if "$ cargo " in page and not cargo.can_build(self.programs):
+            print("no Rust libraries beside the programs, omitting the optional section", flush=True)
+            page = re.sub(r"^## Optional: .*?(?=^## )", "", page, flags=re.DOTALL | re.MULTILINE)
         for step in parse(re.sub(rf"\b({HTTP}|{KAFKA}|{WEB}|{LOCALSTACK})\b", lambda port: str(self.ports[port[0]]), page)):
             match step:
                 case File(name, text):
@@ -54,6 +64,8 @@ class Reader:
                     wait_for_url(f"{self.environment['CARNAX_ENDPOINT']}/readyz")
                     if f"--port {self.ports[WEB]}" in command:
                         wait_for(command, lambda: socket.create_connection(("127.0.0.1", self.ports[WEB])), STEP_SECONDS).close()
+                case Command(command) if command.startswith("cargo "):
+                    cargo.build(command, self.folder, self.programs)
                 case Command():
                     self.run(step)
                 case View():
@@ -70,6 +82,8 @@ class Reader:
         # Each command has its own shell, so variables are passed on in the environment.
         if assignment := re.fullmatch(r"(\w+)='([^']*)'", step.command):
             self.environment[assignment[1]] = assignment[2]
+        if step.command.startswith("export "):
+            self.environment |= dict(word.split("=", 1) for word in shlex.split(step.command)[1:])
         seconds = DEPLOY_SECONDS if step.command.startswith("carnax-deploy") else STEP_SECONDS
         shell = ["timeout", str(seconds), "bash", "-o", "pipefail", "-c", f"exec 2>&1; {step.command}"]
         result = subprocess.run(shell, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
