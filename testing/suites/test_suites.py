@@ -27,7 +27,7 @@ def test_localstack() -> None:
     run("infra/deploy/test_steps.py")
     run("infra/deploy/test_refusals.py")
     need_modules(*QUERY_ENGINES)
-    need_programs("curl", "terraform")
+    need_programs("chromedriver", "curl", "terraform")
     run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md")
 
 

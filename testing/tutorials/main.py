@@ -18,6 +18,7 @@ import urllib.request
 
 import cargo
 import deployment
+import function_url
 from harness.browser import Browser
 from harness.process import Process
 from harness.waiting import wait_for
@@ -66,6 +67,9 @@ class Reader:
                         wait_for(command, lambda: socket.create_connection(("127.0.0.1", self.ports[WEB])), STEP_SECONDS).close()
                 case Command(command) if command.startswith("cargo "):
                     cargo.build(command, self.folder, self.programs)
+                case Command("carnax-deploy down localstack"):
+                    function_url.check(self.environment, self.open_browser())
+                    self.run(step)
                 case Command():
                     self.run(step)
                 case View():
@@ -92,12 +96,15 @@ class Reader:
         output = re.sub(r"^retrying for up to .*\n", "", result.stdout, flags=re.MULTILINE)
         assert result.returncode == 0 and matches(step.output, output), failure
 
-    def view(self, step: View) -> None:
+    def open_browser(self) -> Browser:
         if self.browser is None:
             self.start(f"chromedriver --port={self.ports[DRIVER]}")
             self.browser = Browser(self.ports[DRIVER], self.folder / "profile")
             self.cleanup.callback(self.browser.close)
-        browser = self.browser
+        return self.browser
+
+    def view(self, step: View) -> None:
+        browser = self.open_browser()
         if step.url:
             wait_for_url(step.url)
             browser.open(step.url)
