@@ -140,7 +140,7 @@ class Workspace:
         for name in ("first", "second"):
             with zipfile.ZipFile(self.root / f"{name}.zip", "w") as package:
                 package.writestr("bootstrap", name)
-        self.terraform("init")
+        self.initialize()
 
     def use_current(self) -> None:
         for file in self.folder.glob("*/*/*.tf"):
@@ -148,6 +148,14 @@ class Workspace:
                 file.unlink()
         for part in ("modules", "environments"):
             shutil.copytree(INFRA / part, self.folder / part, dirs_exist_ok=True, ignore=shutil.ignore_patterns(".*", "*.tfstate*", "*.tfvars*"))
+        self.initialize()
+
+    def initialize(self) -> None:
+        """Omits the alarms: the provider calls CloudWatch in CBOR, which moto lacks. The tests on LocalStack have them."""
+        for file in list(self.folder.glob("modules/*/*.tf")):
+            if alarms := re.findall(r'^(resource "aws_cloudwatch_metric_alarm" .*)\n +(count|for_each)', file.read_text(), re.MULTILINE):
+                blocks = [f"{head}\n{argument} = {0 if argument == 'count' else {}}\n}}\n" for head, argument in alarms]
+                file.with_name(f"{file.stem}_override.tf").write_text("".join(blocks))
         self.terraform("init", "-upgrade")
 
     def default_network(self) -> Json:
@@ -194,9 +202,6 @@ def check_release(workspace: Workspace) -> None:
     workspace.use_release()
     workspace.plan({})
     workspace.terraform("apply", "plan")
-    stopping = workspace.plan({"metadata_instance_type": "m7g.large"}, "-refresh=false")
-    expected = [NODE.format(node) for node in (2, 3) if changes_of(stopping)[NODE.format(node)]["actions"] != ["no-op"]]
-    assert unsafe_changes(stopping) == expected, "the script and the plan disagree on the stopped nodes"
 
     workspace.use_current()
     upgrade = workspace.plan({"carnax_version": "0"})
@@ -204,6 +209,8 @@ def check_release(workspace: Workspace) -> None:
         assert "delete" not in change["actions"] or address == OLD_PERMISSION, f"the upgrade deletes {address}"
         assert ".aws_instance." not in address or change["actions"] == ["no-op"], f"the upgrade changes {address}"
     assert warnings_of(upgrade) == {"nodes_are_current"}, warnings_of(upgrade)
+    # Converts the state. Otherwise a plan with targets cannot be shown, because the other resources have the schemas of the old provider.
+    workspace.terraform("apply", "-refresh-only", "-auto-approve")
     first_step = changes_of(workspace.plan({}, f"-target={NEW_PERMISSION}"))
     assert NEW_PERMISSION in first_step and OLD_PERMISSION not in first_step, "the public URL would refuse requests during the upgrade"
 
@@ -216,6 +223,11 @@ def check_release(workspace: Workspace) -> None:
     assert not warnings_of(settled), warnings_of(settled)
     # All values are known now, also those with ids and ARNs.
     assert not (violations := check_plan.check(settled).violations), violations
+
+    # Only templates before version 0.5 plan this.
+    for node in (1, 2):
+        changes_of(settled)[NODE.format(node)]["after"]["instance_type"] = "m7g.large"
+    assert unsafe_changes(settled) == [NODE.format(2)], "the script would stop another node"
 
 
 def check_order_of_removal(workspace: Workspace) -> None:
