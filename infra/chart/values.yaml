@@ -14,7 +14,7 @@ objectStore:
 
 image:
   # No image is published yet: set the registry to which you have pushed `carnax`.
-  registry: ghcr.io/carnax
+  registry: registry.invalid
   # Default: the version of the chart.
   tag: ""
   pullPolicy: IfNotPresent

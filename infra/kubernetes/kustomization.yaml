@@ -12,8 +12,8 @@ resources:
 # replicas: [{ name: metadata, count: 0 }]
 # No image is published yet: enter the name under which you have pushed it.
 images:
-  - { name: carnax-metadata-node, newName: ghcr.io/carnax/carnax }
-  - { name: carnax-frontend, newName: ghcr.io/carnax/carnax }
+  - { name: carnax-metadata-node, newName: registry.invalid/carnax }
+  - { name: carnax-frontend, newName: registry.invalid/carnax }
 configMapGenerator:
   # Settings of all servers. A change restarts them, one after the other.
   - name: carnax

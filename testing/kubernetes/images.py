@@ -7,7 +7,7 @@ import tempfile
 
 from shell import run
 
-REGISTRY = "ghcr.io/carnax"
+REGISTRY = "registry.invalid"
 SERVERS = ("carnax-frontend", "carnax-metadata-node")
 SANDBOX = "localhost/sandbox:1"
 

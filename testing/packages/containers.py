@@ -74,14 +74,16 @@ def check_image(debian: str) -> None:
     run(f"kcat -P -b 127.0.0.1:9092 -t flights -l {FLIGHTS}")
     run("podman rm --force dev")
 
-    # The records stay in the volume, and a token closes the server.
+    # The records stay in the volume. A token closes the server, also for later starts without it.
     token = "carnax_ops_" + "1f" * 32
-    run(start.replace(" run ", f" run --env CARNAX_ADMIN_TOKEN={token} "))
-    wait_until_ready()
-    assert status("/v1/topics") == "401"
-    assert sorted(run(f"CARNAX_TOKEN={token} ./carnax consume flights").splitlines()) == sorted(Path(FLIGHTS).read_text().splitlines())
+    for options in (f"--env CARNAX_ADMIN_TOKEN={token}", ""):
+        run(start.replace(" run ", f" run {options} "))
+        wait_until_ready()
+        assert status("/v1/topics") == "401"
+        assert sorted(run(f"CARNAX_TOKEN={token} ./carnax consume flights").splitlines()) == sorted(Path(FLIGHTS).read_text().splitlines())
+        run("podman rm --force dev")
     assert "CARNAX_" not in run("podman run --rm --entrypoint env carnax:local"), "the defaults of dev reach other programs"
-    run("podman rm --force dev && podman volume rm carnax && podman untag carnax:local")
+    run("podman volume rm carnax && podman untag carnax:local")
 
 
 def check_compose() -> None:
