@@ -14,6 +14,7 @@ mod frontend {
     mod cluster;
     mod connections;
     mod console;
+    mod dry_runs;
     mod fetching;
     mod groups;
     mod guarantees;

@@ -12,10 +12,10 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, USER_AGENT};
 use serde_json::{Map, Value};
 
 use super::{confluent, iceberg, parameters};
-use crate::body::read_document_bytes;
+use crate::body::{discard_body, read_document_bytes};
 
 /// The route, its action, and the fields of the body or query that are recorded. No field may contain a secret or a part
-/// of a record. Dry runs are not recorded.
+/// of a record. Dry runs are not recorded. A route without fields gets no body.
 type Row = (&'static str, &'static str, &'static [&'static str]);
 
 const CHANGES: &[Row] = &[
@@ -44,7 +44,7 @@ const CHANGES: &[Row] = &[
     ("post /v1/queues/{queue}/discard", "queue.discard", &["ids"]),
     ("delete /v1/tables/{topic}", "table.drop", &[]),
     ("post /v1/tables/{topic}/rebuild", "table.rebuild", &[]),
-    ("post /v1/tables/{topic}/repair", "table.repair", &["step", "allow_empty"]),
+    ("post /v1/tables/{topic}/repair", "table.repair", &["step", "allow_empty", "max_removed"]),
     ("post /v1/tables/{topic}/rewrite", "table.rewrite", &[]),
     ("post /v1/tables/{topic}/skip-damaged", "table.skip", &[]),
     ("put /v1/mirrors/{mirror}", "mirror.put", &["topics", "exclude", "groups", "forward", "acls"]),
@@ -113,6 +113,8 @@ impl Action {
             parts.headers.remove(CONTENT_ENCODING);
             parts.headers.remove(CONTENT_LENGTH);
             (body, memory) = (Body::from(bytes), Some(permit));
+        } else {
+            discard_body(services, std::mem::take(&mut body), &parts.headers).await?;
         }
         let request = Request::from_parts(parts, body);
         let sets_password = action == "user.alter" && values.get("password").is_some_and(Value::is_string);

@@ -11,15 +11,16 @@ use carnax_core::request_hash::RequestHasher;
 use carnax_frontend_base::access::memory::reserve_more;
 use carnax_frontend_services::Services;
 use http::HeaderMap;
+use http_body::Body as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::body_buffer::{collect, too_large};
 use super::content_coding::ContentCoding;
-use super::parameters;
 use super::request_memory::{keep_until_response, outdated_caller};
+use super::{dry_run, parameters};
 
 /// Maximum size of a body that does not contain records.
-const DOCUMENT_BYTES_MAX: u64 = 1024 * 1024;
+pub(crate) const DOCUMENT_BYTES_MAX: u64 = 1024 * 1024;
 /// Total memory for all such bodies.
 pub const DOCUMENT_MEMORY_BYTES: u64 = 32 * DOCUMENT_BYTES_MAX;
 /// Memory of a parsed value in such a body, besides its text.
@@ -112,6 +113,21 @@ pub(super) async fn read_document_bytes(
     read_body(body, headers, DOCUMENT_BYTES_MAX, services, &services.document_memory, 1, None).await
 }
 
+/// Reads the body of a route that needs none.
+///
+/// # Errors
+/// As [`read_body`], and `invalid_value` if it asks for a dry run.
+pub(crate) async fn discard_body(
+    services: &Services,
+    body: Body,
+    headers: &HeaderMap,
+) -> Result<(), Problem> {
+    if body.is_end_stream() {
+        return Ok(());
+    }
+    dry_run::check_text(&read_document_bytes(services, body, headers).await?.0)
+}
+
 /// As [`read_document`], for handlers that wait for long and must release the memory before.
 pub(crate) async fn read_document_with_memory<T: serde::de::DeserializeOwned>(
     services: &Services,
@@ -129,20 +145,46 @@ pub(crate) async fn read_document_of<T: serde::de::DeserializeOwned>(
     bytes_max: u64,
     media_types: &[&str],
 ) -> Result<(T, OwnedSemaphorePermit), Problem> {
+    let (document, memory) = read_object(services, body, headers, bytes_max, media_types).await?;
+    Ok((super::units::parse_document(&document)?, memory))
+}
+
+/// As [`read_document_of`], for a type that ignores unknown fields.
+pub(crate) async fn read_lenient_document<T: serde::de::DeserializeOwned>(
+    services: &Services,
+    body: Body,
+    headers: &HeaderMap,
+    bytes_max: u64,
+    media_types: &[&str],
+) -> Result<(T, OwnedSemaphorePermit), Problem> {
+    let (document, memory) = read_object(services, body, headers, bytes_max, media_types).await?;
+    dry_run::check_document(&document)?;
+    Ok((super::units::parse_document(&document)?, memory))
+}
+
+/// Reads the text of a JSON object, and reserves the memory to parse it.
+async fn read_object(
+    services: &Services,
+    body: Body,
+    headers: &HeaderMap,
+    bytes_max: u64,
+    media_types: &[&str],
+) -> Result<(Bytes, OwnedSemaphorePermit), Problem> {
     let (bytes, mut memory) =
         read_body(body, headers, bytes_max, services, &services.document_memory, 1, None).await?;
     let media_type = parameters::media_type(headers, http::header::CONTENT_TYPE);
     if !bytes.is_empty() && !media_types.contains(&media_type.as_str()) {
         return Err(unsupported_media_type(&media_type, media_types));
     }
-    let document = if bytes.is_empty() { b"{}".as_slice() } else { &bytes };
+    let length = bytes.len();
+    let document = if bytes.is_empty() { Bytes::from_static(b"{}") } else { bytes };
     // serde would accept an array as the fields in order.
     if document.trim_ascii_start().first() != Some(&b'{') {
         return Err(Problem::new(ErrorCode::Malformed, "invalid request body: expected a JSON object"));
     }
     let values = document.iter().filter(|byte| matches!(byte, b',' | b':')).count();
-    reserve_more(&mut memory, bytes.len() + values * VALUE_MEMORY_BYTES, DOCUMENT_MEMORY_BYTES)?;
-    Ok((super::units::parse_document(document)?, memory))
+    reserve_more(&mut memory, length + values * VALUE_MEMORY_BYTES, DOCUMENT_MEMORY_BYTES)?;
+    Ok((document, memory))
 }
 
 pub(crate) fn unsupported_media_type(actual: &str, supported: &[&str]) -> Problem {

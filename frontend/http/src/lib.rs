@@ -11,6 +11,7 @@ mod body_buffer;
 mod confluent;
 mod content_coding;
 mod cors;
+mod dry_run;
 mod handlers;
 mod iceberg;
 mod openapi;

@@ -39,7 +39,7 @@ use super::handlers::{
     producers, queues, registry, tables, tokens, topic_records, topics, transactions, usage, wakeups,
 };
 use super::problem::{self, Failure};
-use super::{confluent, iceberg, openapi, parameters, request_memory};
+use super::{confluent, dry_run, iceberg, openapi, parameters, request_memory};
 
 /// The routes that explain an outage of the metadata nodes, and therefore answer during one.
 const DIAGNOSIS_PATHS: [&str; 2] = ["/metrics", "/v1/cluster"];
@@ -308,6 +308,7 @@ async fn guard(
     next: Next,
 ) -> Result<Response, Failure> {
     let path = path.ok_or_else(|| Problem::new(ErrorCode::Malformed, "path is not valid UTF-8"))?;
+    dry_run::check_query(request.method(), request.uri())?;
     if permission == Public {
         return Ok(next.run(request).await);
     }

@@ -17,7 +17,7 @@ const OTHER: &str = "other";
 const LOAD_TABLE: &str = "/iceberg/v1/namespaces/{namespace}/tables/{topic}";
 
 /// Returns the path and body of a request with the topic and the group `flights-1`.
-fn request(route: &Route) -> (String, &'static str) {
+pub fn request(route: &Route) -> (String, &'static str) {
     let values = [
         ("{topic}", "flights-1"),
         ("{group}", "flights-1"),

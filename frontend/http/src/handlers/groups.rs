@@ -30,7 +30,7 @@ use carnax_rpc::{
 use http::{HeaderMap, Uri};
 use serde::Deserialize;
 
-use crate::body::read_document;
+use crate::body::{discard_body, read_document};
 use crate::parameters;
 use crate::problem::Failure;
 use released::ReadableNames;
@@ -130,7 +130,10 @@ pub(crate) async fn leave(
     State(services): State<Arc<Services>>,
     Path((group, member)): Path<(String, String)>,
     uri: Uri,
+    headers: HeaderMap,
+    body: Body,
 ) -> Result<Json<LeftGroupResponse>, Failure> {
+    discard_body(&services, body, &headers).await?;
     let group = group_name(&services, &group).await?;
     let member = parameters::member(&member)?;
     let LeaveQuery { epoch } = parameters::query(&uri)?;

@@ -22,7 +22,7 @@ use serde::{Deserialize, Deserializer};
 use super::reply::{Error, refused};
 use super::subject::{Subject, Version};
 use crate::api::ApiState;
-use crate::body::read_document_of;
+use crate::body::read_lenient_document;
 use crate::confluent::{Code, REQUEST_MEDIA_TYPES, topic_of};
 use crate::parameters::{self, quoted};
 use crate::request_memory::keep_until_response;
@@ -98,7 +98,7 @@ impl Request {
 
     pub(super) async fn body<T: DeserializeOwned>(&self, body: Body) -> Result<T, Error> {
         let (document, memory) =
-            read_document_of(&self.services, body, &self.headers, BODY_BYTES_MAX, REQUEST_MEDIA_TYPES)
+            read_lenient_document(&self.services, body, &self.headers, BODY_BYTES_MAX, REQUEST_MEDIA_TYPES)
                 .await?;
         keep_until_response(memory);
         Ok(document)

@@ -10,6 +10,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use carnax_core::error_code::ErrorCode;
+use carnax_core::http::content_type;
 use carnax_core::id::TableId;
 use carnax_core::object_key::{parse_table_file, table_folder};
 use carnax_core::problem::Problem;
@@ -22,7 +23,7 @@ use http::HeaderMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::body::read_document;
+use crate::body::{DOCUMENT_BYTES_MAX, read_lenient_document};
 use crate::parameters;
 use crate::problem::Failure;
 
@@ -62,7 +63,8 @@ pub(crate) async fn sign(
     body: Body,
 ) -> Result<Json<Value>, Failure> {
     let topic = parameters::topic(&topic)?;
-    let request: SignRequest = read_document(&services, body, &headers).await?;
+    let (request, _memory): (SignRequest, _) =
+        read_lenient_document(&services, body, &headers, DOCUMENT_BYTES_MAX, &[content_type::JSON]).await?;
     let query = ListTables { prefix: topic.to_string(), after: None, limit: 1 };
     let table = list_tables(&services.client, query).await?.tables.pop().filter(|table| table.topic == topic);
     let read = table.and_then(|table| request.read_of(table.id)).ok_or_else(|| {
