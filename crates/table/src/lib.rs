@@ -48,7 +48,7 @@ pub use iceberg::manifest::{data_files, listed_runs};
 pub use iceberg::manifest_list::listed_manifests;
 pub use keyed::{
     Capture, Changes, Copied, Deletes, Deletion, Donor, Event, EventReader, FailedRows, KeyHash, KeyIndex,
-    KeyKind, PartitionState, Positions, RecordId, Refusal, RepairRefusal, Review, RowId, SourceInfo,
+    KeyKind, PartitionState, Positions, RecordId, Refusal, Removal, RepairRefusal, Review, RowId, SourceInfo,
     repair_advice,
 };
 pub use merge::Merge;

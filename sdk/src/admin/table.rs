@@ -100,13 +100,22 @@ pub struct TableRewrite {
 pub enum TableRepairStep {
     /// Notes the end of the topic, and lets a stopped export continue. A snapshot of the source must follow.
     Begin,
-    /// Removes the rows that were not sent since the begin, or else since the start of the last snapshot.
+    /// Removes the rows that were not sent since the begin, or else since the start of the last snapshot. Refuses a large
+    /// share of the table, and any row after a snapshot without a marked start and end.
     Finish {
-        /// Whether it may remove them although no snapshot has sent a row.
+        /// Whether the source tables that have sent no snapshot are empty or dropped.
         allow_empty: bool,
     },
     /// Declares that the rows are right, and ends a repair that has begun.
     Accept,
+    /// As [`Finish`](Self::Finish), with a confirmed number of rows. Frontends of version 0.5 refuse it.
+    #[serde(rename = "finish")]
+    FinishUpTo {
+        /// Whether the source tables that have sent no snapshot are empty or dropped.
+        allow_empty: bool,
+        /// If more rows would be removed, none is.
+        max_removed: u64,
+    },
 }
 
 /// A table after a step of its repair.
@@ -217,8 +226,8 @@ impl Admin {
     /// Takes a step to make a table with `table.mode=cdc` equal to its source. Not repeated if the outcome is unknown.
     ///
     /// # Errors
-    /// `topic_not_found`, `table_not_found`; `conflict` if the table is paused or has another mode, or if its snapshot is
-    /// missing or unfinished; any other [`RequestError`].
+    /// `topic_not_found`, `table_not_found`; `conflict` if the table is paused or has another mode, if its snapshot is
+    /// missing or unfinished, or if the number of removed rows needs a confirmation; any other [`RequestError`].
     pub async fn repair_table(
         &self,
         topic: &str,

@@ -1,5 +1,6 @@
 """The course of a test. All seeds of a database pass each phase together, through one connector."""
 
+import re
 import subprocess
 import time
 from collections.abc import Callable
@@ -101,7 +102,8 @@ class Run:
             seed.prepare_repair()
         in_parallel(lambda seed: self.command(seed, f"carnax table repair {seed.topic} --begin"), chosen)
         self.snapshot(chosen)
-        in_parallel(lambda seed: self.command(seed, f"carnax table repair {seed.topic} --allow-empty"), chosen)
+        counts = {seed: len(seed.rows()) for seed in chosen}
+        in_parallel(lambda seed: self.finish_repair(seed, counts[seed]), chosen)
         for seed in chosen:
             self.judge.note(seed, "repaired with a snapshot")
             seed.note_event()
@@ -110,6 +112,17 @@ class Run:
         for seed in self.seeds:
             self.delete_invalid_values(seed, readings[seed])
         in_parallel(lambda seed: self.recover_failed_values(seed, readings[seed]), self.seeds)
+
+    def finish_repair(self, seed: Seed, source_rows: int) -> None:
+        """Confirms a refused removal only if it leaves as many rows as the source has."""
+        line = f"carnax table repair {seed.topic} --allow-empty"
+        error = self.attempt(seed, line)
+        counts = re.search(r"would remove (\d+) of (\d+) rows", error or "")
+        if counts and int(counts[2]) - int(counts[1]) == source_rows:
+            self.command(seed, f"{line} --max-removed {counts[1]}")
+            self.judge.note(seed, "confirmed the removed rows")
+        elif error is not None:
+            self.judge.fail(seed, "repair", [f"`{line}` failed with {source_rows} rows in the source: {error:.400}"])
 
     def snapshot(self, seeds: list[Seed]) -> None:
         """The connector streams no changes during a blocking snapshot. So once that has begun, the next mark arrives after its end."""
@@ -136,12 +149,16 @@ class Run:
             seed.retyped |= {cause["column"] for cause in failed}
 
     def command(self, seed: Seed, line: str) -> None:
+        if (error := self.attempt(seed, line)) is not None:
+            self.judge.fail(seed, "repair", [f"`{line}` failed: {error:.400}"])
+
+    def attempt(self, seed: Seed, line: str) -> str | None:
+        """Returns the error of a command that fails."""
         cluster = self.deployment.cluster
         variables = {"PATH": str(cluster.programs), "CARNAX_ENDPOINT": f"http://{cluster.frontends[0].http_address}", "CARNAX_TOKEN": TOKEN}
         result = subprocess.run(line, shell=True, env=variables, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_SECONDS)
         seed.history.append(f"-- {line}")
-        if result.returncode != 0:
-            self.judge.fail(seed, "repair", [f"`{line}` failed: {result.stderr:.400}"])
+        return result.stderr if result.returncode != 0 else None
 
     def catch_up(self) -> None:
         """Waits until Carnax has all events."""

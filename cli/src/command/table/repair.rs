@@ -14,9 +14,12 @@ pub(crate) struct Repair {
     /// Start a repair; then let Debezium take a snapshot, and run the command again without this option
     #[arg(long, conflicts_with_all = ["accept", "allow_empty"])]
     begin: bool,
-    /// Also remove the rows of source tables that have sent no snapshot since --begin, because they are empty or dropped
+    /// Declare that the source tables that have sent no snapshot since --begin are empty or dropped
     #[arg(long, conflicts_with = "accept")]
     allow_empty: bool,
+    /// Remove up to this many rows, or else none; needed for over 10 % of the table, and after an incremental snapshot
+    #[arg(long, value_name = "ROWS", conflicts_with_all = ["begin", "accept"])]
+    max_removed: Option<u64>,
     /// Declare that the table equals its source, without changing a row; this also cancels a repair
     #[arg(long)]
     accept: bool,
@@ -26,7 +29,7 @@ pub(crate) struct Repair {
 
 impl Repair {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
-        let Self { topic, begin, allow_empty, accept, confirmation } = self;
+        let Self { topic, begin, allow_empty, max_removed, accept, confirmation } = self;
         if begin {
             let repair = admin.repair_table(&topic, TableRepairStep::Begin).await?;
             out.document(&repair, |_| {
@@ -56,7 +59,11 @@ impl Repair {
                 "remove the rows of table {topic} that the last snapshot has not sent? It must have ended, without a filter"
             ))?;
         }
-        let repair = admin.repair_table(&topic, TableRepairStep::Finish { allow_empty }).await?;
+        let step = match max_removed {
+            Some(max_removed) => TableRepairStep::FinishUpTo { allow_empty, max_removed },
+            None => TableRepairStep::Finish { allow_empty },
+        };
+        let repair = admin.repair_table(&topic, step).await?;
         ensure!(
             repair.running || !repair.uncertain,
             "table {topic} is still uncertain after the removal of {} rows: run `carnax table repair {topic} --begin`, \

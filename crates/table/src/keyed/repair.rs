@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lineage::{Lineage, Loss, Marks, Repair, is_within};
+use super::removal::Removal;
 use super::review::Review;
 use super::shape::Cause;
 use super::snapshot::Snapshot;
@@ -25,6 +26,13 @@ pub enum RepairRefusal {
     NoSnapshot(String),
     #[error("a snapshot is running or was interrupted; wait for its end, or let Debezium take another one")]
     UnfinishedSnapshot,
+    #[error(
+        "it would remove {bound}{removed} of {rows} rows, but {reason}; let Debezium finish a snapshot of all rows, or \
+         count the rows of the source and confirm with --max-removed {removed}",
+        bound = if .removal.is_exact { "" } else { "up to " },
+        removed = .removal.rows
+    )]
+    Unconfirmed { removal: Removal, rows: u64, reason: String },
 }
 
 /// The instruction that makes any table with change data capture equal to its source.
@@ -42,7 +50,8 @@ impl Table {
         })
     }
 
-    /// Returns this table with the [review](Self::review) that removes its stale rows.
+    /// Returns this table with the [review](Self::review) that removes its stale rows. A new one must pass
+    /// [`check_removal`](Self::check_removal).
     ///
     /// # Errors
     ///
@@ -53,13 +62,8 @@ impl Table {
             return Ok(self.clone());
         } else if lineage.has_unfinished_snapshot() {
             return Err(RepairRefusal::UnfinishedSnapshot);
-        } else if let Some(key) = lineage.repair.as_ref().and_then(|repair| repair.waiting.first())
-            && !allows_empty
-        {
-            let name = [key, &lineage.first].into_iter().find(|name| !name.is_empty());
-            return Err(RepairRefusal::NoSnapshot(
-                name.map_or("the source table", String::as_str).to_owned(),
-            ));
+        } else if let Some(names) = lineage.waiting().filter(|_| !allows_empty) {
+            return Err(RepairRefusal::NoSnapshot(names));
         }
         let mut review = Review::new(&lineage, None);
         (review.removes, review.repair) = (true, lineage.repair.map(|repair| repair.mark));

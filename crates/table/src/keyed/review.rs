@@ -69,6 +69,12 @@ impl Review {
         open.chain(&self.repair).any(|mark| run.rows_below(mark) > 0)
     }
 
+    /// An upper bound of the rows that a repair removes from a file, including deleted ones.
+    pub fn removed_rows_max(&self, run: &Run) -> u64 {
+        let marks = self.marks.values().flat_map(|marks| &marks.snapshot).chain(&self.repair);
+        marks.map(|mark| run.rows_below(mark)).sum()
+    }
+
     /// Looks at the current rows of a row group, and returns those to remove.
     ///
     /// # Errors

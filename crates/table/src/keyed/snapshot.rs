@@ -52,6 +52,11 @@ impl Snapshot {
         self.has_several |= matches!(marker, Marker::First | Marker::Middle);
     }
 
+    /// Whether its first and its last row have arrived. The begin of a repair excuses all snapshots that have started.
+    pub(super) fn is_whole(&self) -> bool {
+        (self.has_first || !self.has_several) && self.has_last && !self.is_partial && !self.is_excused
+    }
+
     /// Whether it is running or was interrupted.
     pub(super) fn is_unfinished(&self) -> bool {
         self.has_first && self.has_several && !self.has_last && !self.is_excused

@@ -90,6 +90,10 @@ impl CdcSource {
         self.key.clear();
     }
 
+    pub(super) fn is_keyless(&self) -> bool {
+        self.matches(&[NO_KEY])
+    }
+
     pub(super) fn is_key_field(&self, field: &str) -> bool {
         self.key.iter().any(|(name, _)| json::string(name).is_some_and(|name| name == field))
     }

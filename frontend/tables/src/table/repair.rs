@@ -7,7 +7,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::{LEVEL_0_5, TopicRef};
-use carnax_table::{Change, Doubt, Table};
+use carnax_table::{Change, Doubt, RepairRefusal, Table};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
@@ -20,7 +20,7 @@ use super::upload::Upload;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RepairStep {
     Begin,
-    Finish { allows_empty: bool },
+    Finish { allows_empty: bool, max_removed: Option<u64> },
     Accept,
 }
 
@@ -28,7 +28,7 @@ impl Tables {
     /// Takes a step, and returns the newest version. Workers continue to remove rows where the time ends.
     ///
     /// # Errors
-    /// `conflict` if the table is paused, is stopped or has another mode, or if its snapshot is missing or unfinished;
+    /// `conflict` if the table is paused, is stopped or has another mode, or for a [`RepairRefusal`];
     /// `feature_level_too_low`, and the errors of an export.
     pub fn repair<'a>(
         &'a self,
@@ -54,7 +54,7 @@ impl Tables {
                 );
                 return Err(Problem::new(ErrorCode::Unavailable, detail));
             }
-            Box::pin(self.commit_step(&first, step)).await?;
+            Box::pin(self.commit_step(&first, step, end)).await?;
             tracing::info!(topic = %name, ?step, "repairing table on request");
             if step == RepairStep::Begin {
                 if let Err(problem) = self.catch_up(&first, Some(end)).await {
@@ -68,11 +68,12 @@ impl Tables {
         })
     }
 
-    async fn commit_step(&self, first: &Plan, step: RepairStep) -> Result<(), Problem> {
+    async fn commit_step(&self, first: &Plan, step: RepairStep, end: Instant) -> Result<(), Problem> {
         let topic = first.topic.name.as_str();
         let known = self.metadata(first, first.table.version).await?.change_doubts(topic);
         let is_known =
             |new: &Doubt| known.iter().any(|old| (old.kind, &old.column) == (new.kind, &new.column));
+        let mut checked = None;
         // It takes no turn, because a worker can keep one for longer than a client waits.
         for _ in 0..COMMIT_ATTEMPTS {
             let plan = self.plan_again(first).await?;
@@ -86,13 +87,18 @@ impl Tables {
                         Progress::resumed(&plan),
                     )
                 }
-                RepairStep::Finish { allows_empty } => {
-                    let table = stored.finishing_repair(allows_empty).map_err(|refusal| {
-                        Problem::new(
-                            ErrorCode::Conflict,
-                            format!("table {} not repaired: {refusal}", plan.topic.name),
-                        )
-                    })?;
+                RepairStep::Finish { allows_empty, max_removed } => {
+                    let table = stored.finishing_repair(allows_empty).map_err(|own| refused(topic, &own))?;
+                    // Exports add no rows below the marks, so a check holds while the marks stay.
+                    if let Some(review) = table.review()
+                        && !stored.is_removing_rows()
+                        && checked.as_ref() != Some(review)
+                    {
+                        let removal =
+                            Box::pin(self.count_removal(&plan, &table, review, halfway_to(end))).await?;
+                        table.check_removal(removal, max_removed).map_err(|own| refused(topic, &own))?;
+                        checked = Some(review.clone());
+                    }
                     (table, Progress::unchanged(&plan))
                 }
                 RepairStep::Accept if !stored.change_doubts(topic).iter().all(is_known) => {
@@ -115,11 +121,26 @@ impl Tables {
     }
 
     async fn remove_rows(&self, plan: &Plan, end: Instant) -> Result<(), Problem> {
-        let start = Instant::now();
-        let is_late = || start.elapsed() >= end.saturating_duration_since(start) / 2;
+        let halfway = halfway_to(end);
+        let is_late = || Instant::now() >= halfway;
         let _permit = self.turns.request_exports.acquire().await;
         while Box::pin(self.continue_review(plan, &is_late)).await? && !is_late() {}
         Ok(())
+    }
+}
+
+fn halfway_to(end: Instant) -> Instant {
+    let now = Instant::now();
+    now + end.saturating_duration_since(now) / 2
+}
+
+fn refused(topic: &str, refusal: &RepairRefusal) -> Problem {
+    let problem = Problem::new(ErrorCode::Conflict, format!("table {topic} not repaired: {refusal}"));
+    match refusal {
+        RepairRefusal::Unconfirmed { removal, .. } => {
+            problem.with(|facts| facts.actual = Some(removal.rows.to_string()))
+        }
+        _ => problem,
     }
 }
 

@@ -20,9 +20,12 @@ use crate::problem::Failure;
 #[serde(deny_unknown_fields)]
 pub(crate) struct TableRepairRequest {
     step: TableRepairStep,
-    /// For `finish`: remove the rows although no snapshot has sent one since `begin`.
+    /// For `finish`: the source tables that have sent no snapshot since `begin` are empty or dropped.
     #[serde(default)]
     allow_empty: bool,
+    /// For `finish`: remove up to this many rows, or else none. Needed for a large share of the table, and after a snapshot
+    /// without a marked start and end. A refusal has the number in `actual`.
+    max_removed: Option<u64>,
 }
 
 /// `begin` notes the end of the topic, and lets a stopped export continue. `finish` removes the rows that were not sent
@@ -64,10 +67,13 @@ pub(crate) async fn repair(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<TableRepair>, Failure> {
-    let TableRepairRequest { step, allow_empty } = read_document(&services, body, &headers).await?;
+    let TableRepairRequest { step, allow_empty, max_removed } =
+        read_document(&services, body, &headers).await?;
     let step = match step {
-        TableRepairStep::Finish => RepairStep::Finish { allows_empty: allow_empty },
-        _ if allow_empty => return Err(parameters::invalid("allow_empty needs the step finish").into()),
+        TableRepairStep::Finish => RepairStep::Finish { allows_empty: allow_empty, max_removed },
+        _ if allow_empty || max_removed.is_some() => {
+            return Err(parameters::invalid("allow_empty and max_removed need the step finish").into());
+        }
         TableRepairStep::Begin => RepairStep::Begin,
         TableRepairStep::Accept => RepairStep::Accept,
     };

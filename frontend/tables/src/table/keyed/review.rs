@@ -5,7 +5,8 @@ use std::slice::from_ref;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_rpc::LEVEL_0_5;
-use carnax_table::{Capture, Change, Deletes, KeyHash, Reason, Review, RowId, Run, Table};
+use carnax_table::{Capture, Change, Deletes, KeyHash, Reason, Removal, Review, RowId, Run, Table};
+use tokio::time::{Instant, timeout_at};
 
 use super::lookup::Found;
 use crate::table::commit::{COMMIT_ATTEMPTS, Outcome, Progress, contended};
@@ -76,6 +77,39 @@ impl Tables {
             capture.delegate(review);
         }
         Ok(())
+    }
+
+    /// Counts the rows that a review would remove. From `end` on, it uses the statistics of the files. Those are exact for a
+    /// file from before the snapshot, so the newest files are read first.
+    pub(in crate::table) async fn count_removal(
+        &self,
+        plan: &Plan,
+        table: &Table,
+        review: &Review,
+        end: Instant,
+    ) -> Result<Removal, Problem> {
+        let mut runs = self.files.cached_runs(plan.table.id, table).await?;
+        runs.sort_by_cached_key(Run::cursor);
+        let deletes = &self.files.deletes(plan.table.id, table).await?;
+        let stored = StoredRows { plan, table, runs: &runs, deletes };
+        let _permit = timeout_at(end, self.turns.request_exports.acquire()).await;
+
+        let (mut review, mut removal) = (review.clone(), Removal { rows: 0, is_exact: true });
+        for run in runs.iter().rev() {
+            let live = run.totals().rows.saturating_sub(deletes.rows(run.path()));
+            let bound = review.removed_rows_max(run).min(live);
+            if bound == 0 {
+                continue;
+            }
+            if Instant::now() < end
+                && let Ok(rows) = timeout_at(end, self.review_file(stored, &mut review, run, &[])).await
+            {
+                removal.rows += rows?.len() as u64;
+            } else {
+                removal = Removal { rows: removal.rows + bound, is_exact: false };
+            }
+        }
+        Ok(removal)
     }
 
     /// Takes a step of at least one file, and returns false if there was none to take.

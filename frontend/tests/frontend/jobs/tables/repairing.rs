@@ -3,13 +3,15 @@
 //!
 //! Method: [`Connector`] writes the events of Debezium's connector for PostgreSQL.
 
+mod mistakes;
+
 use std::time::Duration;
 
 use carnax_core::record::key_hash;
 use serde_json::{Value, json};
 
 use super::reader::{LOAD, append, column, configure, create, describe, load, rows, trim, work_after};
-use crate::frontend::support::{Frontend, start};
+use crate::frontend::support::{Frontend, Response, start};
 
 /// The columns of the source tables are `name:type`, and each has a default. The first `key` columns are the key.
 struct Connector {
@@ -102,10 +104,14 @@ impl Connector {
         self.frontend.post("/v1/tables/t/repair", json!({"step": step})).await.ok()
     }
 
-    async fn expect_refusal(&mut self, reason: &str) {
+    async fn finish(&mut self, mut options: Value) -> Response {
         self.flush().await;
-        let problem =
-            self.frontend.post("/v1/tables/t/repair", json!({"step": "finish"})).await.problem("conflict");
+        options["step"] = "finish".into();
+        self.frontend.post("/v1/tables/t/repair", options).await
+    }
+
+    async fn expect_refusal(&mut self, reason: &str) {
+        let problem = self.finish(json!({})).await.problem("conflict");
         assert!(problem["detail"].as_str().unwrap().contains(reason), "{problem}");
     }
 
@@ -211,7 +217,7 @@ async fn a_truncate_and_a_repair_concern_only_their_source_table() {
     source.repair("begin").await;
     source.snapshot(&json!([[3]]));
     source.expect_refusal("no snapshot of b").await;
-    source.frontend.post("/v1/tables/t/repair", json!({"step": "finish", "allow_empty": true})).await.ok();
+    source.finish(json!({"allow_empty": true, "max_removed": 1})).await.ok();
     assert_eq!(source.values("id").await, json!([3]));
     assert_eq!(source.doubts().await, "");
 }
@@ -284,7 +290,8 @@ async fn a_topic_without_its_snapshot_is_reported_until_an_incremental_one_repai
         // The snapshot omits a row that changes while it runs.
         source.send("u", &json!([2]));
         source.push("r", &json!([1]), Some("incremental"), 0);
-        source.repair("finish").await;
+        assert_eq!(source.finish(json!({})).await.problem("conflict")["actual"], "1");
+        source.finish(json!({"max_removed": 1})).await.ok();
         assert_eq!(source.values("id").await, json!([1, 2]));
         assert_eq!(source.doubts().await, "");
     }
@@ -360,7 +367,8 @@ async fn inserts_without_a_key_are_appended_and_a_repair_passes_a_stop() {
         source.repair("begin").await;
         source.send("u", &json!([2, 6]));
         source.snapshot(&json!([[1, 1], [2, 6]]));
-        source.repair("finish").await;
+        // No row with the former key is replaced.
+        source.finish(json!({"max_removed": 5})).await.ok();
         assert_eq!(source.values("a").await, json!([1, 6]));
         source.frontend.call("POST", "/v1/tables/t/rebuild", &[], "").await.ok();
         assert_eq!(source.values("a").await, json!([1, 6]));
