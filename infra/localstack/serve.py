@@ -9,6 +9,7 @@ from typing import Any
 
 from localstack.aws import handlers
 from localstack.runtime.main import main
+from localstack.services.cloudwatch.models import LocalStackMetricAlarm, cloudwatch_stores
 from localstack.services.lambda_ import urlrouter
 from localstack.services.lambda_.invocation.models import lambda_stores
 from localstack.services.plugins import SERVICE_PLUGINS
@@ -45,6 +46,13 @@ def event_with_raw_path(original: Any, url_id: str, request: Any) -> Any:
     return original(url_id, request) | {"rawPath": get_raw_path(request), "rawQueryString": request.query_string.decode()}
 
 
+def store_tags_apart(original: Any, self: Any) -> None:
+    """LocalStack keeps the tags of a new alarm among its attributes, and then fails to describe it in CBOR, which version 6 of the provider uses."""
+    original(self)
+    cloudwatch_stores[self.account_id][self.region].TAGS.tag_resource(self.alarm["AlarmArn"], self.alarm.pop("Tags", None) or [])
+
+
+patch(LocalStackMetricAlarm.set_default_attributes)(store_tags_apart)
 patch(urlrouter.event_for_lambda_url)(event_with_raw_path)
 handlers.preprocess_request.append(serve_function_url)
 main()
