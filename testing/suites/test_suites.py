@@ -31,6 +31,14 @@ def test_localstack() -> None:
     run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md")
 
 
+@pytest.mark.long
+def test_rust_tutorial() -> None:
+    """Follows the serverless tutorial, and also deploys its Rust worker."""
+    need_modules(*QUERY_ENGINES)
+    need_programs("chromedriver", "curl", "terraform")
+    run("testing/tutorials/main.py", PROGRAMS, "docs/tutorials/serverless.md", "--run-rust")
+
+
 @cases(VERSIONS[0], VERSIONS[-1], long=VERSIONS[1:-1])
 def test_upgrades(case: str) -> None:
     """Upgrades the oldest and the newest release under load, downgrades, and upgrades again; with --long, each release."""

@@ -1,7 +1,7 @@
-"""Follows tutorials as a reader would: `main.py FOLDER_OF_CARNAX docs/tutorials/*.md`.
+"""Follows tutorials as a reader would: `main.py FOLDER_OF_CARNAX docs/tutorials/*.md [--run-rust]`.
 
 Each one runs in an empty folder, which is kept after a failure. Only its ports are replaced, by free ones, and Cargo by cargo.py.
-page.py describes the steps.
+page.py describes the steps. Without the option, a block ends after its Rust program is built, because deploying that takes long.
 """
 
 import contextlib
@@ -50,12 +50,14 @@ class Reader:
         if (programs / "carnax-deploy").exists():
             del self.environment["CARNAX_BIN_DIR"]
 
-    def follow(self, page: str) -> None:
+    def follow(self, page: str, runs_rust: bool) -> None:
         if "$ carnax-deploy" in page:
             deployment.prepare(self.folder, self.environment, self.cleanup)
         if "$ cargo " in page and not cargo.can_build(self.programs):
             print("no Rust libraries beside the programs, omitting the optional section", flush=True)
             page = re.sub(r"^## Optional: .*?(?=^## )", "", page, flags=re.DOTALL | re.MULTILINE)
+        if not runs_rust:
+            page = re.sub(r"^(\$ cargo .*?\n).*?(?=^```)", r"\1", page, flags=re.DOTALL | re.MULTILINE)
         for step in parse(re.sub(rf"\b({HTTP}|{KAFKA}|{WEB}|{LOCALSTACK})\b", lambda port: str(self.ports[port[0]]), page)):
             match step:
                 case File(name, text):
@@ -127,12 +129,12 @@ def wait_for_url(url: str) -> None:
 def main() -> None:
     if len(sys.argv) < 3:
         sys.exit(__doc__)
-    programs, *pages = map(pathlib.Path, sys.argv[1:])
+    programs, *pages = (pathlib.Path(word) for word in sys.argv[1:] if word != "--run-rust")
     for page in pages:
         folder = pathlib.Path(tempfile.mkdtemp(prefix="carnax-tutorial-"))
         print(f"{page}: running in {folder}", flush=True)
         with contextlib.ExitStack() as cleanup:
-            Reader(programs.resolve(), folder, cleanup).follow(page.read_text())
+            Reader(programs.resolve(), folder, cleanup).follow(page.read_text(), "--run-rust" in sys.argv)
         shutil.rmtree(folder, ignore_errors=True)
         print(f"{page}: passed")
 
