@@ -13,6 +13,7 @@ from sdk import Sdk
 
 import enforcement
 import features
+import repeats
 import templates
 from harness.servers import TOKEN
 from lambda_cluster import LambdaCluster, running
@@ -39,7 +40,7 @@ def check_sdks(cluster: LambdaCluster) -> None:
 
 # Each part has a cluster of its own.
 PARTS: dict[str, list[Callable[[LambdaCluster], None]]] = {
-    "short": [features.check_tables, features.check_sizes, features.check_missing_object],
+    "short": [features.check_tables, features.check_sizes, repeats.check_producer, features.check_missing_object],
     "sdks": [check_sdks],
     "erasure": [features.check_erasure],
     "usage": [features.check_usage],
