@@ -140,7 +140,8 @@ impl Transport {
             status: head.status,
             headers: head.headers,
             body: body.to_bytes(),
-            follows_success: self.has_succeeded.load(Ordering::Relaxed),
+            // Gateways often block other paths permanently.
+            follows_success: request.is_main_api() && self.has_succeeded.load(Ordering::Relaxed),
         };
         Ok((response, unsigned))
     }

@@ -45,6 +45,11 @@ impl ApiRequest {
         Ok(self.header(CONTENT_TYPE, HeaderValue::from_static(content_type::JSON)))
     }
 
+    /// Excludes the schema registry, the metrics and the health checks.
+    pub(super) fn is_main_api(&self) -> bool {
+        self.path.starts_with("/v1/")
+    }
+
     /// Sets a header, replacing an earlier value.
     pub(crate) fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.retain(|(existing, _)| *existing != name);
@@ -60,7 +65,7 @@ pub(crate) struct ApiResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
-    /// Whether an earlier request of the client has succeeded.
+    /// Whether an earlier request of the client has succeeded, so that this one should reach a frontend too.
     pub(super) follows_success: bool,
 }
 
@@ -118,7 +123,7 @@ impl ApiResponse {
                 ProblemDocument::from_problem(&Problem::new(ErrorCode::TooManyRequests, detail), None)
             }
             Err(_) => match serde_json::from_slice::<RegistryError>(&self.body) {
-                Ok(error) if !request.path.starts_with("/v1/") => error.into_document(self.status),
+                Ok(error) if !request.is_main_api() => error.into_document(self.status),
                 _ => return self.foreign_error(),
             },
         };

@@ -165,7 +165,7 @@ async fn after_a_success_a_foreign_page_is_temporary_and_has_unknown_effects() {
     let log = Log::new(1);
     let server = Server::start(move |received| {
         let page = http::Response::builder().status(404).body("<html>".into()).unwrap();
-        std::future::ready(if received.method == "GET" {
+        std::future::ready(if received.method == "GET" && received.path != "/metrics" {
             log.serve(&received)
         } else {
             Reply::Response(page)
@@ -180,6 +180,7 @@ async fn after_a_success_a_foreign_page_is_temporary_and_has_unknown_effects() {
     assert_eq!(server.received_with(&http::Method::DELETE).len(), 1);
     let text = format!("{:#}", anyhow::Error::new(error));
     assert!(text.contains("responded instead of Carnax") && text.contains("status 404"), "{text}");
+    assert!(!in_time(admin.metrics()).await.unwrap_err().retryable(), "gateways may hide the metrics");
 }
 
 #[tokio::test]
