@@ -26,6 +26,7 @@ lint_python() {
     # As in testing/serverless/run.sh.
     others=
     [[ $folder != testing/serverless ]] || others=testing/sdks:testing/faults
+    [[ $folder != testing/deployments ]] || others=infra/deploy
     MYPYPATH=$others mypy --config-file .ci/mypy.ini --cache-dir "$target/mypy" "${sources[@]}"
   done
 }
