@@ -1,0 +1,102 @@
+"""The folders of users, in which carnax-deploy runs."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import packages
+from commands import INFRA, ROOT
+from manifest import Worker
+from programs import ON_MACHINES, THIS_ARCHITECTURE
+
+from cloud import Cloud
+
+RELEASE = "2e987da"
+RUN_SECONDS = 1800
+WORKER = """
+from carnax import Carnax, Record
+
+carnax = Carnax()
+handler = carnax.queue("billing").handler(lambda job: carnax.topic("receipts").append(Record(job.value), ack=[job]))
+"""
+
+
+class Checkouts:
+    def __init__(self, cloud: Cloud) -> None:
+        self.cloud, self.folder = cloud, cloud.folder
+        self.on_boot: Callable[[str], None] = lambda _: None
+
+    def install(self, old_servers: Path, programs: Path) -> None:
+        """Makes the folders `old`, with the command of version 0.5, and `new`, in the layout of an archive."""
+        old, new = self.folder / "old", self.folder / "new"
+        if not old.exists():
+            old.mkdir()
+            archive = subprocess.check_output(["git", "archive", RELEASE, "infra", "Cargo.toml"], cwd=ROOT)
+            subprocess.run(["tar", "-x"], input=archive, cwd=old, check=True)
+            new.mkdir()
+            for folder, servers in ((old, old_servers), (new, programs)):
+                for name in ON_MACHINES:
+                    subprocess.run(["strip", "-o", folder / name, servers / name if (servers / name).exists() else programs / name], check=True)
+                # A debug build is too large for a package. Releases are not kept with their function, so both packages start the current one.
+                script = folder / "bootstrap"
+                script.write_text(f"#!/bin/sh\n# {folder.name}\nexec {shlex.quote(str(programs / 'carnax-lambda'))}\n")
+                script.chmod(0o755)
+                packages.write_zip(folder / "carnax-lambda.zip", {"bootstrap": script})
+            (new / "VERSION").write_text(subprocess.check_output([new / "carnax", "--version"], text=True).split()[1])
+            (self.folder / "worker.py").write_text(WORKER)
+            packages.worker_variables("billing", Worker("billing", str(self.folder / "worker.py")), THIS_ARCHITECTURE, self.folder)
+        shutil.rmtree(new / "infra", ignore_errors=True)
+        shutil.copytree(INFRA, new / "infra", symlinks=True, ignore=shutil.ignore_patterns(".terraform"))
+
+    def write(self, file: str, name: str, declarations: str = "", bucket: str | None = None) -> None:
+        """The private names of the nodes do not resolve here, so the functions and the output get their addresses on loopback."""
+        path, nodes = self.folder / file, self.cloud.nodes[name]
+        root = path.parent / f".carnax/aws-{name}/environments/aws"
+        root.mkdir(parents=True, exist_ok=True)
+        (root / "loopback_override.tf").write_text(f'output "metadata_addresses" {{ value = {json.dumps(nodes)} }}\n')
+        path.write_text(f"""
+            name = "{name}"
+            {declarations}
+            [aws]
+            region = "us-east-1"
+            bucket = "{bucket or name}-log"
+            operator_access = false
+            public_url = {json.dumps(name == "shop")}
+            function_settings = {{ CARNAX_METADATA = "{",".join(nodes)}", CARNAX_S3_PATH_STYLE = "true" }}
+        """)
+
+    def run(self, command: str, file: str, fails: bool = False, version: str = "new", until: Callable[[str], int | None] = lambda _: None) -> str:
+        """Returns the output. `until` gets the output so far, and can return a signal for the whole process group."""
+        path, tool, environment = self.folder / file, self.folder / version, self.cloud.environment()
+        arguments = [sys.executable, str(tool / "infra/carnax-deploy"), *command.split(), "aws", "--yes", f"--file={path.name}"]
+        if version == "old":
+            arguments.append(f"--programs={tool}")
+            environment["CARNAX_TERRAFORM_MIRROR"] = re.findall(r'path = "(.+)"', Path(environment["TF_CLI_CONFIG_FILE"]).read_text())[0]
+        log = self.folder / f"{len(list(self.folder.glob('*.log'))):02}.log"
+        print(f"  {version}: {command} {file} ({log.name})", flush=True)
+
+        deadline, sent = time.monotonic() + RUN_SECONDS, None
+        with log.open("w") as out:
+            process = subprocess.Popen(arguments, cwd=path.parent, env=environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out, process_group=0)
+        try:
+            while process.poll() is None:
+                assert time.monotonic() < deadline, f"no result after {RUN_SECONDS} s"
+                time.sleep(2)
+                for node in self.cloud.run_machines():
+                    self.on_boot(node)
+                if not sent and (sent := until(log.read_text(errors="replace"))):
+                    os.killpg(process.pid, sent)
+        finally:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGINT)
+                process.wait()
+        assert bool(process.returncode) == fails, f"exit code {process.returncode}:\n{log.read_text()[-4000:]}"
+        return log.read_text()
