@@ -250,6 +250,15 @@ def test_packages(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+def test_deployments() -> None:
+    """Runs `carnax-deploy up aws` on LocalStack, with two deployments, several checkouts and an upgrade from 0.5. It needs --long."""
+    need_modules("botocore")
+    # With micromamba, .ci/install.sh makes the mirror of both providers.
+    need_programs("jq", "micromamba", "strip", "terraform")
+    run("env", "PYTHONPATH=testing:infra/deploy", "python3", "testing/deployments/main.py", released_servers("0.5"), PROGRAMS)
+
+
+@pytest.mark.long
 def test_erasure() -> None:
     """Searches all objects and disks for erased values. It needs --long."""
     need_modules(*KAFKA_CLIENTS, "pyarrow")
