@@ -94,7 +94,8 @@ impl Handle {
 
     pub(crate) async fn plan_compaction(&self, request: PlanCompaction) -> Result<CompactionPlan, Problem> {
         let view = self.linearizable_at_leader().await?;
-        self.counted(answer::plan_compaction(&view.state, &request, self.log_time()))
+        let mut planner = self.0.job_scan.compactions.lock().unwrap_or_else(PoisonError::into_inner);
+        self.counted(planner.plan(&view.state, &request, self.log_time()))
     }
 
     pub(crate) async fn plan_erasure(&self, _: PlanErasure) -> Result<Option<ErasurePlan>, Problem> {

@@ -45,7 +45,7 @@ mod wakeup;
 
 pub use crate::cluster::node::Node;
 pub use audit::{audit_state, missing_audit_topic};
-pub use compact::plan_compaction;
+pub use compact::{CompactionPlanner, plan_compaction};
 pub use due::{DueJob, DueWork, NextJob, describe_job, describe_maintenance, due_jobs, next_job};
 pub use flush::{FlushPlan, is_flush_due, plan_flush};
 pub use group::classic::{

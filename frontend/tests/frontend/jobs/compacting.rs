@@ -310,3 +310,23 @@ async fn a_compacted_topic_rejects_new_records_without_a_key_and_keeps_existing_
     other.stop().await;
     frontend.stop().await;
 }
+
+#[tokio::test]
+async fn short_lived_workers_reach_all_busy_partitions() {
+    let frontend = start().await;
+    let topic = json!({"partitions": 3, "config": {"cleanup.policy": "compact"}}).to_string();
+    assert_eq!(frontend.call("PUT", "/v1/topics/t", &[], topic).await.status, StatusCode::CREATED);
+    for turn in 0..3 {
+        let updates: Vec<_> =
+            (0..6).map(|index| json!({"partition": index % 3, "key": "a", "value": "v"})).collect();
+        frontend.post("/v1/topics/t/records", json!({"records": updates})).await.ok();
+        frontend.metadata.advance(PAUSE);
+
+        // Like a Lambda invocation that has time for one round.
+        let worker = worker(&frontend);
+        worker.work_until(&|| worker.compactions() > 0).await.unwrap();
+        let page = frontend.get(&format!("/v1/topics/t/partitions/{turn}/records?offset=0")).await.ok();
+        assert_eq!(page["records"].as_array().unwrap().len(), 1, "partition {turn}");
+    }
+    frontend.stop().await;
+}

@@ -64,6 +64,11 @@ impl Worker {
         self.maintenance.run_due_jobs(stop).await
     }
 
+    /// The rounds of key compaction that it has finished.
+    pub fn compactions(&self) -> u64 {
+        self.maintenance.metrics.maintenance.compactions.get()
+    }
+
     /// The HTTP API of the worker's frontend.
     pub fn router(&self) -> axum::Router {
         self.embedded.router()

@@ -4,7 +4,7 @@
 
 use std::ops::ControlFlow;
 
-use carnax_core::id::TopicPartition;
+use carnax_core::id::{LogIndex, TopicPartition};
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -31,7 +31,41 @@ pub(super) struct CompactionCandidate {
     until: Offset,
 }
 
-/// Plans the next round of key compaction.
+/// Plans rounds like [`plan_compaction`], and passes a partition on which a whole job was spent in vain. Otherwise, a round
+/// that always fails, or that outlasts a Lambda invocation, would begin every job. It is not replicated: a new leader only
+/// offers that partition once more.
+#[derive(Debug, Default)]
+pub struct CompactionPlanner {
+    /// The partition with which the last job began.
+    began_with: Option<TopicPartition>,
+    /// The last finished round at that time.
+    last_finished: Option<(TopicPartition, LogIndex)>,
+}
+
+impl CompactionPlanner {
+    /// Plans the next round.
+    ///
+    /// # Errors
+    /// `unavailable` before the bootstrap.
+    pub fn plan(
+        &mut self,
+        state: &State,
+        request: &PlanCompaction,
+        now: Timestamp,
+    ) -> Result<CompactionPlan, Problem> {
+        if request.after.is_some() {
+            return plan_compaction(state, request, now);
+        }
+        let last_finished = state.compactions.last_finished();
+        let after = self.began_with.filter(|_| last_finished == self.last_finished);
+        let plan = plan_compaction(state, &PlanCompaction { after }, now)?;
+        *self = Self { began_with: plan.round.as_ref().map(|round| round.on), last_finished };
+        Ok(plan)
+    }
+}
+
+/// Plans the next round of key compaction. Due partitions take turns: a worker that begins a job knows no previous partition,
+/// and continues after the last finished round of the cluster.
 ///
 /// # Errors
 /// `unavailable` before the bootstrap.
@@ -41,9 +75,9 @@ pub fn plan_compaction(
     now: Timestamp,
 ) -> Result<CompactionPlan, Problem> {
     let incarnation = state.cluster()?.incarnation;
-    let mut candidates = partitions_from(state, request.after);
-    let candidate = candidates.find_map(|partition| compaction_candidate(state, partition, now));
-    let round = candidate.and_then(|candidate| plan_round(state, &candidate));
+    let after = request.after.or_else(|| state.compactions.last_finished().map(|(on, _)| on));
+    let round = partitions_from(state, after)
+        .find_map(|partition| plan_round(state, &compaction_candidate(state, partition, now)?));
     Ok(CompactionPlan { log_time: now, incarnation, round })
 }
 

@@ -1,6 +1,7 @@
 //! Merges, key compaction, manifest pages, retention and orphans.
 
 pub(crate) mod compaction_lag;
+pub(crate) mod compaction_turns;
 pub(crate) mod compaction_worker;
 pub(crate) mod erasure;
 pub(crate) mod key_compaction;
