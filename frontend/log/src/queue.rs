@@ -108,7 +108,7 @@ pub struct Received {
     /// The outcome of the settlements.
     pub settled: MessagesSettled,
     pub lease_ms: u32,
-    /// In order of topic id and partition; empty if there are no messages.
+    /// In order of priority, topic id and partition; empty if there are no messages.
     pub partitions: Vec<LeasedRecords>,
     /// The reserved memory of all partitions.
     pub memory: Option<MemoryPermit>,

@@ -194,6 +194,7 @@ impl Handle {
         Ok(MessagesReceived {
             settled,
             leased: Vec::new(),
+            lower_priority_from: None,
             lease_ms: empty.lease_ms,
             read_ahead: Vec::new(),
             unread: Vec::new(),

@@ -109,6 +109,7 @@ mod tests {
         WorkerReply::Received(MessagesReceived {
             settled: MessagesSettled::default(),
             leased: vec![LeasedRange { messages, deliveries: 1 }],
+            lower_priority_from: None,
             lease_ms: 1,
             read_ahead: Vec::new(),
             due_in_ms: None,

@@ -63,8 +63,11 @@ pub struct ReceiveMessages {
 pub struct MessagesReceived {
     /// The outcome of the settlements.
     pub settled: MessagesSettled,
-    /// The leased messages, in order of partitions and offsets.
+    /// The leased messages, in order of priorities, partitions and offsets.
     pub leased: Vec<LeasedRange>,
+    /// The index at which the second priority begins in [`leased`](Self::leased), if it has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lower_priority_from: Option<usize>,
     /// Milliseconds for which they are leased.
     pub lease_ms: u32,
     /// With `order=key`, if fewer messages were leased than requested: the records whose keys the queue needs next. Send

@@ -26,7 +26,7 @@ use spans::{Span, spans};
 /// Every leased offset is in exactly one of `partitions`, `holes`, `damaged` and `unread`.
 #[derive(Debug, Default)]
 pub struct LeasedRead {
-    /// In order of topic id and partition.
+    /// In the order of the leased ranges.
     pub partitions: Vec<LeasedRecords>,
     /// Offsets without records. A hole can reach beyond the lease.
     pub holes: Vec<MessageRange>,
@@ -58,7 +58,7 @@ pub struct DeliveredRange {
     pub deliveries: u32,
 }
 
-/// Reads about `max_bytes` of the records of leased ranges, which are in order of partitions and offsets.
+/// Reads about `max_bytes` of the records of leased ranges. Those of each partition are adjacent and ascending.
 ///
 /// # Errors
 /// Errors that concern all partitions: a failed metadata query, or no memory.
@@ -92,6 +92,35 @@ pub fn read_leased<'a>(
         }
         Ok(read)
     })
+}
+
+/// Reads like [`read_leased`], which divides the bytes evenly. If that leaves out messages of the highest priority, these get
+/// the whole response.
+pub(super) async fn read_by_priority(
+    fetch: &Fetch,
+    leased: Vec<LeasedRange>,
+    lower_priority_from: Option<usize>,
+    max_bytes: u64,
+    token: Option<&TokenId>,
+) -> Result<LeasedRead, Problem> {
+    let Some((urgent, lower)) = lower_priority_from.and_then(|index| leased.split_at_checked(index)) else {
+        return read_leased(fetch, leased, max_bytes, token).await;
+    };
+    let urgent = urgent.to_vec();
+    let lower: Vec<_> = lower.iter().map(|leased| leased.messages.range).collect();
+
+    let all = read_leased(fetch, leased, max_bytes, token).await?;
+    let is_urgent = |range: &MessageRange| urgent.iter().any(|leased| leased.messages.range.on == range.on);
+    // Urgent messages that cannot be read must not stop the others.
+    if all.error.is_some() || !all.unread.first().is_some_and(is_urgent) {
+        return Ok(all);
+    }
+
+    // The second read may need its memory.
+    drop(all);
+    let mut read = read_leased(fetch, urgent, max_bytes, token).await?;
+    read.unread.extend(lower);
+    Ok(read)
 }
 
 pub(super) type Times = Vec<(TopicPartition, Offset, Timestamp)>;

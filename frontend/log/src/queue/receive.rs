@@ -15,7 +15,7 @@ use carnax_rpc::{
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
-use super::read::{LeasedRead, Times, read_keys, read_leased};
+use super::read::{LeasedRead, Times, read_by_priority, read_keys};
 use super::{Leases, QueueComponents, QueueEngine, ReceiveOptions, Received, named, uncancelled};
 
 /// After this many attempts that only read keys or passed holes, a receive ends if its wait is over. The next one
@@ -138,7 +138,7 @@ impl QueueEngine {
             let refill = self.refill(&queue, reply.unread);
             let settled = settled.get_or_insert(reply.settled);
             let (LeasedRead { partitions, memory, .. }, leases) =
-                self.read(reply.leased, leases, max_bytes, caller).await?;
+                self.read(reply.leased, reply.lower_priority_from, leases, max_bytes, caller).await?;
 
             // A lease can yield no record, because its offsets were holes, or because the queue first needs
             // keys or delivery times. Such an attempt is progress, and is repeated without waiting.
@@ -194,6 +194,7 @@ impl QueueEngine {
     async fn read(
         &self,
         leased: Vec<LeasedRange>,
+        lower_priority_from: Option<usize>,
         leases: Leases,
         max_bytes: u64,
         caller: &Caller,
@@ -201,7 +202,9 @@ impl QueueEngine {
         if leased.is_empty() {
             return Ok((LeasedRead::default(), leases));
         }
-        let mut read = read_leased(&self.components.fetch, leased, max_bytes, caller.account()).await?;
+        let fetch = &self.components.fetch;
+        let mut read =
+            read_by_priority(fetch, leased, lower_priority_from, max_bytes, caller.account()).await?;
         leases.settle(&[(SettleAction::Skip, &read.holes), (SettleAction::Return, &read.unread)]).await;
         if let Some(problem) = read.error.take().filter(|_| read.partitions.is_empty()) {
             // Damaged messages stay leased, so that they end as dead letters.

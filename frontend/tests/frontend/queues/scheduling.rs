@@ -128,3 +128,33 @@ async fn a_damaged_record_delays_no_other_job_of_its_block() {
     assert_eq!(receive(&other, 100).await.len() + receive(&other, 100).await.len(), 38);
     assert_eq!(describe(&other).await["scheduled"], 2);
 }
+
+#[tokio::test]
+async fn urgent_jobs_get_the_response_before_a_scattered_backlog() {
+    let frontend = start_with_queue(json!({})).await;
+    frontend.create_topic("urgent", 1).await;
+    put(&frontend, "work", json!({"topics": ["jobs", "urgent"], "config": {"priorities": "urgent"}}))
+        .await
+        .ok();
+    let value = "x".repeat(1_000);
+    // Each due job needs a read of its own, because slices with later jobs are between them.
+    for index in 0..40 {
+        let minutes = if index % 2 == 0 { 1 + index * 37 % 50 } else { 1_000 };
+        let jobs = [minutes, 1_000, 1_000]
+            .map(|minutes| json!({"value": value, "deliver_at": START + minutes * MINUTE}));
+        append(&frontend, jobs).await.ok();
+    }
+    assert!(receive(&frontend, 1).await.is_empty());
+    wait(&frontend, 60);
+    for _ in 0..20 {
+        frontend.append("urgent", &value).await.unwrap();
+    }
+
+    let mut topics = Vec::new();
+    for _ in 0..5 {
+        let received = messages(&frontend.post(RECEIVE, json!({"max": 100, "max_bytes": 50_000})).await);
+        assert!(received.iter().all(|message| message["deliveries"] == 1));
+        topics.extend(received.iter().map(|message| message["topic"].clone()));
+    }
+    assert_eq!(topics, [["urgent"; 20], ["jobs"; 20]].concat());
+}

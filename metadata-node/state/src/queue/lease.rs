@@ -18,6 +18,7 @@ use super::extent::Extent;
 use super::marks::Marks;
 use super::position::{PARTITION_KEY, partition_of};
 use super::priority::Source;
+use super::room::Room;
 use super::run::{Lease, Run};
 use crate::deliberate_bugs::{self, DeliberateBug, Threshold};
 use crate::feature_level::FeatureLevel;
@@ -53,8 +54,7 @@ pub(super) struct Grant<'a> {
     lease: Lease,
     until: Timestamp,
     budget: Budget,
-    /// Number of new messages within the limits on unfinished ones.
-    pub(super) room: u64,
+    pub(super) room: Room,
     is_empty: bool,
 }
 
@@ -158,7 +158,7 @@ impl Queue {
             lease: Lease { id: request.lease, holder: request.holder.clone(), backoff_ms: 0 },
             until: now.saturating_add(duration),
             budget: Budget::new(request.max_messages, request.max_bytes),
-            room,
+            room: Room::new(self, room, level),
             is_empty: true,
         };
         if self.extend_lease(&grant) || self.is_halted() {
@@ -189,7 +189,7 @@ impl Queue {
                     }
                     self.refresh(grant.topics, grant.now, on);
                 }
-                (Source::New(on), _) if grant.room == 0 || !self.has_new(grant.topics, on) => continue,
+                (Source::New(on), _) if grant.room.of(on) == 0 || !self.has_new(grant.topics, on) => continue,
                 // The later sources wait until the frontend has read these keys.
                 (Source::New(_), QueueOrder::Key) => is_last = true,
                 (Source::New(on), _) => {
@@ -263,7 +263,7 @@ impl Queue {
         }
         let (mut passed, mut next) = (unknown.start, unknown.end);
         for (offset, key) in records.iter().filter(|(offset, _)| unknown.contains(offset)) {
-            if grant.room == 0 {
+            if grant.room.of(on) == 0 {
                 next = *offset;
                 break;
             }
@@ -279,7 +279,7 @@ impl Queue {
                 self.add_marked(grant.marks, on, passed..*offset);
                 passed = Offset(offset.0 + 1);
             }
-            grant.room -= 1;
+            grant.room.take(1);
             let key = key.filter(|_| !deliberate_bugs::makes(DeliberateBug::OvertakeKey));
             let run =
                 Run { to: Offset(offset.0 + 1), deliveries: 0, key, lease: None, due: grant.now, dead: None };
@@ -368,11 +368,11 @@ impl Queue {
                 next = partition.stable_offset();
                 break;
             };
-            let to = extent.to.min(Offset(extent.from.0.saturating_add(grant.room)));
+            let to = extent.to.min(Offset(extent.from.0.saturating_add(grant.room.of(on))));
             let to = self.first_withdrawn(on, extent.from..grant.marks.first_marked(on, extent.from..to));
             let part =
                 grant.budget.take_sized(MessageRange { on, from: extent.from, to }, extent.message_bytes);
-            grant.room -= part.count();
+            grant.room.take(part.count());
             next = part.to;
             match ranges.last_mut() {
                 _ if part.count() == 0 => break,

@@ -94,9 +94,13 @@ impl Queue {
     }
 
     /// The highest priority has the rank 0.
-    pub(super) fn ranks(&self) -> impl Fn(TopicPartition) -> usize + use<> {
-        let ids = self.config.priorities.iter().filter_map(|name| *self.topics.get(name)?);
-        let ranks: BTreeMap<TopicId, usize> = ids.zip(0..).collect();
+    pub(crate) fn ranks(&self) -> impl Fn(TopicPartition) -> usize + use<> {
+        let ranks = self.topic_ranks();
         move |partition| ranks.get(&partition.topic).copied().unwrap_or(usize::MAX)
+    }
+
+    /// The ranks of the existing topics in `priorities`.
+    pub(super) fn topic_ranks(&self) -> BTreeMap<TopicId, usize> {
+        self.config.priorities.iter().filter_map(|name| *self.topics.get(name)?).zip(0..).collect()
     }
 }

@@ -81,26 +81,60 @@ impl Queue {
         let now = grant.now;
         let due = self.scheduled_partitions(scope).take_while(|(_, block)| block.earliest() <= now);
         let mut partitions: Vec<_> = due.map(|(on, _)| on).collect();
+        if partitions.is_empty() {
+            return;
+        }
         let rank = self.ranks();
         partitions.sort_by_key(|on| rank(*on));
-        let room_min = grant.room.saturating_sub(limits::RECEIVE_MESSAGES_MAX.into());
+        let crowded = self.crowded_rank(grant, scope);
+        let room_min = grant.room.free().saturating_sub(limits::RECEIVE_MESSAGES_MAX.into());
         let mut wanted = request.max_messages as usize;
         for on in partitions {
+            if crowded.is_some_and(|crowded| crowded <= rank(on)) {
+                // The random lease id lets every second receive promote one message, so that endless retries cannot stop the
+                // schedule. The other receives can take a final retry, which needs an empty lease.
+                wanted = wanted.min(usize::from(request.lease.0.is_multiple_of(2)));
+            }
             // Runs that became due later must not keep it from its turn.
             let earlier = self.scheduled_at(on).filter(|_| grant.level >= FeatureLevel::V0_5).unwrap_or(now);
             wanted -= self.runs.count_deliverable(on, earlier, wanted);
-            let room = grant.room;
+            let room = grant.room.free();
             while wanted > 0
-                && grant.room > room_min
+                && grant.room.free() > room_min
+                && grant.room.of(on) > 0
                 && let Some(may_be_leased) = self.promote_first(on, now)
             {
-                grant.room -= 1;
+                grant.room.take(1);
                 wanted -= usize::from(may_be_leased);
             }
-            if grant.room < room {
+            if grant.room.free() < room {
                 self.refresh(grant.topics, now, on);
             }
         }
+    }
+
+    /// The first rank at which the runs that wait only for a worker fill the largest receive, or half of the queue.
+    ///
+    /// A message that fails or is given back becomes due later than an overdue schedule. If promotion went by time alone, such
+    /// runs would grow with each receive until the queue is full.
+    fn crowded_rank(&self, grant: &Grant<'_>, scope: &Scope) -> Option<usize> {
+        if grant.level < FeatureLevel::V0_6 {
+            return None;
+        }
+        let half = usize::try_from(grant.room.capacity().div_ceil(2)).unwrap_or(usize::MAX);
+        let mut missing = half.min(limits::RECEIVE_MESSAGES_MAX as usize);
+        let rank = self.ranks();
+        let mut partitions = self.due_partitions(scope, missing);
+        partitions.retain(|(due, _)| *due <= grant.now);
+        partitions.sort_by_key(|(_, on)| rank(*on));
+
+        for (_, on) in partitions {
+            missing -= self.runs.count_deliverable(on, grant.now, missing);
+            if missing == 0 {
+                return Some(rank(on));
+            }
+        }
+        None
     }
 
     /// Promotes one message if it is due and known. Returns false if it has to wait for its key.

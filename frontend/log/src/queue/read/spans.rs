@@ -27,7 +27,7 @@ pub(super) struct Span {
     plan: Option<FetchPlan>,
 }
 
-/// `leased` is in order of partitions and offsets.
+/// The ranges of each partition are adjacent in `leased`, and ascending.
 pub(super) fn spans(leased: Vec<LeasedRange>) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for LeasedRange { messages, deliveries } in leased {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
@@ -18,7 +19,7 @@ use super::schedule;
 use crate::State;
 use crate::answer::plan_fetch;
 use crate::feature_level::FeatureLevel;
-use crate::queue::{Extent, Queue, Scope, check_receive, partition_of};
+use crate::queue::{Extent, Queue, Room, Scope, check_receive, partition_of};
 
 /// A reply gets no further plans when they have this many inline bytes.
 const INLINE_BYTES_MAX: usize = 4 * limits::PLAN_INLINE_BYTES_MAX;
@@ -51,6 +52,7 @@ pub fn received(
     let mut reply = MessagesReceived {
         settled,
         leased: Vec::new(),
+        lower_priority_from: None,
         lease_ms: request.lease_ms.unwrap_or(lease_ms),
         read_ahead: Vec::new(),
         // If the queue was changed or deleted after the command, the next call reports that.
@@ -60,11 +62,17 @@ pub fn received(
     };
     let Some(queue) = queue else { return reply };
     let mut planner = Planner { state, inline_bytes: 0 };
-    let leased = ranges_of(queue, request.lease).into_iter().filter(|(_, _, dead)| dead.is_none());
+    let rank = queue.ranks();
+    let mut ranges = ranges_of(queue, request.lease);
+    // A frontend gives back the last ranges if they do not fit into its response.
+    ranges.sort_by_key(|(range, ..)| rank(range.on));
+    let leased = ranges.into_iter().filter(|(_, _, dead)| dead.is_none());
     let leased = leased.filter_map(|(range, deliveries, _)| {
         Some(LeasedRange { messages: planner.plan(range)?, deliveries })
     });
     reply.leased = leased.collect();
+    let ranks = || reply.leased.iter().map(|leased| rank(leased.messages.range.on));
+    reply.lower_priority_from = ranks().next().and_then(|first| ranks().position(|rank| rank > first));
     let count: u64 = reply.leased.iter().map(|leased| leased.messages.range.count()).sum();
     if count > 0 {
         reply.due_in_ms = None;
@@ -92,10 +100,11 @@ pub fn received(
             .chain(times().find(|time| *time > now))
             .min()
             .map(millis);
-        let has_due = times().next().is_some_and(|time| time <= now);
-        let is_full = room(state, queue) == 0
-            && (has_due || !queue.partitions_with_new(&state.topics, &scope, 1).is_empty());
-        reply.refusal = (is_full && reply.due_in_ms != Some(0)).then(|| too_many_unfinished(state, queue));
+        let room = room(state, queue);
+        let due = queue.scheduled_partitions(&scope).take_while(|(_, block)| block.earliest() <= now);
+        let is_full =
+            due.map(|(on, _)| on).chain(first_with_new(state, queue, &scope)).any(|on| room.of(on) == 0);
+        reply.refusal = (is_full && reply.due_in_ms != Some(0)).then(|| too_many_unfinished(state, &room));
     }
     reply
 }
@@ -148,9 +157,15 @@ pub fn dead_letters(state: &State, name: &GroupName, lease: LeaseId) -> Option<D
     (!ranges.is_empty()).then(|| DeadLetters { queue: name.clone(), topic, ranges, errors })
 }
 
-fn room(state: &State, queue: &Queue) -> u64 {
+fn room(state: &State, queue: &Queue) -> Room {
     let level = state.feature_level().unwrap_or(FeatureLevel::CURRENT);
-    state.groups.queues.room(queue, state.settings.typed.queue_unfinished_max, level)
+    let free = state.groups.queues.room(queue, state.settings.typed.queue_unfinished_max, level);
+    Room::new(queue, free, level)
+}
+
+/// A partition of the highest priority that has new messages.
+fn first_with_new(state: &State, queue: &Queue, scope: &Scope) -> Option<TopicPartition> {
+    queue.new_by_priority(&state.topics, scope, LeaseId(0), 1).pop()
 }
 
 /// From when on a receive without settlements and keys changes the state.
@@ -158,12 +173,13 @@ fn ready_at(state: &State, queue: &Queue, scope: &Scope) -> Option<Timestamp> {
     if queue.is_halted() {
         return None;
     }
-    let takes_new = queue.config.order != QueueOrder::Key && room(state, queue) > 0;
-    if takes_new && !queue.partitions_with_new(&state.topics, scope, 1).is_empty() {
+    let room = room(state, queue);
+    let takes_new = queue.config.order != QueueOrder::Key;
+    if takes_new && first_with_new(state, queue, scope).is_some_and(|on| room.of(on) > 0) {
         return Some(Timestamp::MIN);
     }
-    let known = queue.scheduled_partitions(scope).find_map(|(_, block)| block.first());
-    let scheduled = known.filter(|_| room(state, queue) > 0).map(|first| first.time);
+    let mut with_room = queue.scheduled_partitions(scope).filter(|(on, _)| room.of(*on) > 0);
+    let scheduled = with_room.find_map(|(_, block)| block.first()).map(|first| first.time);
     queue.due_partitions(scope, 1).first().map(|(due, _)| *due).into_iter().chain(scheduled).min()
 }
 
@@ -186,9 +202,11 @@ fn ranges_of(queue: &Queue, lease: LeaseId) -> Vec<(MessageRange, u32, Option<De
 
 /// The ranges whose keys the queue needs next. A hole at the start of a range does not count.
 fn read_ahead(state: &State, queue: &Queue, scope: &Scope, lease: LeaseId) -> Vec<MessageRange> {
-    let mut left = room(state, queue).min(limits::READ_AHEAD_MAX as u64);
+    let mut room = room(state, queue);
+    let mut left = limits::READ_AHEAD_MAX as u64;
     let mut ranges = Vec::new();
     for on in queue.new_by_priority(&state.topics, scope, lease, limits::READ_AHEAD_MAX) {
+        left = left.min(room.of(on));
         if left == 0 {
             break;
         }
@@ -197,20 +215,23 @@ fn read_ahead(state: &State, queue: &Queue, scope: &Scope, lease: LeaseId) -> Ve
         let first = Extent::first(partition, position.next).map_or(stable, |extent| extent.from);
         let count = stable.since(first).min(left);
         left -= count;
+        room.take(count);
         ranges.push(MessageRange { on, from: position.next, to: Offset(first.0 + count) });
     }
     ranges
 }
 
-fn too_many_unfinished(state: &State, queue: &Queue) -> Problem {
+fn too_many_unfinished(state: &State, room: &Room) -> Problem {
     let of_queue = state.settings.typed.queue_unfinished_max;
-    let (scope, limit, setting) = if queue.runs.active_messages() >= of_queue {
+    let (scope, limit, setting) = if room.capacity() >= of_queue {
         ("the queue", of_queue, " (queue.unfinished.max)")
     } else {
         ("all queues", limits::UNFINISHED_MESSAGES_MAX, ", of which this queue has its share")
     };
-    let detail =
-        format_args!("too many unfinished messages in {scope}: limit {limit}{setting}; settle some first");
+    let reserve = if room.free() > 0 { ", with a reserve for higher priorities" } else { "" };
+    let detail = format_args!(
+        "too many unfinished messages in {scope}: limit {limit}{setting}{reserve}; settle some first"
+    );
     Problem::new(ErrorCode::TooManyRequests, detail).with_reason(Reason::QueueFull).with(|facts| {
         facts.limit = Some(limit);
         facts.retry_after_seconds = Some(1);

@@ -59,7 +59,7 @@ pub(super) fn retention_overdue(state: &State, on: TopicPartition, now: Timestam
     ))
 }
 
-/// The blocks to read. An idle queue reads none before its time.
+/// The blocks to read, by priority and time. An idle queue reads none before its time.
 pub(super) fn unread(
     state: &State,
     queue: &Queue,
@@ -69,7 +69,12 @@ pub(super) fn unread(
 ) -> Vec<UnreadBlock> {
     let until = if is_busy { now.saturating_add(LEAD) } else { now };
     let partitions = queue.scheduled_partitions(scope).take_while(|(_, first)| first.earliest() <= until);
-    let blocks = partitions.take(SEARCHED_MAX).flat_map(|(on, _)| {
+    let searched = if queue.config.priorities.is_empty() { SEARCHED_MAX } else { usize::MAX };
+    let mut partitions: Vec<_> = partitions.take(searched).map(|(on, _)| on).collect();
+    let rank = queue.ranks();
+    partitions.sort_by_key(|on| rank(*on));
+
+    let blocks = partitions.into_iter().take(SEARCHED_MAX).flat_map(|on| {
         let due =
             queue.schedule.by_time(on).take(SEARCHED_MAX).take_while(move |block| block.earliest() <= until);
         due.filter(|block| block.first().is_none()).map(move |block| (on, block))
