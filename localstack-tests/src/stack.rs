@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
@@ -98,7 +98,7 @@ impl Stack {
         let outputs = outputs.into_iter().map(|(name, mut output)| (name, output["value"].take()));
         let outputs: Outputs =
             serde_json::from_value(Value::Object(outputs.collect())).context("invalid outputs")?;
-        let addresses = fs::read(folder.path.path().join(".carnax/localstack/addresses.json"))?;
+        let addresses = fs::read(folder.deployment()?.join("addresses.json"))?;
         let Addresses { localstack, api_port, nodes } = serde_json::from_slice(&addresses)?;
         let endpoint = match api_port {
             Some(port) => format!("http://127.0.0.1:{port}"),
@@ -129,7 +129,7 @@ impl Stack {
     /// If it does not run.
     pub fn kill_node(&self, address: &str) -> Result<()> {
         let index = self.nodes.iter().position(|node| node == address).context("unknown node")?;
-        let record = self.folder().join(format!(".carnax/localstack/node-{}/process", index + 1));
+        let record = self.folder.deployment()?.join(format!("node-{}/process", index + 1));
         let record = fs::read_to_string(record)?;
         let id = record.split(' ').next().unwrap_or_default();
         run(Command::new("sh").args(["-c", r#"kill -KILL "$0""#, id])).map(drop)
@@ -142,6 +142,12 @@ impl Stack {
 }
 
 impl Folder {
+    /// The folder of the only deployment, which is named after it.
+    fn deployment(&self) -> Result<PathBuf> {
+        let entries = fs::read_dir(self.path.path().join(".carnax"))?;
+        entries.flatten().map(|entry| entry.path()).find(|path| path.is_dir()).context("no deployment")
+    }
+
     fn deploy(&self, arguments: &[&str]) -> Result<String> {
         let lambda = binaries::lambda()?;
         let programs = lambda.parent().context("program without a folder")?;
@@ -150,7 +156,7 @@ impl Folder {
     }
 
     fn terraform(&self, arguments: &[&str]) -> Result<String> {
-        let root = self.path.path().join(".carnax/localstack/environments/localstack");
+        let root = self.deployment()?.join("environments/localstack");
         let mut command = Command::new("terraform");
         run(command.args(arguments).arg("-no-color").current_dir(root).env("CHECKPOINT_DISABLE", "1"))
     }
