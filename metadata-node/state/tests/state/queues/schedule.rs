@@ -2,6 +2,7 @@
 //!
 //! Method: the test has the records, and marks and reads them as a frontend does. `SCHEDULED_JOBS` sets the size of the month.
 
+mod backlog;
 mod model;
 mod single;
 
