@@ -80,7 +80,11 @@ impl Workers {
 
 /// Messages that are done, dead, waiting for a retry, leased twice, and new twice.
 fn in_each_state(config: &[(&str, &str)]) -> Workers {
-    let mut workers = Workers::new(1, config);
+    in_each_state_at(FeatureLevel::CURRENT, config)
+}
+
+fn in_each_state_at(level: FeatureLevel, config: &[(&str, &str)]) -> Workers {
+    let mut workers = Workers::of_level(level, 1, config);
     workers.append(0, 7);
     workers.receive(1, 5);
     workers.settle(1, 0..1, ACKNOWLEDGE);
@@ -319,7 +323,7 @@ fn at_the_limit_of_bitmaps_history_makes_room_and_cancellations_ahead_are_refuse
 
 /// An entry with the commands of level 14, and a cluster with their rows in a removed topic.
 pub(crate) fn golden() -> (Entry, Cluster) {
-    let mut workers = in_each_state(&[WITH_DEAD_LETTERS]);
+    let mut workers = in_each_state_at(FeatureLevel::V0_5, &[WITH_DEAD_LETTERS]);
     workers.take_dead_letters(2, 1).unwrap();
     workers.acknowledge_in_unit(2, range(0, 1..2)).unwrap();
     workers.settle(1, 4..5, SettleAction::Reject);
