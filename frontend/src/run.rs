@@ -224,20 +224,13 @@ impl Frontend {
         let Components { clock, entropy, network, object_store, queues } = components;
         let health = Health::default();
         let store = Arc::new(ObservedStore::new(object_store, health.clone()));
-        let object_store: Arc<dyn ObjectStore> = Arc::<ObservedStore>::clone(&store);
         let tls = tls::open(settings, &clock)?;
         let client = metadata_client(settings, tls.network(Arc::clone(&network)), health.clone())?;
-        let url = settings.object_store.clone();
-        let bucket = BucketCheck::new(url, Arc::clone(&object_store), Arc::clone(&client), health.clone());
+        let (url, observed) = (settings.object_store.clone(), Arc::clone(&store));
+        let bucket = Arc::new(BucketCheck::new(url, observed, Arc::clone(&client), health.clone()));
+        let object_store: Arc<dyn ObjectStore> = Arc::<BucketCheck>::clone(&bucket);
         let metrics = Arc::new(Metrics::new());
-        let usage = Usage::new(
-            Arc::clone(&client),
-            Arc::clone(&object_store),
-            Arc::clone(&metrics),
-            Arc::clone(&clock),
-            &*entropy,
-        );
-        let usage = Arc::new(usage);
+        let usage = usage(&client, &object_store, &metrics, &clock, &*entropy);
         let [draining, closing, abort] = std::array::from_fn(|_| CancellationToken::new());
         let cache = ReadCache::new(Arc::clone(&object_store), &settings.fetch, Arc::clone(&metrics));
         let cache = Arc::new(cache);
@@ -255,7 +248,7 @@ impl Frontend {
             clock: Arc::clone(&clock),
             log_clock: Default::default(),
             unused_session: Default::default(),
-            bucket: Arc::new(bucket),
+            bucket,
             entropy: Arc::clone(&entropy),
             object_store: Arc::clone(&object_store),
             client: Arc::clone(&client),
@@ -443,6 +436,22 @@ fn metadata_client(
 ) -> Result<Arc<MetadataClient>, RunError> {
     let client = MetadataClient::new(network, &settings.metadata, settings.calls.clone(), health);
     client.map(Arc::new).map_err(RunError::Metadata)
+}
+
+fn usage(
+    client: &Arc<MetadataClient>,
+    store: &Arc<dyn ObjectStore>,
+    metrics: &Arc<Metrics>,
+    clock: &Arc<dyn Clock>,
+    entropy: &dyn Entropy,
+) -> Arc<Usage> {
+    Arc::new(Usage::new(
+        Arc::clone(client),
+        Arc::clone(store),
+        Arc::clone(metrics),
+        Arc::clone(clock),
+        entropy,
+    ))
 }
 
 async fn follow_commits(

@@ -3,6 +3,7 @@
 #![expect(unreachable_pub, reason = "test modules share helpers")]
 
 mod frontend {
+    mod bootstrapped_store;
     pub mod fake_metadata;
     pub mod support;
 

@@ -3,6 +3,8 @@
 //! A commit names an object by its key alone. So the nodes would accept an object in any bucket, and no other frontend
 //! could read it. Design: `docs/dev/design/object-stores.md`.
 
+mod store;
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use carnax_core::cluster_document::{self, BYTES_MAX};

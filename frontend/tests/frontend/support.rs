@@ -24,6 +24,7 @@ use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use tokio::sync::oneshot;
 
+use super::bootstrapped_store::BootstrappedStore;
 use super::fake_metadata::FakeMetadata;
 
 /// Longer than any step takes on a busy machine.
@@ -118,7 +119,7 @@ async fn launch(
         clock: Arc::clone(&clock) as Arc<_>,
         entropy: Arc::new(SystemEntropy),
         network: Arc::new(TcpNetwork),
-        object_store: Arc::clone(&store) as Arc<_>,
+        object_store: Arc::new(BootstrappedStore(Arc::clone(&store))),
         queues,
     };
     let (listening, address) = oneshot::channel();

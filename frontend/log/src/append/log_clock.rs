@@ -21,6 +21,8 @@ struct Reading {
     /// The local clocks when the log time was received.
     monotonic: Duration,
     wall: Timestamp,
+    /// The last estimate that replaced the wall clock. A new reading can be earlier than it.
+    last_estimate: Timestamp,
 }
 
 impl LogClock {
@@ -31,7 +33,8 @@ impl LogClock {
         let mut reading = self.lock();
         let earlier = reading.filter(|reading| reading.incarnation == incarnation);
         let log_time = earlier.map_or(log_time, |earlier| earlier.log_time.max(log_time));
-        *reading = Some(Reading { incarnation, log_time, monotonic, wall });
+        let last_estimate = earlier.map_or(log_time, |earlier| earlier.last_estimate);
+        *reading = Some(Reading { incarnation, log_time, monotonic, wall, last_estimate });
     }
 
     pub(crate) fn is_known(&self) -> bool {
@@ -60,12 +63,21 @@ impl LogClock {
     /// `None` if only the leader can tell: before the first reading, and after the wall clock has jumped. A suspension
     /// of the machine looks the same as a jump.
     pub(super) fn checked_time(&self, clock: &dyn Clock) -> Option<Timestamp> {
-        let reading = (*self.lock())?;
+        let mut reading = self.lock();
+        let reading = reading.as_mut()?;
         let elapsed = clock.monotonic().saturating_sub(reading.monotonic);
         let wall = clock.wall();
         let agrees = |time: Timestamp| wall.since(time).max(time.since(wall)) <= CLOCK_TOLERANCE;
+        if !agrees(reading.wall.saturating_add(elapsed)) {
+            return None;
+        }
+
         let log_time = reading.log_time.saturating_add(elapsed);
-        agrees(reading.wall.saturating_add(elapsed)).then(|| if agrees(log_time) { wall } else { log_time })
+        if agrees(log_time) {
+            return Some(wall);
+        }
+        reading.last_estimate = reading.last_estimate.max(log_time);
+        Some(reading.last_estimate)
     }
 
     /// The incarnation and log time for new segment ids, if known. The wall clock is not used.
@@ -108,6 +120,8 @@ mod tests {
             assert_eq!(seconds(Clocks(7, wall + 2)), Some(expected));
             assert_eq!([wall - 60, wall + 60].map(|jumped| seconds(Clocks(7, jumped))), [None; 2]);
         }
+        log_clock.update(Incarnation(1), Timestamp::from_millis(1_000_000), &Clocks(8, 100));
+        assert_eq!(seconds(Clocks(8, 100)), Some(1_002), "log time stands still");
     }
 
     #[test]

@@ -12,7 +12,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::frontend::fake_metadata::START;
-use crate::frontend::jobs::maintenance::{restore, worker};
+use crate::frontend::jobs::maintenance::{incarnation_document, restore, worker};
 use crate::frontend::support::{Frontend, start, start_on_cluster, wait_until};
 
 async fn wait_for_readiness(frontend: &Frontend, expected: StatusCode) {
@@ -27,7 +27,7 @@ async fn nothing_is_written_to_a_copy_of_the_bucket() {
         .await
         .json();
     for _ in 0..70 {
-        right.append("t", r#"{"a":1}"#).await.unwrap();
+        right.append("t", "a").await.unwrap();
     }
     right.metadata.advance(Duration::from_secs(3_600));
 
@@ -67,13 +67,29 @@ async fn nothing_is_written_to_a_copy_of_the_bucket() {
 }
 
 #[tokio::test]
+async fn an_object_that_the_wrong_bucket_lacks_is_not_taken_for_damage() {
+    let right = start().await;
+    right.create_topic("t", 1).await;
+    right.call("PUT", "/v1/queues/q", &[], r#"{"topics":["t"],"config":{"deliveries.max":"1"}}"#).await;
+    right.append("t", "job").await.unwrap();
+    let store = Arc::new(FaultStore::new(MemoryStore::new()));
+    store.put_if_absent(BOOTSTRAP, incarnation_document(Incarnation(2)).into()).await.unwrap();
+    let wrong = start_on_cluster(right.metadata.clone(), store, |_| {}).await;
+
+    wrong.get("/v1/topics/t/partitions/0/records?offset=0").await.problem("object_store_unavailable");
+    let wait = json!({"wait_ms": 20_000});
+    wrong.post("/v1/queues/q/receive", wait.clone()).await.problem("object_store_unavailable");
+    assert_eq!(right.post("/v1/queues/q/receive", wait).await.ok()["messages"][0]["value"], "job");
+}
+
+#[tokio::test]
 async fn a_running_frontend_compares_its_bucket_again_when_its_nodes_are_replaced() {
     let frontend = start().await;
     frontend.create_topic("t", 1).await;
     frontend.append("t", "a").await.unwrap();
-    let reads = frontend.store.calls(Verb::Get);
-    frontend.append("t", "b").await.unwrap();
-    assert_eq!(frontend.store.calls(Verb::Get), reads);
+    frontend.store.put_if_absent(BOOTSTRAP, Bytes::from("unreadable").into()).await.unwrap();
+    frontend.append("t", "b").await.expect("the bucket is not read again for the same nodes");
+    frontend.store.delete_many(&[BOOTSTRAP.to_owned()]).await;
 
     frontend.metadata.restore(Incarnation(2));
     frontend.create_topic("t", 1).await;

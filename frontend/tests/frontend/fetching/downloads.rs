@@ -40,6 +40,8 @@ async fn a_topic_of_many_chunks_is_complete() {
 #[tokio::test]
 async fn adjacent_ranges_have_each_record_once() {
     let frontend = start().await;
+    // The log time of the fake nodes begins in 2023.
+    frontend.metadata.advance(std::time::Duration::from_secs(3 * 365 * 86_400));
     frontend.create_topic("t", 1).await;
     let record = |day: u32| json!({"timestamp": format!("2026-01-0{day}T12:00:00Z"), "value": day, "headers": {"b": "1", "a": null}});
     frontend

@@ -20,6 +20,7 @@ use carnax_platform::network::TcpNetwork;
 use carnax_queue::{MemoryQueue, MemoryQueues, OutgoingMessage};
 use http::StatusCode;
 
+use crate::frontend::bootstrapped_store::BootstrappedStore;
 use crate::frontend::fake_metadata::{FakeMetadata, START};
 use crate::frontend::support::{Frontend, start, start_with_queues, wait_until};
 
@@ -45,7 +46,7 @@ pub fn worker(frontend: &Frontend) -> Worker {
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(SystemEntropy),
         network: Arc::new(TcpNetwork),
-        object_store: Arc::clone(&frontend.store) as Arc<_>,
+        object_store: Arc::new(BootstrappedStore(Arc::clone(&frontend.store))),
         queues: Arc::new(MemoryQueues::default()),
     };
     let embedded = Embedded::new(&settings, components, "worker").unwrap();
