@@ -37,7 +37,7 @@ const CHANGES: &[Row] = &[
     ("post /v1/queues/{queue}/resume", "queue.resume", &[]),
     ("post /v1/queues/{queue}/redrive", "queue.redrive", &["all", "messages", "ids"]),
     ("post /v1/queues/{queue}/declare", "queue.declare", &["topics", "start", "config"]),
-    ("post /v1/queues/{queue}/purge", "queue.purge", &[]),
+    ("post /v1/queues/{queue}/purge", "queue.purge", &["dry_run"]),
     ("post /v1/queues/{queue}/reset", "queue.reset", &["to"]),
     ("post /v1/queues/{queue}/cancel", "queue.cancel", &["ids"]),
     ("post /v1/queues/{queue}/reschedule", "queue.reschedule", &["ids", "deliver_at"]),

@@ -38,6 +38,18 @@ pub(crate) fn check_text(body: &[u8]) -> Result<(), Problem> {
     refuse_if(text.split(NAME).skip(1).any(|value| !value.starts_with("false")), UNSUPPORTED)
 }
 
+/// Checks a request that removes everything. An option such as `state=dead` or `validate_only` shows that it expects less.
+pub(crate) fn check_no_options(uri: &Uri, body: &[u8]) -> Result<(), Problem> {
+    check_text(body)?;
+    let mut options: Map<String, Value> = parameters::query(uri)?;
+    options.extend(serde_json::from_slice::<Map<_, _>>(body).unwrap_or_default());
+    // These parameters sign a URL.
+    let Some(name) = options.keys().find(|name| !is_name(name) && !name.starts_with("X-Amz-")) else {
+        return Ok(());
+    };
+    Err(parameters::invalid(&format!("request not executed: {} {UNSUPPORTED}", parameters::quoted(name))))
+}
+
 fn is_name(name: &str) -> bool {
     folded(name.as_bytes()).eq(NAME.chars())
 }

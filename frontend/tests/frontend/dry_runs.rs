@@ -65,6 +65,11 @@ async fn a_dry_run_in_any_form_purges_nothing() {
     for body in [r#"{"dry_run": true}"#, "{dry_run:true}", "dry-run=1", r#"{"options":{"dryRun":["All"]}}"#] {
         frontend.call("POST", "/v1/queues/q/purge", &form, body).await.problem("invalid_value");
     }
+    for (query, body) in
+        [("", json!({"validate_only": true})), ("", json!({"ids": ["x"]})), ("?state=dead", json!({}))]
+    {
+        frontend.post(&format!("/v1/queues/q/purge{query}"), body).await.problem("invalid_value");
+    }
     assert_eq!(frontend.post("/v1/queues/q/receive", json!({})).await.ok()["messages"][0]["value"], "job");
     frontend.post("/v1/queues/q/purge?dry_run=false", json!({"dry_run": false})).await.ok();
 }

@@ -65,7 +65,9 @@ impl Lineage {
         let is_keyless = sources.all(|table| table.checks.is_keyless());
         let copies = if is_keyless { rows.saturating_sub(removal.rows) } else { 0 };
         let (lost, before) = (removal.rows.saturating_sub(copies), rows - copies);
-        (lost > (before / SHARE_DIVISOR).max(FEW_ROWS.min(before / 2)))
+        // A tenth of several source tables can be all rows of one.
+        let share = if self.has_several_tables() { 0 } else { before / SHARE_DIVISOR };
+        (lost > share.max(FEW_ROWS.min(before / 2)))
             .then(|| "that is a large share, so the snapshot may have had a filter".to_owned())
     }
 

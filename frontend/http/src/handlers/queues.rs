@@ -33,7 +33,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use self::details::QueueDetails;
-use crate::body::read_document;
+use crate::body::{read_document, read_document_bytes};
+use crate::dry_run;
 use crate::problem::Failure;
 use crate::{parameters, units};
 
@@ -239,7 +240,11 @@ pub(crate) async fn purge(
     State(services): State<Arc<Services>>,
     Path(queue): Path<String>,
     caller: Caller,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Body,
 ) -> Result<Json<QueueDetails>, Failure> {
+    dry_run::check_no_options(&uri, &read_document_bytes(&services, body, &headers).await?.0)?;
     let queue = parameters::group(&queue)?;
     services.client.check_level(LEVEL_0_5, "purging a queue").await?;
     let purged = Messages { queues: &services.queues, queue: &queue, caller: &caller }.purge().await?;

@@ -111,6 +111,18 @@ async fn an_empty_partition_does_not_excuse_a_forgotten_one() {
 }
 
 #[tokio::test]
+async fn a_large_partition_does_not_hide_the_filter_of_a_small_one() {
+    let mut source = Connector::with_200_rows().await;
+    source.table = "small";
+    source.snapshot(&ids(200..220));
+    source.repair("begin").await;
+    source.snapshot(&ids(200..202));
+    source.table = "a";
+    source.snapshot(&ids(0..200));
+    source.expect_no_removal("remove 18 of 220 rows, but that is a large share").await;
+}
+
+#[tokio::test]
 async fn the_only_source_table_can_be_declared_empty() {
     let mut source = Connector::with_200_rows().await;
     source.repair("begin").await;
