@@ -137,7 +137,8 @@ impl Dev {
             self.tell("restoring the folder; this waits up to 30 s for a former server");
             match storage.restore().await? {
                 Some(restored) => self.tell(format!("{restored:#}").trim_end()),
-                None => self.tell("nothing to restore: the folder belongs to the cluster in this bucket"),
+                None => self
+                    .tell("nothing to restore: the folder has this cluster; to replace it, name a new --dir"),
             }
         }
         Ok(storage)

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use carnax_metadata_node::{
-    BackupMode, BackupSettings, Disk, Pairing, RestoreComponents, RestoreOptions, RestoreSettings, Restored,
+    BackupMode, BackupSettings, Disk, Pairing, RestoreComponents, RestoreError, RestoreOptions,
+    RestoreSettings, Restored,
 };
 use carnax_object_store::{ObjectStore, ObjectStoreSettings, ObjectStoreUrl};
 use carnax_platform::clock::SystemClock;
@@ -95,7 +96,7 @@ impl Storage {
                 Arc::new(TcpNetwork),
             ))
             .await
-            .context("restore failed (its options are those of `carnax-metadata-node restore`)")
+            .map_err(explain)
         };
         // A cluster may have grown since its first node.
         let voters = restore(true).await?.voters_wanted;
@@ -110,5 +111,14 @@ impl Storage {
     async fn pairing(&self) -> Result<Pairing> {
         let disk = Disk::Directory(self.node_settings().dir);
         Pairing::of(&disk, &*self.store).await.with_context(|| format!("cannot use {}", self.url))
+    }
+}
+
+fn explain(error: RestoreError) -> anyhow::Error {
+    match error {
+        RestoreError::StillRunning(signs) => {
+            anyhow!("another server still uses this bucket: {}; stop it first", signs.join("; "))
+        }
+        other => anyhow!(other).context("restore failed (`carnax-metadata-node restore` has more options)"),
     }
 }

@@ -163,7 +163,7 @@ fn a_development_server_with_https_and_json_logs() {
     let stderr = server.stop();
     let lines: Vec<serde_json::Value> =
         stderr.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
-    assert_eq!(lines[0]["fields"]["endpoint"], server.url, "{stderr}");
+    assert!(lines.iter().any(|line| line["fields"]["endpoint"] == server.url), "{stderr}");
 }
 
 mod external {

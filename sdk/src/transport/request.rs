@@ -122,6 +122,10 @@ impl ApiResponse {
                 let detail = format!("throttled by a gateway: {}", quoted(&self.body));
                 ProblemDocument::from_problem(&Problem::new(ErrorCode::TooManyRequests, detail), None)
             }
+            // A metadata node has its own format.
+            Err(_) if request.path == "/readyz" && self.status == StatusCode::SERVICE_UNAVAILABLE => {
+                return self.unexpected(format_args!("not ready: {}", quoted(&self.body)));
+            }
             Err(_) => match serde_json::from_slice::<RegistryError>(&self.body) {
                 Ok(error) if !request.is_main_api() => error.into_document(self.status),
                 _ => return self.foreign_error(),
