@@ -64,7 +64,7 @@ class Cloud:
 
     def environment(self) -> dict[str, str]:
         """With LocalStack as the proxy, no request leaves this machine, and the host ACCOUNT.127.0.0.1 of S3 Control need not resolve."""
-        others = {name: value for name, value in os.environ.items() if not re.search("^AWS_|^CARNAX_|^(HTTPS?|NO)_PROXY$", name.upper())}
+        others = {name: value for name, value in os.environ.items() if not re.search("^AWS_|^CARNAX_|^PYTHONPATH$|^(HTTPS?|NO)_PROXY$", name.upper())}
         proxy = {"HTTP_PROXY": self.endpoint, "HTTPS_PROXY": self.endpoint, "NO_PROXY": "127.0.0.1,localhost,.localhost"}
         return others | self.variables | proxy | {"PATH": f"{os.environ['PATH']}:{localstack_host.PYTHON.parent}"}
 

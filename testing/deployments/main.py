@@ -138,6 +138,7 @@ class Scenario:
         assert self.inventory() == shop, self.inventory() ^ shop
         self.order(4)
         self.run("check", "b/carnax.toml")
+        self.run("down", "a/carnax.toml", fails=True, until=lambda output: signal.SIGTERM if output.count("Destruction complete") > 60 else None)
         self.run("down", "b/carnax.toml")
         assert self.inventory() == {STATE_BUCKET, "own"}, self.inventory()
 
