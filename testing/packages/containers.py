@@ -76,12 +76,13 @@ def check_image(debian: str) -> None:
 
     # The records stay in the volume. A token closes the server, also for later starts without it.
     token = "carnax_ops_" + "1f" * 32
-    for options in (f"--env CARNAX_ADMIN_TOKEN={token}", ""):
-        run(start.replace(" run ", f" run {options} "))
-        wait_until_ready()
-        assert status("/v1/topics") == "401"
-        assert sorted(run(f"CARNAX_TOKEN={token} ./carnax consume flights").splitlines()) == sorted(Path(FLIGHTS).read_text().splitlines())
-        run("podman rm --force dev")
+    run(start.replace(" run ", f" run --env CARNAX_ADMIN_TOKEN={token} "))
+    wait_until_ready()
+    assert status("/v1/topics") == "401"
+    assert sorted(run(f"CARNAX_TOKEN={token} ./carnax consume flights").splitlines()) == sorted(Path(FLIGHTS).read_text().splitlines())
+    run("podman rm --force dev")
+    assert "no access token exists: set CARNAX_ADMIN_TOKEN" in run(f"! {start.replace('--detach', '--timeout 120')} 2>&1")
+
     assert "CARNAX_" not in run("podman run --rm --entrypoint env carnax:local"), "the defaults of dev reach other programs"
     run("podman volume rm carnax && podman untag carnax:local")
 
