@@ -8,7 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -16,6 +16,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[2]
 INFRA = ROOT / "infra"
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+INTERRUPTIONS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 Json = Any
 # Runs the AWS command line with these arguments, and returns its result.
@@ -41,27 +42,61 @@ def need(program: str, advice: str) -> None:
 
 
 def run(*arguments: str | Path, environment: Mapping[str, str] | None = None, folder: Path | None = None, shown: bool = False) -> str:
-    """Returns the output of a program, unless it is shown. Only a shown program can read from the terminal."""
-    stdin, pipe = (None, None) if shown else (subprocess.DEVNULL, subprocess.PIPE)
-    # Terraform saves its state after one signal, and aborts after two. A terminal signals the whole group, but a CI system may signal only this
-    # process. Without a terminal, the program therefore gets a group of its own, and exactly one signal from here.
-    is_apart = shown and not os.isatty(0)
-    with subprocess.Popen(arguments, env=environment, cwd=folder, stdin=stdin, stdout=pipe, stderr=pipe, start_new_session=is_apart) as process:
-        try:
-            output, errors = process.communicate()
-        except KeyboardInterrupt:
-            if is_apart and process.poll() is None:
-                os.killpg(process.pid, signal.SIGINT)
-            # The lock must outlast the program, also after further signals.
-            while process.poll() is None:
-                with contextlib.suppress(KeyboardInterrupt):
-                    process.communicate()
-            raise
-    if process.returncode != 0:
+    """Returns the output of a program, unless it is shown."""
+    if shown:
+        code, output, errors = run_apart(arguments, environment, folder, lambda line: print(line, end="", flush=True)), b"", b""
+    else:
+        pipe = subprocess.PIPE
+        with subprocess.Popen(arguments, env=environment, cwd=folder, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe) as process:
+            try:
+                output, errors = process.communicate()
+            except KeyboardInterrupt:
+                # The lock must outlast the program.
+                process.communicate()
+                raise
+        code = process.returncode
+    if code != 0:
         name = " ".join([Path(arguments[0]).name, *map(str, arguments[1:4])])
-        text = b"".join([output or b"", errors or b""]).decode(errors="replace").strip()
-        raise Failure(f"`{name}` failed with exit code {process.returncode}" + (f":\n{text}" if text else ""))
-    return (output or b"").decode()
+        text = (output + errors).decode(errors="replace").strip()
+        raise Failure(f"`{name}` failed with exit code {code}" + (f":\n{text}" if text else ""))
+    return output.decode()
+
+
+def run_apart(arguments: Sequence[str | Path], environment: Mapping[str, str] | None, folder: Path | None, show: Callable[[str], None]) -> int:
+    """Passes each line of a program to `show`, and returns its exit code. An interruption is raised only after the program has ended.
+
+    Terraform saves its state after one SIGINT, but not after two, after SIGHUP, or if its output is closed, as by Ctrl-C with `| tee`. The program
+    therefore has its own session and pipe, and gets exactly one signal from here.
+    """
+    is_interrupted = False
+    with subprocess.Popen(
+        arguments, env=environment, cwd=folder, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True
+    ) as process:
+
+        def interrupt(*_: object) -> None:
+            nonlocal is_interrupted
+            if not is_interrupted:
+                is_interrupted = True
+                with contextlib.suppress(OSError):
+                    os.killpg(process.pid, signal.SIGINT)
+
+        handlers = {number: signal.signal(number, interrupt) for number in INTERRUPTIONS if signal.getsignal(number) != signal.SIG_IGN}
+        try:
+            assert process.stdout
+            is_reported = False
+            for line in process.stdout:
+                with contextlib.suppress(OSError):
+                    if is_interrupted and not is_reported:
+                        is_reported = True
+                        step(f"\nwaiting for {Path(arguments[0]).name} to stop")
+                    show(line.decode(errors="replace"))
+            process.wait()
+        finally:
+            for number, handler in handlers.items():
+                signal.signal(number, handler)
+    if is_interrupted:
+        raise KeyboardInterrupt
+    return process.returncode
 
 
 @contextlib.contextmanager

@@ -18,7 +18,7 @@ import declarations
 import manifest
 import packages
 import upgrade
-from commands import Failure, locked, step
+from commands import INTERRUPTIONS, Failure, locked, step
 from on_aws import OnAws
 from on_localstack import OnLocalStack
 from programs import IN_ARCHIVE, Programs
@@ -91,13 +91,13 @@ def up(target: Target, programs: Path | None) -> None:
     print(f"API: {target.api(outputs)}")
     for name, queue in outputs["queues"].items():
         print(f"SQS queue {name}: {queue['url']}")
-    if remaining := upgrade.remaining_step(carnax, outputs):
+    if remaining := upgrade.remaining_step(carnax, outputs, target):
         print(remaining)
 
 
 def check(target: Target, programs: Path | None) -> None:
     if not target.exists() or "function_url" not in (outputs := target.outputs()):
-        raise Failure(f"no deployment named {target.manifest.name}: run `carnax-deploy up` first")
+        raise Failure(f"no deployment named {target.manifest.name}: run {target.command('up')} first")
     if programs:
         found = Programs.find(programs)
     else:
@@ -123,7 +123,7 @@ def down(target: Target) -> None:
 
 def execute(arguments: argparse.Namespace) -> None:
     ports = arguments.localstack_port, arguments.api_port
-    options = Options(arguments.yes, *ports, arguments.localstack_endpoint, arguments.node_host, arguments.keep_nodes)
+    options = Options(arguments.yes, *ports, arguments.localstack_endpoint, arguments.node_host, arguments.keep_nodes, arguments.file)
     declared = manifest.read(arguments.file, needs_code=arguments.command == "up")
     kind = TARGETS[arguments.target]
     folder = kind.folder_of(arguments.file.resolve().parent / ".carnax", declared.name)
@@ -139,13 +139,12 @@ def execute(arguments: argparse.Namespace) -> None:
         elif arguments.command == "down":
             down(target)
         else:
-            target.unlock()
-            print("unlocked")
+            print(f"unlocked {declared.name}" if target.unlock() else f"{declared.name} is not locked")
 
 
 def main() -> None:
     # A cancelled job or a closed terminal must also release the lock.
-    for number in (signal.SIGTERM, signal.SIGHUP):
+    for number in INTERRUPTIONS:
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, signal.default_int_handler)
     try:

@@ -173,7 +173,7 @@ def parse(text: str) -> Manifest:
     for name, queue in manifest.queues.items():
         if not queue.topics:
             raise Failure(f"queues.{name}.topics: expected at least one topic")
-    for name in sorted(MANAGED & (manifest.aws | manifest.localstack).keys()):
+    for name in sorted(MANAGED & (manifest.aws.keys() - {"architecture"} | manifest.localstack.keys())):
         raise Failure(f"the Terraform variable {name} is set by carnax-deploy: remove it")
     return manifest
 

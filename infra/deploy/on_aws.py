@@ -49,12 +49,15 @@ class OnAws(Target):
     @functools.cached_property
     def caller(self) -> str:
         need("aws", "install the AWS command line")
+        if "IfNoneMatch" not in self.aws("s3api", "put-object", "--generate-cli-skeleton", "input"):
+            raise Failure("AWS command line too old for the conditional write of the lock: install version 2.18 or 1.35, or a newer one")
         return principal_of(self.aws("sts", "get-caller-identity")["Arn"])
 
     @functools.cached_property
     def state_bucket(self) -> StateBucket:
         account, region = self.caller.split(":")[4], self.manifest.aws["region"]
-        return StateBucket(self.aws, self.manifest.state_bucket or f"carnax-state-{account}-{region}", account, region, self.manifest.name)
+        bucket = self.manifest.state_bucket or f"carnax-state-{account}-{region}"
+        return StateBucket(self.aws, bucket, account, region, self.manifest.name, self.command("unlock"))
 
     @functools.cached_property
     def local_state(self) -> LocalState:
@@ -66,12 +69,21 @@ class OnAws(Target):
         self.terraform.check_names(self.manifest.aws)
         step(f"deploying {self.manifest.name} to {self.manifest.aws['region']} as {self.caller}")
         self.state_bucket.check_unlocked()
+        exists, architecture = self.exists(), programs.architecture if programs else THIS_ARCHITECTURE
+        self.check_architecture(architecture)
         # Otherwise, the plan of `apply` comes before anything is built or created.
-        if not self.exists() or self.local_state.find() or not programs:
+        if not exists or self.local_state.find() or not programs:
             step("checking the plan")
             self.copy_overrides()
-            variables = self.variables_without_programs(programs.architecture if programs else THIS_ARCHITECTURE)
+            variables = self.variables_without_programs(architecture)
             self.check_plan(self.terraform.trial_plan(self.state, variables))
+
+    def check_architecture(self, actual: str) -> None:
+        """Otherwise, users of different machines would replace all nodes and functions in turn."""
+        deployed = removal.architecture_of(self.state) if "artifacts" in self.outputs() else actual
+        if (expected := self.manifest.aws.get("architecture", deployed)) != actual:
+            advice = f"name programs for {expected} with --programs, or change the deployment with aws.architecture"
+            raise Failure(f"architecture mismatch of the programs: expected {expected}, actual {actual}; {advice}")
 
     def check_packages(self, programs: Programs, workers: Mapping[str, Json]) -> None:
         for name, worker in workers.items():
@@ -132,7 +144,7 @@ class OnAws(Target):
         for file in self.local_state.overrides() if self.local_state.find() else []:
             shutil.copy(file, self.terraform.root)
 
-    def unlock(self) -> None:
+    def unlock(self) -> bool:
         holder = self.state_bucket.holder() or (self.state_bucket.read(TERRAFORM_LOCK) and "Terraform")
         if holder:
             self.confirm(f"The deployment {self.manifest.name} is locked by {holder}. Type yes if that run has ended: ", "yes")
@@ -140,6 +152,7 @@ class OnAws(Target):
                 raise Failure("the lock has changed: repeat the command")
             self.state_bucket.delete(TERRAFORM_LOCK)
             self.state_bucket.delete(LOCK)
+        return bool(holder)
 
     def outputs(self) -> dict[str, Json]:
         return self.state.outputs()
@@ -161,7 +174,7 @@ class OnAws(Target):
         nodes = []
         if "function_url" in outputs:
             carnax = self.command_line(programs, outputs)
-            upgrade.check_version(carnax, self.record.get("variables", {}).get("carnax_version"), version)
+            upgrade.check_level(carnax, programs)
             nodes = [] if self.options.keeps_nodes else upgrade.nodes_to_replace(plan, carnax)
         if nodes or plan.changes("create", "update", "delete"):
             self.confirm(f"Type yes to apply this to the deployment {self.manifest.name}: ", "yes")
@@ -175,13 +188,18 @@ class OnAws(Target):
         if nodes:
             # This also completes a replacement that was interrupted.
             self.apply_plan(self.terraform.plan(upgrade.ONLY_NODES), plan)
+            upgrade.start_stopped_nodes(self.instances(), self.aws)
             upgrade.replace_nodes(nodes, self.command_line(programs, outputs), self)
         step("applying the Terraform modules")
         if needs_permission := upgrade.replaces_public_permission(plan):
             # Terraform cannot show a plan that omits instances in the format of an older provider.
             self.apply_plan(self.terraform.plan(upgrade.ONLY_PUBLIC_PERMISSION, upgrade.ONLY_NODES), plan)
         self.apply_plan(self.terraform.plan() if needs_bucket or nodes or needs_permission else plan, plan)
+        upgrade.start_stopped_nodes(self.instances(), self.aws)
         return self.state_bucket.state().outputs()
+
+    def instances(self) -> list[str]:
+        return [instance["id"] for instance in self.state.resources("aws_instance")]
 
     def check_plan(self, plan: Plan) -> None:
         check_losses(plan, self.aws)

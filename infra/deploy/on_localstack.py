@@ -94,7 +94,7 @@ class OnLocalStack(Target):
             self.addresses = choose_addresses(self.options)
             self.terraform.environment |= self.environment()
         if (endpoint := self.options.localstack_endpoint) and endpoint.rstrip("/") != self.addresses.localstack:
-            raise Failure(f"the deployment is on {self.addresses.localstack}, not on {endpoint}: run `carnax-deploy down localstack` first")
+            raise Failure(f"the deployment is on {self.addresses.localstack}, not on {endpoint}: run {self.command('down')} first")
         if self.addresses.localstack_port is None:
             if not self.file.exists() and not self.options.node_host:
                 raise Failure(f"missing option --node-host, the address at which functions reach the metadata nodes. {EXTERNAL_ADVICE}")
@@ -127,8 +127,9 @@ class OnLocalStack(Target):
         self.record = Record(file.read_text() if file.exists() else None, save)
         yield
 
-    def unlock(self) -> None:
+    def unlock(self) -> bool:
         """The lock of the folder ends with its process."""
+        return False
 
     def apply(self, programs: Programs, variables: dict[str, Json]) -> dict[str, Json]:
         addresses = self.addresses

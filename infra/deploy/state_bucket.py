@@ -31,6 +31,7 @@ class StateBucket:
     account: str
     region: str
     name: str
+    unlock_command: str
 
     def __str__(self) -> str:
         return f"s3://{self.bucket}/{self.name}/"
@@ -78,14 +79,14 @@ class StateBucket:
                 if self.read(LOCK) == own:
                     self.delete(LOCK)
             except Failure as failure:
-                step(f"warning: failed to release the lock, run `carnax-deploy unlock aws`: {failure}")
+                step(f"warning: failed to release the lock, run {self.unlock_command}: {failure}")
 
     def holder(self) -> str | None:
         return str(json.loads(text)["holder"]) if (text := self.read(LOCK)) else None
 
     def check_unlocked(self) -> None:
         if holder := self.holder():
-            raise Failure(f"the deployment {self.name} is locked by {holder}: if that run has ended, run `carnax-deploy unlock aws`")
+            raise Failure(f"the deployment {self.name} is locked by {holder}: if that run has ended, run {self.unlock_command}")
 
     def state(self) -> State:
         return State.parse(self.read(STATE), self)

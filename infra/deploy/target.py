@@ -3,6 +3,7 @@
 import abc
 import contextlib
 import json
+import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,6 +23,7 @@ class Options:
     localstack_endpoint: str | None
     node_host: str | None
     keeps_nodes: bool = False
+    file: Path = Path("carnax.toml")
 
 
 class Target(abc.ABC):
@@ -61,8 +63,8 @@ class Target(abc.ABC):
         """Excludes runs in other folders, and prepares Terraform."""
 
     @abc.abstractmethod
-    def unlock(self) -> None:
-        """Removes the lock of a killed run."""
+    def unlock(self) -> bool:
+        """Removes the lock of a killed run. Returns whether there was one."""
 
     @abc.abstractmethod
     def apply(self, programs: Programs, variables: dict[str, Json]) -> dict[str, Json]:
@@ -79,6 +81,11 @@ class Target(abc.ABC):
     @abc.abstractmethod
     def environment(self) -> dict[str, str]:
         """The variables with which programs reach the services of AWS."""
+
+    def command(self, name: str) -> str:
+        """For advice. Without its file, the command would act on another deployment."""
+        file = "" if self.options.file == Options.file else f" --file {shlex.quote(str(self.options.file))}"
+        return f"`carnax-deploy {name} {self.kind}{file}`"
 
     def api(self, outputs: Mapping[str, Json]) -> str:
         """The endpoint for the user's clients."""

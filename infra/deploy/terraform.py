@@ -3,12 +3,11 @@
 import json
 import re
 import shutil
-import subprocess
 import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from commands import INFRA, Failure, Json, need, run, step
+from commands import INFRA, Failure, Json, need, run, run_apart
 from plan import Plan
 from state import State
 
@@ -70,8 +69,8 @@ class Terraform:
         (self.root / "terraform.tfvars.json").write_text(json.dumps(variables, indent=2))
 
     def add_package(self, name: str, package: Path) -> str:
-        """Returns a path that is the same in every checkout. Another path would update the function."""
-        return Path(shutil.copyfile(package, self.root / f"{name}.zip")).name
+        """Returns a path that is the same in every checkout. Another path would update the function. The modules check the end of the name."""
+        return Path(shutil.copyfile(package, self.root / f"{name}.{package.name}")).name
 
     def local_state(self) -> State:
         file = self.root / "terraform.tfstate"
@@ -107,24 +106,23 @@ class Terraform:
     def run_counting(self, command: str, *plan: str) -> None:
         """Applies or destroys without confirmation. A terminal shows the number of finished changes."""
         planned, finished, errors = 0, 0, []
-        arguments = ["terraform", command, "-auto-approve", "-json", "-parallelism=30", *plan]
-        with subprocess.Popen(arguments, env=self.environment, cwd=self.root, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
-            assert process.stdout and process.stderr
-            try:
-                for message in (json.loads(line) for line in process.stdout if line.startswith("{")):
-                    if message["type"] == "planned_change":
-                        planned += 2 if message["change"]["action"] == "replace" else 1
-                    finished += message["type"] == "apply_complete" and planned > 0
-                    if message["@level"] == "error":
-                        errors.append(f"{message['@message']}\n{message.get('diagnostic', {}).get('detail', '')}")
-                    if sys.stderr.isatty():
-                        print(f"\r  {finished} of {planned} changes", end="", file=sys.stderr)
-            except KeyboardInterrupt:
-                step("\nwaiting for Terraform to save its state")
-                raise
-            finally:
-                errors.append(process.communicate()[1])
+
+        def count(line: str) -> None:
+            nonlocal planned, finished
+            if not line.startswith("{"):
+                errors.append(line.rstrip())
+                return
+            message = json.loads(line)
+            if message["type"] == "planned_change":
+                planned += 2 if message["change"]["action"] == "replace" else 1
+            finished += message["type"] == "apply_complete" and planned > 0
+            if message["@level"] == "error":
+                errors.append(f"{message['@message']}\n{message.get('diagnostic', {}).get('detail', '')}")
+            if sys.stderr.isatty():
+                print(f"\r  {finished} of {planned} changes", end="", file=sys.stderr)
+
+        code = run_apart(["terraform", command, "-auto-approve", "-json", "-parallelism=30", *plan], self.environment, self.root, count)
         if sys.stderr.isatty():
             print(file=sys.stderr)
-        if process.returncode != 0:
+        if code != 0:
             raise Failure(f"`terraform {command}` failed in {self.root}:\n" + "\n".join(errors).strip())

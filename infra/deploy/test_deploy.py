@@ -12,11 +12,14 @@ import zipfile
 from pathlib import Path
 from unittest import mock
 
+import checks
 import declarations
 import manifest
 import packages
+import upgrade
 from commands import INFRA, ROOT, CommandLine, Failure
 from on_aws import access_variables, principal_of
+from programs import Programs
 from record import Record
 from rehearsal import rehearse, temporary_server
 
@@ -165,6 +168,15 @@ class Deploy(unittest.TestCase):
             with mock.patch.object(CommandLine, "text", interrupted), self.assertRaises(KeyboardInterrupt):
                 self.declare(EXAMPLE)
             self.assertEqual(self.declare("name = 'shop'"), set())
+
+    def test_programs_below_the_level_of_the_cluster_are_refused(self) -> None:
+        carnax, programs = self.start_server(), Programs(PROGRAMS, "any")
+        upgrade.check_level(carnax, programs)
+        [status] = carnax.json("cluster", "status")
+        self.assertEqual(checks.silent_voters(status["metadata"]), [])
+        status["metadata"]["feature_level"] += 1
+        with self.assertRaisesRegex(Failure, "programs too old"):
+            upgrade.check_level(mock.Mock(program=carnax.program, json=lambda *_: [status]), programs)
 
     def start_server(self) -> CommandLine:
         self.carnax = self.enterContext(temporary_server(PROGRAMS / "carnax"))

@@ -14,12 +14,12 @@ from pathlib import Path
 from unittest import mock
 
 import quotas
-import upgrade
 from commands import INFRA, Aws, Failure, Json
 from manifest import Manifest
 from on_aws import OnAws
 from plan import COUNTS, Plan, check_losses, check_new_queues
 from record import Record
+from state import State
 from target import Options
 
 CALLER, OTHER = "arn:aws:iam::111111111111:user/caller", "arn:aws:iam::111111111111:user/other"
@@ -49,7 +49,7 @@ class Identity(unittest.TestCase):
 
     def target(self, name: str = "shop", bucket: str = "shop-log", region: str = "eu-west-1") -> OnAws:
         declared = Manifest(name=name, aws={"bucket": bucket, "region": region})
-        return OnAws(OnAws.folder_of(self.folder / ".carnax", name), declared, Options(True, 0, 0, None, None))
+        return OnAws(OnAws.folder_of(self.folder / ".carnax", name), declared, Options(True, 0, 0, None, None, file=Path("my.toml")))
 
     def write(self, name: str, content: Json) -> None:
         file = self.folder / ".carnax" / name
@@ -84,11 +84,18 @@ class Identity(unittest.TestCase):
     def test_a_run_releases_only_its_own_lock(self) -> None:
         bucket = self.target().state_bucket
         with self.assertRaises(KeyboardInterrupt), bucket.locked(CALLER):
-            with self.assertRaisesRegex(Failure, f"locked by {CALLER}"), bucket.locked(OTHER):
+            with self.assertRaisesRegex(Failure, f"locked by {CALLER}.*unlock aws --file my.toml"), bucket.locked(OTHER):
                 self.fail("locked twice")
             self.assertIn(CALLER, bucket.holder() or "")
             raise KeyboardInterrupt
         self.assertEqual(self.objects, {})
+
+    def test_the_architecture_changes_only_if_the_file_says_so(self) -> None:
+        target = self.target()
+        target.state = State({"outputs": {"artifacts": {"value": "s3://shop-log/artifacts/1/x86_64"}}})
+        self.assertRaisesRegex(Failure, "expected x86_64, actual arm64", target.check_architecture, "arm64")
+        target.manifest.aws["architecture"] = "arm64"
+        target.check_architecture("arm64")
 
     def test_an_administrator_leaves_with_the_entry(self) -> None:
         target = self.target()
@@ -157,14 +164,6 @@ class Plans(unittest.TestCase):
             quotas.check(plan_of("aws_lambda_function", None, {"reserved_concurrent_executions": -1}), aws)
             quotas.check(plan_of("aws_vpc", None, {"id": None}), mock.Mock(side_effect=Failure("denied")))
         self.assertRegex(progress.getvalue(), "^warning: .* 10 concurrent executions.*\nwarning: quota of VPCs not checked: denied\n$")
-
-    def test_older_programs_are_refused_once_the_level_is_raised(self) -> None:
-        carnax, metadata = mock.Mock(), {"feature_level": 14, "feature_level_max": 15, "nodes": []}
-        carnax.json.return_value = [{"metadata": metadata}]
-        upgrade.check_version(carnax, "0.10.0-a", "0.9.0-b")
-        metadata["feature_level"] = 15
-        upgrade.check_version(carnax, "0.10.1-a", "0.10.0-b")
-        self.assertRaisesRegex(Failure, "programs too old", upgrade.check_version, carnax, "0.10.0-a", "0.9.0-b")
 
 
 if __name__ == "__main__":

@@ -107,16 +107,17 @@ class Steps(unittest.TestCase):
     def test_an_interrupted_apply_waits_for_terraform_and_says_so(self) -> None:
         self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
         # The output is larger than a pipe, so the signal arrives while it is being read.
-        self.script("terraform", "seq 200000; kill -INT $PPID; sleep 0.5; touch saved")
+        self.script("terraform", "trap : INT; seq 200000; (kill -INT $PPID; sleep 3); echo stopping; touch saved")
         with self.assertRaises(KeyboardInterrupt):
             self.target.terraform.run_counting("apply")
         self.assertTrue((self.folder / "saved").exists())
-        self.assertIn("waiting for Terraform to save its state", self.progress.getvalue())
+        self.assertIn("waiting for terraform to stop", self.progress.getvalue())
 
-    def test_a_signal_for_the_command_alone_reaches_terraform_once(self) -> None:
+    def test_terraform_gets_one_signal_and_outlasts_a_closed_terminal(self) -> None:
         self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
-        self.script("terraform", "trap 'echo signal >>events' INT; sleep 1; (kill -INT $PPID; sleep 60); echo saved >>events")
-        with mock.patch("os.isatty", return_value=False), self.assertRaises(KeyboardInterrupt):
+        first = "trap 'echo signal >>events' INT; seq 30000; (kill $PPID; sleep 3)"
+        self.script("terraform", f"{first}; kill -INT $PPID; seq 30000 && echo saved >>events")
+        with mock.patch("builtins.print", side_effect=BrokenPipeError), self.assertRaises(KeyboardInterrupt):
             self.target.terraform.apply_plan()
         self.assertEqual((self.folder / "events").read_text().split(), ["signal", "saved"])
 

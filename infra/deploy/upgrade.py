@@ -3,22 +3,42 @@
 import os
 
 import checks
-from commands import INFRA, CommandLine, Failure, Json, need, run, step
+from commands import INFRA, Aws, CommandLine, Failure, Json, need, run, step
 from plan import Plan
+from programs import Programs
+from rehearsal import temporary_server
 from target import Target
 
 ONLY_NODES = "-target=module.metadata_cluster"
 ONLY_PUBLIC_PERMISSION = "-target=module.frontend_lambda.aws_lambda_permission.invoke_through_url"
 
 
-def check_version(carnax: CommandLine, deployed: str | None, version: str) -> None:
+def check_level(carnax: CommandLine, programs: Programs) -> None:
     """An outdated checkout would install programs that cannot read the metadata log."""
-    if deployed and release_of(version) < release_of(deployed) and not is_level_behind(carnax.json("cluster", "status")[0]):
-        raise Failure(f"programs too old: the cluster has the feature level of {deployed}, actual {version}")
+    # Only a command line of the same build or archive has the level of the programs.
+    if carnax.program.parent not in (programs.folder, programs.folder.parent):
+        step("warning: feature level of the programs not checked: they do not run on this machine")
+        return
+    try:
+        needed = carnax.json("cluster", "status", "--timeout=20")[0]["metadata"]["feature_level"]
+    except Failure:
+        # The apply may repair the cluster. It replaces no node without the status.
+        return
+    with temporary_server(carnax.program) as temporary:
+        known = temporary.json("cluster", "status")[0]["metadata"]["feature_level_max"]
+    if known < needed:
+        raise Failure(f"programs too old: the cluster has the feature level {needed}, those in {programs.folder} support {known}")
 
 
-def release_of(version: str) -> list[int]:
-    return [int(number) for number in version.split(".")[:2] if number.isdigit()]
+def start_stopped_nodes(instances: list[str], aws: Aws) -> None:
+    """A replacement first stops the old instance. If it is interrupted there, an apply attaches the volume again, but starts nothing."""
+    if not instances:
+        return
+    filters = [f"Name=instance-id,Values={','.join(instances)}", "Name=instance-state-name,Values=stopping,stopped"]
+    if stopped := aws("ec2", "describe-instances", "--filters", *filters, "--query", "Reservations[].Instances[].InstanceId"):
+        step(f"starting stopped metadata nodes: {', '.join(stopped)}")
+        aws("ec2", "wait", "instance-stopped", "--instance-ids", *stopped)
+        aws("ec2", "start-instances", "--instance-ids", *stopped)
 
 
 def nodes_to_replace(plan: Plan, carnax: CommandLine) -> list[str]:
@@ -36,7 +56,7 @@ def nodes_to_replace(plan: Plan, carnax: CommandLine) -> list[str]:
 def replace_nodes(nodes: list[str], carnax: CommandLine, target: Target) -> None:
     environment = {name: value for name, value in target.terraform.environment.items() if not name.startswith("CARNAX_")}
     environment |= {"CARNAX_ENDPOINT": carnax.endpoint, "PATH": f"{carnax.program.parent}:{os.environ['PATH']}"}
-    checks.wait_for_cluster(carnax, target)
+    checks.wait_for_cluster(carnax, target, all_voters=True)
     for node in nodes:
         step(f"replacing metadata node {node}")
         script = INFRA / "scripts/replace-metadata-node.sh"
@@ -48,9 +68,9 @@ def replaces_public_permission(plan: Plan) -> bool:
     return any(change["name"] == "public_invoke" for change in plan.changes("delete", kind="aws_lambda_permission"))
 
 
-def remaining_step(carnax: CommandLine, outputs: Json) -> str | None:
+def remaining_step(carnax: CommandLine, outputs: Json, target: Target) -> str | None:
     if nodes := outputs.get("outdated_metadata_nodes"):
-        return f"outdated metadata nodes: {', '.join(nodes)}; `carnax-deploy up aws` replaces them"
+        return f"outdated metadata nodes: {', '.join(nodes)}; {target.command('up')} replaces them"
     if is_level_behind(carnax.json("cluster", "status")[0]):
         return f"new features need `carnax cluster upgrade --endpoint {carnax.endpoint}`, which cannot be undone (docs/operate/upgrades.md)"
     return None
