@@ -19,6 +19,7 @@ MACHINES = {b"\xb7\x00": "arm64", b"\x3e\x00": "x86_64"}
 PT_LOAD, PT_DYNAMIC = 1, 2
 DT_NEEDED, DT_STRTAB, DT_VERNEED, DT_VERNEEDNUM = 1, 5, 0x6FFFFFFE, 0x6FFFFFFF
 LIBRARIES_MAX = 256
+SYSTEM_LIBRARIES = ("ld-linux", "libc.", "libdl.", "libgcc_s.", "libm.", "libpthread.", "librt.", "libutil.")
 
 
 class Unsupported(Exception):
@@ -30,7 +31,7 @@ def architecture(program: Path) -> str:
     with program.open("rb") as file:
         header = file.read(20)
     if not header.startswith(ELF_64_LITTLE_ENDIAN) or header[18:] not in MACHINES:
-        raise Unsupported(f"unsupported program {program}: expected a Linux program for arm64 or x86_64. {advice('arm64')}")
+        raise Unsupported(f"unsupported program {program}: expected a Linux program for arm64 or x86_64")
     return MACHINES[header[18:]]
 
 

@@ -9,8 +9,8 @@ import zipfile
 from collections.abc import Mapping
 from pathlib import Path
 
+import linux_program
 from commands import ROOT, Failure, Json, run, step
-from linux_program import advice
 from manifest import Worker, text_of
 from programs import architecture_of, package_program
 
@@ -29,9 +29,7 @@ def worker_variables(name: str, worker: Worker, architecture: str, deployment: P
     if code.suffix == ".zip":
         package = code
     elif code.is_file() and runtime.startswith("provided"):
-        if (actual := architecture_of(code)) != architecture:
-            raise Failure(f"architecture mismatch of {code}: expected {architecture}, actual {actual}. {advice(architecture)}")
-        package_program(code, package)
+        package_compiled(code, architecture, package)
     else:
         files = files_of(code) if code.is_dir() else {code.name: code}
         handler = handler or (None if code.is_dir() else f"{code.stem}.handler")
@@ -42,6 +40,21 @@ def worker_variables(name: str, worker: Worker, architecture: str, deployment: P
         write_zip(package, files)
     variables = dataclasses.asdict(worker) | {"zip": str(package), "runtime": runtime, "handler": handler}
     return {key: value for key, value in variables.items() if key not in ("code", "reads", "writes")}
+
+
+def package_compiled(program: Path, architecture: str, package: Path) -> None:
+    advice = linux_program.advice(architecture)
+    try:
+        actual = architecture_of(program)
+    except Failure as failure:
+        raise Failure(f"{failure}. {advice}") from None
+    if actual != architecture:
+        raise Failure(f"architecture mismatch of {program}: expected {architecture}, actual {actual}. {advice}")
+
+    package_program(program, package)
+    libraries, _ = linux_program.requirements(program)
+    if others := [name for name in libraries if not name.startswith(linux_program.SYSTEM_LIBRARIES)]:
+        step(f"warning: {program} needs libraries that Lambda may lack: {', '.join(others)}; link them statically")
 
 
 def install_libraries(requirements: Path, python: str, architecture: str, deployment: Path) -> Path:

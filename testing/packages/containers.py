@@ -91,7 +91,7 @@ def check_compose() -> None:
     (store,) = re.findall(r"\S+/seaweedfs:\S+", Path("infra/compose.yaml").read_text())
     run(f"c=$(buildah from {base_image('13')}); buildah copy $c {TOOLS}/conda/bin/weed /usr/bin/; buildah commit --rm $c {store}")
     os.environ.update(DOCKER_HOST="unix:///run/podman.sock", DOCKER_BUILDKIT="0")
-    subprocess.Popen(["podman", "--log-level=fatal", "system", "service", "--time=0", os.environ["DOCKER_HOST"]])
+    subprocess.Popen(["podman", "system", "service", "--time=0", os.environ["DOCKER_HOST"]], stderr=subprocess.DEVNULL)
     wait_for("the API of Podman", Path("/run/podman.sock").exists, DEADLINE_SECONDS)
     threading.Thread(target=run_health_checks, daemon=True).start()
 
