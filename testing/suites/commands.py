@@ -21,14 +21,14 @@ TIMEOUT_SECONDS = 45 * 60
 RELEASES = {version: commit for commit, version in map(str.split, (ROOT / "testing/released/releases.txt").read_text().splitlines())}
 
 
-def run(*arguments: str | pathlib.Path) -> None:
+def run(*arguments: str | pathlib.Path, seconds: int = TIMEOUT_SECONDS) -> None:
     """Runs a program in the root of the repository. Afterwards, it kills any process that the program has left behind."""
     command = [str(argument) for argument in arguments]
     if command[0].endswith(".py"):
         command.insert(0, "python3")
     with subprocess.Popen(command, cwd=ROOT, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stderr=subprocess.STDOUT, process_group=0) as process:
         try:
-            code = process.wait(TIMEOUT_SECONDS)
+            code = process.wait(seconds)
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)

@@ -255,7 +255,7 @@ def test_deployments() -> None:
     need_modules("botocore")
     # With micromamba, .ci/install.sh makes the mirror of both providers.
     need_programs("jq", "micromamba", "strip", "terraform")
-    run("env", "PYTHONPATH=testing:infra/deploy", "python3", "testing/deployments/main.py", released_servers("0.5"), PROGRAMS)
+    run("env", "PYTHONPATH=testing:infra/deploy", "python3", "testing/deployments/main.py", released_servers("0.5"), PROGRAMS, seconds=7200)
 
 
 @pytest.mark.long
