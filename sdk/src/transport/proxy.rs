@@ -18,7 +18,9 @@ pub(crate) struct Proxies(Option<Arc<Matcher>>);
 impl Proxies {
     /// Reads `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`.
     pub(crate) fn from_env() -> Self {
-        Self(Some(Arc::new(Matcher::from_env())))
+        // The matcher applies `*` only to names, not to addresses.
+        let excepted = std::env::var("NO_PROXY").or_else(|_| std::env::var("no_proxy")).unwrap_or_default();
+        Self(excepted.split(',').all(|host| host.trim() != "*").then(|| Arc::new(Matcher::from_env())))
     }
 
     pub(super) fn select(&self, uri: &Uri) -> Option<Intercept> {
