@@ -82,6 +82,8 @@ class Cloud:
                 node.check()
         for folder in set(self.folder.glob("vol-*")) - attached:
             Background(folder).kill()
+            for program in folder.glob("i-*"):
+                program.unlink()
         return started
 
     def instances(self) -> list[Any]:

@@ -77,6 +77,14 @@ class Scenario:
         self.run("up", "b/staging.toml")
         assert self.topics("staging") == {"drafts"} and self.topics("shop") == {"orders", "receipts", "prices"}
 
+    def stopped_node(self) -> None:
+        """`up` continues a replacement that has only stopped the outdated instance."""
+        instance = self.state("staging").outputs()["metadata_instances"]["2"]
+        self.cloud["ec2"].create_tags(Resources=[instance], Tags=[{"Key": "Configuration", "Value": "outdated"}])
+        self.cloud["ec2"].stop_instances(InstanceIds=[instance])
+        assert f"starting stopped metadata nodes: {instance}" in self.run("up", "b/staging.toml")
+        assert self.state("staging").outputs()["metadata_instances"]["2"] != instance and self.topics("staging") == {"drafts"}
+
     def upgrade(self) -> None:
         """The first checkout adopts the state and replaces a node. The other replaces the rest, and only then the functions."""
         staging, code, boots = self.state("staging"), self.code(), []
@@ -212,7 +220,7 @@ def main(old_servers: str, programs: str, kept: str | None = None, *phases: str)
     try:
         cloud.start()
         scenario.checkouts.install(Path(old_servers).resolve(), Path(programs).resolve())
-        for name in phases or ("old", "refusals", "interruption", "upgrade", "messages", "lock", "removed_rights", "removal"):
+        for name in phases or ("old", "refusals", "interruption", "stopped_node", "upgrade", "messages", "lock", "removed_rights", "removal"):
             print(f"{name}: {getattr(scenario, name).__doc__}", flush=True)
             getattr(scenario, name)()
     finally:
