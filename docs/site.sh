@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 site=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")/site
 
 # Pages outside docs/ that the manual links to. The site has the layout of the repository, so the same links work in both.
-OTHER_PAGES=(CHANGELOG.md sdk/python/README.md sdk/typescript/README.md cli/samples/README.md testing/fuzz/README.md)
+OTHER_PAGES=(CHANGELOG.md sdk/README.md sdk/python/README.md sdk/typescript/README.md cli/samples/README.md testing/fuzz/README.md)
 
 # entries INDENT PAGE...: lists the pages under their titles.
 entries() {

@@ -8,7 +8,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
 
 if (($$ != 1)); then
   testing/packages/install.sh
-  scratch=$(mktemp -d "$target/packages/run.XXXXXX")
+  scratch=$(mktemp -d -p "$target/packages")
   trap 'rm -rf "$scratch"' EXIT
   # The inner shell is process 1: it collects orphans, and all containers end with it.
   env --ignore-environment HOME="$scratch" PATH=/usr/sbin:/usr/bin CARGO_TARGET_DIR="$target" LANG=C.UTF-8 AWS_EC2_METADATA_DISABLED=true \

@@ -14,11 +14,11 @@ TUTORIAL = pathlib.Path(__file__).resolve().parents[2] / "docs/tutorials/serverl
 
 def the_tutorial_signs_with_curl(sdk: Sdk) -> None:
     page = TUTORIAL.read_text()
-    (script,) = re.findall(r"`signed.sh`:\s+```sh\n(.*?)```", page, re.DOTALL)
-    (sdk.cluster.folder / "signed.sh").write_text(script)
-    commands = re.findall(r"^\$ (sh signed.sh .*)", page, re.MULTILINE)
+    (script,) = re.findall(r"`signed_curl`:\s+```sh\n(.*?)```", page, re.DOTALL)
+    (sdk.cluster.folder / "signed_curl").write_text(script)
+    commands = re.findall(r"^\$ (sh signed_curl .*)", page, re.MULTILINE)
     # The advice of the manual for queries.
-    commands.append("sh signed.sh '/v1/topics/orders/records?key=a%20b%2F%C3%BC&max_records=1'")
+    commands.append("sh signed_curl '/v1/topics/orders/records?key=a%20b%2F%C3%BC&max_records=1'")
     for key in ["TEMPORARY", "AKIALASTING"]:
         with function_url(sdk) as gateway:
             # The output of Terraform ends with a slash.

@@ -140,7 +140,7 @@ change POST /v1/topics/mistake/records '{"records":[{"value":"recoverable"}]}'
 change DELETE /v1/topics/mistake
 "$carnax" user set billing --password-stdin <<<"a password of public test data" >>"$scratch/log"
 "$carnax" acl add User:billing 'read:topic/codecs' >>"$scratch/log"
-"$carnax" principal disable User:ann --reason 'laptop stolen' >>"$scratch/log"
+"$carnax" principal disable User:ann --reason 'laptop stolen' >/dev/null
 
 # Of two scheduled jobs with once keys, one is cancelled and one is moved.
 for key in cancelled moved; do
