@@ -171,6 +171,11 @@ impl TestCluster {
     pub(crate) fn start_node(&mut self, node: usize) {
         let node = &mut self.nodes[node];
         assert!(node.running.is_none(), "the node is already running");
+        // A killed node closes its port in the background.
+        let started = Instant::now();
+        while std::net::TcpListener::bind(&node.address).is_err() && started.elapsed() < TIMEOUT {
+            std::thread::sleep(Duration::from_millis(20));
+        }
         let settings = Settings {
             node_listen: node.address.clone(),
             node_advertise: node.advertised.clone(),
