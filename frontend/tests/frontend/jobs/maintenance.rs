@@ -314,6 +314,26 @@ async fn after_a_restore_the_former_cluster_deletes_no_orphans() {
     frontend.stop().await;
 }
 
+/// A standby has the incarnation document of its primary, so only the bootstrap document protects it.
+#[tokio::test]
+async fn nothing_is_deleted_in_the_bucket_of_a_standby() {
+    let (frontend, _) = start_with_records().await;
+    put_unreferenced_objects(&frontend).await;
+    let mut owner: serde_json::Value = serde_json::from_slice(&incarnation_document(Incarnation(1))).unwrap();
+    owner["disk"] = carnax_rpc::STANDBY_DISK.into();
+    let document = bytes::Bytes::from(owner.to_string()).into();
+    frontend.store.inner().put_if_absent(object_key::BOOTSTRAP, document).await.unwrap();
+    let before = keys(&frontend.store).await;
+
+    let error = worker(&frontend).work().await.unwrap_err();
+    assert!(error.to_string().contains("is a standby"), "{error}");
+    assert_eq!(keys(&frontend.store).await, before);
+
+    frontend.store.inner().delete_many(&[object_key::BOOTSTRAP.to_owned()]).await;
+    assert!(worker(&frontend).work().await.unwrap().deleted > 0, "the deletions were due");
+    frontend.stop().await;
+}
+
 #[tokio::test]
 async fn after_a_restore_the_former_cluster_deletes_no_dead_objects() {
     let (frontend, _) = start_with_records().await;
