@@ -130,8 +130,8 @@ impl BucketCheck {
         status.cluster.zip(status.incarnation).ok_or_else(|| unknown("not initialized".to_owned()))
     }
 
-    /// Only the bootstrap document distinguishes a standby from its primary. The other one serves if it was deleted,
-    /// which running nodes tolerate too.
+    /// Reads the owner of the bucket from the bootstrap document, which also distinguishes a standby from its primary.
+    /// Falls back to the incarnation document, because running nodes tolerate a deleted bootstrap document.
     async fn read_owner(&self) -> Result<Option<Owner>, ObjectStoreError> {
         for key in [BOOTSTRAP, INCARNATION] {
             let bytes = match self.store.get(key, GetRange::WholeUpTo(BYTES_MAX)).await {
