@@ -1,9 +1,17 @@
-"""Adds the time of each suite to the report of pytest."""
+"""Adds the time of each suite to the report of pytest, and in the long tier to its record."""
 
 import os
+import signal
 from collections.abc import Generator
 
 import pytest
+
+pytest_plugins = ["record"] if "CARNAX_CI_RECORD" in os.environ else []
+
+
+def pytest_configure() -> None:
+    # A script has its own process group, which `run` kills only if pytest ends with an exception.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
 @pytest.hookimpl(wrapper=True)

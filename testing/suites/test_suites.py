@@ -213,6 +213,12 @@ def test_links() -> None:
     run("testing/suites/links.py")
 
 
+@pytest.mark.long
+def test_resume() -> None:
+    """Runs a small long tier in parts, interrupts it and resumes it. It needs --long."""
+    run("testing/suites/resume.py")
+
+
 @pytest.mark.alone
 @cases("--test exchange --test share --client librdkafka", long=["--long"])
 def test_kafka(case: str) -> None:
