@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the chart and the manifests on a real Kubernetes: `testing/kubernetes/run.sh [chart] [upgrade] [identity] [manifests]`, all by default.
-# Needs root on Debian 12, micromamba, a debug build and the tools of .ci/install.sh. `upgrade` needs the programs of 0.3 in
-# CARNAX_RELEASED_DIR (see testing/released/servers.sh). Tools and logs are kept in target/kubernetes; nothing else on the machine changes.
+# Needs root on Debian 12, micromamba, a debug build and the tools of .ci/install.sh. `upgrade` takes the servers of 0.3 from
+# testing/released/servers.sh. Tools and logs are kept in target/kubernetes; nothing else on the machine changes.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
@@ -18,9 +18,13 @@ if [[ ! -f $folder/installed ]]; then
   touch "$folder/installed"
 fi
 
-released=$(realpath --canonicalize-missing "${CARNAX_RELEASED_DIR:-../shared/released}")
 (($#)) || set -- chart upgrade identity manifests
 for scenario; do
+  released=
+  if [[ $scenario == upgrade ]]; then
+    released=$(testing/released/servers.sh 2b60981)
+    [[ -n $released ]] || continue
+  fi
   # The new network has no link to any other. The shell is process 1: it collects orphans, and all processes end with it.
   env --ignore-environment PYTHONPATH="$PYTHONPATH" PYTHONDONTWRITEBYTECODE=1 RELEASED="$released" \
     PATH="$programs:$folder/conda/bin:$folder/debian/usr/bin:$target/ci-tools/bin:/usr/sbin:/usr/bin" \

@@ -63,7 +63,7 @@ def upgrade() -> None:
     run(f"""
         mkdir old
         git -C {ROOT} archive {RELEASE_0_3}:infra/kubernetes | tar -xC old
-        for name in carnax-frontend carnax-metadata-node; do xz -dc "$RELEASED/{RELEASE_0_3}/$name.xz" >old/$name; chmod +x old/$name; done
+        cp "$RELEASED/carnax-frontend" "$RELEASED/carnax-metadata-node" old/
         sed -i 's|registry.example.com|{images.REGISTRY}|; s|0.1.0|0.3.0|' old/kustomization.yaml
     """)
     images.load_separate_servers(pathlib.Path("old").resolve(), "0.3.0")

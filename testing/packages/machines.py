@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """Installs a Debian package on clean machines, starts a cluster with systemd, and stops servers under load.
 
-    testing/packages/machines.py target/dist/carnax_*.deb
+    testing/packages/machines.sh target/dist/carnax_*.deb
 
 The machines are containers of systemd-nspawn in their own network namespaces, on a bridge that nothing else is connected to. The test
-follows the steps in docs/deployment.md. It needs root, and the programs debootstrap, ip, openssl, systemd-nspawn and weed (SeaweedFS),
-which must not be installed below /tmp.
+follows the steps in docs/operate/deployment.md. It needs root, and the programs debootstrap, ip, openssl, systemd-nspawn and weed
+(SeaweedFS), which must not be installed below /tmp.
 """
 
 import argparse
