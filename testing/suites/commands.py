@@ -54,14 +54,22 @@ def need_modules(*names: str) -> None:
             leave_out(f"there is no {name} for Python")
 
 
+def need_clients(*parts: str) -> None:
+    """Installs parts of the Kafka clients, unless they are current."""
+    run("testing/kafka/interop/install.sh", *parts)
+    for part in parts:
+        if not (TARGET / "ci-clients" / part / "installed").exists():
+            leave_out(f"the installation of the part {part} has failed")
+
+
 def need_namespaces() -> None:
     if subprocess.call(["unshare", "--net", "sh", "-c", "ip link add test type bridge && nft add table ip test"]) != 0:
         leave_out("it needs root, ip and nft")
 
 
-def leave_out(reason: str) -> NoReturn:
-    """Skips the test, and lists it in the summary of .ci/run, like `left_out` in .ci/shared.sh."""
+def leave_out(reason: str, *, needs_internet: bool = False) -> NoReturn:
+    """Skips the test, and lists it in the summary of .ci/run, like `left_out` and `offline` in .ci/shared.sh."""
     test = os.environ["PYTEST_CURRENT_TEST"].partition("::")[2].removesuffix(" (call)")
     with open(os.environ.get("CARNAX_CI_SUMMARY", os.devnull), "a") as summary:
-        print(f"left out suites: {test} ({reason})", file=summary)
+        print(f"{'offline' if needs_internet else 'left out':8} suites: {test} ({reason})", file=summary)
     pytest.skip(reason)

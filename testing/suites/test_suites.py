@@ -3,17 +3,28 @@
 The longest suites come first, so that parallel workers finish at about the same time.
 """
 
+import os
 from pathlib import Path
 
 import pytest
 
-from commands import PROGRAMS, RELEASES, ROOT, need_modules, need_namespaces, need_programs, released_servers, run
+from commands import PROGRAMS, RELEASES, ROOT, leave_out, need_clients, need_modules, need_namespaces, need_programs, released_servers, run
 
 VERSIONS = list(RELEASES)
 KAFKA_CLIENTS = ["aiokafka", "confluent_kafka", "kafka"]
 QUERY_ENGINES = ["duckdb", "pyarrow", "pyiceberg"]
 # The suite `sdks` follows the tutorial of the job queue, and `localstack` the serverless one.
 TUTORIALS = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/tutorials/*.md") if page.stem not in ("job-queue", "serverless"))
+MEASUREMENTS = {
+    "batches": "testing/acceptance/benchmark/batches.py {programs} --producers 20 --rounds 1",
+    "group-commit": "testing/faults/group_commit.py {programs} --seconds 1",
+    "lambda": "testing/serverless/benchmark.py {programs} {programs} --cold-starts 3 --follows 1 --producers 1",
+    "mirror": "testing/mirrors/benchmark.py {programs} --megabytes 5",
+    "read-back": "testing/faults/read_back.py {programs} --topics 200 --seconds 5 --snapshot-log-bytes 100000",
+    "scale": "{programs}/carnax-scale minutes=1 kib_per_second=10240 partitions=100 producers=10",
+    "secured": "testing/acceptance/benchmark/secured.py {programs} --seconds 5 --rate 100",
+    "standby": "testing/standby/benchmark.py {programs} --rate 2 --seconds 10 --megabytes 5",
+}
 
 
 def cases(*short: str, long: list[str] | None = None) -> pytest.MarkDecorator:
@@ -178,11 +189,12 @@ def test_console(case: str) -> None:
     run("testing/console/main.py", PROGRAMS, "--only", case)
 
 
-@cases("writes --short", long=["writes", "memory"])
+@cases("writes --short", long=["writes", "memory", "replay"])
 def test_merges(case: str) -> None:
-    """Counts the writes of wide merge rounds while workers and the leader are killed; with --long, also the memory of a worker."""
+    """Counts the writes of wide merge rounds while workers and the leader are killed; with --long, also a worker's memory and a replay."""
     need_modules(*KAFKA_CLIENTS)
-    run("testing/merges/wide_rounds.py", PROGRAMS, *case.split())
+    released = ["--released", released_servers("0.4")] if case == "replay" else []
+    run("testing/merges/wide_rounds.py", PROGRAMS, *case.split(), *released)
 
 
 def test_schemas() -> None:
@@ -211,6 +223,12 @@ def test_program_checks() -> None:
 def test_links() -> None:
     """Starts the scripts of the checks through symbolic links."""
     run("testing/suites/links.py")
+
+
+def test_tiers() -> None:
+    """Checks that every test, script and scenario is in a tier."""
+    run("testing/suites/test_tiers.py")
+    run("testing/suites/tiers.py")
 
 
 @pytest.mark.long
@@ -301,3 +319,149 @@ def test_benchmark() -> None:
     need_modules(*KAFKA_CLIENTS)
     run("testing/acceptance/benchmark/test_records.py")
     run(PROGRAMS / "carnax-acceptance", "benchmark", "--parts", "kafka", "--rounds", "10", "--rows", "producers-quorum,idle-partitions")
+
+
+@pytest.mark.long
+def test_benchmark_rows() -> None:
+    """Runs every workload of the benchmark with Kafka clients briefly, also beside NATS and RabbitMQ. It needs --long."""
+    need_modules(*KAFKA_CLIENTS)
+    need_clients("python", "python_old", "java", "peers")
+    run(PROGRAMS / "carnax-acceptance", "benchmark", "--parts", "kafka", "--rounds", "50")
+
+
+@pytest.mark.long
+@cases(*MEASUREMENTS)
+def test_measurements(case: str) -> None:
+    """Runs the programs that measure at a small size, so that they keep working. It needs --long."""
+    need_modules(*KAFKA_CLIENTS)
+    if case == "group-commit":
+        need_programs("cc")
+    elif case == "lambda":
+        need_programs("terraform")
+    elif case == "secured":
+        need_clients("python")
+    run(*(word.format(programs=PROGRAMS) for word in MEASUREMENTS[case].split()))
+
+
+@pytest.mark.long
+@cases("chaos", "queue", "many-topics", "hostile", "woken-consumer", "steady", "history")
+def test_scenarios(case: str) -> None:
+    """Runs scenarios of carnax-acceptance at full size. It needs --long."""
+    run(PROGRAMS / "carnax-acceptance", case, seconds=7200)
+
+
+@pytest.mark.long
+@cases("restart", "kill", "restart --consumer-protocol", "kill --consumer-protocol")
+def test_kafka_faults(case: str) -> None:
+    """Restarts and kills servers under idempotent producers and a group. It needs --long."""
+    need_modules(*KAFKA_CLIENTS)
+    run("testing/kafka/clients/kafka_faults.py", PROGRAMS, *case.split())
+
+
+@pytest.mark.long
+def test_librdkafka() -> None:
+    """Builds the test suite of librdkafka, and runs it. It needs --long."""
+    need_programs("c++", "cargo", "make")
+    if not all(Path("/usr/include", header).exists() for header in ["openssl/ssl.h", "zlib.h"]):
+        leave_out("there are no headers of OpenSSL and zlib")
+    run("testing/kafka/librdkafka.py")
+
+
+@pytest.mark.long
+def test_quix_streams() -> None:
+    """Counts flights in transactions with Quix Streams, while workers and servers are killed. It needs --long."""
+    need_programs("uv")
+    # It selects its own version of confluent-kafka.
+    python = ["uv", "run", "--quiet", "--no-project", "--isolated", "--with", "quixstreams==3.28.1", "python"]
+    run(*python, "testing/faults/transactions.py", PROGRAMS, "--library", "quix-streams")
+
+
+@pytest.mark.long
+def test_apache_kafka() -> None:
+    """Mirrors three brokers of the Apache Kafka in CARNAX_KAFKA_DIR. It needs --long."""
+    need_modules(*KAFKA_CLIENTS, "botocore")
+    need_programs("kcat", "java", "keytool")
+    if "CARNAX_KAFKA_DIR" not in os.environ:
+        leave_out("no package registry has Apache Kafka: download it, and set CARNAX_KAFKA_DIR", needs_internet=True)
+    need_clients("python", "java")
+    run("testing/mirrors/run.sh", "--kafka", os.environ["CARNAX_KAFKA_DIR"], "--brokers", "3")
+
+
+@pytest.mark.long
+@cases("google", "azure")
+def test_stores(case: str) -> None:
+    """Runs `carnax doctor`, kills servers and restores a cluster on imitations of the other clouds. It needs --long."""
+    need_modules(*KAFKA_CLIENTS)
+    if case == "azure":
+        need_programs("azurite-blob")
+    run("testing/faults/stores.py", PROGRAMS, case)
+
+
+@pytest.mark.long
+def test_slow_disks() -> None:
+    """Checks that ten minutes with busy cores and slow disks cause no election. It needs --long."""
+    need_programs("cc")
+    run("testing/faults/slow_disks.py", PROGRAMS)
+
+
+@pytest.mark.long
+@cases("http", "kafka", "jobs")
+def test_memory(case: str) -> None:
+    """Checks the memory of a frontend under the largest requests, and of nodes with a million jobs. It needs --long."""
+    scripts = {"http": "testing/memory/memory_http.py", "kafka": "testing/memory/memory_kafka.py", "jobs": "testing/memory/cancelled_jobs.py"}
+    run(scripts[case], PROGRAMS)
+
+
+@pytest.mark.long
+def test_erased_keys() -> None:
+    """Runs `carnax topic erase` with random spellings and encodings of keys. It needs --long."""
+    need_modules(*QUERY_ENGINES)
+    run("testing/tables/erased_keys.py", PROGRAMS)
+
+
+@pytest.mark.long
+@cases("cdc", "compacted")
+def test_change_cost(case: str) -> None:
+    """Checks the time of current reads and the written bytes of tables with 1 and 10 million keys. It needs --long."""
+    need_modules(*QUERY_ENGINES)
+    run("testing/tables/change_cost.py", PROGRAMS, *(["--compacted"] if case == "compacted" else []), seconds=7200)
+
+
+@pytest.mark.long
+@cases("--bench slowest_command", "--bench single_appends")
+def test_state_limits(case: str) -> None:
+    """Checks that no log entry takes over 50 ms, and that two hours of single appends meet no refusal. It needs --long."""
+    run("cargo", "bench", "--package", "carnax-metadata-state", *case.split())
+
+
+@pytest.mark.long
+def test_log_size() -> None:
+    """Writes 15 GiB of Raft log with the default settings, of which no node may keep more than 1 GiB. It needs --long."""
+    name = "with_default_settings_no_log_reaches_a_gibibyte"
+    run("cargo", "test", "--profile", "optimized", "--package", "carnax-metadata-raft", "--lib", "--", "--ignored", name)
+
+
+@pytest.mark.long
+def test_fuzz() -> None:
+    """Builds the fuzz targets with libFuzzer, and runs each for a minute. It needs --long."""
+    need_programs("c++")
+    run("testing/fuzz/run.sh", "60", seconds=7200)
+
+
+@pytest.mark.long
+@cases("chart", "upgrade", "identity", "manifests")
+def test_kubernetes(case: str) -> None:
+    """Follows the manual for the chart and the manifests on a real Kubernetes. It needs --long."""
+    need_modules(*KAFKA_CLIENTS)
+    need_programs("apt-get", "micromamba", "strip")
+    need_namespaces()
+    run("testing/kubernetes/run.sh", case)
+
+
+@pytest.mark.long
+def test_machines(tmp_path: Path) -> None:
+    """Installs the Debian package on clean machines with systemd, which then fail under load. It needs --long."""
+    need_programs("apt-get", "dpkg-deb", "micromamba", "openssl")
+    need_namespaces()
+    run("env", f"PROGRAMS={PROGRAMS}", "COMPRESSION=fast", "CLIENTS=skip", "infra/package/release.sh", tmp_path)
+    run("testing/packages/machines.sh", *tmp_path.glob("*.deb"))
