@@ -12,6 +12,10 @@ jobs:
   long:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
+    # The whole tier can take longer than the limit of a job.
+    strategy:
+      fail-fast: false
+      matrix: { part: [1, 2, 3, 4, 5, 6] }
     permissions: { contents: read }
     steps:
       # The servers and the programs of earlier releases come from the history.
@@ -23,14 +27,15 @@ jobs:
           path: |
             target/released/*/carnax-frontend
             target/released/*/carnax-metadata-node
-          key: released-${{ hashFiles('testing/released/releases.txt') }}
+          key: released-${{ hashFiles('testing/released/releases.txt') }}-part-${{ matrix.part }}
           restore-keys: released-
       - run: docker build --tag carnax-checks - <.ci/Dockerfile
       # The tests of outages create network namespaces.
       - name: Run the checks
+        env: { PART: "${{ matrix.part }}/${{ strategy.job-total }}" }
         run: |
           docker run --rm --init --privileged --shm-size 1g --env CI --volume "$PWD:/carnax" \
-            --volume "$(command -v kubectl):/usr/local/bin/kubectl:ro" carnax-checks .ci/run --long
+            --volume "$(command -v kubectl):/usr/local/bin/kubectl:ro" carnax-checks .ci/run --long --part "$PART"
 
   seeds:
     runs-on: ubuntu-24.04
