@@ -20,7 +20,7 @@ MEASUREMENTS = {
     "group-commit": "testing/faults/group_commit.py {programs} --seconds 1",
     "lambda": "testing/serverless/benchmark.py {programs} {programs} --cold-starts 3 --follows 1 --producers 1",
     "mirror": "testing/mirrors/benchmark.py {programs} --megabytes 5",
-    "read-back": "testing/faults/read_back.py {programs} --topics 200 --seconds 5 --snapshot-log-bytes 100000",
+    "read-back": "testing/faults/read_back.py {programs} --topics 200 --seconds 5 --snapshot-log-bytes 10000",
     "scale": "{programs}/carnax-scale minutes=1 kib_per_second=10240 partitions=100 producers=10",
     "secured": "testing/acceptance/benchmark/secured.py {programs} --seconds 5 --rate 100",
     "standby": "testing/standby/benchmark.py {programs} --rate 2 --seconds 10 --megabytes 5",
