@@ -16,7 +16,7 @@ use carnax_object_store::ObjectStore;
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::{TcpNetwork, is_loopback};
-use carnax_queue::SqsQueues;
+use carnax_sqs::SqsQueues;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;

@@ -34,7 +34,7 @@ use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
 use carnax_platform::network::Network;
 use carnax_platform::tls::Certificates;
-use carnax_queue::Queues;
+use carnax_sqs::Queues;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinHandle};

@@ -19,11 +19,11 @@ use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
 use carnax_platform::rpc::{Channel, ChannelSettings};
-use carnax_queue::SqsQueues;
 use carnax_rpc::{
     Call, CommitSegments, CreateTopic, DescribeTopic, OpenSession, SegmentCommit, SegmentOutcome, TopicRef,
     UnitCommit, UnitSlice,
 };
+use carnax_sqs::SqsQueues;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

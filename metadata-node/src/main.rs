@@ -17,7 +17,7 @@ use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::telemetry::LogSettings;
 use carnax_platform::tls::{ClusterTls, ClusterTlsSettings, Part};
-use carnax_queue::SqsQueues;
+use carnax_sqs::SqsQueues;
 use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;

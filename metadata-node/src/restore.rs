@@ -155,7 +155,7 @@ struct Plan {
 impl Restore<'_> {
     fn begin(&self, loaded: &Loaded) -> Result<Begun, RestoreError> {
         let mut state = loaded.state.clone();
-        if self.options.skip_missing && state.feature_level() < Some(FeatureLevel::V0_3) {
+        if self.options.skip_missing && state.feature_level() < Some(FeatureLevel::SKIP_MISSING) {
             return Err(RestoreError::CannotSkip);
         }
         let new = NewCluster {

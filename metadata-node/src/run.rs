@@ -14,7 +14,7 @@ use carnax_object_store::ObjectStore;
 use carnax_platform::network::{Listener, Network};
 use carnax_platform::rpc;
 use carnax_platform::tls::TlsError;
-use carnax_queue::Queues;
+use carnax_sqs::Queues;
 use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

@@ -1,4 +1,5 @@
 //! RPC types between frontends and metadata nodes, as version 0.3 has them. Servers use the unpublished `carnax-rpc`.
+//! A type that is marked *frozen* has a successor of the same name there, and remains for released programs: change the successor.
 //!
 //! A [`Call`] consists of a request type, a reply type and a name. Messages are encoded as MessagePack with named
 //! fields in gRPC frames; fields are only ever added, each with a default.

@@ -68,6 +68,8 @@ pub struct Facts {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<NodeId>,
     /// The address of the leader.
+    // In a `Problem` with another code than `not_leader`, this field holds the reason instead, because released programs list all
+    // fields and so none can be added. Use `Problem::reason`; `wire.rs` keeps it out of the encoded field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader_address: Option<String>,
     /// Seconds to wait before a retry.

@@ -9,6 +9,7 @@
 pub mod arguments;
 pub mod cache;
 pub mod clock;
+pub mod der;
 pub mod entropy;
 pub mod log_rate;
 pub mod metrics;

@@ -37,7 +37,7 @@ use std::path::PathBuf;
 
 pub use certificates::Certificates;
 pub use cluster::{ClusterTls, Part, TlsNetwork};
-pub use expiry::{element as der_element, not_after};
+pub use expiry::not_after;
 pub use files::roots as parse_authorities;
 pub use loaded::{HttpVersions, TlsStatus};
 pub use metrics::{TlsMetricNames, TlsMetrics};

@@ -29,6 +29,7 @@ mod erasure;
 mod fetch;
 mod frontend;
 mod group;
+pub mod level;
 mod merge;
 pub mod mirror;
 mod missing;
@@ -155,12 +156,6 @@ pub use self::wakeup::{ListWakeups, PutWakeup, WakeupList, check_wakeup};
 /// Whether the simulation can enable deliberate bugs in the servers. One switch below both servers spares their crates a
 /// second build for the tests.
 pub const DELIBERATE_BUGS: bool = cfg!(feature = "deliberate-bugs");
-/// The feature level of version 0.4.
-pub const LEVEL_0_4: u32 = 13;
-/// The feature level of version 0.5.
-pub const LEVEL_0_5: u32 = 14;
-/// The feature level of version 0.6.
-pub const LEVEL_0_6: u32 = 15;
 /// The fact `expected` of a refusal that keeps room in a limit of the cluster for others. The fact `actual` names the limit.
 pub const SHARE: &str = "share";
 /// The `disk` in the bootstrap document of a standby, which keeps nodes and frontends from writing to its bucket.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_platform::clock::SystemClock;
-use carnax_queue::{Depth, MemoryQueue, MessageQueue, OutgoingMessage, Receive};
+use carnax_sqs::{Depth, MemoryQueue, MessageQueue, OutgoingMessage, Receive};
 use tokio::time::Instant;
 
 const WAIT: Duration = Duration::from_secs(20);

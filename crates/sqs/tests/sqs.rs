@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_platform::clock::{Clock, SystemClock};
-use carnax_queue::{
+use carnax_sqs::{
     Depth, Failure, MemoryQueue, MessageQueue, OutgoingMessage, Receipt, Receive, SqsQueue, SqsSettings,
 };
 use carnax_sqs_test_server::{ACCESS_KEY, Action, Fault, SECRET_KEY, SqsTestServer};

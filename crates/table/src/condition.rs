@@ -1,8 +1,7 @@
 //! Why a table may differ from its source, and why its export has stopped. Both follow from its metadata file.
 
-use serde::{Deserialize, Serialize};
-
 use crate::columns::Pin;
+use crate::stop::Stop;
 use crate::table::Table;
 
 /// A reason why rows may be wrong or missing.
@@ -18,27 +17,10 @@ pub struct Doubt {
     pub repair: String,
 }
 
-/// A record that the export cannot pass.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stop {
-    /// The partition of the record.
-    pub partition: u32,
-    /// The stop ends when the export reaches this offset.
-    pub end: u64,
-    /// Whether the record can be read, but would make rows wrong. Otherwise it is damaged.
-    pub is_refused: bool,
-    /// What is wrong with the record. May name its fields.
-    pub message: String,
-}
-
 impl Table {
     /// The reasons why the table may differ from its source, the most important first. `pins` are its `table.types`.
     pub fn doubts(&self, topic: &str, pins: &[Pin]) -> Vec<Doubt> {
-        let mut doubts = Vec::new();
-        doubts.extend(self.change_doubts(topic));
-
-        // (keep these lines apart, so that both edits merge)
-
+        let mut doubts = self.change_doubts(topic);
         doubts.extend(self.value_doubts(topic, pins));
         doubts.sort_by_key(|doubt: &Doubt| doubt.column.is_some());
         doubts

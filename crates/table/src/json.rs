@@ -13,6 +13,20 @@ use crate::limits::JSON_FIELDS_MAX;
 /// Any decimal number with so many digits may be the text of a double.
 const DOUBLE_DIGITS: usize = 17;
 
+/// Splits a JSON object into a struct of its fields.
+pub(crate) fn object(bytes: &[u8]) -> Option<Value> {
+    let fields = fields(bytes).ok().filter(|fields| fields.len() <= JSON_FIELDS_MAX)?;
+    let fields = fields.into_iter().map(|(name, json)| {
+        let value = match string(json) {
+            Some(text) => Value::String(text.into_owned()),
+            None if json == "null" => Value::Null,
+            None => Value::Json(json.to_owned()),
+        };
+        Some((string(name)?.into(), value))
+    });
+    Some(Value::Struct(fields.collect::<Option<_>>()?))
+}
+
 /// Returns the JSON text of each name and value, of at most [`JSON_FIELDS_MAX`] + 1 fields. As in Python, numbers can be
 /// `NaN`, `Infinity` and `-Infinity`.
 pub(crate) fn fields(value: &[u8]) -> Result<Vec<(&str, &str)>, String> {

@@ -16,6 +16,7 @@ mod failed_rows;
 pub(crate) mod index;
 pub(crate) mod info;
 mod lineage;
+mod marks;
 mod removal;
 mod repair;
 mod review;

@@ -35,6 +35,7 @@ mod rewrite;
 mod rewrite_state;
 mod run;
 mod scalar;
+mod stop;
 mod survey;
 mod table;
 mod version;
@@ -42,7 +43,7 @@ mod writer;
 
 pub use change::{Change, Reason};
 pub use columns::{Columns, Pin};
-pub use condition::{Doubt, Stop};
+pub use condition::Doubt;
 pub use error::Error;
 pub use iceberg::manifest::{data_files, listed_runs};
 pub use iceberg::manifest_list::listed_manifests;
@@ -59,6 +60,7 @@ pub use record::{ChangeEvent, Content, Inherited, KeyValue, Operation, Record, U
 pub use rewrite::{Cast, Source, Stray};
 pub use rewrite_state::Rewrite;
 pub use run::{OffsetRange, Run, Totals};
+pub use stop::Stop;
 pub use survey::{Rules, Survey};
 pub use table::Table;
 pub use version::{Commit, Version};

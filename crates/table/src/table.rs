@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::columns::{Columns, History, Stage};
-use crate::condition::Stop;
 use crate::error::Error;
 use crate::iceberg::manifest_list::Manifest;
 use crate::iceberg::metadata::{Metadata, Schema, Snapshot};
@@ -15,6 +14,7 @@ use crate::merge::Merge;
 use crate::period::Partitioning;
 use crate::rewrite_state::Rewrite;
 use crate::run::Totals;
+use crate::stop::Stop;
 
 /// The table property with the [`Progress`]. Its name has the version of the format.
 const PROGRESS_V1: &str = "carnax.export.v1";

@@ -7,7 +7,7 @@
 //! This module never decides what an error means for an append; `append::commit` does.
 
 mod acls;
-mod columns;
+mod commit;
 pub mod feed;
 mod level;
 mod refusal;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use carnax_frontend_base::access::Evidence;
 use carnax_platform::network::Listener;
 use carnax_platform::timeout_stream::TimeoutStream;
+use carnax_rpc::level;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
@@ -42,7 +43,8 @@ pub fn serve(
                 accept(&Arc::new(server), listener, &permits, &connections).await;
             }
         };
-        let upgraded = closing.run_until_cancelled(server.services.client.wait_for_level_12());
+        let upgraded =
+            closing.run_until_cancelled(server.services.client.wait_for_level(level::TRANSACTIONS));
         tokio::join!(
             announcing,
             upgraded,

@@ -7,17 +7,10 @@ use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_platform::clock::Clock;
 use carnax_rpc::DescribeCluster;
+use carnax_rpc::level::{CONSUMER_PROTOCOL, PRODUCERS_AND_GROUPS};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// The feature level with idempotent producers and classic groups.
-pub(crate) const PRODUCERS_AND_GROUPS: u32 = 8;
-/// The feature level with groups whose assignments the metadata nodes compute.
-pub(crate) const CONSUMER_PROTOCOL: u32 = 9;
-/// The feature level with transactions.
-pub(crate) const TRANSACTIONS: u32 = 12;
-/// The feature level with queues, and so with share groups.
-pub(crate) const QUEUES: u32 = 12;
 /// How long a level that is too low is used before it is queried again.
 const LOW_LEVEL_TTL: Duration = Duration::from_secs(5);
 /// Delay after a query without an answer. Until then, requests do not wait for another one.

@@ -22,11 +22,11 @@ use carnax_kafka::message::sasl::{
 };
 use carnax_kafka::message::{Message, TOPIC_IDS_VERSION, Throttled};
 use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader};
+use carnax_rpc::level::{CONSUMER_PROTOCOL, PRODUCERS_AND_GROUPS, QUEUES, TRANSACTIONS};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::client::log::LOGIN_FAILED;
 use super::client::software::Software;
-use super::cluster::{CONSUMER_PROTOCOL, PRODUCERS_AND_GROUPS, QUEUES, TRANSACTIONS};
 use super::connection_state::ConnectionState;
 use super::dispatch::{self, Call, Route};
 use super::estimate::estimate;

@@ -11,7 +11,7 @@ use carnax_object_store::{ObjectStore, ObjectStoreSettings};
 use carnax_platform::clock::{Clock, SystemClock};
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
-use carnax_queue::{Queues, SqsQueues};
+use carnax_sqs::{Queues, SqsQueues};
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use carnax_frontend::ingest::{FailedMessage, IngestMessage, IngestRules};
-use carnax_queue::Attribute;
+use carnax_sqs::Attribute;
 use lambda_runtime::LambdaEvent;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;

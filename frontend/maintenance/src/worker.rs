@@ -7,7 +7,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::time::{Backoff, jitter};
 use carnax_frontend_base::config::memory::EXPORTS_MAX;
 use carnax_frontend_base::config::{Role, Settings};
-use carnax_queue::{Queues, RECEIVE_WAIT_MAX, Receive};
+use carnax_sqs::{Queues, RECEIVE_WAIT_MAX, Receive};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

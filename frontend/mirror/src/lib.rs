@@ -36,7 +36,7 @@ use carnax_rpc::mirror::{
     CHANGES_MAX, ChangeMirror, ListMirroredTopics, ListMirrors, MirrorChange, MirrorId, MirrorList,
     MirrorStatus, TopicChange, TopicStatus,
 };
-use carnax_rpc::{Call, LEVEL_0_4, MessageRange};
+use carnax_rpc::{Call, MessageRange, level};
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 
@@ -75,7 +75,7 @@ impl Mirrors {
 
     pub fn list(&self) -> BoxFuture<'_, Result<MirrorList, Problem>> {
         Box::pin(async move {
-            if !self.client.has_level(LEVEL_0_4).await? {
+            if !self.client.has_level(level::MIRRORS).await? {
                 return Ok(MirrorList { mirrors: Vec::new(), log_time: Timestamp::EPOCH });
             }
             self.ask_leader(ListMirrors {}).await

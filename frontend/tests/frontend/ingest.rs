@@ -17,7 +17,7 @@ use carnax_object_store::{Fault, FaultStore, MemoryStore, ObjectStore, Verb};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
-use carnax_queue::{Attribute, MemoryQueue, MemoryQueues, MessageQueue, Receive};
+use carnax_sqs::{Attribute, MemoryQueue, MemoryQueues, MessageQueue, Receive};
 
 use super::fake_metadata::{CommitFault, FakeMetadata};
 use super::registry::json_schema;

@@ -15,7 +15,7 @@ use carnax_object_store::{FaultStore, MemoryStore, ObjectStore as _};
 use carnax_platform::clock::{Clock, SystemClock};
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
-use carnax_queue::{MemoryQueues, Queues};
+use carnax_sqs::{MemoryQueues, Queues};
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;

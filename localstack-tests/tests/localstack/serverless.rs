@@ -14,7 +14,7 @@ use carnax_core::object_key::SegmentKey;
 use carnax_core::time::Timestamp;
 use carnax_lambda_runtime_emulator::{EventSource, Function, FunctionSettings};
 use carnax_localstack_tests::stack::{Outputs, Queue, Stack};
-use carnax_queue::{MessageQueue, OutgoingMessage, Receive, ReceivedMessage, SqsQueue, SqsSettings};
+use carnax_sqs::{MessageQueue, OutgoingMessage, Receive, ReceivedMessage, SqsQueue, SqsSettings};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -88,7 +88,7 @@ pub(crate) async fn messages_as_records(stack: &Stack) -> Result<()> {
                 deduplication,
                 ..Default::default()
             };
-            carnax_queue::send_one(&inbox, &message).await?;
+            carnax_sqs::send_one(&inbox, &message).await?;
             if body.starts_with('{') {
                 expected.entry(carrier.to_owned()).or_default().push(number);
             }

@@ -42,7 +42,7 @@ impl Handle {
         if let Some(broker) = &mut report.broker
             && broker.load.is_none()
             && !broker.leaving
-            && self.raft().state().state.feature_level() >= Some(FeatureLevel::V0_3)
+            && self.raft().state().state.feature_level() >= Some(FeatureLevel::TRANSACTIONS)
         {
             let address = &broker.address;
             log_repeated!(

@@ -33,8 +33,8 @@ impl Handle {
         }
         // If the level is reached already, a node that is down prevents nothing.
         let mut lacking = if to == from { Vec::new() } else { self.lacking(to) };
-        if from < FeatureLevel::V0_4
-            && to >= FeatureLevel::V0_4
+        if from < FeatureLevel::ACLS
+            && to >= FeatureLevel::ACLS
             && self.0.parts.frontends.has_released().await
         {
             lacking.push(
@@ -80,7 +80,8 @@ impl Handle {
             }
         };
         // These frontends would give Kafka clients wrong answers about open transactions.
-        let outdated = if to >= FeatureLevel::V0_3 { self.0.parts.frontends.outdated() } else { Vec::new() };
+        let outdated =
+            if to >= FeatureLevel::TRANSACTIONS { self.0.parts.frontends.outdated() } else { Vec::new() };
         let outdated = outdated.into_iter().map(|address| {
             format!("the frontend at {address} serves Kafka clients with an older version: restart it with the new version")
         });

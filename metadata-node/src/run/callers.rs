@@ -13,7 +13,7 @@ use carnax_platform::clock::{Clock, SystemClock};
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
 use carnax_platform::tls::ClusterTlsSettings;
-use carnax_queue::SqsQueues;
+use carnax_sqs::SqsQueues;
 use carnax_test_certificates::{Authority, Files, Issued};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};

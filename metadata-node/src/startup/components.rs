@@ -6,7 +6,7 @@ use carnax_object_store::ObjectStore;
 use carnax_platform::clock::Clock;
 use carnax_platform::entropy::Entropy;
 use carnax_platform::network::Network;
-use carnax_queue::Queues;
+use carnax_sqs::Queues;
 
 use crate::startup::identity::Disk;
 

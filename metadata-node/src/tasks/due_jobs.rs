@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use carnax_metadata_state::answer::{self, DueJob, DueWork};
 use carnax_platform::log_repeated;
-use carnax_queue::{OutgoingMessage, Queues, send_one};
 use carnax_rpc::JobAnnouncement;
+use carnax_sqs::{OutgoingMessage, Queues, send_one};
 use prometheus::IntGaugeVec;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -153,7 +153,8 @@ impl Duties {
         let Some(value) = &self.topic_default_durability else { return Ok(()) };
         let view = self.handle.raft().state();
         let name = ClusterSettings::TOPIC_DURABILITY;
-        let is_supported = view.state.feature_level().is_some_and(|level| level >= FeatureLevel::V0_3);
+        let is_supported =
+            view.state.feature_level().is_some_and(|level| level >= FeatureLevel::DEFAULT_DURABILITY);
         if is_supported && !answer::describe_settings(&view.state).entries.contains_key(name) {
             let entries = [(name.to_owned(), Some(value.clone()))].into();
             self.handle.propose(Command::AlterSettings(AlterSettings { entries })).await?;
@@ -172,7 +173,7 @@ impl Duties {
         }
         let level = view.state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
         let is_checked = self.token_checked_at.load(Ordering::Relaxed) == level.0;
-        let command = if level >= FeatureLevel::V0_4 {
+        let command = if level >= FeatureLevel::CONFIGURED_TOKENS {
             let is_new = !is_checked && !answer::was_configured(&view.state, token.hash());
             is_new.then(|| Command::ConfigureToken { token: admin_request(token, false) })
         } else {

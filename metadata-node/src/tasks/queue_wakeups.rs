@@ -14,7 +14,7 @@ use carnax_core::id::TopicId;
 use carnax_core::name::WakeupName;
 use carnax_metadata_state::answer::{self, Announcement, QueueAnnouncement};
 use carnax_platform::log_repeated;
-use carnax_queue::{Queues, send_one};
+use carnax_sqs::{Queues, send_one};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -121,7 +121,7 @@ impl State {
     /// From level 14 on, an entry of a lower level than the cluster's follows the rules of the cluster's. It continues the work
     /// that other entries began, and older rules do not know all the rows that this work has to change.
     fn moment(&self, entry: &Entry) -> Moment {
-        let of_cluster = self.feature_level().filter(|level| *level >= FeatureLevel::V0_5);
+        let of_cluster = self.feature_level().filter(|level| *level >= FeatureLevel::RULES_OF_CLUSTER);
         let level = of_cluster.map_or(entry.level, |level| level.max(entry.level));
         Moment { index: self.applied, time: self.log_time, level }
     }
@@ -145,7 +145,7 @@ impl State {
         if outcome.is_ok() && matches!(command, Command::AlterSettings(_) | Command::CreateTopic { .. }) {
             self.follow_audit_retention(at);
         }
-        if at.level < FeatureLevel::V0_4 {
+        if at.level < FeatureLevel::BOUNDED_ENTRIES {
             self.work_off_backlog(at, Budget::UNLIMITED);
         }
         outcome

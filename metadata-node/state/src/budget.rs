@@ -14,7 +14,11 @@ impl Budget {
     pub(crate) const UNLIMITED: Self = Self(usize::MAX);
 
     pub(crate) fn of(level: FeatureLevel) -> Self {
-        if level >= FeatureLevel::V0_4 { Self(Threshold::StepRows.of(2_000)) } else { Self::UNLIMITED }
+        if level >= FeatureLevel::BOUNDED_ENTRIES {
+            Self(Threshold::StepRows.of(2_000))
+        } else {
+            Self::UNLIMITED
+        }
     }
 
     pub(crate) fn halved(self) -> Self {

@@ -161,7 +161,7 @@ impl<'a> StoredEntry<&'a Command> {
         let Entry { level, log_time, ref commands } = *entry;
         let mut stored = Self { level, log_time, commands: Vec::new(), columns: Vec::new() };
         for (position, command) in commands.iter().enumerate() {
-            if level >= FeatureLevel::V0_5
+            if level >= FeatureLevel::COMMIT_COLUMNS
                 && let Command::CommitSegments(commit) = command
                 && let Some(columns) = CommitColumns::of(commit)
             {
@@ -184,7 +184,7 @@ impl StoredEntry<Command> {
         let mut commands = Vec::with_capacity(others.len() + columns.len());
         for (position, commit) in columns {
             commands.extend(others.by_ref().take(position.saturating_sub(commands.len())));
-            if commands.len() != position || level < FeatureLevel::V0_5 {
+            if commands.len() != position || level < FeatureLevel::COMMIT_COLUMNS {
                 return Err(InvalidColumns);
             }
             commands.push(Command::CommitSegments(commit.try_into()?));

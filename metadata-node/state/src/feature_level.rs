@@ -2,6 +2,8 @@
 //!
 //! Design: `docs/dev/design/feature-levels.md`.
 
+mod rules;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -45,32 +47,6 @@ impl FeatureLevel {
     pub const V0_3: Self = Self(12);
     /// The level of a cluster whose state does not record one: the last level before it was recorded.
     pub const UNRECORDED: Self = Self(5);
-    /// Introduced producers, idempotency keys, conditions and group offsets of append units.
-    pub(crate) const GUARANTEES: Self = Self(2);
-    /// Introduced the arrival time of requests with an idempotency key.
-    pub(crate) const ARRIVALS: Self = Self(7);
-    /// Records keep the timestamp type that was configured when they were appended, and no record counts as newer than
-    /// its append.
-    pub(crate) const TIMES: Self = Self(7);
-    /// Limits the slices in memory.
-    pub const SLICE_LIMIT: Self = Self(7);
-    /// Allows several workers to merge at the same time.
-    pub(crate) const PARALLEL_MERGES: Self = Self(7);
-    /// Introduced idempotent producers and classic groups of Kafka clients.
-    pub const KAFKA: Self = Self(8);
-    /// Introduced Kafka's consumer protocol for groups, and one counter for all epochs of a group.
-    pub const CONSUMER_PROTOCOL: Self = Self(9);
-    /// Introduced the check of the first batch of a Kafka producer in a topic that is newer than the producer.
-    pub(crate) const FIRST_BATCHES: Self = Self(11);
-    /// Manifest pages keep the largest timestamp of their records, even if it is ahead of the append, so that lookups find
-    /// it.
-    pub(crate) const PAGE_TIMESTAMPS: Self = Self(11);
-    /// Introduced inline segments.
-    pub const INLINE: Self = Self(10);
-    /// Introduced access tokens.
-    pub const TOKENS: Self = Self(6);
-    /// Introduced maintenance jobs.
-    pub(crate) const JOBS: Self = Self(4);
 }
 
 impl fmt::Display for FeatureLevel {

@@ -145,7 +145,7 @@ impl State {
 
     /// Whether expired and deleted rows may remain for some entries.
     pub(crate) fn removes_in_steps(&self) -> bool {
-        self.feature_level() >= Some(FeatureLevel::V0_4)
+        self.feature_level() >= Some(FeatureLevel::BOUNDED_ENTRIES)
     }
 
     /// Whether an idempotency key or a once key has expired.

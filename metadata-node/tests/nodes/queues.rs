@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use carnax_platform::clock::SystemClock;
-use carnax_queue::{
+use carnax_rpc::CommitEvent;
+use carnax_sqs::{
     Call, Failure, MemoryQueue, MessageQueue, OutgoingMessage, QueueError, QueueFuture, Queues, Receipt,
     Receive, ReceivedMessage, Sent,
 };
-use carnax_rpc::CommitEvent;
 use futures::FutureExt;
 
 /// The queues of a cluster, by URL.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use carnax_queue::{Attribute, AttributeValue, MessageQueue, QueueError, Receipt, Receive, ReceivedMessage};
+use carnax_sqs::{Attribute, AttributeValue, MessageQueue, QueueError, Receipt, Receive, ReceivedMessage};
 use serde_json::{Map, Value, json};
 
 use crate::function::{Function, InvokeError};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use carnax_lambda_runtime_emulator::{EventSource, Function, FunctionSettings, InvokeError};
 use carnax_platform::clock::SystemClock;
-use carnax_queue::{Depth, MemoryQueue, MessageQueue, OutgoingMessage};
+use carnax_sqs::{Depth, MemoryQueue, MessageQueue, OutgoingMessage};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

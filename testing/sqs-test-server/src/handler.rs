@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use carnax_queue::{
+use carnax_sqs::{
     Attribute, AttributeValue, Failure, MemoryQueue, MessageQueue, OutgoingMessage, QueueError, Receipt,
     Receive, ReceivedMessage, Sent,
 };

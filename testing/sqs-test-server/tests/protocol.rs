@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use carnax_platform::clock::SystemClock;
-use carnax_queue::MemoryQueue;
+use carnax_sqs::MemoryQueue;
 use carnax_sqs_test_server::{Action, Fault, SqsTestServer};
 use http::Request;
 use http_body_util::{BodyExt, Full};

@@ -10,6 +10,8 @@ use crate::topic::{ConfigEntries, TopicName};
 
 /// Creates a topic. Idempotent: returns an existing topic with the same configuration; a different one is
 /// `topic_exists`.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateTopic {
     pub name: TopicName,
@@ -21,6 +23,8 @@ pub struct CreateTopic {
 }
 
 /// Changes a topic. Absent fields remain unchanged.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlterTopic {
     pub topic: TopicRef,
@@ -46,6 +50,8 @@ pub struct DeletedTopic {
 }
 
 /// Returns a topic (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeTopic {
     pub topic: TopicRef,
@@ -55,6 +61,8 @@ pub struct DescribeTopic {
 }
 
 /// Lists topics in order of their names (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListTopics {
     /// Returns only names with this prefix.
@@ -70,6 +78,7 @@ pub struct ListTopics {
     pub ids: Vec<TopicId>,
 }
 
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicPage {
     /// Topics in order of their names, without offsets.
@@ -79,6 +88,8 @@ pub struct TopicPage {
 }
 
 /// The current state of a topic.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicDescription {
     /// The topic id; never reused.

@@ -36,6 +36,8 @@ pub struct SessionOpened {
 ///
 /// A retry with the same session and number gets the stored reply. An older number is rejected with
 /// `stale_commit_number`, an unknown session with `session_expired`.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitSegments {
     /// The incarnation that the frontend expects.
@@ -60,6 +62,8 @@ pub struct CommitExtendedSegments {
 }
 
 /// Further parts of one append unit, which are accepted or rejected with it.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[deprecated(note = "a message between servers of version 0.3")]
 pub struct UnitExtension {
@@ -77,6 +81,8 @@ pub struct UnitExtension {
 }
 
 /// A segment object and its units.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentCommit {
     /// The segment id; its time must be within the commit deadline of log time.
@@ -92,6 +98,8 @@ pub struct SegmentCommit {
 }
 
 /// An append unit, which is accepted or rejected as a whole.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitCommit {
     /// The slices of the unit, sorted by (topic, partition); at least one, and at most one per partition.

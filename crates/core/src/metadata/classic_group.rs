@@ -30,6 +30,8 @@ use crate::name::{GroupName, InstanceId, MemberId};
 /// `unknown_member` if the member left or expired: join with a new id; `instance_fenced` if another member has the
 /// instance id; `invalid_value` for a session timeout out of range; `too_large` for metadata above the limits;
 /// `too_many_requests` for too many members.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinClassicGroup {
     pub group: GroupName,

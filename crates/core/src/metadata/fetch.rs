@@ -97,6 +97,8 @@ impl FetchPlan {
 }
 
 /// Requests several plans from one state.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanFetches {
     /// Up to [`FETCH_PARTITIONS_MAX`](crate::limits::FETCH_PARTITIONS_MAX) requests.
@@ -104,6 +106,8 @@ pub struct PlanFetches {
 }
 
 /// The reply to [`PlanFetches`].
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchPlans {
     /// The plan or the error of each request, in the same order.

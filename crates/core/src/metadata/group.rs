@@ -33,6 +33,8 @@ pub enum Assignor {
 
 /// Joins a group; the first member creates it. Idempotent: an existing member gets its assignment, and its subscription
 /// is updated.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinGroup {
     /// The group.
@@ -134,6 +136,8 @@ pub struct AssignedTopic {
 }
 
 /// Commits all offsets or none. Creates the group if it does not exist.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitOffsets {
     /// The group.
@@ -202,6 +206,8 @@ pub struct OffsetsCommitted {
 }
 
 /// Returns the committed offsets of a group (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchOffsets {
     /// The group; if it does not exist, the reply is empty.
@@ -218,6 +224,8 @@ pub struct FetchOffsets {
 
 /// A page of committed offsets. If the request names topics, the reply includes all their partitions, even without a
 /// committed offset.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetPage {
     /// Offsets in order of topic id and partition.

@@ -12,6 +12,8 @@ use crate::time::Timestamp;
 /// A client with an unknown outcome uses the reply to decide which requests to send again, with the new epoch and from
 /// sequence 0. An unknown producer is created with epoch 0 if `from` is `None`, otherwise with `from + 1`; nothing of
 /// the epoch `from` was accepted within the producer window.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaiseProducerEpoch {
     pub producer: ProducerId,

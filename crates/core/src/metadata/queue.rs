@@ -45,6 +45,8 @@ use crate::topic::{ConfigEntries, TopicName};
 ///
 /// Fails with `topic_not_found` if a new topic or a new dead-letter topic does not exist, and with `conflict` if `order`
 /// changes while delivered messages are unfinished.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutQueue {
     pub queue: GroupName,
@@ -74,6 +76,8 @@ pub enum QueueStart {
 }
 
 /// Returns the state of a queue (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DescribeQueue {
     /// The queue; `queue_not_found` if it does not exist.
@@ -84,6 +88,8 @@ pub struct DescribeQueue {
 }
 
 /// The state of a queue.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueDescription {
     pub queue: GroupName,
@@ -109,6 +115,8 @@ pub struct QueueDescription {
 }
 
 /// A topic of a queue.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueTopic {
     pub name: TopicName,
@@ -168,6 +176,8 @@ pub struct QueuePartition {
 }
 
 /// Lists queues in order of their names (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListQueues {
     /// Returns only names with this prefix.
@@ -181,6 +191,8 @@ pub struct ListQueues {
 }
 
 /// A page of queues.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueuePage {
     /// Queues in order of their names, without details.
@@ -190,6 +202,8 @@ pub struct QueuePage {
 }
 
 /// Moves the position of a queue. In the affected partitions, all leases, delivery counts and dead messages are removed.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResetQueue {
     /// The queue; `queue_not_found` if it does not exist.

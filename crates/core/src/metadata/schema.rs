@@ -17,6 +17,8 @@ use crate::name::SubjectName;
 ///
 /// Refusals: `conflict` if the requested id or version is taken, `invalid_value` if a referenced version is deleted,
 /// `too_large` at a limit of the registry.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterSchema {
     pub subject: SubjectName,
@@ -41,6 +43,8 @@ pub struct DeleteSchemas {
 }
 
 /// Replaces the configuration of a subject, which need not have versions.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigureSubject {
     /// None for the defaults of all subjects.

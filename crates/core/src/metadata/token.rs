@@ -11,6 +11,8 @@ use crate::time::Timestamp;
 ///
 /// Idempotent: returns an existing token that is equal and has the same hash; another token with the id is `conflict`.
 /// The first token of a cluster must be an admin token, because without one no further token could be created.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateToken {
     /// The public id.
@@ -143,6 +145,8 @@ pub struct TokenDescription {
 }
 
 /// Returns the data that is needed to authenticate a token (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindToken {
     /// The token id; `None` returns only the number of tokens.
@@ -151,6 +155,8 @@ pub struct FindToken {
 }
 
 /// The reply to [`FindToken`].
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenFound {
     /// The token; `None` if it does not exist or was revoked.

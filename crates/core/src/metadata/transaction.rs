@@ -56,6 +56,8 @@ pub struct TransactionStatus {
 }
 
 /// Gives a transactional id to a producer (Kafka's `InitProducerId`): aborts its open transaction and raises its epoch.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenTransactionalProducer {
     pub id: TransactionalId,

@@ -13,6 +13,8 @@ use crate::topic::TopicName;
 /// Creates or changes a wake-up, which notifies a queue of commits to a topic. Idempotent.
 ///
 /// Commits that were not announced before a change are announced after it.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutWakeup {
     /// The topic.
@@ -42,6 +44,8 @@ pub struct DeletedWakeup {
 }
 
 /// Lists the wake-ups of a topic (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListWakeups {
     /// The topic.
@@ -49,6 +53,8 @@ pub struct ListWakeups {
 }
 
 /// The wake-ups of a topic.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WakeupList {
     /// The topic id.

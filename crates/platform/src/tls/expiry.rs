@@ -13,11 +13,7 @@ use std::time::Duration;
 
 use carnax_core::time::Timestamp;
 
-const SEQUENCE: u8 = 0x30;
-const BIT_STRING: u8 = 0x03;
-const VERSION: u8 = 0xa0;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
+use crate::der::{BIT_STRING, EXPLICIT, GENERALIZED_TIME, SEQUENCE, UTC_TIME, element};
 
 /// The end of the validity of a DER certificate; `None` if it cannot be parsed.
 pub fn not_after(certificate: &[u8]) -> Option<Timestamp> {
@@ -42,28 +38,13 @@ pub(super) fn public_key(certificate: &[u8]) -> Option<(&[u8], &[u8])> {
 fn from_validity(certificate: &[u8]) -> Option<&[u8]> {
     let (SEQUENCE, certificate, _) = element(certificate)? else { return None };
     let (SEQUENCE, mut fields, _) = element(certificate)? else { return None };
-    if let (VERSION, _, rest) = element(fields)? {
+    if let (EXPLICIT, _version, rest) = element(fields)? {
         fields = rest;
     }
     for _serial_signature_issuer in 0..3 {
         (_, _, fields) = element(fields)?;
     }
     Some(fields)
-}
-
-/// Returns tag and content of the first DER element, and the remaining bytes.
-pub fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&[tag, first], rest) = bytes.split_first_chunk()?;
-    let (length, rest) = match first {
-        0..=0x7f => (usize::from(first), rest),
-        0x81..=0x84 => {
-            let (length, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-            (length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)), rest)
-        }
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((tag, content, rest))
 }
 
 /// Seconds since 1970; `None` for earlier times.

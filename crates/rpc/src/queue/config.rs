@@ -101,8 +101,8 @@ impl QueueConfig {
         known.map_or_else(|| format!("carnax.{name}"), |(of_kafka, _)| of_kafka.to_owned())
     }
 
-    /// Whether a setting exists, and needs feature level 13.
-    pub fn needs_level_13(name: &str) -> bool {
+    /// Whether a setting exists, and needs the level [`QUEUE_RETRIES`](crate::level::QUEUE_RETRIES).
+    pub fn needs_retry_level(name: &str) -> bool {
         Self::NAMES.contains(&name) && !released::QueueConfig::NAMES.contains(&name)
     }
 
@@ -112,7 +112,7 @@ impl QueueConfig {
     /// An invalid entry.
     pub fn from_entries(entries: &ConfigEntries) -> Result<Self, InvalidQueueConfig> {
         let mut older = entries.clone();
-        older.retain(|name, _| !Self::needs_level_13(name));
+        older.retain(|name, _| !Self::needs_retry_level(name));
         let mut config = Self::from(released::QueueConfig::from_entries(&older)?);
         for (name, millis, max) in [
             (Self::BACKOFF_MS, &mut config.backoff_ms, limits::QUEUE_DELAY_MS_MAX),

@@ -145,8 +145,8 @@ pub enum SettleAction {
 }
 
 impl Settlement {
-    /// Whether it uses anything that version 0.3 does not have.
-    pub fn needs_level_13(&self) -> bool {
+    /// Whether it needs the level [`QUEUE_RETRIES`](crate::level::QUEUE_RETRIES).
+    pub fn needs_retry_level(&self) -> bool {
         self.error.is_some()
             || matches!(self.action, SettleAction::Retry { .. } | SettleAction::Postpone { .. })
     }

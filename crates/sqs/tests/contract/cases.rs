@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carnax_platform::clock::Clock;
-use carnax_queue::{
+use carnax_sqs::{
     Attribute, AttributeValue, BATCH_BYTES_MAX, Call, Failure, MessageQueue, OutgoingMessage, QueueError,
     Receipt, Receive, Sent,
 };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use carnax_core::time::Timestamp;
 use carnax_platform::clock::Clock;
-use carnax_queue::{
+use carnax_sqs::{
     MemoryQueue, MessageQueue, OutgoingMessage, Receive, ReceivedMessage, SqsQueue, SqsSettings,
 };
 use carnax_sqs_test_server::{ACCESS_KEY, SECRET_KEY, SqsTestServer};

@@ -17,7 +17,8 @@ use self::snapshots::starts_snapshot;
 use super::event::Event;
 use super::index::KeyHash;
 use super::info::{Action, Database};
-use super::lineage::{FIRST, Lineage, Loss, Mark, SourceTable, is_below, is_within};
+use super::lineage::{Lineage, Loss, SourceTable};
+use super::marks::{FIRST, Mark, is_below, is_within};
 use super::review::{REVIEW_DIVISOR, Review};
 use super::shape::EventShape;
 use super::source::Refusal;
@@ -128,7 +129,8 @@ impl Capture {
 
     /// The review that finds the stored rows of truncated source tables.
     pub fn truncation(&self) -> Option<Review> {
-        (!self.truncated.is_empty()).then(|| Review::truncating(&self.lineage, &self.truncated, &self.start))
+        (!self.truncated.is_empty())
+            .then(|| Review::truncating(&self.lineage.first, &self.truncated, &self.start))
     }
 
     /// Takes the keys of the stored rows that the export replaces, and returns the review that is due.
@@ -150,14 +152,14 @@ impl Capture {
         if !is_due || lineage.has_unfinished_snapshot() {
             return None;
         }
-        let review = Some(Review::new(lineage, Some(&self.start))).filter(|review| !review.is_empty())?;
+        let review = Some(lineage.new_review(Some(&self.start))).filter(|review| !review.is_empty())?;
         (lineage.rows_until_review, lineage.review) = (self.stored_rows / REVIEW_DIVISOR, None);
         Some(review)
     }
 
     /// Takes a review that has seen all stored rows which the export keeps.
     pub fn conclude(&mut self, review: &Review) {
-        review.conclude(&mut self.lineage);
+        self.lineage.conclude(review);
     }
 
     /// Leaves a review to the workers.

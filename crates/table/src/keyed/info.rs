@@ -6,7 +6,7 @@ use carnax_core::record::key_hash;
 use carnax_schema::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::record::Unwrapper;
+use crate::json;
 
 /// Changes with each start of a connector.
 const RUN_HEADER: &[u8] = b"__debezium.context.runId";
@@ -69,9 +69,9 @@ impl SourceInfo {
     pub fn of(envelope: &Value) -> Option<Self> {
         let parsed;
         let source = match envelope.field("source")? {
-            Value::Json(json) => {
-                parsed = Unwrapper::object(json.as_bytes())?;
-                &parsed.value
+            Value::Json(text) => {
+                parsed = json::object(text.as_bytes())?;
+                &parsed
             }
             source => source,
         };

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::index::KeyHash;
 use super::info::Position;
+use super::marks::{FIRST, Mark, Marks, is_within};
 use super::review::Review;
 use super::shape::{Cause, Shape};
 use super::snapshot::Snapshot;
@@ -17,12 +18,6 @@ use super::source::CdcSource;
 use crate::columns::is_default;
 use crate::limits::COLUMNS_MAX;
 use crate::table::Table;
-
-/// The key of the first source table, which also has the events and the rows that name none.
-pub(super) const FIRST: &str = "";
-
-/// An offset for each partition. A partition beyond its end has 0.
-pub(super) type Mark = Vec<u64>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -114,14 +109,6 @@ pub(super) struct SourceTable {
     pub renewed: BTreeSet<String>,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Marks {
-    /// The start of its newest snapshot.
-    pub snapshot: Option<Mark>,
-    /// Its newest migration.
-    pub migration: Option<Mark>,
-}
-
 /// Why any row of a source table may be wrong or missing. The next snapshot ends it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -161,7 +148,41 @@ impl Lineage {
             table.loss.get_or_insert(Loss::Updates);
         }
         if self.excuse_erased_snapshots() && self.review.is_none() {
-            self.review = Some(Review::new(self, None)).filter(|review| !review.is_empty());
+            self.review = Some(self.new_review(None)).filter(|review| !review.is_empty());
+        }
+    }
+
+    /// A review that looks for the marks up to `end`, from which on rows are not yet in the files.
+    pub(super) fn new_review(&self, end: Option<&[u64]>) -> Review {
+        let own =
+            |mark: &Option<Mark>| mark.clone().filter(|mark| end.is_none_or(|end| is_within(mark, end)));
+        let marks = self.tables.iter().map(|(key, table)| {
+            (
+                key.clone(),
+                Marks { snapshot: own(&table.marks.snapshot), migration: own(&table.marks.migration) },
+            )
+        });
+        let marks = marks.filter(|(_, marks)| *marks != Marks::default()).collect();
+        Review::new(&self.first, marks)
+    }
+
+    /// Ends the doubts for which a review has found no row. Marks that have moved since its start stay.
+    pub(super) fn conclude(&mut self, review: &Review) {
+        for (key, marks) in &review.marks {
+            let table = self.table(key);
+            if marks.snapshot == table.marks.snapshot && !review.stale.contains(key) {
+                table.marks.snapshot = None;
+            }
+            if marks.migration.is_some()
+                && marks.migration == table.marks.migration
+                && !review.migrated.contains(key)
+            {
+                table.end_migration();
+            }
+        }
+        if let Some(repair) = self.repair.take_if(|repair| Some(&repair.mark) == review.repair.as_ref()) {
+            self.repaired = repair.mark;
+            (self.is_adopted, self.is_unattributed) = (false, false);
         }
     }
 
@@ -241,6 +262,23 @@ impl Table {
         self
     }
 
+    /// The review that workers continue.
+    pub fn review(&self) -> Option<&Review> {
+        self.progress.lineage.as_ref()?.review.as_ref()
+    }
+
+    /// Returns this table after a step of its review, which has removed some rows.
+    pub fn reviewed(&self, review: Review, removed_rows: u64, is_last: bool) -> Self {
+        let (mut table, mut lineage) = (self.clone(), self.lineage_or_new());
+        lineage.removed_rows += removed_rows;
+        if is_last {
+            lineage.conclude(&review);
+        }
+        lineage.review = (!is_last).then_some(review);
+        table.set_lineage(lineage);
+        table
+    }
+
     fn adopted(&self) -> Lineage {
         let has_begun = self.progress.cdc_source.is_some();
         let is_adopted = has_begun && self.visible_totals().rows > 0;
@@ -250,13 +288,4 @@ impl Table {
         }
         lineage
     }
-}
-
-pub(super) fn is_below(mark: &[u64], partition: u32, offset: u64) -> bool {
-    mark.get(partition as usize).is_some_and(|end| offset < *end)
-}
-
-/// Whether all that is below `mark` is also below `other`.
-pub(super) fn is_within(mark: &[u64], other: &[u64]) -> bool {
-    mark.iter().enumerate().all(|(partition, offset)| *offset <= other.get(partition).copied().unwrap_or(0))
 }

@@ -6,9 +6,7 @@
 //! For any other removal, the user states the number of rows.
 
 use super::lineage::Lineage;
-use super::repair::RepairRefusal;
 use super::snapshot::Snapshot;
-use crate::table::Table;
 
 /// A whole snapshot may lack this fraction of the rows.
 const SHARE_DIVISOR: u64 = 10;
@@ -26,26 +24,9 @@ pub struct Removal {
     pub is_exact: bool,
 }
 
-impl Table {
-    /// Checks the removal of a table that [`finishing_repair`](Self::finishing_repair) has returned. `max_removed` replaces
-    /// the default rules.
-    ///
-    /// # Errors
-    ///
-    /// [`RepairRefusal::Unconfirmed`] if the source may still have the rows.
-    pub fn check_removal(&self, removal: Removal, max_removed: Option<u64>) -> Result<(), RepairRefusal> {
-        let rows = self.visible_totals().rows;
-        let reason = match max_removed {
-            _ if removal.rows <= max_removed.unwrap_or(0) => None,
-            Some(max) => Some(format!("the limit is {max}")),
-            None => self.lineage_or_new().objection(removal, rows),
-        };
-        reason.map_or(Ok(()), |reason| Err(RepairRefusal::Unconfirmed { removal, rows, reason }))
-    }
-}
-
 impl Lineage {
-    fn objection(&self, removal: Removal, rows: u64) -> Option<String> {
+    /// Why this removal from a table of `rows` rows needs the confirmation of a user.
+    pub(super) fn objection(&self, removal: Removal, rows: u64) -> Option<String> {
         if let Some(waiting) = self.waiting() {
             // The user has allowed an empty source. That does not say which of several, and a new row disproves it.
             let is_empty = !self.has_several_tables() && removal == Removal { rows, is_exact: true };

@@ -7,9 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::lineage::{Lineage, Loss, Marks, Repair, is_within};
+use super::lineage::{Lineage, Loss, Repair};
+use super::marks::{Marks, is_within};
 use super::removal::Removal;
-use super::review::Review;
 use super::shape::Cause;
 use super::snapshot::Snapshot;
 use crate::condition::Doubt;
@@ -65,11 +65,27 @@ impl Table {
         } else if let Some(names) = lineage.waiting().filter(|_| !allows_empty) {
             return Err(RepairRefusal::NoSnapshot(names));
         }
-        let mut review = Review::new(&lineage, None);
+        let mut review = lineage.new_review(None);
         (review.removes, review.repair) = (true, lineage.repair.map(|repair| repair.mark));
         Ok(self.with_lineage(|lineage| {
             (lineage.review, lineage.removed_rows) = ((!review.is_empty()).then_some(review), 0);
         }))
+    }
+
+    /// Checks the removal of a table that [`finishing_repair`](Self::finishing_repair) has returned. `max_removed` replaces
+    /// the default rules.
+    ///
+    /// # Errors
+    ///
+    /// [`RepairRefusal::Unconfirmed`] if the source may still have the rows.
+    pub fn check_removal(&self, removal: Removal, max_removed: Option<u64>) -> Result<(), RepairRefusal> {
+        let rows = self.visible_totals().rows;
+        let reason = match max_removed {
+            _ if removal.rows <= max_removed.unwrap_or(0) => None,
+            Some(max) => Some(format!("the limit is {max}")),
+            None => self.lineage_or_new().objection(removal, rows),
+        };
+        reason.map_or(Ok(()), |reason| Err(RepairRefusal::Unconfirmed { removal, rows, reason }))
     }
 
     /// Returns this table with the same rows, and without a repair and its doubts about the source.

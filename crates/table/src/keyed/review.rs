@@ -6,13 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::index::RowId;
-use super::lineage::{FIRST, Lineage, Mark, Marks, is_below, is_within};
+use super::marks::{FIRST, Mark, Marks, is_below};
 use crate::columns::Columns;
 use crate::error::Error;
 use crate::reader::{Reader, StoredRow};
 use crate::run::Run;
 use crate::scalar::Scalar;
-use crate::table::Table;
 
 /// The next review is due when this fraction of the rows has been replaced, so reviews cost a constant time for each change.
 pub(super) const REVIEW_DIVISOR: u64 = 8;
@@ -27,33 +26,24 @@ pub struct Review {
     pub(super) removes: bool,
     pub(super) repair: Option<Mark>,
     first: String,
-    marks: BTreeMap<String, Marks>,
+    pub(super) marks: BTreeMap<String, Marks>,
     /// The source tables that have a row below their snapshot.
-    stale: BTreeSet<String>,
+    pub(super) stale: BTreeSet<String>,
     /// Those that have one below their migration.
-    migrated: BTreeSet<String>,
+    pub(super) migrated: BTreeSet<String>,
 }
 
 impl Review {
-    /// Looks for the marks up to `end`, from which on rows are not yet in the files.
-    pub(super) fn new(lineage: &Lineage, end: Option<&[u64]>) -> Self {
-        let own =
-            |mark: &Option<Mark>| mark.clone().filter(|mark| end.is_none_or(|end| is_within(mark, end)));
-        let marks = lineage.tables.iter().map(|(key, table)| {
-            (
-                key.clone(),
-                Marks { snapshot: own(&table.marks.snapshot), migration: own(&table.marks.migration) },
-            )
-        });
-        let marks = marks.filter(|(_, marks)| *marks != Marks::default()).collect();
-        Self { first: lineage.first.clone(), marks, ..Self::default() }
+    /// Looks for these marks. `first` is the name of the source table [`FIRST`].
+    pub(super) fn new(first: &str, marks: BTreeMap<String, Marks>) -> Self {
+        Self { first: first.to_owned(), marks, ..Self::default() }
     }
 
     /// Removes the rows of some source tables below a mark.
-    pub(super) fn truncating(lineage: &Lineage, keys: &BTreeSet<String>, mark: &Mark) -> Self {
+    pub(super) fn truncating(first: &str, keys: &BTreeSet<String>, mark: &Mark) -> Self {
         let marks = Marks { snapshot: Some(mark.clone()), migration: None };
         let marks = keys.iter().map(|key| (key.clone(), marks.clone())).collect();
-        Self { first: lineage.first.clone(), marks, removes: true, ..Self::default() }
+        Self { removes: true, ..Self::new(first, marks) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -114,44 +104,5 @@ impl Review {
         self.stale.extend(stale.into_iter().cloned());
         self.migrated.extend(migrated.into_iter().cloned());
         Ok(removed)
-    }
-
-    /// Ends the doubts for which it has found no row. Marks that have moved since its start stay.
-    pub(super) fn conclude(&self, lineage: &mut Lineage) {
-        for (key, marks) in &self.marks {
-            let table = lineage.table(key);
-            if marks.snapshot == table.marks.snapshot && !self.stale.contains(key) {
-                table.marks.snapshot = None;
-            }
-            if marks.migration.is_some()
-                && marks.migration == table.marks.migration
-                && !self.migrated.contains(key)
-            {
-                table.end_migration();
-            }
-        }
-        if let Some(repair) = lineage.repair.take_if(|repair| Some(&repair.mark) == self.repair.as_ref()) {
-            lineage.repaired = repair.mark;
-            (lineage.is_adopted, lineage.is_unattributed) = (false, false);
-        }
-    }
-}
-
-impl Table {
-    /// The review that workers continue.
-    pub fn review(&self) -> Option<&Review> {
-        self.progress.lineage.as_ref()?.review.as_ref()
-    }
-
-    /// Returns this table after a step of its review, which has removed some rows.
-    pub fn reviewed(&self, review: Review, removed_rows: u64, is_last: bool) -> Self {
-        let (mut table, mut lineage) = (self.clone(), self.lineage_or_new());
-        lineage.removed_rows += removed_rows;
-        if is_last {
-            review.conclude(&mut lineage);
-        }
-        lineage.review = (!is_last).then_some(review);
-        table.set_lineage(lineage);
-        table
     }
 }

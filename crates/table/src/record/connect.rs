@@ -7,7 +7,6 @@ use carnax_schema::{ConnectSchema, Decoded, Field, Type, Value, ValueError};
 
 use super::foreign;
 use crate::json;
-use crate::limits::JSON_FIELDS_MAX;
 use crate::lookup::ByType;
 
 /// The text of the schemas that stay parsed.
@@ -104,16 +103,7 @@ impl Unwrapper {
 
     /// Splits a JSON object without a schema into its fields.
     pub fn object(bytes: &[u8]) -> Option<Decoded> {
-        let fields = json::fields(bytes).ok().filter(|fields| fields.len() <= JSON_FIELDS_MAX)?;
-        let fields = fields.into_iter().map(|(name, json)| {
-            let value = match json::string(json) {
-                Some(text) => Value::String(text.into_owned()),
-                None if json == "null" => Value::Null,
-                None => Value::Json(json.to_owned()),
-            };
-            Some((json::string(name)?.into(), value))
-        });
-        Some(untyped(Value::Struct(fields.collect::<Option<_>>()?)))
+        json::object(bytes).map(untyped)
     }
 
     /// Takes the row out of Debezium's envelope. Any other value is a row itself, unless it is a known envelope of

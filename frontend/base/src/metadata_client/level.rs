@@ -6,13 +6,11 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
-use carnax_rpc::{ClusterStatus, DescribeCluster};
+use carnax_rpc::{ClusterStatus, DescribeCluster, level};
 use futures::future::BoxFuture;
 
 use super::MetadataClient;
 
-/// The feature level with any text as the name of a group, classes in topic patterns, and larger inline segments.
-const LEVEL: u32 = 12;
 /// The time between two queries while the level is lower or unknown.
 const QUERY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -23,37 +21,30 @@ impl MetadataClient {
         if group.is_plain() {
             return Ok(());
         }
-        self.check_level(LEVEL, "a group name with other characters than A-Z a-z 0-9 . _ : -").await
+        self.check_level(level::ANY_GROUP_NAME, "a group name with other characters than A-Z a-z 0-9 . _ : -")
+            .await
     }
 
     /// # Errors
     /// `feature_level_too_low`, or `no_quorum` while the level is unknown.
     pub async fn check_queues(&self) -> Result<(), Problem> {
-        if self.has_level_12().await? {
+        if self.has_level(level::QUEUES).await? {
             return Ok(());
         }
-        let detail = format!("queues need feature level {LEVEL}: run `carnax cluster upgrade`");
+        let detail = format!("queues need feature level {}: run `carnax cluster upgrade`", level::QUEUES);
         Err(Problem::new(ErrorCode::FeatureLevelTooLow, detail))
     }
 
-    /// The highest level that [`has_level_12`](Self::has_level_12) has seen; 0 before its first answer.
+    /// The highest level that [`has_level`](Self::has_level) has seen; 0 before its first answer.
     pub fn level_seen(&self) -> u32 {
         self.level_seen.load(Ordering::Relaxed)
     }
 
     /// Returns when the cluster is known to have the level, which may be never.
-    pub async fn wait_for_level_12(&self) {
-        while !self.has_level_12().await.unwrap_or(false) {
+    pub async fn wait_for_level(&self, needed: u32) {
+        while !self.has_level(needed).await.unwrap_or(false) {
             tokio::time::sleep(QUERY_INTERVAL).await;
         }
-    }
-
-    /// Whether the cluster has the level.
-    ///
-    /// # Errors
-    /// `no_quorum` while the level is unknown.
-    pub async fn has_level_12(&self) -> Result<bool, Problem> {
-        self.has_level(LEVEL).await
     }
 
     /// # Errors

@@ -3,16 +3,12 @@
 //! A command with such a field is sent in its wrapper. An answer that lacks one is requested again in the released way.
 //! If the node lacks that call too, its cluster has no transactions and queues.
 
-use std::time::Duration;
-
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_platform::rpc::CallError;
 use carnax_rpc::{
-    BrokerState, Call, CommitSegments, CreateToken, DescribeTopic, FetchOffsets, FetchPlan, FrontendHealth,
-    FrontendReported, IsolatedPlan, ListWakeups, OffsetPage, PlanFetch, PlanFetches, PutWakeup,
-    RankedFrontends, ReportFrontend, SegmentsCommitted, TokenDescription, TopicDescription, TopicRef,
-    WakeupDescription, WakeupList, released,
+    BrokerState, Call, CreateToken, DescribeTopic, FetchOffsets, FetchPlan, FrontendHealth, FrontendReported,
+    IsolatedPlan, ListWakeups, OffsetPage, PlanFetch, PlanFetches, PutWakeup, RankedFrontends,
+    ReportFrontend, TokenDescription, TopicDescription, TopicRef, WakeupDescription, WakeupList, released,
 };
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
@@ -23,21 +19,6 @@ use super::{CommandError, MetadataClient, is_node_error};
 const CONCURRENT_PLANS: usize = 8;
 
 impl MetadataClient {
-    pub async fn try_commit(
-        &self,
-        mut commit: CommitSegments,
-        timeout: Duration,
-    ) -> Result<SegmentsCommitted, CallError> {
-        if let Some(committed) = self.try_commit_columns(&commit, timeout).await? {
-            return Ok(committed);
-        }
-        let extensions = released::UnitExtension::take_all(&mut commit);
-        if extensions.is_empty() {
-            return self.try_command(commit, timeout).await;
-        }
-        self.try_command(released::CommitExtendedSegments { commit, extensions }, timeout).await
-    }
-
     pub async fn create_token(&self, mut token: CreateToken) -> Result<TokenDescription, Problem> {
         if let Some(keys) = token.keys.take()
             && let Some(created) =

@@ -25,7 +25,7 @@ use carnax_core::topic::{SchemaValidation, TopicName};
 use carnax_platform::clock::Clock;
 use carnax_rpc::{
     DescribeSubject, FindSchemas, ListSchemaVersions, SchemaGuid, SchemaKey, SchemaVersion, SchemasFound,
-    SubjectVersion, VersionFilter,
+    SubjectVersion, VersionFilter, level,
 };
 use carnax_schema::SchemaId as FrameId;
 use futures::future::BoxFuture;
@@ -73,7 +73,7 @@ impl Schemas {
                     None => missing.push(id),
                 }
             }
-            if missing.is_empty() || !self.client.has_level_12().await? {
+            if missing.is_empty() || !self.client.has_level(level::SCHEMA_REGISTRY).await? {
                 return Ok(resolved);
             }
             let mut rest = missing.as_slice();
@@ -238,7 +238,7 @@ impl Schemas {
 
     /// The versions of `<topic>-value` that are not deleted.
     async fn value_versions(&self, topic: &TopicName) -> Result<Vec<SchemaVersion>, Problem> {
-        if !self.client.has_level_12().await? {
+        if !self.client.has_level(level::SCHEMA_REGISTRY).await? {
             return Ok(Vec::new());
         }
         let mut versions =

@@ -30,7 +30,7 @@ use carnax_rpc::{
     AddNode, AlterSettings, AuditState, ClusterSettings, ClusterStatus, ClusterUpgraded, DescribeCluster,
     DescribeMaintenance, DescribeSettings, ExchangeNotices, FrontendList, ListFrontends,
     MaintenanceDescription, MembershipChanged, RemoveNode, SettingsDescription, StateComparison,
-    TransferLeadership, UpgradeCluster,
+    TransferLeadership, UpgradeCluster, level,
 };
 use futures::stream::{FuturesUnordered, StreamExt};
 use http::{HeaderMap, Uri};
@@ -328,7 +328,7 @@ pub(crate) async fn alter_settings(
     }
     let starts_audit = entries.get("audit.enabled").is_some_and(|value| value.as_deref() != Some("0"));
     if starts_audit && services.query_audit_state().await? == AuditState::Unavailable {
-        services.client.check_level(carnax_rpc::LEVEL_0_4, "the audit log").await?;
+        services.client.check_level(level::AUDIT, "the audit log").await?;
         let detail = "an ordinary topic has the name __audit: copy it to another name, and delete it";
         return Err(Problem::new(ErrorCode::Conflict, detail).into());
     }
@@ -355,7 +355,7 @@ fn check_settings(entries: &BTreeMap<String, Option<String>>) -> Result<(), Prob
 
 async fn response(services: &Services, described: SettingsDescription) -> SettingsResponse {
     let mut settings = ClusterSettings::default_entries();
-    if !services.client.has_level_12().await.unwrap_or(true) {
+    if !services.client.has_level(level::LARGE_INLINE).await.unwrap_or(true) {
         settings.insert("inline.bytes".to_owned(), limits::INLINE_BYTES_V0_2.to_string());
     }
     settings.extend(described.entries);

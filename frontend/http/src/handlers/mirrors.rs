@@ -19,7 +19,7 @@ use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_mirror::inspect::{Occasion, check_schema_ids, left_behind};
 use carnax_frontend_mirror::{Changes, Groups};
 use carnax_frontend_services::Services;
-use carnax_rpc::LEVEL_0_4;
+use carnax_rpc::level;
 use carnax_rpc::mirror::{
     self, DRAIN_MAX, Fence, MirrorChange, MirrorOptions, MirrorStatus, Phase, TopicChange, TopicStatus,
 };
@@ -144,7 +144,7 @@ pub(crate) async fn put(
 ) -> Result<Json<MirrorResponse>, Failure> {
     let request: PutMirrorRequest = read_document(&services, body, &headers).await?;
     let mut options = request.checked(&name)?;
-    services.client.check_level(LEVEL_0_4, "a mirror").await?;
+    services.client.check_level(level::MIRRORS, "a mirror").await?;
     let known = mirrors.list().await?.mirrors;
     match known.iter().find(|known| known.mirror.name == name) {
         Some(known) if known.mirror.is_closed => {

@@ -25,8 +25,8 @@ use carnax_frontend_log::queue::single::Messages;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
-    DeclareQueue, DeleteQueue, DescribeQueue, LEVEL_0_4, LEVEL_0_5, ListQueues, PauseQueue, PutQueue,
-    QueueConfig, QueueDescription, QueueReset, QueueStart, ResetQueue,
+    DeclareQueue, DeleteQueue, DescribeQueue, ListQueues, PauseQueue, PutQueue, QueueConfig,
+    QueueDescription, QueueReset, QueueStart, ResetQueue, level,
 };
 use http::{HeaderMap, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
@@ -86,11 +86,11 @@ pub(crate) async fn put(
     let queue = queue_name(&services, &queue).await?;
     let mut command = put_command(queue.clone(), read_document(&services, body, &headers).await?, &caller)?;
     if let Some((name, _)) =
-        command.config.iter().find(|(name, value)| QueueConfig::needs_level_13(name) && value.is_some())
+        command.config.iter().find(|(name, value)| QueueConfig::needs_retry_level(name) && value.is_some())
     {
-        services.client.check_level(LEVEL_0_4, name).await?;
-    } else if !services.client.has_level(LEVEL_0_4).await? {
-        command.config.retain(|name, _| !QueueConfig::needs_level_13(name));
+        services.client.check_level(level::QUEUE_RETRIES, name).await?;
+    } else if !services.client.has_level(level::QUEUE_RETRIES).await? {
+        command.config.retain(|name, _| !QueueConfig::needs_retry_level(name));
     }
     defined(&services, &queue, &caller, services.client.idempotent_command(command).await).await
 }
@@ -113,7 +113,7 @@ pub(crate) async fn declare(
 ) -> Result<(StatusCode, Json<QueueDetails>), Failure> {
     let queue = parameters::group(&queue)?;
     let definition = put_command(queue.clone(), read_document(&services, body, &headers).await?, &caller)?;
-    services.client.check_level(LEVEL_0_5, "declaring a queue").await?;
+    services.client.check_level(level::QUEUE_MANAGEMENT, "declaring a queue").await?;
     defined(&services, &queue, &caller, services.client.idempotent_command(DeclareQueue { definition }).await)
         .await
 }
@@ -173,7 +173,7 @@ pub(crate) async fn list(
     let limit = limit as usize;
     let mut queues = Vec::new();
     // Hidden queues are not counted, so that the response does not reveal whether any exist.
-    let mut more = services.client.has_level_12().await?;
+    let mut more = services.client.has_level(level::QUEUES).await?;
     while more && queues.len() <= limit {
         let page = services.client.query(query.clone()).await.map_err(Problem::described)?;
         query.after = page.queues.last().map(|last| last.queue.clone());
@@ -246,7 +246,7 @@ pub(crate) async fn purge(
 ) -> Result<Json<QueueDetails>, Failure> {
     dry_run::check_no_options(&uri, &read_document_bytes(&services, body, &headers).await?.0)?;
     let queue = parameters::group(&queue)?;
-    services.client.check_level(LEVEL_0_5, "purging a queue").await?;
+    services.client.check_level(level::QUEUE_MANAGEMENT, "purging a queue").await?;
     let purged = Messages { queues: &services.queues, queue: &queue, caller: &caller }.purge().await?;
     Ok(Json(QueueDetails::of(&services, purged, &caller).await?))
 }
@@ -267,7 +267,7 @@ pub(crate) async fn reset(
     let queue = parameters::group(&queue)?;
     let ResetQueueRequest { to } = read_document(&services, body, &headers).await?;
     let to = QueueReset::All(position("to", &to)?);
-    services.client.check_level(LEVEL_0_5, "resetting a queue").await?;
+    services.client.check_level(level::QUEUE_MANAGEMENT, "resetting a queue").await?;
     Messages { queues: &services.queues, queue: &queue, caller: &caller }.describe_own().await?;
     let command =
         ResetQueue { queue: queue.clone(), to, only_if_empty: false, token: caller.account().cloned() };
@@ -278,7 +278,7 @@ pub(crate) async fn reset(
 
 async fn set_paused(services: &Services, queue: &str, paused: bool) -> Result<QueueDescription, Problem> {
     let queue = parameters::group(queue)?;
-    services.client.check_level(LEVEL_0_4, "pausing a queue").await?;
+    services.client.check_level(level::QUEUE_OPERATION, "pausing a queue").await?;
     let changed = services.client.idempotent_command(PauseQueue { queue: queue.clone(), paused }).await;
     changed.map_err(|error| named(&queue, error.into_problem()))
 }
@@ -328,7 +328,7 @@ fn put_command(queue: GroupName, request: PutQueueRequest, caller: &Caller) -> R
     }
     // Clients send the defaults of a description back, also to a cluster that does not have these settings yet.
     let defaults = QueueConfig::default().to_entries();
-    entries.retain(|name, value| !QueueConfig::needs_level_13(name) || defaults.get(name) != Some(value));
+    entries.retain(|name, value| !QueueConfig::needs_retry_level(name) || defaults.get(name) != Some(value));
     let config = QueueConfig::NAMES.into_iter().map(|name| (name.to_owned(), entries.remove(name))).collect();
     Ok(PutQueue { queue, topics: Some(topics), start: Some(start), config, token: caller.account().cloned() })
 }

@@ -23,8 +23,8 @@ use carnax_frontend_services::Services;
 use carnax_frontend_tables::table::Tables;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
-    AlterTopic, CreateTopic, DeleteTopic, KAFKA_NOTES, LEVEL_0_4, ListTopics, TopicConfig, TopicDescription,
-    TopicRef, TrimPartition,
+    AlterTopic, CreateTopic, DeleteTopic, KAFKA_NOTES, ListTopics, TopicConfig, TopicDescription, TopicRef,
+    TrimPartition, level,
 };
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, Uri};
@@ -160,7 +160,7 @@ pub(crate) async fn describe(
     let details = |(bounds, end)| PartitionDetailsResponse { bounds, end_offset: Some(end) };
     let partition_offsets = partition_offsets.into_iter().zip(ends).map(details).collect();
     let details = TopicDetailsResponse { name, topic_id, partitions, config, created, partition_offsets };
-    let can_schedule = services.client.has_level(LEVEL_0_4).await?;
+    let can_schedule = services.client.has_level(level::SCHEDULING).await?;
     Ok(Json(DescribedTopic { details, can_schedule }))
 }
 

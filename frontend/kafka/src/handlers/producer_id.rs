@@ -9,10 +9,9 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::producer_id::{InitProducerIdRequest, InitProducerIdResponse};
-use carnax_rpc::OpenKafkaProducer;
 use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::{OpenKafkaProducer, level};
 
-use crate::cluster::TRANSACTIONS;
 use crate::server::{KafkaServer, report};
 use crate::{error, throttle};
 
@@ -24,11 +23,12 @@ const QUOTA_WAIT_MAX: Duration = Duration::from_secs(2);
 /// # Errors
 /// `feature_level_too_low`, or `no_quorum` while the level is unknown.
 pub(crate) async fn check_level(server: &KafkaServer) -> Result<(), Problem> {
-    if server.services.client.has_level_12().await? {
+    if server.services.client.has_level(level::TRANSACTIONS).await? {
         return Ok(());
     }
     let detail = format!(
-        "transactions are not supported below feature level {TRANSACTIONS}: run `carnax cluster upgrade`"
+        "transactions are not supported below feature level {}: run `carnax cluster upgrade`",
+        level::TRANSACTIONS
     );
     Err(Problem::new(ErrorCode::FeatureLevelTooLow, detail))
 }

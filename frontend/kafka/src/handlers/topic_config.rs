@@ -90,9 +90,9 @@ pub(crate) async fn send<C: Call<Reply = TopicDescription> + Clone>(
     changes: Changes,
     command: impl Fn(Changes) -> C,
 ) -> Result<TopicDescription, Problem> {
-    let below_level_13 = without_notes(changes.clone());
-    let oldest = below_level_12(&below_level_13);
-    let mut forms = vec![changes.clone(), below_level_13, oldest];
+    let plain = without_notes(changes.clone());
+    let oldest = with_nearest_values(&plain);
+    let mut forms = vec![changes.clone(), plain, oldest];
     forms.dedup();
     let client = &server.services.client;
     let mut result = client.command(command(changes)).await.map_err(CommandError::into_problem);
@@ -198,7 +198,7 @@ fn spell(name: &str, value: String) -> String {
 }
 
 /// The changes with their nearest values, and without the new entries that have no effect.
-fn below_level_12(changes: &Changes) -> Changes {
+fn with_nearest_values(changes: &Changes) -> Changes {
     let mut reduced = Changes::new();
     for (name, value) in changes {
         let is_default = value.clone().is_none_or(|value| DEFAULTS.get(name) == Some(&spell(name, value)));
@@ -236,8 +236,8 @@ mod tests {
             ("retention.ms", None),
             (TIMESTAMP_AFTER_MAX, Some("3600000")),
         ]);
-        assert_eq!(below_level_12(&without_notes(given)), expected);
+        assert_eq!(with_nearest_values(&without_notes(given)), expected);
         let limit = changes(&[(MAX_COMPACTION_LAG, Some("5"))]);
-        assert_eq!(below_level_12(&limit), limit, "a limit is refused, not dropped");
+        assert_eq!(with_nearest_values(&limit), limit, "a limit is refused, not dropped");
     }
 }

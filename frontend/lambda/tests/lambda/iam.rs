@@ -10,7 +10,7 @@ use carnax_lambda_runtime_emulator::http_event::{
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
-use carnax_queue::SqsQueues;
+use carnax_sqs::SqsQueues;
 use serde_json::{Value, json};
 
 use super::function::Function;

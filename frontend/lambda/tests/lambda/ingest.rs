@@ -10,7 +10,7 @@ use std::time::Duration;
 use carnax_lambda_runtime_emulator::http_event::function_url;
 use carnax_lambda_runtime_emulator::{EventSource, InvokeError};
 use carnax_platform::clock::SystemClock;
-use carnax_queue::{Attribute, MemoryQueue, MessageQueue, OutgoingMessage, Receive, send_one};
+use carnax_sqs::{Attribute, MemoryQueue, MessageQueue, OutgoingMessage, Receive, send_one};
 use carnax_sqs_test_server::{ACCESS_KEY, Action, SECRET_KEY, SqsTestServer};
 use serde_json::{Value, json};
 

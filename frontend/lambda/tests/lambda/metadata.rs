@@ -8,7 +8,7 @@ use carnax_object_store::{ObjectStore, ObjectStoreSettings, ObjectStoreUrl};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
-use carnax_queue::SqsQueues;
+use carnax_sqs::SqsQueues;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::limits;
-use carnax_rpc::ProducerStamp;
+use carnax_rpc::{ProducerStamp, level};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -83,7 +83,7 @@ pub fn run_pipeline(
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let client = Arc::clone(&context.client);
-        let mut upgraded = pin!(client.wait_for_level_12().fuse());
+        let mut upgraded = pin!(client.wait_for_level(level::LARGE_INLINE).fuse());
         let mut pipeline = AppendPipeline::new(context, submissions);
         loop {
             let next_timer = pipeline.advance();

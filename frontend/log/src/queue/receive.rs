@@ -9,8 +9,8 @@ use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_rpc::{
-    KeyHashes, LEVEL_0_4, LeaseId, LeasedRange, MessageRange, MessagesReceived, ReadableRange,
-    ReceiveMessages, SettleAction,
+    KeyHashes, LeaseId, LeasedRange, MessageRange, MessagesReceived, ReadableRange, ReceiveMessages,
+    SettleAction, level,
 };
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
@@ -174,7 +174,7 @@ impl QueueEngine {
 
     async fn read_ahead(&self, ranges: Vec<ReadableRange>) -> Result<(Vec<KeyHashes>, Times), Problem> {
         let (keys, times) = read_keys(&self.components.fetch, ranges).await?;
-        let sends_times = !times.is_empty() && self.components.client.has_level(LEVEL_0_4).await?;
+        let sends_times = !times.is_empty() && self.components.client.has_level(level::SCHEDULING).await?;
         Ok((keys, if sends_times { times } else { Times::new() }))
     }
 

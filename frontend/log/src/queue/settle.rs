@@ -4,8 +4,8 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_rpc::{
-    LEVEL_0_4, LeaseId, LeaseRef, MessageRange, MessagesSettled, SettleAction, SettleMessages, Settlement,
-    UnitSettlement, Unsettled, UnsettledReason,
+    LeaseId, LeaseRef, MessageRange, MessagesSettled, SettleAction, SettleMessages, Settlement,
+    UnitSettlement, Unsettled, UnsettledReason, level,
 };
 use futures::future::BoxFuture;
 
@@ -46,8 +46,8 @@ impl QueueEngine {
     pub fn settle(&self, request: SettleMessages) -> BoxFuture<'_, Result<MessagesSettled, Problem>> {
         Box::pin(async move {
             let SettleMessages { queue, mut settlements, release } = request;
-            if settlements.iter().any(Settlement::needs_level_13)
-                && !self.components.client.has_level(LEVEL_0_4).await?
+            if settlements.iter().any(Settlement::needs_retry_level)
+                && !self.components.client.has_level(level::QUEUE_RETRIES).await?
             {
                 settlements.iter_mut().for_each(downgrade);
             }

@@ -16,7 +16,7 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_kafka::client::groups::ListedGroup;
-use carnax_rpc::LEVEL_0_5;
+use carnax_rpc::level;
 use carnax_rpc::mirror::{
     DescribeMirroredGroup, GroupChange, GroupStatus, ListAwaitedGroups, Mirror, MirrorChange, MirrorId,
     Place, Position, TopicStatus, WAIT,
@@ -116,7 +116,7 @@ impl<'a> Groups<'a> {
                 }
                 self.store(&mut group, &positions).await?;
             }
-            let change = match self.mirrors.client.has_level(LEVEL_0_5).await? {
+            let change = match self.mirrors.client.has_level(level::MIRROR_TAKES_GROUPS).await? {
                 true => GroupChange::Take { source_total },
                 false => GroupChange::Move(Place::Here),
             };

@@ -1,6 +1,5 @@
 //! Reads certificates and keys from PEM, JKS and PKCS12. The content decides the format.
 
-mod der;
 mod encryption;
 mod entries;
 mod jks;

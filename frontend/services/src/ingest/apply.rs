@@ -8,7 +8,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::config::ingest_rules::IngestRules;
 use carnax_frontend_log::append::accept::bulk::predecessor_failed;
-use carnax_queue::{Failure, QueueError, Queues, send_one};
+use carnax_sqs::{Failure, QueueError, Queues, send_one};
 use futures::future::BoxFuture;
 use tokio::sync::OwnedSemaphorePermit;
 

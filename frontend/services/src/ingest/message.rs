@@ -15,8 +15,8 @@ use carnax_frontend_log::append::accept::atomic::AtomicAppend;
 use carnax_frontend_log::append::accept::bulk::BulkAppend;
 use carnax_frontend_log::append::accept::deduplication::Deduplication;
 use carnax_frontend_log::append::json_body::atomic::AtomicRecord;
-use carnax_queue::{Attribute, OutgoingMessage};
 use carnax_rpc::{IdempotencyStamp, ProducerStamp, SequenceMode};
+use carnax_sqs::{Attribute, OutgoingMessage};
 use serde_json::Value;
 
 /// Estimated memory of a message besides its strings.

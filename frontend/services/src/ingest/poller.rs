@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use carnax_core::time::{Backoff, jitter};
-use carnax_queue::{
+use carnax_sqs::{
     BATCH_ENTRIES_MAX, MessageQueue, QueueError, RECEIVE_WAIT_MAX, Receipt, Receive, ReceivedMessage,
 };
 use futures::future::BoxFuture;

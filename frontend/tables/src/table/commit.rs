@@ -10,12 +10,11 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::compute;
 use carnax_frontend_base::metadata_client::CommandError;
-use carnax_rpc::{CommitTable, LEVEL_0_5, TableSchedule, TableVersion};
-use carnax_table::{Change, Commit, Deletion, Reason, Table, Version};
+use carnax_rpc::{CommitTable, TableSchedule, TableVersion, level};
+use carnax_table::{Change, Commit, Deletion, Reason, Stop, Table, Version};
 
 use super::Tables;
 use super::condition::fault;
-use super::damage::pending_stop;
 use super::files::metadata_key;
 use super::plan::{Plan, explain};
 use super::read::LogReader;
@@ -106,8 +105,12 @@ impl Tables {
         let manifests = self.files.get_all(id, table.manifests_for(change)).await?;
         let deletes = Box::pin(self.write_deletes(plan, table, change, deletions, upload)).await?;
         let applied = compute(|| {
-            let upgraded =
-                || table.clone().upgraded(plan.partitioning).with_column_sizes(plan.level >= LEVEL_0_5);
+            let upgraded = || {
+                table
+                    .clone()
+                    .upgraded(plan.partitioning)
+                    .with_column_sizes(plan.level >= level::TABLE_COLUMN_SIZES)
+            };
             let table = if plan.is_upgraded() { &upgraded() } else { table };
             let mut version =
                 table.apply(change, &deletes, &manifests, times, &mut || upload.new_id(plan).to_string())?;
@@ -151,7 +154,7 @@ impl Tables {
             restart,
             complete_at,
             schedule,
-            fault: fault(plan, &table).filter(|_| plan.level >= LEVEL_0_5),
+            fault: fault(plan, &table).filter(|_| plan.level >= level::TABLE_CONDITION),
         };
         match self.client.idempotent_command(command).await.map_err(CommandError::into_problem) {
             Ok(_) => {
@@ -196,4 +199,9 @@ pub(super) fn contended(plan: &Plan) -> Problem {
         ErrorCode::Unavailable,
         format!("table {} changed during each attempt to commit", plan.topic.name),
     )
+}
+
+/// The stop of a table, unless these exported offsets have passed it.
+pub(super) fn pending_stop<'a>(table: &'a Table, offsets: &[Offset]) -> Option<&'a Stop> {
+    table.stop().filter(|stop| offsets.get(stop.partition as usize).is_some_and(|offset| offset.0 < stop.end))
 }

@@ -92,11 +92,6 @@ impl Damage {
     }
 }
 
-/// The stop of a table, unless these exported offsets have passed it.
-pub(super) fn pending_stop<'a>(table: &'a Table, offsets: &[Offset]) -> Option<&'a Stop> {
-    table.stop().filter(|stop| offsets.get(stop.partition as usize).is_some_and(|offset| offset.0 < stop.end))
-}
-
 /// The error of an export that has reached a damaged batch.
 pub(super) fn stopped_at(plan: &Plan, Damage { partition, problem, .. }: Damage) -> Problem {
     let topic = &plan.topic.name;

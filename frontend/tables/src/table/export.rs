@@ -1,12 +1,12 @@
 //! Exports the next records of a topic.
 
 use carnax_core::problem::Problem;
-use carnax_rpc::LEVEL_0_5;
+use carnax_rpc::level;
 use carnax_table::{Change, Table};
 
-use super::commit::{Outcome, Progress};
+use super::commit::{Outcome, Progress, pending_stop};
 use super::convert::{Converter, EXPORT_BYTES_MAX};
-use super::damage::{pending_stop, stopped_at};
+use super::damage::stopped_at;
 use super::plan::Plan;
 use super::read::{Damage, LogReader};
 use super::upload::{DataFiles, Upload};
@@ -55,7 +55,8 @@ impl Tables {
         };
         let Some((change, progress)) = written else { return Ok(false) };
         // A stop is stored once, so that an export that fails again makes no version.
-        let is_new_stop = plan.level >= LEVEL_0_5 && pending_stop(&table, &progress.offsets).is_none();
+        let is_new_stop =
+            plan.level >= level::TABLE_CONDITION && pending_stop(&table, &progress.offsets).is_none();
         let stop = converter.damage.as_ref().filter(|_| is_new_stop).map(Damage::stop);
         if converter.damage.is_none() || progress.has_moved(plan) {
             if stop.is_some() {

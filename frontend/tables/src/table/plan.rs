@@ -11,8 +11,8 @@ use carnax_core::time::Timestamp;
 use carnax_core::topic::{TableConfig, TableMode, TopicName};
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::{
-    LEVEL_0_4, ListTables, PlanTable, TablePage, TablePartition, TablePartitioning, TablePlan, TableVersion,
-    TopicConfig, TopicRef,
+    ListTables, PlanTable, TablePage, TablePartition, TablePartitioning, TablePlan, TableVersion,
+    TopicConfig, TopicRef, level,
 };
 use carnax_table::{KeyKind, OffsetRange, Partitioning, Pin, Rules, Table};
 use futures::future::BoxFuture;
@@ -102,14 +102,14 @@ impl Plan {
 
     /// Whether the table may get formats that version 0.3 cannot read.
     pub(super) fn is_upgraded(&self) -> bool {
-        self.level >= LEVEL_0_4
+        self.level >= level::TABLE_REWRITES
     }
 
     pub(super) fn rules(&self) -> Rules {
         Rules {
             pins: self.pins.clone(),
             is_upgrading: !self.is_upgraded(),
-            keeps_wrappers: self.level < carnax_rpc::LEVEL_0_5,
+            keeps_wrappers: self.level < level::TABLE_UNWRAPPING,
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
-use carnax_rpc::{LEVEL_0_5, TopicRef};
+use carnax_rpc::{TopicRef, level};
 use carnax_table::{Change, Doubt, RepairRefusal, Table};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
@@ -37,7 +37,7 @@ impl Tables {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Arc<Table>, Problem>> {
         Box::pin(async move {
-            self.client.check_level(LEVEL_0_5, "repairing a table").await?;
+            self.client.check_level(level::TABLE_CONDITION, "repairing a table").await?;
             let (first, name) = (self.plan(topic).await?, &topic.name);
             check_running(&first)?;
             if !first.is_cdc {

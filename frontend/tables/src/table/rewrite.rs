@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::slice::from_ref;
 
 use carnax_core::problem::Problem;
-use carnax_rpc::{LEVEL_0_4, TopicRef};
+use carnax_rpc::{TopicRef, level};
 use carnax_table::{Cast, Change, Columns, Reason, Rewrite, Run, Table};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
@@ -30,7 +30,7 @@ impl Tables {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Plan, Problem>> {
         Box::pin(async move {
-            self.client.check_level(LEVEL_0_4, "rewriting a table").await?;
+            self.client.check_level(level::TABLE_REWRITES, "rewriting a table").await?;
             let first = self.plan(topic).await?;
             check_running(&first)?;
             let (start, end) = (Instant::now(), end_of_wait(deadline));

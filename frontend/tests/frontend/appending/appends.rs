@@ -12,7 +12,7 @@ use carnax_object_store::{Failure, Fault, MemoryStore, Verb};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
-use carnax_queue::MemoryQueues;
+use carnax_sqs::MemoryQueues;
 use http::StatusCode;
 use serde_json::json;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use carnax_frontend::ingest::PollSettings;
 use carnax_object_store::{FaultStore, MemoryStore};
 use carnax_platform::clock::SystemClock;
-use carnax_queue::{
+use carnax_sqs::{
     Call, Failure, MemoryQueue, MessageQueue, OutgoingMessage, QueueError, QueueFuture, Queues, Receipt,
     Receive, ReceivedMessage, Sent,
 };
@@ -96,7 +96,7 @@ async fn send(queue: &CountingQueue, numbers: std::ops::Range<usize>) {
             deduplication: Some(number.to_string()),
             ..OutgoingMessage::default()
         };
-        carnax_queue::send_one(queue, &message).await.unwrap();
+        carnax_sqs::send_one(queue, &message).await.unwrap();
     }
 }
 

@@ -7,9 +7,7 @@ use std::time::Duration;
 use carnax_core::time::Timestamp;
 use carnax_frontend::ingest::{IngestMessage, PollSettings};
 use carnax_platform::clock::SystemClock;
-use carnax_queue::{
-    Attribute, BATCH_BYTES_MAX, MemoryQueue, MessageQueue, OutgoingMessage, Receive, send_one,
-};
+use carnax_sqs::{Attribute, BATCH_BYTES_MAX, MemoryQueue, MessageQueue, OutgoingMessage, Receive, send_one};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 

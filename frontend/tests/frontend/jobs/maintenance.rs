@@ -17,7 +17,7 @@ use carnax_object_store::{Failure, Fault, FaultStore, GetRange, MemoryStore, Obj
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
-use carnax_queue::{MemoryQueue, MemoryQueues, OutgoingMessage};
+use carnax_sqs::{MemoryQueue, MemoryQueues, OutgoingMessage};
 use http::StatusCode;
 
 use crate::frontend::bootstrapped_store::BootstrappedStore;
@@ -251,7 +251,7 @@ async fn a_maintenance_process_with_a_queue_works_only_when_it_receives_a_messag
     assert_eq!(frontend.store.calls(Verb::List), 0, "no work before the first message");
 
     let message = OutgoingMessage { id: "m".to_owned(), body: "{}".to_owned(), ..OutgoingMessage::default() };
-    carnax_queue::send_one(&*queue, &message).await.unwrap();
+    carnax_sqs::send_one(&*queue, &message).await.unwrap();
     wait_until("the orphans are deleted", async || keys(&frontend.store).await.is_disjoint(&orphans)).await;
     wait_until("the message is deleted", async || queue.depth().visible + queue.depth().in_flight == 0).await;
     maintainer.stop().await;

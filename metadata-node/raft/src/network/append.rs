@@ -21,7 +21,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::client::Connections;
 use super::commit_notices;
 use super::confirmations::{Confirmations, Round};
 use super::envelope::{Envelope, Envelopes};
@@ -65,6 +64,14 @@ fn lags() -> RPCError<Types> {
     RPCError::Unreachable(Unreachable::from_string("the follower lags too far behind"))
 }
 
+/// The receiver of a stream, and what the leader shares among its streams.
+pub(super) struct Follower {
+    pub(super) target: NodeId,
+    pub(super) envelopes: Envelopes,
+    pub(super) confirmations: Confirmations,
+    pub(super) purge_floor: PurgeFloor,
+}
+
 /// A request without a reply.
 struct Sent {
     at: Instant,
@@ -77,13 +84,12 @@ struct Sent {
 /// follower does not reply for `idle_max`, or lacks entries below the [`PurgeFloor`].
 pub(super) async fn stream(
     channel: &Channel,
-    connections: &Connections,
-    target: NodeId,
+    follower: Follower,
     mut requests: impl Stream<Item = Request> + Send + Unpin + 'static,
     idle_max: Duration,
 ) -> Result<BoxStream<'static, Reply>, RPCError<Types>> {
     let Some(first) = requests.next().await else { return Ok(stream::empty().boxed()) };
-    let Connections { envelopes, confirmations, purge_floor, .. } = connections.clone();
+    let Follower { target, envelopes, confirmations, purge_floor } = follower;
     let needed = first_entry(&first);
     let requests = stream::iter([first]).chain(Box::pin(commit_notices::combine(requests)));
     let (sender, receiver) = mpsc::channel(PIPELINE_MAX);
@@ -203,10 +209,15 @@ mod tests {
     use crate::settings::RaftSettings;
     use crate::types::{LeaderId, LogId, RaftEntry, Vote};
 
-    fn connections() -> Connections {
+    fn follower() -> Follower {
         let settings = RaftSettings::new(ClusterId::from_parts(Timestamp::EPOCH, 1), NodeId(1));
         let envelopes = Envelopes::new(&settings, Arc::new(SystemClock::new()));
-        Connections::new(envelopes, Arc::new(TcpNetwork), settings.election_max)
+        Follower {
+            target: NodeId(2),
+            envelopes,
+            confirmations: Confirmations::default(),
+            purge_floor: PurgeFloor::default(),
+        }
     }
 
     fn request() -> Request {
@@ -227,12 +238,13 @@ mod tests {
         tokio::spawn(serve(listener, silent, std::future::pending()));
 
         let channel = Channel::new(Arc::new(TcpNetwork), &address, &ChannelSettings::default()).unwrap();
-        let connections = connections();
+        let follower = follower();
+        let purge_floor = follower.purge_floor.clone();
         let requests = stream::iter([request()]).chain(stream::pending());
         let idle_max = Duration::from_millis(50);
-        let replies = stream(&channel, &connections, NodeId(2), requests, idle_max).await;
+        let replies = stream(&channel, follower, requests, idle_max).await;
         let mut replies = replies.unwrap();
-        let (reply, ()) = tokio::join!(replies.next(), async { connections.purge_floor.raise(floor) });
+        let (reply, ()) = tokio::join!(replies.next(), async { purge_floor.raise(floor) });
         reply.unwrap().unwrap_err()
     }
 
@@ -254,7 +266,7 @@ mod tests {
             counted.fetch_add(1, Ordering::Relaxed);
         });
         let idle_max = Duration::from_secs(10);
-        let result = stream(&channel, &connections(), NodeId(2), requests, idle_max).await;
+        let result = stream(&channel, follower(), requests, idle_max).await;
         assert!(result.is_err(), "the port is closed");
         assert_eq!(asked.load(Ordering::Relaxed), 1, "one request per attempt");
     }

@@ -22,7 +22,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory};
 use tokio::sync::Notify;
 
-use super::append::PurgeFloor;
+use super::append::{Follower, PurgeFloor};
 use super::confirmations::Confirmations;
 use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
@@ -228,7 +228,9 @@ impl RaftNetworkV2<Types> for PeerClient {
         Box::pin(async move {
             let channel = self.channel(Kind::Append)?;
             let idle_max = option.soft_ttl().max(self.connections.append_idle_max);
-            append::stream(&channel, &self.connections, self.target, input, idle_max).await
+            let Connections { envelopes, confirmations, purge_floor, .. } = self.connections.clone();
+            let follower = Follower { target: self.target, envelopes, confirmations, purge_floor };
+            append::stream(&channel, follower, input, idle_max).await
         })
     }
 

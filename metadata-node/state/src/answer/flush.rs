@@ -61,7 +61,7 @@ pub fn plan_flush(state: &State, except: &BTreeSet<TopicPartition>) -> Result<Fl
     let falls_behind = deliberate_bugs::makes(DeliberateBug::FlushFallsBehind);
     let mut planner = Planner {
         state,
-        has_several_runs: cluster.level >= FeatureLevel::V0_3 && !falls_behind,
+        has_several_runs: cluster.level >= FeatureLevel::MERGE_ROUNDS && !falls_behind,
         bytes_left: limits::MERGED_BYTES_TARGET,
         slices_left: limits::MERGE_SLICES_MAX,
         plan: FlushPlan {

@@ -284,7 +284,7 @@ pub fn plan_merge(state: &State, request: &PlanMerge, now: Timestamp) -> Result<
 
 /// A round may have several parts of one partition, and more parts than earlier levels accept.
 fn has_rounds(state: &State) -> bool {
-    state.feature_level() >= Some(FeatureLevel::V0_3)
+    state.feature_level() >= Some(FeatureLevel::MERGE_ROUNDS)
 }
 
 /// The log start of the partition, if the run begins below it.

@@ -43,7 +43,7 @@ pub fn plan_page(state: &State, request: &PlanPage, now: Timestamp) -> Result<Pa
 /// The manifest pages that must be paged in next: the last one of each partition with key compaction. There are none while
 /// memory is scarce.
 pub fn pages_to_page_in(state: &State) -> Vec<PlannedPage> {
-    let is_possible = state.feature_level() >= Some(FeatureLevel::V0_3) && state.merges_can_wait();
+    let is_possible = state.feature_level() >= Some(FeatureLevel::PAGE_IN) && state.merges_can_wait();
     if !is_possible || state.topics.page_count == 0 {
         return Vec::new();
     }

@@ -186,7 +186,7 @@ pub fn pending_work(state: &State, due: &DueWork, now: Timestamp, backup_start: 
         ..Pending::new(Work::Transaction).since(known.deadline())
     }));
     let is_wanted =
-        state.feature_level() >= Some(FeatureLevel::V0_4) && state.settings.typed.audit_enabled != 0;
+        state.feature_level() >= Some(FeatureLevel::AUDIT) && state.settings.typed.audit_enabled != 0;
     if is_wanted && audit_state(state) == AuditState::Unavailable {
         pending.push(Pending::new(Work::AuditTopic));
     }

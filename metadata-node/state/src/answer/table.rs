@@ -190,7 +190,8 @@ fn export_due_since(state: &State, table: &Table, now: Timestamp) -> Option<Time
 
 /// Since when deleted rows must leave the data files; see [`TablePlan::schedule`].
 fn purge_due_since(state: &State, table: &Table, topic: &Topic, now: Timestamp) -> Option<Timestamp> {
-    let deleted = table.schedule.not_before.filter(|_| state.feature_level() >= Some(FeatureLevel::V0_4))?;
+    let deleted =
+        table.schedule.not_before.filter(|_| state.feature_level() >= Some(FeatureLevel::ERASURE))?;
     let due = deleted.saturating_add(topic.typed.table_purge_delay(state.settings.typed.table_grace));
     (due <= now).then_some(due)
 }

@@ -21,7 +21,7 @@ impl State {
             |topic: &TopicRef| topic.name.as_str() == AUDIT_TOPIC && holder() == Some(audit_topic_id());
         let is_refused = match command {
             Command::CreateTopic { id, request } => {
-                at.level >= FeatureLevel::V0_4
+                at.level >= FeatureLevel::AUDIT
                     && request.name.as_str() == AUDIT_TOPIC
                     && *id != audit_topic_id()
                     && holder().is_none_or(|holder| holder == audit_topic_id())

@@ -61,7 +61,7 @@ impl Apply for command::RaiseLevel<'_> {
         if from < FeatureLevel::FIRST_BATCHES {
             state.kafka_producers.note_deletion(to);
         }
-        if from < FeatureLevel::V0_4 && to >= FeatureLevel::V0_4 {
+        if from < FeatureLevel::ERASURE && to >= FeatureLevel::ERASURE {
             state.begin_erasure(at);
             // An upgraded cluster behaves as before, until its operator changes these.
             let entries =

@@ -11,7 +11,7 @@ use crate::state::State;
 impl State {
     /// Depends on the level of the cluster, not of an entry, which may have been proposed just before the level was raised.
     pub(crate) fn erases(&self) -> bool {
-        self.feature_level() >= Some(FeatureLevel::V0_4)
+        self.feature_level() >= Some(FeatureLevel::ERASURE)
     }
 
     /// Earlier levels did not note dead bytes, so every object that may have had several slices counts as partly dead.

@@ -59,7 +59,7 @@ impl State {
             let detail = format_args!("too few voters to store records: {voters}, at least {VOTERS_MIN}");
             return Err(upload_required(detail));
         }
-        let limit = match at.level >= FeatureLevel::V0_3 {
+        let limit = match at.level >= FeatureLevel::LARGE_INLINE {
             true => limits::INLINE_SEGMENT_BYTES_MAX,
             false => limits::INLINE_SEGMENT_BYTES_MAX_V0_2,
         };

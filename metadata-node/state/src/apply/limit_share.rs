@@ -48,7 +48,7 @@ impl State {
         // taken only when a refusal is possible: no share ends below 80% of a limit, and no command takes a
         // limit from half to 80%.
         let is_scarce = limits.iter().map(|limit| self.fill(*limit)).any(|fill| fill.used >= fill.max / 2);
-        let before = (is_scarce && at.level >= FeatureLevel::V0_4).then(|| self.clone());
+        let before = (is_scarce && at.level >= FeatureLevel::LIMIT_SHARES).then(|| self.clone());
 
         let outcome = command.dispatch(self, at);
         let owners = self.count_shares(token.as_ref());

@@ -39,7 +39,7 @@ impl State {
         unit: &UnitCommit,
         sealed: Option<Timestamp>,
     ) -> Option<UnitCommit> {
-        let message = GroupMessage::of(unit).filter(|_| level >= FeatureLevel::V0_5)?;
+        let message = GroupMessage::of(unit).filter(|_| level >= FeatureLevel::MESSAGE_GROUPS)?;
         let key = message.key(sealed)?;
         let has_producer = self.producers.get(&message.stamp.producer).is_some()
             || self.producers.has_room_for_group(self.settings.typed.producers_max);
@@ -50,13 +50,14 @@ impl State {
     /// For how long a group must have been idle to expire early. After the commit deadline, no earlier attempt can arrive.
     pub(super) fn group_idle_min(&self, level: FeatureLevel) -> Option<Duration> {
         let settings = &self.settings.typed;
-        (level >= FeatureLevel::V0_5).then(|| settings.idempotency_window.max(settings.commit_deadline))
+        (level >= FeatureLevel::MESSAGE_GROUPS)
+            .then(|| settings.idempotency_window.max(settings.commit_deadline))
     }
 }
 
 impl RefusedGroups {
     pub(super) fn add(&mut self, level: FeatureLevel, unit: &UnitCommit) {
-        let message = GroupMessage::of(unit).filter(|_| level >= FeatureLevel::V0_5);
+        let message = GroupMessage::of(unit).filter(|_| level >= FeatureLevel::MESSAGE_GROUPS);
         self.0.extend(message.map(|message| message.stamp.producer.clone()));
     }
 

@@ -80,7 +80,7 @@ impl State {
     pub(super) fn leave_mirror(&mut self, at: Moment, id: TopicId) {
         let Some(mirror) = self.mirrors.following(id).map(|row| row.topic.mirror) else { return };
         self.revise_mirror(at, mirror).expect("a row has its mirror");
-        if at.level >= FeatureLevel::V0_5 {
+        if at.level >= FeatureLevel::MIRROR_SCHEMA_IDS {
             self.skip_schema_ids(mirror);
         }
         self.mirrors.remove_topic(id);
@@ -178,7 +178,7 @@ impl State {
             TopicChange::Promote { since, ends } => {
                 self.check_drained(id, &row, *since, ends)?;
                 self.promote_topic(at, id, &mut row, None)?;
-                if at.level >= FeatureLevel::V0_5 {
+                if at.level >= FeatureLevel::MIRROR_SCHEMA_IDS {
                     self.skip_schema_ids(mirror);
                 }
             }

@@ -69,7 +69,7 @@ impl Apply for command::Retain<'_> {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         at_most("partitions", self.partitions.len(), limits::RETAIN_PARTITIONS_MAX)?;
         let (mut moved, mut positions) = (0, 0);
-        let mut slices_left = if at.level >= FeatureLevel::V0_4 {
+        let mut slices_left = if at.level >= FeatureLevel::BOUNDED_ENTRIES {
             Threshold::RetainedSlices.of(RETAIN_SLICES_MAX)
         } else {
             usize::MAX
@@ -85,7 +85,7 @@ impl Apply for command::Retain<'_> {
             moved += 1;
             positions += state.groups.queues.readers(&topic.name);
             state.move_log_start(at, *on, start);
-            if at.level >= FeatureLevel::V0_4
+            if at.level >= FeatureLevel::BOUNDED_ENTRIES
                 && positions >= Threshold::RetainedPositions.of(RETAIN_POSITIONS_MAX)
             {
                 break;
@@ -190,7 +190,8 @@ fn new_slice(
     // bring back a record that was compacted, erased or aborted since. Only the start may differ: a worker
     // may omit records below the log start, which never moves back.
     let same_segments = found.iter().map(|slice| slice.segment).eq(sources.iter().copied());
-    let is_cut = at.level >= FeatureLevel::V0_4 && (first.base..=partition.log_start).contains(base_offset);
+    let is_cut = at.level >= FeatureLevel::CUT_REPLACEMENTS
+        && (first.base..=partition.log_start).contains(base_offset);
     if !same_segments || (first.base != *base_offset && !is_cut) || last.end() != *end_offset {
         return None;
     }
@@ -224,7 +225,7 @@ fn new_timestamp(
     at: Moment,
     reported: Timestamp,
 ) -> Option<Timestamp> {
-    if at.level < FeatureLevel::V0_3 {
+    if at.level < FeatureLevel::RETENTION_STAY {
         return sources.iter().map(|slice| slice.max_timestamp.min(reported)).max();
     }
     let append_time =
@@ -233,16 +234,20 @@ fn new_timestamp(
 }
 
 fn check_parts(parts: &[ReplacedPart], size: u32, level: FeatureLevel) -> Result<(), Problem> {
-    let parts_max =
-        if level >= FeatureLevel::V0_3 { limits::MERGE_ROUND_PARTS_MAX } else { limits::MERGE_PARTS_MAX };
+    let parts_max = if level >= FeatureLevel::MERGE_ROUNDS {
+        limits::MERGE_ROUND_PARTS_MAX
+    } else {
+        limits::MERGE_PARTS_MAX
+    };
     at_most("parts of a replacement", parts.len(), parts_max)?;
     let sources = parts.iter().map(|part| part.sources.len()).fold(0_usize, usize::saturating_add);
     at_most("slices of a replacement", sources, limits::MERGE_SLICES_MAX)?;
     let in_order = |a: &ReplacedPart, b: &ReplacedPart| {
-        a.on < b.on || (level >= FeatureLevel::V0_3 && a.on == b.on && a.end_offset <= b.base_offset)
+        a.on < b.on || (level >= FeatureLevel::MERGE_ROUNDS && a.on == b.on && a.end_offset <= b.base_offset)
     };
     if parts.is_empty() || !parts.is_sorted_by(in_order) {
-        let rule = if level >= FeatureLevel::V0_3 { "without common offsets" } else { "one per partition" };
+        let rule =
+            if level >= FeatureLevel::MERGE_ROUNDS { "without common offsets" } else { "one per partition" };
         return Err(invalid(format_args!(
             "a replacement needs parts in order of topic and partition, {rule}"
         )));

@@ -34,7 +34,7 @@ impl State {
         let used = self.topics.slice_count.saturating_add(unit.slices.len() as u64);
         let allowed = self.slices_allowed();
         if at.level < FeatureLevel::SLICE_LIMIT || used <= allowed {
-            let has_shares = at.level >= FeatureLevel::V0_4 && self.topics.slice_ceiling == 0;
+            let has_shares = at.level >= FeatureLevel::LIMIT_SHARES && self.topics.slice_ceiling == 0;
             return if has_shares { self.check_slice_share(unit, used, allowed) } else { Ok(()) };
         }
         let detail = "too many unmerged slices in the metadata nodes: appends wait until merges have caught up (slices.max)";

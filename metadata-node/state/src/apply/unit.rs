@@ -89,7 +89,9 @@ impl State {
             }
             Ok(Decision::Duplicate(outcome)) => outcome,
             // Nodes of version 0.4 store the same reply, and know no reasons.
-            Err(problem) if at.level <= FeatureLevel::V0_4 => UnitOutcome::Refused(problem.without_reason()),
+            Err(problem) if at.level < FeatureLevel::STORED_REASONS => {
+                UnitOutcome::Refused(problem.without_reason())
+            }
             Err(problem) => UnitOutcome::Refused(problem),
         }
     }

@@ -32,7 +32,8 @@ impl Settings {
 
     /// The value of `inline.bytes`, whose default depends on the level.
     pub(crate) fn inline_bytes(&self, level: FeatureLevel) -> u64 {
-        let has_old_default = level < FeatureLevel::V0_3 && !self.entries.contains_key("inline.bytes");
+        let has_old_default =
+            level < FeatureLevel::LARGE_INLINE && !self.entries.contains_key("inline.bytes");
         if has_old_default { limits::INLINE_BYTES_V0_2 } else { self.typed.inline_bytes }
     }
 

@@ -12,16 +12,16 @@ impl Command {
     /// Removes optional fields that an entry of this level may not contain. Frontends always send them, since they do
     /// not know the level of the cluster.
     pub fn drop_newer_hints(&mut self, level: FeatureLevel) {
-        if level < FeatureLevel::V0_4 {
+        if level < FeatureLevel::LIMIT_SHARES {
             self.drop_tokens();
         }
         if let Self::PutWakeup(request) = self
-            && level < FeatureLevel::V0_5
+            && level < FeatureLevel::SETTER_RIGHTS
         {
             request.token = None;
         }
         if let Self::ChangeMirror(rpc::ChangeMirror { change: MirrorChange::Topics(_, changes) }) = self
-            && level < FeatureLevel::V0_5
+            && level < FeatureLevel::MIRROR_POSITIONS
         {
             for (_, change) in changes {
                 if let TopicChange::Add { starts, .. } = change {
@@ -30,7 +30,7 @@ impl Command {
             }
         }
         if let Self::CreateToken(request) = self
-            && level < FeatureLevel::V0_3
+            && level < FeatureLevel::SCRAM_KEYS
         {
             request.keys = None;
         }

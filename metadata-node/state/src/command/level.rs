@@ -24,15 +24,15 @@ pub(super) fn when(is_used: bool, level: u32) -> u32 {
 
 /// Older versions cannot read every name. Commands of the leader itself need no check: they name only groups that exist.
 pub(super) fn of_group(group: &GroupName) -> u32 {
-    when(!group.is_plain(), FeatureLevel::V0_3.0)
+    when(!group.is_plain(), FeatureLevel::ANY_GROUP_NAME.0)
 }
 
 pub(super) fn of_patterns(patterns: &[TopicPattern]) -> u32 {
-    when(patterns.iter().any(TopicPattern::has_classes), FeatureLevel::V0_3.0)
+    when(patterns.iter().any(TopicPattern::has_classes), FeatureLevel::PATTERN_CLASSES.0)
 }
 
 pub(super) fn of_grants<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> u32 {
-    when(grants.any(Grant::has_level_12), FeatureLevel::V0_3.0)
+    when(grants.any(Grant::has_level_12), FeatureLevel::ANY_GROUP_NAME.0)
 }
 
 pub(super) fn of_mirror_change(change: &MirrorChange) -> u32 {
@@ -43,7 +43,7 @@ pub(super) fn of_mirror_change(change: &MirrorChange) -> u32 {
             .any(|(_, change)| matches!(change, TopicChange::Add { starts, .. } if !starts.is_empty())),
         _ => false,
     };
-    when(is_new, FeatureLevel::V0_5.0).max(FeatureLevel::V0_4.0)
+    when(is_new, FeatureLevel::MIRROR_POSITIONS.0).max(FeatureLevel::MIRRORS.0)
 }
 
 pub(super) fn of_segments(segments: &[SegmentCommit]) -> u32 {
@@ -57,9 +57,12 @@ pub(super) fn of_segments(segments: &[SegmentCommit]) -> u32 {
 fn of_unit(unit: &UnitCommit) -> u32 {
     let has_arrival = unit.idempotency.as_ref().is_some_and(|stamp| stamp.arrived.is_some());
     when(has_arrival, FeatureLevel::ARRIVALS.0)
-        .max(when(unit.transaction.is_some() || unit.settlement.is_some(), FeatureLevel::V0_4.0))
-        .max(when(unit.token.is_some() || !unit.scheduled.is_empty() || unit.audit, FeatureLevel::V0_4.0))
-        .max(when(unit.copy.is_some(), FeatureLevel::V0_4.0))
+        .max(when(unit.transaction.is_some() || unit.settlement.is_some(), FeatureLevel::UNIT_EXTENSIONS.0))
+        .max(when(
+            unit.token.is_some() || !unit.scheduled.is_empty() || unit.audit,
+            FeatureLevel::UNIT_EXTENSIONS.0,
+        ))
+        .max(when(unit.copy.is_some(), FeatureLevel::MIRRORS.0))
         .max(when(unit.once.is_some(), OnceKey::LEVEL))
         .max(when(unit.batch.is_some(), FeatureLevel::KAFKA.0))
         .max(unit.group.as_ref().map_or(1, |offsets| of_group(&offsets.group)))
@@ -75,8 +78,8 @@ pub(super) fn of_job(kind: JobKind) -> u32 {
 /// Unknown names are refused when the command is applied, at any level.
 pub(super) fn of_config<'a>(entries: impl Iterator<Item = (&'a String, Option<&'a String>)>) -> u32 {
     let levels = entries.filter_map(|(name, value)| match (name.as_str(), value.map(String::as_str)) {
-        (TABLE_MODE, Some(TABLE_MODE_CDC)) => Some(FeatureLevel::V0_4.0),
-        (CLEANUP_POLICY, Some("")) => Some(FeatureLevel::V0_5.0),
+        (TABLE_MODE, Some(TABLE_MODE_CDC)) => Some(FeatureLevel::CHANGE_DATA_CAPTURE.0),
+        (CLEANUP_POLICY, Some("")) => Some(FeatureLevel::EMPTY_CLEANUP_POLICY.0),
         _ => TopicConfig::level_of(name),
     });
     levels.max().unwrap_or(1)
@@ -87,9 +90,9 @@ pub(super) fn of_settings<'a>(names: impl Iterator<Item = &'a String>) -> u32 {
 }
 
 pub(super) fn of_queue_config<'a>(mut names: impl Iterator<Item = &'a String>) -> u32 {
-    when(names.any(|name| QueueConfig::needs_level_13(name)), FeatureLevel::V0_4.0)
+    when(names.any(|name| QueueConfig::needs_retry_level(name)), FeatureLevel::QUEUE_RETRIES.0)
 }
 
 pub(super) fn of_settlements(settlements: &[Settlement]) -> u32 {
-    when(settlements.iter().any(Settlement::needs_level_13), FeatureLevel::V0_4.0)
+    when(settlements.iter().any(Settlement::needs_retry_level), FeatureLevel::QUEUE_RETRIES.0)
 }

@@ -13,7 +13,7 @@ impl Command {
     #[must_use]
     pub fn stored_at(self, level: FeatureLevel) -> Self {
         match self {
-            command if level >= FeatureLevel::V0_4 => command,
+            command if level >= FeatureLevel::UNIT_EXTENSIONS => command,
             Self::CommitSegments(mut commit) => match UnitExtension::take_all(&mut commit) {
                 extensions if extensions.is_empty() => Self::CommitSegments(commit),
                 extensions => Self::CommitExtendedSegments(CommitExtendedSegments { commit, extensions }),

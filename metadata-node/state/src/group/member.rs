@@ -133,7 +133,7 @@ impl Member {
 impl Subscription {
     /// The allowed numbers of topics and patterns. Java clients join with none while they resolve a pattern themselves.
     pub(crate) fn sizes(level: FeatureLevel, is_kafka: bool) -> RangeInclusive<usize> {
-        if level >= FeatureLevel::V0_3 && is_kafka {
+        if level >= FeatureLevel::KAFKA_GROUP_RULES && is_kafka {
             0..=limits::KAFKA_SUBSCRIPTION_TOPICS_MAX
         } else if level >= FeatureLevel::CONSUMER_PROTOCOL {
             1..=limits::SUBSCRIPTION_TOPICS_MAX

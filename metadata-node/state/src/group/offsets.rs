@@ -165,7 +165,13 @@ impl Groups {
         for offset in offsets {
             check_plain_offset(topics, offset, *past_end)?;
         }
-        self.check_moves(topics, name, member.as_ref(), offsets, at.level >= FeatureLevel::V0_3)?;
+        self.check_moves(
+            topics,
+            name,
+            member.as_ref(),
+            offsets,
+            at.level >= FeatureLevel::KAFKA_GROUP_RULES,
+        )?;
         if let Some((id, _)) = member {
             self.expire_unread(topics, at, retention, name, id);
         }
@@ -242,7 +248,7 @@ impl Groups {
     /// Creates a group without members, unless it exists.
     fn create_for_offsets(&mut self, at: Moment, name: &GroupName) {
         if !self.by_name.contains_key(name) {
-            let protocol_type = (at.level >= FeatureLevel::V0_3).then(|| "".into());
+            let protocol_type = (at.level >= FeatureLevel::KAFKA_GROUP_RULES).then(|| "".into());
             self.put(name, Group { protocol_type, ..Group::new(self.retired_epoch, at.time) });
         }
     }

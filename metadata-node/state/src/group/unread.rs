@@ -52,7 +52,11 @@ impl Groups {
         let is_kafka = group.members.get(committer).is_none_or(|member| member.kafka.is_some());
         let is_due =
             at.time.millis() / CHECK_PERIOD_MILLIS != group.last_active.millis() / CHECK_PERIOD_MILLIS;
-        if at.level < FeatureLevel::V0_3 || !is_kafka || !is_due || group.is_classic_rebalancing() {
+        if at.level < FeatureLevel::KAFKA_GROUP_RULES
+            || !is_kafka
+            || !is_due
+            || group.is_classic_rebalancing()
+        {
             return;
         }
         let old = group.offsets.after(None).filter(|(_, committed)| at.time.since(committed.at) >= retention);

@@ -21,7 +21,7 @@ impl KeptAppendTime {
     /// What a rewrite at this level keeps of a time.
     pub(crate) fn of(time: Timestamp, level: FeatureLevel) -> Self {
         let seconds = u32::try_from(time.since(Timestamp::EPOCH).as_millis().div_ceil(1_000)).ok();
-        Self(seconds.filter(|_| level >= FeatureLevel::V0_5).unwrap_or(0))
+        Self(seconds.filter(|_| level >= FeatureLevel::REWRITES_KEEP_APPEND_TIME).unwrap_or(0))
     }
 
     pub(crate) fn is_none(&self) -> bool {

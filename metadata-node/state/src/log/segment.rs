@@ -265,7 +265,7 @@ impl Segments {
         segment.live = segment.live.saturating_sub(1);
         if segment.live > 0 {
             // This applies to merges too: the copy that it leaves behind would outlast a later deletion of the records.
-            if at.level >= FeatureLevel::V0_4 {
+            if at.level >= FeatureLevel::ERASURE {
                 chunk.mark_partly_dead(number, at.time);
             }
             return;

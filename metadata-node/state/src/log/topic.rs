@@ -157,7 +157,7 @@ impl Topics {
                 // The default depends on the level at which the topic was created.
                 config.typed.timestamp_after_max = known.typed.timestamp_after_max;
             }
-            if at.level >= FeatureLevel::V0_3 && !entries.contains_key(APPEND_DURABILITY) {
+            if at.level >= FeatureLevel::DEFAULT_DURABILITY && !entries.contains_key(APPEND_DURABILITY) {
                 // The default of the cluster may have changed since then.
                 config.typed.append_durability = known.typed.append_durability;
             }
@@ -222,7 +222,7 @@ impl Topics {
                 Some(value) => {
                     entries.insert(name.clone(), value.clone());
                 }
-                None if name == TIMESTAMP_AFTER_MAX && at.level >= FeatureLevel::V0_3 => {
+                None if name == TIMESTAMP_AFTER_MAX && at.level >= FeatureLevel::KAFKA_CONFIG_VALUES => {
                     set_default_timestamp_limit(&mut entries);
                 }
                 None if name == APPEND_DURABILITY => {
@@ -441,7 +441,7 @@ pub(crate) struct Config {
 impl Config {
     /// From level 12 on, each [`KafkaValue`] is valid and stays as it is. The typed configuration has the nearest value.
     pub(crate) fn read(entries: &ConfigEntries, level: FeatureLevel) -> Result<Self, Problem> {
-        if level < FeatureLevel::V0_3 {
+        if level < FeatureLevel::KAFKA_CONFIG_VALUES {
             return Self::read_strictly(entries);
         }
         let mut config = Self::read_strictly(&nearest_entries(entries))?;

@@ -326,7 +326,7 @@ impl JobWorkers {
 /// The number of workers that can have a job of this kind at the same time.
 fn workers_max(kind: JobKind, level: FeatureLevel) -> usize {
     match kind {
-        JobKind::Merge if level >= FeatureLevel::V0_5 => MERGE_WORKERS_MAX,
+        JobKind::Merge if level >= FeatureLevel::WIDE_ROUNDS => MERGE_WORKERS_MAX,
         JobKind::Merge if level >= FeatureLevel::PARALLEL_MERGES => limits::MERGE_WORKERS_MAX,
         _ => 1,
     }

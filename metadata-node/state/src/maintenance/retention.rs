@@ -69,7 +69,7 @@ impl Age {
     /// tables and open transactions can keep them longer.
     pub(crate) fn expiry(self, retention: Duration) -> Timestamp {
         let by_age = self.latest.saturating_add(retention);
-        if self.level < FeatureLevel::V0_3 {
+        if self.level < FeatureLevel::RETENTION_STAY {
             return by_age;
         }
         by_age.max(self.readable.saturating_add(stay(retention)))

@@ -255,7 +255,7 @@ impl Table {
     /// Sets the next mark, unless the finished sweep has covered all activity.
     pub(crate) fn end_sweep(&mut self, settings: &ClusterSettings, at: Moment) {
         self.mark = None;
-        self.swept_before = (at.level >= FeatureLevel::V0_4).then_some(self.closed_before);
+        self.swept_before = (at.level >= FeatureLevel::ERASURE).then_some(self.closed_before);
         if self.closed_before <= *self.last_active.get_or_insert(at.time) {
             self.set_mark(settings, at);
         }

@@ -84,7 +84,7 @@ impl IdempotencyKeys {
         }
         let max = settings.idempotency_keys_max;
         let wait = self.oldest().map(|(_, at)| settings.idempotency_window.saturating_sub(now.since(at)));
-        if level < FeatureLevel::V0_5 {
+        if level < FeatureLevel::KEY_DEADLINES {
             return Err(full("as many idempotency keys are remembered as may be", max, wait));
         }
         let until_deadline = self.deadlines.get_min().map(|(deadline, _)| deadline.since(now));
@@ -158,7 +158,9 @@ impl IdempotencyKeys {
     /// The number of the next key to remove.
     fn expired(&self, level: FeatureLevel, window: Duration, now: Timestamp) -> Option<u64> {
         match self.deadlines.get_min() {
-            Some(&(deadline, number)) if level >= FeatureLevel::V0_5 && deadline <= now => Some(number),
+            Some(&(deadline, number)) if level >= FeatureLevel::KEY_DEADLINES && deadline <= now => {
+                Some(number)
+            }
             _ => self.oldest().filter(|(_, at)| now.since(*at) >= window).map(|(number, _)| number),
         }
     }
@@ -177,7 +179,7 @@ pub(crate) fn check_deadline(
     now: Timestamp,
 ) -> Result<(), Problem> {
     match deadline_of(key) {
-        Some(deadline) if level >= FeatureLevel::V0_5 && deadline <= now => {
+        Some(deadline) if level >= FeatureLevel::KEY_DEADLINES && deadline <= now => {
             Err(Problem::because(Reason::IdempotencyKeyExpired).with(|facts| {
                 facts.expected = Some(deadline.millis().to_string());
                 facts.actual = Some(now.millis().to_string());

@@ -372,7 +372,8 @@ impl KafkaProducers {
     /// Removes all producers after a restore. The lost tail would look like gaps.
     pub(crate) fn cluster_restored(&mut self, level: FeatureLevel) {
         // The new prefix may be lower than the former one.
-        let last_id = if level >= FeatureLevel::V0_4 { KafkaProducerId(0) } else { self.last_id };
+        let last_id =
+            if level >= FeatureLevel::RANDOM_PRODUCER_IDS { KafkaProducerId(0) } else { self.last_id };
         *self = Self { last_id, ..Self::default() };
     }
 
@@ -459,7 +460,7 @@ impl KafkaProducers {
         level: FeatureLevel,
     ) -> Result<(), Problem> {
         let max = settings.kafka_partitions_max;
-        let can_make_room = level >= FeatureLevel::V0_3 && max > 0 && !self.unused.is_empty();
+        let can_make_room = level >= FeatureLevel::PRODUCER_EVICTION && max > 0 && !self.unused.is_empty();
         if (self.by_id.len() as u64) < max || can_make_room {
             return Ok(());
         }

@@ -86,14 +86,15 @@ impl Edit<'_> {
         };
         let account = self.tokens.account(setter);
         let mut sources = former.topics.keys().filter(|topic| queue.topics.contains_key(*topic));
-        self.at.level >= FeatureLevel::V0_5
+        self.at.level >= FeatureLevel::SETTER_RIGHTS
             && account.is_known
             && may(&account, Operation::Read, destination)
             && sources.any(|source| !may(&account, Operation::Read, source))
     }
 
     fn credential_for(&self, queue: &Queue) -> Option<bool> {
-        let setter = queue.dead_letter_token.as_ref().filter(|_| self.at.level >= FeatureLevel::V0_5)?;
+        let setter =
+            queue.dead_letter_token.as_ref().filter(|_| self.at.level >= FeatureLevel::SETTER_RIGHTS)?;
         let account = self.tokens.account(setter);
         let is_listed_admin = account.principal.starts_with(IAM_PREFIX)
             && queue.needs().any(|(operation, topic)| !may(&account, operation, topic));

@@ -38,7 +38,7 @@ impl Queues {
         if let Some(wanted) = &request.topics {
             self.set_topics(edit, &mut queue, wanted)?;
         }
-        if edit.at.level >= FeatureLevel::V0_4 {
+        if edit.at.level >= FeatureLevel::QUEUE_TOPIC_CHECKS {
             edit.authorize_put(request, self.get(&request.queue).ok(), &mut queue)?;
         }
         let is_same = self.by_name.get(&request.queue).is_some_and(|known| {
@@ -92,7 +92,7 @@ impl Queues {
         }
         queue.deaths = Arc::default();
         match &request.to {
-            QueueReset::All(QueueStart::Latest) if edit.at.level >= FeatureLevel::V0_5 => {
+            QueueReset::All(QueueStart::Latest) if edit.at.level >= FeatureLevel::JOB_ENDINGS => {
                 queue.move_to_end(topics, now)?;
             }
             QueueReset::All(start) => {
@@ -156,7 +156,7 @@ impl Queues {
         queue: &mut Queue,
         topic: &TopicName,
     ) -> Result<(), Problem> {
-        if edit.at.level >= FeatureLevel::V0_4 && !queue.topics.contains_key(topic) {
+        if edit.at.level >= FeatureLevel::QUEUE_TOPIC_CHECKS && !queue.topics.contains_key(topic) {
             edit.check_dead_letters(queue, topic)?;
             self.check_new_topic(edit.topics, queue, topic)?;
             queue.implicit.insert(topic.clone());
@@ -170,9 +170,13 @@ impl Queues {
         check_topic_count(wanted.len())?;
         for topic in queue.topics.clone().keys().filter(|topic| !wanted.contains(topic)) {
             match queue.is_subscribed(topic) {
-                false if edit.at.level >= FeatureLevel::V0_5 => queue.retire_topic(edit.at.time, topic),
+                false if edit.at.level >= FeatureLevel::QUEUES_KEEP_PROGRESS => {
+                    queue.retire_topic(edit.at.time, topic)
+                }
                 false => queue.remove_topic(topic),
-                true if edit.at.level >= FeatureLevel::V0_4 => drop(queue.implicit.insert(topic.clone())),
+                true if edit.at.level >= FeatureLevel::QUEUE_TOPIC_CHECKS => {
+                    drop(queue.implicit.insert(topic.clone()))
+                }
                 true => {}
             }
         }
@@ -186,7 +190,7 @@ impl Queues {
             queue.implicit.remove(topic);
             if !queue.topics.contains_key(topic) {
                 check_exists(edit.topics, topic)?;
-                if edit.at.level >= FeatureLevel::V0_4 {
+                if edit.at.level >= FeatureLevel::QUEUE_TOPIC_CHECKS {
                     self.check_new_topic(edit.topics, queue, topic)?;
                 }
                 queue.add_topic(edit.topics, edit.at.time, topic);

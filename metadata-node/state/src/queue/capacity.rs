@@ -82,7 +82,7 @@ impl Usage {
     /// By how much a queue may grow: up to half of what the others leave, and always up to an equal part of the limit. So
     /// all queues together stay below twice the limit.
     fn queue_room(&self, queue: &Queue, size: fn(&Sizes) -> u64, max: u64, level: FeatureLevel) -> u64 {
-        if level < FeatureLevel::V0_4 || deliberate_bugs::makes(DeliberateBug::QueuesShareOneLimit) {
+        if level < FeatureLevel::LIMIT_SHARES || deliberate_bugs::makes(DeliberateBug::QueuesShareOneLimit) {
             return max.saturating_sub(size(&self.all));
         }
         let free = self.owner_room(queue.owner.as_ref(), size, max);
@@ -105,7 +105,7 @@ impl Queues {
             queue,
             |sizes| sizes.kept,
             Threshold::AllKeptMessages.of(ALL_KEPT_MAX),
-            FeatureLevel::V0_4,
+            FeatureLevel::LIMIT_SHARES,
         );
         Threshold::KeptMessages.of(QUEUE_KEPT_MAX).min(queue.kept.messages() + room)
     }
@@ -115,13 +115,14 @@ impl Queues {
             queue,
             |sizes| sizes.error_bytes,
             Threshold::AllErrorBytes.of(ALL_ERRORS_BYTES_MAX),
-            FeatureLevel::V0_4,
+            FeatureLevel::LIMIT_SHARES,
         );
         Threshold::ErrorBytes.of(QUEUE_ERRORS_BYTES_MAX).min(queue.errors.bytes() + room)
     }
 
     pub(super) fn bitmaps_max(&self, queue: &Queue) -> u64 {
-        let room = self.usage.queue_room(queue, |sizes| sizes.bitmaps, ALL_BITMAPS_MAX, FeatureLevel::V0_5);
+        let room =
+            self.usage.queue_room(queue, |sizes| sizes.bitmaps, ALL_BITMAPS_MAX, FeatureLevel::JOB_ENDINGS);
         Threshold::Bitmaps.of(QUEUE_BITMAPS_MAX).min(queue.endings.len() + room)
     }
 
@@ -182,7 +183,7 @@ impl Queues {
         let added = u64::from(partitions).saturating_sub(partition_count(topics, topic));
         let queues = self.of_topic(topic).count() as u64;
         self.check_new_partitions(None, added * queues)?;
-        if added == 0 || level < FeatureLevel::V0_4 {
+        if added == 0 || level < FeatureLevel::LIMIT_SHARES {
             return Ok(());
         }
         for queue in self.of_topic(topic) {

@@ -29,7 +29,7 @@ pub(crate) struct HoleSpan {
 
 impl Holes {
     pub(crate) fn add(&mut self, level: FeatureLevel, on: TopicPartition, hole: Range<Offset>) {
-        if level < FeatureLevel::V0_4 || hole.is_empty() {
+        if level < FeatureLevel::QUEUE_HOLES || hole.is_empty() {
             return;
         }
         let new = HoleSpan { from: hole.start, to: hole.end, empty: hole.end.since(hole.start) };

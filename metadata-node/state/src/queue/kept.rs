@@ -56,7 +56,7 @@ impl Queues {
         let names: Vec<_> =
             names.iter().chain(&removed).filter(|name| !self.is_redrive_queue(name)).collect();
         // A writer must not be able to suspend the retention of a topic without a queue.
-        if names.is_empty() || at.level < FeatureLevel::V0_4 {
+        if names.is_empty() || at.level < FeatureLevel::QUEUES_HOLD_RECORDS {
             return Vec::new();
         }
         let hold = |name| {
@@ -76,7 +76,9 @@ impl Queues {
         let needed = holds.iter().map(|(needed, _)| *needed).fold(Offset::MAX, Offset::min);
         let retained =
             self.marks.first_counted_after(partition, at.time.saturating_sub(retention), |block| {
-                at.level < FeatureLevel::V0_5 || block.latest() <= at.time || block.bounds().end > needed
+                at.level < FeatureLevel::JOB_ENDINGS
+                    || block.latest() <= at.time
+                    || block.bounds().end > needed
             });
         let queues = names.iter().filter_map(|name| self.by_name.get(*name));
         let moved = queues
@@ -95,7 +97,7 @@ impl Queue {
     /// Takes a dead run that gets no dead letter.
     pub(super) fn keep(&mut self, at: Moment, range: MessageRange, run: &Run) {
         self.totals.dropped = self.totals.dropped.saturating_add(range.count());
-        if at.level >= FeatureLevel::V0_4 {
+        if at.level >= FeatureLevel::DEAD_MESSAGES {
             self.kept.insert(range.on, range.from, Run { lease: None, due: at.time, ..*run });
         }
     }

@@ -200,7 +200,7 @@ impl Queue {
             is_last |= grant.budget.is_spent();
             // A final retry needs an empty lease, so new messages end their turn even if they leave room.
             let is_first_new = source.is_new() && !std::mem::replace(&mut has_served_new, true);
-            if (is_last || is_first_new) && grant.level >= FeatureLevel::V0_5 {
+            if (is_last || is_first_new) && grant.level >= FeatureLevel::QUEUE_TURNS {
                 self.take_turn(source, &sources[index + 1..]);
             }
             if is_last {
@@ -257,7 +257,7 @@ impl Queue {
         if unknown.start < range.from || unknown.is_empty() || self.waits_for_schedule(on, grant.now) {
             return;
         }
-        if grant.level >= FeatureLevel::V0_5 {
+        if grant.level >= FeatureLevel::JOB_ENDINGS {
             self.endings.begin(on, position.next);
             self.turns.keys_read = Some(grant.now);
         }

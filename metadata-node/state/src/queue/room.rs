@@ -27,7 +27,8 @@ impl Room {
     pub(crate) fn new(queue: &Queue, free: u64, level: FeatureLevel) -> Self {
         let capacity = free.saturating_add(queue.runs.active_messages());
         let reserve = capacity.div_ceil(RESERVE_FRACTION).min(capacity.saturating_sub(1));
-        let ranks = if level >= FeatureLevel::V0_6 { queue.topic_ranks() } else { BTreeMap::new() };
+        let ranks =
+            if level >= FeatureLevel::PRIORITY_RESERVE { queue.topic_ranks() } else { BTreeMap::new() };
         Self { free, capacity, reserve, ranks }
     }
 

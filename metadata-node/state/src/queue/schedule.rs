@@ -52,7 +52,7 @@ impl Queue {
         on: TopicPartition,
         new: Range<Offset>,
     ) -> Offset {
-        if grant.level >= FeatureLevel::V0_5 {
+        if grant.level >= FeatureLevel::JOB_ENDINGS {
             self.endings.begin(on, new.start);
         }
         let mut next = new.start;
@@ -96,7 +96,8 @@ impl Queue {
                 wanted = wanted.min(usize::from(request.lease.0.is_multiple_of(2)));
             }
             // Runs that became due later must not keep it from its turn.
-            let earlier = self.scheduled_at(on).filter(|_| grant.level >= FeatureLevel::V0_5).unwrap_or(now);
+            let earlier =
+                self.scheduled_at(on).filter(|_| grant.level >= FeatureLevel::QUEUE_TURNS).unwrap_or(now);
             wanted -= self.runs.count_deliverable(on, earlier, wanted);
             let room = grant.room.free();
             while wanted > 0
@@ -118,7 +119,7 @@ impl Queue {
     /// A message that fails or is given back becomes due later than an overdue schedule. If promotion went by time alone, such
     /// runs would grow with each receive until the queue is full.
     fn crowded_rank(&self, grant: &Grant<'_>, scope: &Scope) -> Option<usize> {
-        if grant.level < FeatureLevel::V0_6 {
+        if grant.level < FeatureLevel::PRIORITY_RESERVE {
             return None;
         }
         let half = usize::try_from(grant.room.capacity().div_ceil(2)).unwrap_or(usize::MAX);

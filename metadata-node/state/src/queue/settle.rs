@@ -74,7 +74,7 @@ impl Queue {
     ) -> (MessagesSettled, Touched) {
         let mut touched = Touched::default();
         let mut unsettled = Vec::new();
-        let runs_max = if at.level >= FeatureLevel::V0_4 {
+        let runs_max = if at.level >= FeatureLevel::BOUNDED_ENTRIES {
             Threshold::UnnamedRuns.of(UNNAMED_RUNS_MAX)
         } else {
             usize::MAX
@@ -283,7 +283,7 @@ impl Queue {
 
     /// The dead run that replaces a run; none if the queue has no dead-letter topic.
     fn kill(&mut self, at: Moment, range: MessageRange, run: &Run, reason: DeadReason) -> Option<Run> {
-        if at.level >= FeatureLevel::V0_4 && !self.sweep.is_stale(range.on, range.from) {
+        if at.level >= FeatureLevel::DEAD_MESSAGES && !self.sweep.is_stale(range.on, range.from) {
             let deaths = Arc::make_mut(&mut self.deaths);
             match deaths.last_mut() {
                 Some(last) if (last.on, last.to) == (range.on, range.from) => last.to = range.to,
@@ -293,7 +293,7 @@ impl Queue {
                 deaths.remove(0);
             }
         }
-        let key = run.key.filter(|_| at.level >= FeatureLevel::V0_4);
+        let key = run.key.filter(|_| at.level >= FeatureLevel::DEAD_MESSAGES);
         let dead = Run { key, lease: None, due: at.time, dead: Some(reason), ..*run };
         if self.config.dead_letter_topic.is_none() {
             self.keep(at, range, &dead);
@@ -372,7 +372,7 @@ impl Queues {
         self.change_known(&unit.queue, |queue| {
             let dead_lettered = queue.totals.dead_lettered;
             queue.settle(topics, at, &settlements, None);
-            if queue.totals.dead_lettered > dead_lettered && at.level >= FeatureLevel::V0_5 {
+            if queue.totals.dead_lettered > dead_lettered && at.level >= FeatureLevel::JOB_ENDINGS {
                 queue.forget_endings_beyond(bitmaps_max);
                 slices.iter().for_each(|slice| queue.add_letters(topics, at, slice));
             }

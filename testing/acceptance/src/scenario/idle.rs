@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use carnax::{Client, Record, Start};
 use carnax_lambda_runtime_emulator::{Function, http_event};
 use carnax_platform::clock::SystemClock;
-use carnax_queue::MemoryQueue;
+use carnax_sqs::MemoryQueue;
 use carnax_sqs_test_server::SqsTestServer;
 use serde_json::json;
 

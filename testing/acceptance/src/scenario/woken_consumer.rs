@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use carnax::Client;
 use carnax_lambda_runtime_emulator::{EventSource, Function, FunctionSettings, InvokeError};
 use carnax_platform::clock::SystemClock;
-use carnax_queue::MemoryQueue;
+use carnax_sqs::MemoryQueue;
 use carnax_sqs_test_server::SqsTestServer;
 use serde::Deserialize;
 use serde_json::Value;

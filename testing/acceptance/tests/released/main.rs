@@ -19,7 +19,7 @@ use carnax_object_store::{ObjectStore, ObjectStoreSettings};
 use carnax_platform::clock::{Clock, SystemClock};
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
-use carnax_queue::MemoryQueues;
+use carnax_sqs::MemoryQueues;
 use clap::Parser;
 use serde::Deserialize;
 use serde_json::Value;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use carnax::{Client, FetchRequest, Offset, PartitionIndex, RequestError};
 use carnax_core::record::Batch;
-use carnax_queue::{BATCH_ENTRIES_MAX, MessageQueue, OutgoingMessage, Receipt, Receive, send_one};
 use carnax_rpc::CommitEvent;
+use carnax_sqs::{BATCH_ENTRIES_MAX, MessageQueue, OutgoingMessage, Receipt, Receive, send_one};
 
 use crate::clients::{KEEP_ALL, client, create_topic, retry};
 use crate::history::{QueueHistory, Recorder};

@@ -10,11 +10,11 @@ use carnax_core::time::Timestamp;
 use carnax_platform::entropy::Entropy;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{CallError, Channel, ChannelSettings, Router, serve};
-use carnax_queue::{
+use carnax_rpc::{self as rpc, Callers};
+use carnax_sqs::{
     Call, Failure, MemoryQueue, MessageQueue, OutgoingMessage, QueueError, QueueFuture, Queues, Receipt,
     Receive, ReceivedMessage, Sent,
 };
-use carnax_rpc::{self as rpc, Callers};
 use serde::{Deserialize, Serialize};
 
 use crate::world::{SeededEntropy, SimulatedClock, SimulatedNetwork, SplitMix, faults_end, now};

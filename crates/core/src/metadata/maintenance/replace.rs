@@ -14,6 +14,8 @@ use crate::offset::{ByteRange, Offset};
 use crate::time::Timestamp;
 
 /// Requests the next merge (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanMerge {
     /// The last partition of the previous plan. Later partitions are preferred, so that all get a turn.
@@ -25,6 +27,8 @@ pub struct PlanMerge {
 }
 
 /// The reply to [`PlanMerge`]. All parts are merged into one new object.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergePlan {
     /// Log time, used for the id of the new object.

@@ -24,12 +24,16 @@ pub struct TableVersion {
 /// Returns a table and the offsets of its topic, from one state (linearizable read at the leader).
 ///
 /// Fails with `table_not_found` if the topic has no table.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanTable {
     pub topic: TopicRef,
 }
 
 /// The reply to [`PlanTable`].
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TablePlan {
     pub table: TableSummary,
@@ -49,6 +53,8 @@ pub struct TablePlan {
 }
 
 /// A table and its backlog.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableSummary {
     pub id: TableId,
@@ -83,6 +89,8 @@ pub struct TablePartition {
 /// | `stale_segment` | a new file is older than `commit.deadline.ms`, or its time is in the future |
 /// | `invalid_value` | an offset decreases, or is above the stable offset |
 /// | `table_not_found`, `stale_incarnation` | the table was dropped, or the cluster restored |
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitTable {
     pub incarnation: Incarnation,
@@ -125,6 +133,8 @@ pub struct DropTable {
 pub struct TableChanged {}
 
 /// Lists tables, also paused ones, in order of their topic names (linearizable read).
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListTables {
     /// Returns only names with this prefix.
@@ -136,6 +146,8 @@ pub struct ListTables {
 }
 
 /// The reply to [`ListTables`].
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TablePage {
     pub tables: Vec<TableSummary>,

@@ -8,6 +8,8 @@ use crate::limits;
 use crate::topic::{ConfigEntries, TopicName};
 
 /// The effective settings of a queue.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueConfig {
     /// `lease.ms`: how long a worker has a message, unless it asks for another time. 1 s to 12 hours, default 30 s.
@@ -35,6 +37,8 @@ pub enum QueueOrder {
 }
 
 /// An invalid setting of a queue.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidQueueConfig {
     /// The setting does not exist.

@@ -18,6 +18,8 @@ use crate::topic::TopicName;
 ///
 /// Workers that are woken by a [`JobAnnouncement`](crate::metadata::JobAnnouncement) must make this call too: dead
 /// letters are announced as `collect_dead`, which every version can read.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TakeDeadLetters {
     /// The id of the new lease.
@@ -29,6 +31,8 @@ pub struct TakeDeadLetters {
 }
 
 /// The reply to [`TakeDeadLetters`].
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLettersTaken {
     /// `None` if no dead message is due.
@@ -38,6 +42,8 @@ pub struct DeadLettersTaken {
 }
 
 /// Dead messages of a queue.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetters {
     pub queue: GroupName,

@@ -24,6 +24,8 @@ use crate::topic::TopicName;
 /// poll registers for the commits of the partitions, makes this call, and repeats it after a notice or after
 /// [`due_in_ms`](MessagesReceived::due_in_ms). The commit feed also reports partitions in which messages have become due
 /// earlier than before; such a notice has an unchanged high watermark.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiveMessages {
     /// The queue; `queue_not_found` if it does not exist.
@@ -83,6 +85,8 @@ impl KeyHashes {
 }
 
 /// The reply to [`ReceiveMessages`].
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessagesReceived {
     /// The outcome of the settlements.

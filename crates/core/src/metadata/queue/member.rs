@@ -11,6 +11,8 @@ use crate::topic::TopicName;
 
 /// Joins a queue, or changes the subscription of a member. Creates the queue if it does not exist, and adds the topics
 /// to it. They remain after the member has left.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinQueue {
     pub queue: GroupName,

@@ -29,6 +29,8 @@ impl MessageRange {
 }
 
 /// Settles messages, each independently of the others. Idempotent, and never refused because a queue is full.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettleMessages {
     /// The queue; `queue_not_found` if it does not exist.
@@ -52,6 +54,8 @@ pub struct HeldLeases {
 
 /// An action on a range of messages. It succeeds after the end of the lease too, unless the message was leased again or
 /// is dead.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settlement {
     pub range: MessageRange,
@@ -71,6 +75,8 @@ pub enum LeaseRef {
 }
 
 /// What happens to a message.
+///
+/// Frozen: servers use its successor in `carnax-rpc`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SettleAction {

@@ -3,7 +3,8 @@
 use super::Capture;
 use crate::keyed::event::Event;
 use crate::keyed::info::{Action, Database, Marker};
-use crate::keyed::lineage::{FIRST, Loss, SourceTable};
+use crate::keyed::lineage::{Loss, SourceTable};
+use crate::keyed::marks::FIRST;
 use crate::keyed::snapshot::Snapshot;
 
 impl Capture {

@@ -3,7 +3,7 @@
 //! The parser of `x509-cert` would rename or refuse some users: it sorts the attributes of a set, and supports neither
 //! UniversalString nor identifiers with numbers above 32 bits.
 
-use carnax_platform::tls::der_element;
+use carnax_platform::der;
 
 const COMMON_NAME: &str = "2.5.4.3";
 const KEYWORDS: [(&str, &str); 9] = [
@@ -29,17 +29,17 @@ pub(super) fn rfc_2253(subject: &[u8]) -> Option<String> {
 
 /// The text of the attribute CN, without escapes. `None` unless there is exactly one.
 pub(super) fn common_name(subject: &[u8]) -> Option<&str> {
-    let attributes = map_elements(subject, |set| map_elements(set, der_element))?.concat();
+    let attributes = map_elements(subject, |set| map_elements(set, der::element))?.concat();
     let mut names = attributes.into_iter().filter(|(_, id, _)| dotted(id).as_deref() == Some(COMMON_NAME));
     let (Some((_, _, value)), None) = (names.next(), names.next()) else { return None };
-    let (tag, content, _) = der_element(value)?;
+    let (tag, content, _) = der::element(value)?;
     str::from_utf8(content).ok().filter(|_| STRINGS.contains(&tag))
 }
 
 fn map_elements<'a, T>(mut bytes: &'a [u8], write: impl Fn(&'a [u8]) -> Option<T>) -> Option<Vec<T>> {
     let mut texts = Vec::new();
     while !bytes.is_empty() {
-        let (_, content, rest) = der_element(bytes)?;
+        let (_, content, rest) = der::element(bytes)?;
         texts.push(write(content)?);
         bytes = rest;
     }
@@ -47,8 +47,8 @@ fn map_elements<'a, T>(mut bytes: &'a [u8], write: impl Fn(&'a [u8]) -> Option<T
 }
 
 fn attribute(bytes: &[u8]) -> Option<String> {
-    let (_, id, value) = der_element(bytes)?;
-    let (tag, content, _) = der_element(value)?;
+    let (_, id, value) = der::element(bytes)?;
+    let (tag, content, _) = der::element(value)?;
     let id = dotted(id)?;
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == id).map(|(_, keyword)| *keyword);
     Some(match (keyword, str::from_utf8(content)) {

@@ -8,7 +8,7 @@ use carnax_rpc::acl::{
     REQUEST_ACLS_MAX, SetDisabled, USER_PREFIX,
 };
 use carnax_rpc::user::{AlterUsers, REQUEST_USERS_MAX, UserChange, UserRefusal};
-use carnax_rpc::{FindToken, LEVEL_0_4, LEVEL_0_5};
+use carnax_rpc::{FindToken, level};
 use futures::future::BoxFuture;
 
 use crate::access::Access;
@@ -36,7 +36,7 @@ impl Access {
             let checked = command.add.iter().chain(&command.remove).try_for_each(acl::Acl::check);
             checked.map_err(|error| Problem::new(ErrorCode::InvalidValue, error))?;
             command.add.iter().try_for_each(|acl| check_iam_name(&acl.principal))?;
-            self.client.check_level(LEVEL_0_4, "an ACL").await?;
+            self.client.check_level(level::ACLS, "an ACL").await?;
             let changed = self.client.idempotent_command(command).await.map_err(refusal)?;
             self.rights.note_change(changed.revision);
             Ok(())
@@ -52,7 +52,7 @@ impl Access {
         Box::pin(async move {
             check_count("users", command.changes.len(), REQUEST_USERS_MAX)?;
             command.changes.iter().try_for_each(|(principal, change)| check_change(principal, change))?;
-            self.client.check_level(LEVEL_0_4, "a user").await?;
+            self.client.check_level(level::ACLS, "a user").await?;
             let altered = self.client.command(command).await.map_err(refusal)?;
             self.rights.note_change(altered.revision);
             Ok(altered.refusals)
@@ -70,7 +70,7 @@ impl Access {
         reason: Option<String>,
     ) -> Result<(), Problem> {
         check_disabled(principal, reason.as_deref())?;
-        self.client.check_level(LEVEL_0_5, "a disabled principal").await?;
+        self.client.check_level(level::DISABLED_PRINCIPALS, "a disabled principal").await?;
         let names = caller.principal().into_iter().flat_map(|own| own.groups.iter().chain([&own.name]));
         let command =
             SetDisabled { principal: principal.to_owned(), reason, caller: names.cloned().collect() };
@@ -83,7 +83,7 @@ impl Access {
     /// `invalid_value`, `feature_level_too_low`, `no_quorum`.
     pub async fn permissions_of(&self, principal: &str) -> Result<Standing, Problem> {
         check_iam_name(principal)?;
-        self.client.check_level(LEVEL_0_4, "an ACL").await?;
+        self.client.check_level(level::ACLS, "an ACL").await?;
         let mut found = self.client.query(FindRights { principals: vec![principal.to_owned()] }).await?;
         let groups =
             found.rights.pop().and_then(|rights| rights.login).map_or_else(Vec::new, |login| login.groups);

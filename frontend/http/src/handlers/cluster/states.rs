@@ -7,8 +7,8 @@ use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::{
-    CheckpointState, ClusterStatus, DescribeCluster, LEVEL_0_4, NodeChecksum, NodeStatus, StateCheckpoint,
-    StateChecksum, StateComparison,
+    CheckpointState, ClusterStatus, DescribeCluster, NodeChecksum, NodeStatus, StateCheckpoint,
+    StateChecksum, StateComparison, level,
 };
 use futures::future::join_all;
 use tokio::time::Instant;
@@ -41,7 +41,7 @@ pub(super) async fn compare(
 
 /// The checkpoint of a leader of version 0.4 can lose jobs, and any node may lead by the time the call arrives.
 fn check_versions(status: &ClusterStatus) -> Result<(), Problem> {
-    if let Some(old) = status.nodes.iter().find(|node| node.feature_level_max == Some(LEVEL_0_4)) {
+    if let Some(old) = status.nodes.iter().find(|node| node.feature_level_max == Some(level::V0_4)) {
         let detail = format!(
             "state checksums can lose jobs while metadata node {} runs version 0.4: upgrade it first",
             old.node
@@ -49,7 +49,7 @@ fn check_versions(status: &ClusterStatus) -> Result<(), Problem> {
         return Err(Problem::new(ErrorCode::Conflict, detail));
     }
     // Only the leader hears from all nodes.
-    if status.feature_level <= Some(LEVEL_0_4) && status.answered_by != status.leader {
+    if status.feature_level <= Some(level::V0_4) && status.answered_by != status.leader {
         return Err(Problem::new(
             ErrorCode::NoQuorum,
             "state checksums need the metadata leader, which has not answered",

@@ -23,8 +23,8 @@ use carnax_frontend_log::queue::single::{Message, Messages};
 use carnax_frontend_services::Services;
 use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{
-    DEAD_LETTER_ERROR, DeadReason, DescribeQueue, LEVEL_0_4, LEVEL_0_5, ListMessages, MessageHistory,
-    MessagePosition, MessageSelection, MessageState, MessageStatus, QUEUE_ERROR_BYTES_MAX,
+    DEAD_LETTER_ERROR, DeadReason, DescribeQueue, ListMessages, MessageHistory, MessagePosition,
+    MessageSelection, MessageState, MessageStatus, QUEUE_ERROR_BYTES_MAX, level,
 };
 use http::Uri;
 use serde::{Deserialize, Serialize};
@@ -122,7 +122,7 @@ pub(crate) async fn list(
     let MessagesQuery { state, max, after, encoding } = parameters::query(&uri)?;
     let max = max_messages(max.or(Some(100)))?;
     let selection = selection_after(after.as_deref())?;
-    services.client.check_level(LEVEL_0_4, "listing messages").await?;
+    services.client.check_level(level::QUEUE_OPERATION, "listing messages").await?;
     let description =
         services.client.query(DescribeQueue { queue: queue.clone(), with_details: false }).await;
     let topics = readable_topics(&description.map_err(|problem| named(&queue, problem))?, state, &caller)?;
@@ -167,7 +167,7 @@ pub(crate) async fn get(
 ) -> Result<Response, Failure> {
     let (queue, id) = (parameters::group(&queue)?, parameters::message_id(&id)?);
     let MessageQuery { encoding } = parameters::query(&uri)?;
-    services.client.check_level(LEVEL_0_5, "a message id").await?;
+    services.client.check_level(level::MESSAGE_IDS, "a message id").await?;
     let messages = Messages { queues: &services.queues, queue: &queue, caller: &caller };
     let (mut message, page) = messages.get(id).await?;
     let letter = match messages.letters(std::slice::from_mut(&mut message)).await {

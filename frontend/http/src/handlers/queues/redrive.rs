@@ -15,7 +15,7 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_log::queue::redrive::{Fate, Redrive, Redriven};
 use carnax_frontend_log::queue::single::{Message, Messages};
 use carnax_frontend_services::Services;
-use carnax_rpc::{LEVEL_0_4, LEVEL_0_5, MessagePosition, MessageSelection, MessageStatus};
+use carnax_rpc::{MessagePosition, MessageSelection, MessageStatus, level};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -86,12 +86,12 @@ pub(crate) async fn redrive(
     let mut found = Vec::new();
     if !request.ids.is_empty() {
         let ids = parameters::message_ids(&request.ids)?;
-        services.client.check_level(LEVEL_0_5, "a message id").await?;
+        services.client.check_level(level::MESSAGE_IDS, "a message id").await?;
         let messages = Messages { queues: &services.queues, queue: &queue, caller: &caller };
         found = positions(messages, ids, request.after.is_some()).await?;
     }
     let selection = request.selection(found)?;
-    services.client.check_level(LEVEL_0_4, "a redrive over HTTP").await?;
+    services.client.check_level(level::QUEUE_OPERATION, "a redrive over HTTP").await?;
     let Services { queues, accept, append_memory, .. } = &*services;
     let redrive = Redrive { queues, accept, append_memory, queue: &queue, caller: &caller };
     Ok(Json(response(redrive.run(selection).await?)))

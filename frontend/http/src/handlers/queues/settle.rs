@@ -14,8 +14,8 @@ use carnax_frontend_base::metrics::Metrics;
 use carnax_frontend_log::queue::receipt::{Receipt, check_count};
 use carnax_frontend_services::Services;
 use carnax_rpc::{
-    LEVEL_0_4, LeaseRef, MessagesSettled, QUEUE_ERROR_BYTES_MAX, SettleAction, SettleMessages, Settlement,
-    UnsettledReason,
+    LeaseRef, MessagesSettled, QUEUE_ERROR_BYTES_MAX, SettleAction, SettleMessages, Settlement,
+    UnsettledReason, level,
 };
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
@@ -107,7 +107,7 @@ pub(crate) async fn settle(
         read_document_of::<SettleRequest>(&services, body, &headers, BODY_BYTES_MAX, &[content_type::JSON])
             .await?;
     if !request.postpone.is_empty() {
-        services.client.check_level(LEVEL_0_4, "postpone").await?;
+        services.client.check_level(level::QUEUE_RETRIES, "postpone").await?;
     }
     let (receipts, settlements) = Receipts::parse(&queue, request.receipts()?)?;
     let settled = services.queues.settle(SettleMessages { queue, settlements, release: None }).await?;

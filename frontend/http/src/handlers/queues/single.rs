@@ -11,7 +11,7 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_log::append::accept::check_delivery_time;
 use carnax_frontend_log::queue::single::Messages;
 use carnax_frontend_services::Services;
-use carnax_rpc::{ChangeResult, LEVEL_0_5, MessageChange, MessageStatus};
+use carnax_rpc::{ChangeResult, MessageChange, MessageStatus, level};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -113,7 +113,7 @@ async fn change(
     change: MessageChange,
 ) -> Result<Json<ChangeResponse>, Failure> {
     let (queue, ids) = (parameters::group(queue)?, parameters::message_ids(&texts)?);
-    services.client.check_level(LEVEL_0_5, "a message id").await?;
+    services.client.check_level(level::MESSAGE_IDS, "a message id").await?;
     let changed =
         Messages { queues: &services.queues, queue: &queue, caller }.change(ids.clone(), change).await?;
     let results = texts.into_iter().zip(&ids).map(|(text, id)| {

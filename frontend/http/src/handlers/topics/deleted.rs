@@ -14,7 +14,7 @@ use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{DeletedTopicSummary, LEVEL_0_4, ListDeletedTopics, PurgeTopic, UndeleteTopic};
+use carnax_rpc::{DeletedTopicSummary, ListDeletedTopics, PurgeTopic, UndeleteTopic, level};
 use http::{HeaderMap, Uri};
 use serde::{Deserialize, Serialize};
 
@@ -79,7 +79,7 @@ pub(crate) async fn list(
     let is_visible =
         |topic: &DeletedTopicSummary| caller.may(Operation::Describe, Resource::Topic(topic.name.as_str()));
     let mut topics = Vec::new();
-    let mut more = services.client.has_level(LEVEL_0_4).await?;
+    let mut more = services.client.has_level(level::UNDELETE).await?;
     while more && topics.len() <= limit {
         let page = services.client.query(query.clone()).await?;
         query.after = page.topics.last().map(|topic| topic.topic_id);
@@ -116,7 +116,7 @@ pub(crate) async fn undelete(
         caller.check(Operation::Read, Resource::Topic(name.as_str()))?;
         caller.check(Operation::Write, Resource::Topic(new_name.as_str()))?;
     }
-    services.client.check_level(LEVEL_0_4, "an undeletion").await?;
+    services.client.check_level(level::UNDELETE, "an undeletion").await?;
     let undeleted =
         services.client.idempotent_command(UndeleteTopic { id, name, new_name }).await.map_err(explained)?;
     services.topics.insert(&undeleted);
@@ -134,7 +134,7 @@ pub(crate) async fn purge(
     Path((topic, id)): Path<(String, String)>,
 ) -> Result<Json<DeletedTopicResponse>, Failure> {
     let (name, id) = (parameters::topic(&topic)?, parse_id(&id)?);
-    services.client.check_level(LEVEL_0_4, "a purge").await?;
+    services.client.check_level(level::UNDELETE, "a purge").await?;
     services.client.idempotent_command(PurgeTopic { id, name }).await.map_err(explained)?;
     Ok(Json(DeletedTopicResponse { topic_id: id }))
 }

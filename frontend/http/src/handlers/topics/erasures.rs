@@ -18,7 +18,7 @@ use carnax_frontend_services::Services;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
     ERASURE_KEYS_MAX, EraseKeys, ErasureCounts, ErasureDescription, ErasureStage, ErasureWait, KeyCounts,
-    LEVEL_0_4, LEVEL_0_5, ListDeletedTopics, ListErasures, TopicRef,
+    ListDeletedTopics, ListErasures, TopicRef, level,
 };
 use carnax_schema::Frame;
 use http::{HeaderMap, StatusCode};
@@ -128,7 +128,7 @@ pub(crate) async fn start(
         ))
         .into());
     }
-    services.client.check_level(LEVEL_0_4, "an erasure").await?;
+    services.client.check_level(level::ERASURE, "an erasure").await?;
     let mut bytes = Vec::new();
     for (position, key) in (1_usize..).zip(&request.keys_base64) {
         bytes.push(
@@ -142,7 +142,7 @@ pub(crate) async fn start(
     } else {
         services.fetch.schemas.of_keys(&topic.name).await?
     };
-    let are_decoded = services.client.has_level(LEVEL_0_5).await?;
+    let are_decoded = services.client.has_level(level::DECODED_ERASURE).await?;
     let given = Keys { texts: &request.keys, bytes: &bytes, versions: &versions, named: &named, are_decoded };
     let (salt, dry_run) = (services.entropy.next_u128(), request.dry_run);
     let (digests, given) = compute(|| given.digests(Salt(salt)))?;
@@ -207,7 +207,7 @@ async fn query(
     caller: &Caller,
     request: ListErasures,
 ) -> Result<Vec<ErasureResponse>, Problem> {
-    services.client.check_level(LEVEL_0_4, "an erasure").await?;
+    services.client.check_level(level::ERASURE, "an erasure").await?;
     let namesakes = ListDeletedTopics { name: Some(request.topic.name.clone()), after: None, limit: 1 };
     let deleted = services.client.query(namesakes).await?.topics.pop();
     let deleted = deleted.map(|topic| format!("deleted topics named {}, until they are purged", topic.name));

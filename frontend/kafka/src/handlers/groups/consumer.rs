@@ -18,7 +18,7 @@ use carnax_kafka::message::consumer_group::{
 use carnax_rpc::acl::{Operation, Resource, TopicFilter};
 use carnax_rpc::{
     AssignedTopic, Assignor, GroupSummary, Heartbeat, JoinGroup, KafkaHeartbeat, KafkaJoin, LeaveGroup,
-    MemberAssignment,
+    MemberAssignment, level,
 };
 
 use super::member_id::{instance, new_member, possible_members};
@@ -337,8 +337,12 @@ async fn patterns(server: &KafkaServer, regex: &str) -> Result<Vec<TopicPattern>
     if regex.is_empty() {
         return Ok(Vec::new());
     }
-    let has_classes =
-        server.services.client.has_level_12().await.map_err(|problem| refusal(server, &problem))?;
+    let has_classes = server
+        .services
+        .client
+        .has_level(level::PATTERN_CLASSES)
+        .await
+        .map_err(|problem| refusal(server, &problem))?;
     topic_regex::patterns(regex, has_classes).map_err(|error| Refusal {
         error: KafkaError::InvalidRegularExpression,
         message: format!("{error}: {regex:.1000}"),

@@ -2,6 +2,7 @@
 
 use carnax_core::name::{InstanceId, MemberId};
 use carnax_kafka::KafkaError;
+use carnax_rpc::level;
 
 use super::failure;
 use crate::server::KafkaServer;
@@ -38,7 +39,7 @@ pub(super) async fn possible_members(
     let is_exact = server
         .services
         .client
-        .has_level_12()
+        .has_level(level::ANY_GROUP_NAME)
         .await
         .map_err(|problem| failure(server, "group request", &problem))?;
     Ok(if is_exact { (exact, Some(former)) } else { (former, Some(exact)) })

@@ -11,7 +11,7 @@ use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::MetadataClient;
 use carnax_rpc::acl::TopicFilter;
-use carnax_rpc::{DescribePatterns, LEVEL_0_5, MemberPatterns};
+use carnax_rpc::{DescribePatterns, MemberPatterns, level};
 
 /// The patterns of the last member on a connection. Clients send them only when they change.
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ impl LastPatterns {
                 compared
             }
         };
-        Ok((patterns, differs && client.has_level(LEVEL_0_5).await?))
+        Ok((patterns, differs && client.has_level(level::PATTERN_FILTERS).await?))
     }
 
     /// Called before a join, whose outcome may stay unknown.
@@ -77,5 +77,5 @@ pub(super) async fn for_join(
     patterns: &[TopicPattern],
 ) -> Result<Option<TopicFilter>, Problem> {
     let Some(filter) = caller.topic_filter(patterns) else { return Ok(None) };
-    Ok(client.has_level(LEVEL_0_5).await?.then_some(filter))
+    Ok(client.has_level(level::PATTERN_FILTERS).await?.then_some(filter))
 }

@@ -12,7 +12,7 @@ use carnax_kafka::message::transaction::{
 };
 use carnax_kafka::{ApiKey, KafkaError};
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{DescribeTransaction, ListTransactions, TransactionDescription, TransactionState};
+use carnax_rpc::{DescribeTransaction, ListTransactions, TransactionDescription, TransactionState, level};
 
 use crate::error;
 use crate::handlers::groups::response_size::{NO_ROOM, RESPONSE_BYTES_MAX, ResponseSize};
@@ -138,7 +138,7 @@ async fn wanted(
         |state: &TransactionState| request.state_filters.iter().any(|name| name == state_name(*state));
     let states: Vec<_> = STATES.into_iter().filter(is_wanted).collect();
     let has_none = states.is_empty() && !request.state_filters.is_empty();
-    if has_none || !server.services.client.has_level_12().await.map_err(failed)? {
+    if has_none || !server.services.client.has_level(level::TRANSACTIONS).await.map_err(failed)? {
         return Ok(Vec::new());
     }
     let regex = request.transactional_id_pattern.as_deref().filter(|regex| !regex.is_empty());

@@ -9,9 +9,8 @@ use carnax_core::record::{BatchError, DELIVER_AT_HEADER, Record};
 use carnax_core::segment::PartitionBatches;
 use carnax_core::time::{Timestamp, Utc};
 use carnax_frontend_base::cpu_bound::{Budget, with_records};
-use carnax_rpc::KeyHashes;
-use carnax_rpc::LEVEL_0_4;
 use carnax_rpc::schedule::{AHEAD_MAX, DeliveryTime, ScheduleBlock, UNIT_BLOCKS_MAX, delivery_time};
+use carnax_rpc::{KeyHashes, level};
 
 use super::Accept;
 use super::timestamp::SECONDS;
@@ -31,7 +30,7 @@ impl Accept {
         }
         let now = self.context.log_time().unwrap_or_else(|| self.context.clock.wall());
         let blocks = with_records(|budget| blocks(unit, now, budget))?;
-        match Box::pin(self.context.client.check_level(LEVEL_0_4, "a delivery time")).await {
+        match Box::pin(self.context.client.check_level(level::SCHEDULING, "a delivery time")).await {
             // Past times are marked too, because only the leader's clock decides.
             Ok(()) => unit.commit.scheduled = blocks,
             Err(problem)

@@ -2,12 +2,12 @@
 
 use std::num::NonZeroU32;
 
+use carnax_platform::der::{Der, INTEGER, OCTETS, SEQUENCE};
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
 use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY as SHA1, SHA1_OUTPUT_LEN};
 use ring::{hmac, pbkdf2};
 
-use super::der::{Der, INTEGER, OCTETS, SEQUENCE};
 use super::entries::{ITERATIONS_MAX, StoreError, utf16};
 
 const PBES2: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x05\x0d";

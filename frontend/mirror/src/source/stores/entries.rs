@@ -1,5 +1,7 @@
 //! What a store contains, in any format.
 
+use carnax_platform::der::InvalidDer;
+
 /// Maximum number of iterations to derive one key. Java uses 10,000.
 pub(super) const ITERATIONS_MAX: u32 = 1_000_000;
 
@@ -43,6 +45,12 @@ pub(in crate::source) enum StoreError {
     NoCertificate,
     #[error("expected one private key, found {0}; `keytool -importkeystore -srcalias` copies a single one")]
     Keys(usize),
+}
+
+impl From<InvalidDer> for StoreError {
+    fn from(_: InvalidDer) -> Self {
+        Self::Format
+    }
 }
 
 /// A password as Java's stores hash it.

@@ -1,6 +1,7 @@
 //! Reads PKCS #12 (RFC 7292): parts, which may be encrypted, with bags of keys and certificates.
 
-use super::der::{Der, EXPLICIT, IMPLICIT, INTEGER, OCTETS, SEQUENCE, SET};
+use carnax_platform::der::{Der, EXPLICIT, IMPLICIT, INTEGER, OCTETS, SEQUENCE, SET};
+
 use super::encryption::{decrypt, verify_mac};
 use super::entries::{Key, Store, StoreError};
 

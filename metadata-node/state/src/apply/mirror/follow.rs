@@ -154,7 +154,7 @@ impl State {
         require(!deleted.is_empty() && deleted.end <= Offset::MAX, "a later offset")?;
         let known = row.partition_mut(partition);
         known.source_end = known.source_end.max(deleted.end.0);
-        let is_current = at.level >= FeatureLevel::V0_5;
+        let is_current = at.level >= FeatureLevel::MIRROR_POSITIONS;
         let is_allowed = match is_current {
             true => deleted.start.0 < known.may_skip_to,
             false => deleted.end.0 <= known.may_skip_to,

@@ -42,7 +42,7 @@ impl State {
         // Equal ends do not prove equal records after a truncation.
         let has_diverged = row.partitions.values().any(|partition| match partition.stop {
             Some(mirror::Stop::Truncated) => true,
-            Some(mirror::Stop::Replaced) => at.level >= FeatureLevel::V0_5,
+            Some(mirror::Stop::Replaced) => at.level >= FeatureLevel::MIRROR_POSITIONS,
             _ => false,
         });
         for (partition, &end) in (0..).map(PartitionIndex).zip(&ends) {

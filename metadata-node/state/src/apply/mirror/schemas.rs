@@ -20,7 +20,7 @@ impl State {
     pub(in crate::apply) fn schema_id_floor(&self, at: Moment) -> SchemaId {
         let has_unknown_ids = self.mirrors.by_id.values().any(|mirror| !mirror.options.schemas);
         match &self.cluster {
-            Some(cluster) if has_unknown_ids && at.level >= FeatureLevel::V0_5 => {
+            Some(cluster) if has_unknown_ids && at.level >= FeatureLevel::MIRROR_SCHEMA_IDS => {
                 let range = u32::try_from(key_hash(0, &cluster.id.to_bytes()) % u128::from(RANGES));
                 SchemaId(OWN_SCHEMA_IDS_FROM + range.expect("the remainder is small") * RANGE_IDS)
             }
@@ -38,7 +38,10 @@ impl State {
     /// Before the deletion of a mirror, whose records stay.
     pub(super) fn leave_schema_ids(&mut self, at: Moment, id: MirrorId) {
         let Some(mirror) = self.mirrors.by_id.get(&id) else { return };
-        if at.level >= FeatureLevel::V0_5 && mirror.options.schemas && self.mirrors.unpromoted(id) > 0 {
+        if at.level >= FeatureLevel::MIRROR_SCHEMA_IDS
+            && mirror.options.schemas
+            && self.mirrors.unpromoted(id) > 0
+        {
             self.skip_next_ids();
         }
         self.registry.head.last_id = self.registry.head.last_id.max(self.schema_id_floor(at));

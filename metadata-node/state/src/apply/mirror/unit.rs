@@ -37,7 +37,8 @@ impl State {
         let end = Offset(base.0.saturating_add(slice.records.into()));
         let known = self.mirrors.partition_mut(slice.topic, slice.partition).expect("the row was checked");
         known.source_end = known.source_end.max(copy.source_end.0);
-        let is_catching_up = at.level >= FeatureLevel::V0_5 && known.may_skip_to > 0 && end < copy.source_end;
+        let is_catching_up =
+            at.level >= FeatureLevel::MIRROR_POSITIONS && known.may_skip_to > 0 && end < copy.source_end;
         (known.epoch, known.may_skip_to) = (copy.epoch, if is_catching_up { known.source_end } else { 0 });
         for CopiedBatch { stamp, offset, records } in &copy.batches {
             let slice = UnitSlice { records: *records, ..*slice };

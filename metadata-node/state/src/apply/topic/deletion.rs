@@ -33,13 +33,13 @@ impl Apply for DeleteTopic {
             }));
         }
         state.leave_mirror(at, topic_id);
-        if at.level < FeatureLevel::V0_4 || state.settings.typed.undelete_period.is_zero() {
+        if at.level < FeatureLevel::UNDELETE || state.settings.typed.undelete_period.is_zero() {
             state.purge_topic(topic_id, at);
         } else {
             let table = state.tables.by_topic.remove(name);
             state.topics.delete(topic_id, Deletion { time: at.time, table });
             state.topic_changed(topic_id, name);
-            if at.level >= FeatureLevel::V0_5 {
+            if at.level >= FeatureLevel::QUEUES_KEEP_PROGRESS {
                 state.groups.queues.deactivate(topic_id, name);
             } else {
                 state.groups.queues.add_bookmarks(topic_id, name);
@@ -114,7 +114,7 @@ impl State {
         self.tables.drop_of(&topic, &self.settings.typed, at);
         self.usage.topic_deleted(id);
         // From level 13 on, a transaction keeps the partitions until it ends.
-        if at.level < FeatureLevel::V0_4 {
+        if at.level < FeatureLevel::TRANSACTIONS_OUTLIVE_TOPICS {
             self.transactions.parts.topic_deleted(id);
             self.groups.pending.topic_deleted(id);
         }

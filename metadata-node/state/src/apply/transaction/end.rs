@@ -155,9 +155,9 @@ impl State {
                     self.groups.queues.holes.add(at.level, TopicPartition { topic, partition }, range);
                 }
             }
-            if let Some(stay) =
-                stay.filter(|_| at.level >= FeatureLevel::V0_4 && found.stable_offset() > stable)
-            {
+            if let Some(stay) = stay.filter(|_| {
+                at.level >= FeatureLevel::STAY_AFTER_TRANSACTION && found.stable_offset() > stable
+            }) {
                 found.releases.add(stable, at.time, stay);
             }
             released.push(PartitionNotice { topic, partition, high_watermark: found.end });

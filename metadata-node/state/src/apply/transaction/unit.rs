@@ -55,7 +55,7 @@ impl State {
         let (producer, part, parts) =
             (batch.known.pair.producer, Part::Partition(batch.on), &self.transactions.parts);
         self.check_part(producer, &part, batch.transaction.adds)?;
-        if at.level < FeatureLevel::V0_4 || self.continued_range(batch).is_some() {
+        if at.level < FeatureLevel::LIMIT_SHARES || self.continued_range(batch).is_some() {
             return Ok(());
         }
         let (own, max) = (parts.ranges_of(producer) as u64, self.settings.typed.transaction_ranges_max);

@@ -59,7 +59,7 @@ impl Groups {
             JoinProgress::Joined(generation) => Some(generation),
             JoinProgress::New | JoinProgress::Waiting => None,
         };
-        if at.level >= FeatureLevel::V0_3 {
+        if at.level >= FeatureLevel::KAFKA_GROUP_RULES {
             group.protocol_type = Some(Arc::clone(&classic.protocol_type));
         }
         group.set_classic(classic);

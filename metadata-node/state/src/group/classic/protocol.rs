@@ -91,7 +91,7 @@ pub(super) fn check_shape(
     if let Some(wrong) = names.map(str::len).find(|length| !(1..=max).contains(length)) {
         return invalid(format!("length of a protocol name out of range: {wrong} bytes, allowed 1 to {max}"));
     }
-    let max = if level >= FeatureLevel::V0_3 {
+    let max = if level >= FeatureLevel::KAFKA_GROUP_RULES {
         limits::CLASSIC_METADATA_BYTES_MAX
     } else {
         FORMER_METADATA_BYTES_MAX

@@ -30,7 +30,7 @@ pub(super) fn next(cluster: &Cluster, last: KafkaProducerId) -> Option<KafkaProd
 /// Whether an id was assigned before a restore, or by another cluster.
 pub(crate) fn is_foreign(cluster: &Cluster, id: KafkaProducerId) -> bool {
     let origin = id.0 >> COUNTER_BITS;
-    if cluster.level >= FeatureLevel::V0_4 && origin >= INCARNATIONS {
+    if cluster.level >= FeatureLevel::RANDOM_PRODUCER_IDS && origin >= INCARNATIONS {
         return range(cluster).is_none_or(|ids| !ids.contains(&id.0));
     }
     u64::try_from(origin).is_ok_and(|incarnation| (1..cluster.incarnation.0).contains(&incarnation))
@@ -50,7 +50,7 @@ pub fn successor(former: ClusterId, new: ClusterId) -> ClusterId {
 
 fn range(cluster: &Cluster) -> Option<RangeInclusive<i64>> {
     let incarnation = i64::try_from(cluster.incarnation.0).ok()?;
-    let first = if cluster.level < FeatureLevel::V0_4 {
+    let first = if cluster.level < FeatureLevel::RANDOM_PRODUCER_IDS {
         incarnation.checked_mul(1 << COUNTER_BITS)?
     } else {
         let random = i64::from_be_bytes(*cluster.id.to_bytes().last_chunk()?) & i64::MAX;

@@ -7,10 +7,10 @@ use carnax_core::name::SubjectName;
 use carnax_core::offset::Offset;
 use carnax_metadata_state::{Command, answer};
 use carnax_rpc::{
-    CommitTable, CompatibilityLevel, ConfigureSubject, DeleteSchemas, DescribeSubject, DropTable, LEVEL_0_5,
-    MarkTable, PlanTable, RegisterSchema, ReportTable, SchemaFormat, SchemaGuid, SchemaReference,
-    StoredSchema, SubjectConfig, SubjectDescription, SubjectVersion, TableFault, TableJob, TablePlan,
-    TableProgress, TableSchedule, TableVersion, TopicRef,
+    CommitTable, CompatibilityLevel, ConfigureSubject, DeleteSchemas, DescribeSubject, DropTable, MarkTable,
+    PlanTable, RegisterSchema, ReportTable, SchemaFormat, SchemaGuid, SchemaReference, StoredSchema,
+    SubjectConfig, SubjectDescription, SubjectVersion, TableFault, TableJob, TablePlan, TableProgress,
+    TableSchedule, TableVersion, TopicRef, level,
 };
 
 use crate::draw::Draw;
@@ -41,7 +41,7 @@ pub(crate) fn commit(draw: &Draw) -> Option<Command> {
         restart,
         complete_at: draw.maybe(50, || draw.now),
         schedule: TableSchedule { needs_merge, needs_compaction, ..TableSchedule::default() },
-        fault: draw.maybe(20, || draw.one_of(&faults)).filter(|_| plan.level >= LEVEL_0_5),
+        fault: draw.maybe(20, || draw.one_of(&faults)).filter(|_| plan.level >= level::TABLE_CONDITION),
     }))
 }
 

@@ -8,7 +8,6 @@ use carnax_kafka::KafkaError;
 use carnax_rpc::{DeleteQueue, DescribeQueue, ListQueues, QueueDescription};
 
 use super::super::failure;
-use crate::cluster::QUEUES;
 use crate::error::Refusal;
 use crate::server::KafkaServer;
 
@@ -19,7 +18,7 @@ const PAGE_QUEUES: u32 = 1_000;
 
 /// Whether the cluster can have queues, as far as known.
 pub(crate) async fn are_possible(server: &KafkaServer) -> bool {
-    server.cluster().await.may_have_level(QUEUES)
+    server.cluster().await.may_have_level(carnax_rpc::level::QUEUES)
 }
 
 /// The description of a queue, if it exists. The cluster must have the level.

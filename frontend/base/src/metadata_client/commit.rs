@@ -1,11 +1,19 @@
-//! Sends segment commits in columns, if the nodes have that call.
+//! Sends a segment commit in the most compact form that the nodes understand.
+//!
+//! | form | used for |
+//! |---|---|
+//! | `CommitColumns` | commits of mostly plain units, unless a node lacks that call |
+//! | `CommitExtendedSegments` | other commits with a transaction or a settlement, which nodes up to version 0.3 would ignore |
+//! | `CommitSegments` | all others |
+//!
+//! Design: `docs/dev/design/rpc.md`.
 
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_platform::rpc::CallError;
-use carnax_rpc::{CommitColumns, CommitSegments, SegmentsCommitted};
+use carnax_rpc::{CommitColumns, CommitSegments, SegmentsCommitted, released};
 use tokio::time::Instant;
 
 use super::MetadataClient;
@@ -14,8 +22,27 @@ use super::MetadataClient;
 const PAUSE: Duration = Duration::from_secs(60);
 
 impl MetadataClient {
+    /// Makes one attempt to commit segments.
+    ///
+    /// # Errors
+    /// As [`try_command`](Self::try_command).
+    pub async fn try_commit(
+        &self,
+        mut commit: CommitSegments,
+        timeout: Duration,
+    ) -> Result<SegmentsCommitted, CallError> {
+        if let Some(committed) = self.try_commit_columns(&commit, timeout).await? {
+            return Ok(committed);
+        }
+        let extensions = released::UnitExtension::take_all(&mut commit);
+        if extensions.is_empty() {
+            return self.try_command(commit, timeout).await;
+        }
+        self.try_command(released::CommitExtendedSegments { commit, extensions }, timeout).await
+    }
+
     /// Returns `None` if nothing has taken effect, and the commit must be sent as it is.
-    pub(super) async fn try_commit_columns(
+    async fn try_commit_columns(
         &self,
         commit: &CommitSegments,
         timeout: Duration,

@@ -1,0 +1,69 @@
+//! The feature level from which a frontend may use each feature. Code compares levels with these names, and with a release only
+//! where the version of a program matters.
+//!
+//! Design: `docs/dev/design/feature-levels.md`.
+
+/// Idempotent producers and classic groups of Kafka clients.
+pub const PRODUCERS_AND_GROUPS: u32 = 8;
+/// Kafka groups whose assignments the metadata nodes compute.
+pub const CONSUMER_PROTOCOL: u32 = 9;
+
+/// The level of version 0.3.
+pub const V0_3: u32 = 12;
+/// Queues and share groups.
+pub const QUEUES: u32 = V0_3;
+/// The schema registry.
+pub const SCHEMA_REGISTRY: u32 = V0_3;
+/// Kafka transactions.
+pub const TRANSACTIONS: u32 = V0_3;
+/// Larger inline segments, and a larger default of `inline.bytes`.
+pub const LARGE_INLINE: u32 = V0_3;
+/// Any text as the name of a group or the id of a member.
+pub const ANY_GROUP_NAME: u32 = V0_3;
+/// Character classes in topic patterns.
+pub const PATTERN_CLASSES: u32 = V0_3;
+
+/// The level of version 0.4.
+pub const V0_4: u32 = 13;
+/// Users and ACLs.
+pub const ACLS: u32 = V0_4;
+/// The audit log.
+pub const AUDIT: u32 = V0_4;
+/// Mirrors of other clusters.
+pub const MIRRORS: u32 = V0_4;
+/// Backoff, postponement and errors of messages, and the settings for them.
+pub const QUEUE_RETRIES: u32 = V0_4;
+/// Pausing a queue, and listing and redriving its messages.
+pub const QUEUE_OPERATION: u32 = V0_4;
+/// Delivery times of records.
+pub const SCHEDULING: u32 = V0_4;
+/// Deleted topics are kept for a period.
+pub const UNDELETE: u32 = V0_4;
+/// Erasure of keys, and its deadline.
+pub const ERASURE: u32 = V0_4;
+/// Rewrites of tables, and the formats that they need.
+pub const TABLE_REWRITES: u32 = V0_4;
+
+/// The level of version 0.5.
+pub const V0_5: u32 = 14;
+/// Disabled principals.
+pub const DISABLED_PRINCIPALS: u32 = V0_5;
+/// Declaring, purging and resetting a queue over HTTP.
+pub const QUEUE_MANAGEMENT: u32 = V0_5;
+/// Ids of single messages.
+pub const MESSAGE_IDS: u32 = V0_5;
+/// An erasure compares decoded keys.
+pub const DECODED_ERASURE: u32 = V0_5;
+/// A member's patterns match only the topics that it may read.
+pub const PATTERN_FILTERS: u32 = V0_5;
+/// A mirror can take a group over from its source.
+pub const MIRROR_TAKES_GROUPS: u32 = V0_5;
+/// Tables store their doubts and stops, and can be repaired.
+pub const TABLE_CONDITION: u32 = V0_5;
+/// The manifests of tables have the sizes of columns.
+pub const TABLE_COLUMN_SIZES: u32 = V0_5;
+/// Tables remove the wrappers of values.
+pub const TABLE_UNWRAPPING: u32 = V0_5;
+
+/// The level of version 0.6.
+pub const V0_6: u32 = 15;

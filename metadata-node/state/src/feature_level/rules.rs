@@ -1,0 +1,131 @@
+//! The level from which each rule applies. Code compares levels with these names, and with a release only where the version of a
+//! program matters.
+
+use super::FeatureLevel;
+
+impl FeatureLevel {
+    /// Introduced producers, idempotency keys, conditions and group offsets of append units.
+    pub(crate) const GUARANTEES: Self = Self(2);
+    /// Introduced the arrival time of requests with an idempotency key.
+    pub(crate) const ARRIVALS: Self = Self(7);
+    /// Records keep the timestamp type that was configured when they were appended, and no record counts as newer than
+    /// its append.
+    pub(crate) const TIMES: Self = Self(7);
+    /// Limits the slices in memory.
+    pub const SLICE_LIMIT: Self = Self(7);
+    /// Allows several workers to merge at the same time.
+    pub(crate) const PARALLEL_MERGES: Self = Self(7);
+    /// Introduced idempotent producers and classic groups of Kafka clients.
+    pub const KAFKA: Self = Self(8);
+    /// Introduced Kafka's consumer protocol for groups, and one counter for all epochs of a group.
+    pub const CONSUMER_PROTOCOL: Self = Self(9);
+    /// Introduced the check of the first batch of a Kafka producer in a topic that is newer than the producer.
+    pub(crate) const FIRST_BATCHES: Self = Self(11);
+    /// Manifest pages keep the largest timestamp of their records, even if it is ahead of the append, so that lookups find
+    /// it.
+    pub(crate) const PAGE_TIMESTAMPS: Self = Self(11);
+    /// Introduced inline segments.
+    pub const INLINE: Self = Self(10);
+    /// Introduced access tokens.
+    pub const TOKENS: Self = Self(6);
+    /// Introduced maintenance jobs.
+    pub(crate) const JOBS: Self = Self(4);
+
+    /// Kafka transactions, which older frontends do not hide from readers.
+    pub const TRANSACTIONS: Self = Self::V0_3;
+    /// A restore can skip the records of missing objects.
+    pub const SKIP_MISSING: Self = Self::V0_3;
+    /// The cluster has a default for `append.durability`.
+    pub const DEFAULT_DURABILITY: Self = Self::V0_3;
+    /// A merged object can have several parts of one partition, and more parts.
+    pub(crate) const MERGE_ROUNDS: Self = Self::V0_3;
+    /// Manifest pages return to memory for key compaction.
+    pub(crate) const PAGE_IN: Self = Self::V0_3;
+    /// Inline segments are larger, and so is the default of `inline.bytes`.
+    pub(crate) const LARGE_INLINE: Self = Self::V0_3;
+    /// Records with old timestamps stay for a while after their append.
+    pub(crate) const RETENTION_STAY: Self = Self::V0_3;
+    /// Tokens have keys for SCRAM.
+    pub(crate) const SCRAM_KEYS: Self = Self::V0_3;
+    /// Any text can be the name of a group.
+    pub(crate) const ANY_GROUP_NAME: Self = Self::V0_3;
+    /// Topic patterns can have character classes.
+    pub(crate) const PATTERN_CLASSES: Self = Self::V0_3;
+    /// Groups follow Kafka's rules for protocol types, subscriptions, metadata sizes and offsets.
+    pub(crate) const KAFKA_GROUP_RULES: Self = Self::V0_3;
+    /// Topic entries accept all of Kafka's values, and a removed timestamp limit returns to the default.
+    pub(crate) const KAFKA_CONFIG_VALUES: Self = Self::V0_3;
+    /// Unused Kafka producers make room for new ones.
+    pub(crate) const PRODUCER_EVICTION: Self = Self::V0_3;
+
+    /// Users and ACLs, which older frontends do not check.
+    pub const ACLS: Self = Self::V0_4;
+    /// The state remembers the admin tokens that nodes were started with.
+    pub const CONFIGURED_TOKENS: Self = Self::V0_4;
+    /// The audit log.
+    pub(crate) const AUDIT: Self = Self::V0_4;
+    /// Deleted records leave all objects and table files within a deadline.
+    pub(crate) const ERASURE: Self = Self::V0_4;
+    /// An entry does a bounded amount of work, and later entries continue it.
+    pub(crate) const BOUNDED_ENTRIES: Self = Self::V0_4;
+    /// One token or queue cannot fill a limit of the cluster.
+    pub(crate) const LIMIT_SHARES: Self = Self::V0_4;
+    /// A rewrite can omit the records below the log start.
+    pub(crate) const CUT_REPLACEMENTS: Self = Self::V0_4;
+    /// A deleted topic is kept for a period.
+    pub(crate) const UNDELETE: Self = Self::V0_4;
+    /// A transaction keeps the partitions of a deleted topic until it ends.
+    pub(crate) const TRANSACTIONS_OUTLIVE_TOPICS: Self = Self::V0_4;
+    /// Records that an open transaction has hidden stay for a while after its end.
+    pub(crate) const STAY_AFTER_TRANSACTION: Self = Self::V0_4;
+    /// An append unit has its transaction, settlement, token, delivery times and audit mark itself, without a wrapper.
+    pub(crate) const UNIT_EXTENSIONS: Self = Self::V0_4;
+    /// Mirrors of other clusters.
+    pub(crate) const MIRRORS: Self = Self::V0_4;
+    /// Tables with `table.mode=cdc`.
+    pub(crate) const CHANGE_DATA_CAPTURE: Self = Self::V0_4;
+    /// Queues have backoff, postponement, errors and the settings for them.
+    pub(crate) const QUEUE_RETRIES: Self = Self::V0_4;
+    /// The ids of Kafka producers have a prefix that depends on the cluster.
+    pub(crate) const RANDOM_PRODUCER_IDS: Self = Self::V0_4;
+    /// Each new topic of a queue is checked against its rights and limits, also if only a member subscribes to it.
+    pub(crate) const QUEUE_TOPIC_CHECKS: Self = Self::V0_4;
+    /// Queues know the offsets without a record.
+    pub(crate) const QUEUE_HOLES: Self = Self::V0_4;
+    /// Retention waits for the unfinished messages of queues.
+    pub(crate) const QUEUES_HOLD_RECORDS: Self = Self::V0_4;
+    /// A queue keeps its dead messages, with their keys.
+    pub(crate) const DEAD_MESSAGES: Self = Self::V0_4;
+
+    /// An entry of a lower level follows the rules of the cluster's level.
+    pub(crate) const RULES_OF_CLUSTER: Self = Self::V0_5;
+    /// The message groups of SQS FIFO queues have their own rules for duplicates, order and expiry.
+    pub(crate) const MESSAGE_GROUPS: Self = Self::V0_5;
+    /// New schema ids avoid those of mirrored records.
+    pub(crate) const MIRROR_SCHEMA_IDS: Self = Self::V0_5;
+    /// A mirror can start at given offsets, skips deleted records while it catches up, and notices a replaced source.
+    pub(crate) const MIRROR_POSITIONS: Self = Self::V0_5;
+    /// A queue keeps its progress in a topic that is deleted or removed from it.
+    pub(crate) const QUEUES_KEEP_PROGRESS: Self = Self::V0_5;
+    /// Stored refusals have a reason.
+    pub(crate) const STORED_REASONS: Self = Self::V0_5;
+    /// Wake-ups and dead letters depend on the rights of the token that has set them.
+    pub(crate) const SETTER_RIGHTS: Self = Self::V0_5;
+    /// `cleanup.policy` can be empty.
+    pub(crate) const EMPTY_CLEANUP_POLICY: Self = Self::V0_5;
+    /// Entries store segment commits in columns.
+    pub(crate) const COMMIT_COLUMNS: Self = Self::V0_5;
+    /// Rewrites and manifest pages keep the append time.
+    pub(crate) const REWRITES_KEEP_APPEND_TIME: Self = Self::V0_5;
+    /// More workers can merge at the same time.
+    pub(crate) const WIDE_ROUNDS: Self = Self::V0_5;
+    /// An idempotency key can have a deadline.
+    pub(crate) const KEY_DEADLINES: Self = Self::V0_5;
+    /// A queue remembers how each job has ended, and a cancelled job does not hold its record.
+    pub(crate) const JOB_ENDINGS: Self = Self::V0_5;
+    /// New messages, retries and scheduled jobs take turns.
+    pub(crate) const QUEUE_TURNS: Self = Self::V0_5;
+
+    /// Urgent jobs have a reserve in the limit of unfinished messages, and do not wait for an overdue schedule.
+    pub(crate) const PRIORITY_RESERVE: Self = Self::V0_6;
+}
