@@ -1,0 +1,48 @@
+"""What the reports say about losses."""
+
+import dataclasses
+import datetime
+import math
+import pathlib
+import re
+import time
+
+from clients import Record
+
+
+@dataclasses.dataclass(frozen=True)
+class Statement:
+    """Clusters that existed at `stated` may lose what they acknowledged from `since` on, up to `records_max`."""
+
+    since: float
+    stated: float
+    records_max: float = math.inf
+    # A count of later objects says nothing about records in other buckets.
+    bucket: pathlib.Path | None = None
+
+    def covers(self, record: Record) -> bool:
+        return record.acknowledged >= self.since and record.cluster_created < self.stated and self.bucket in (None, record.bucket)
+
+
+def moment(words: str, text: str) -> float | None:
+    """The time that follows the words, in seconds since the epoch."""
+    found = re.search(rf"{words} (\d{{4}}-[\dT:.-]+Z)", text)
+    return datetime.datetime.fromisoformat(found[1]).timestamp() if found else None
+
+
+def statement_in(text: str, bucket: pathlib.Path) -> Statement | None:
+    """Reads a standby's status, or the report of a restore or promotion. A planned promotion states no loss."""
+    now = time.time()
+    if since := moment("everything up to", text) or moment("acknowledged after", text):
+        return Statement(since, now)
+    if (since := moment("written at", text)) and (counts := re.findall(r"at most (\d+) records", text)):
+        return Statement(since, now, sum(map(int, counts)), bucket)
+    return None
+
+
+def unexplained(lost: list[Record], statements: list[Statement]) -> list[Record]:
+    """A statement that understates the number of records explains none of them."""
+    for statement in sorted(statements, key=lambda statement: (statement.records_max != math.inf, -statement.since)):
+        if sum(map(statement.covers, lost)) <= statement.records_max:
+            lost = [record for record in lost if not statement.covers(record)]
+    return lost
