@@ -43,6 +43,7 @@ OPEN_FAULTS = {
     "The restore of a fenced primary does not say that the records of its successor are missing.": [
         Sighting("restore-promoted", "restore", "outdated --object-store", Rule.STATED_LOSS),
         Sighting("back-by-force", "follow", "skipped", Rule.STATED_LOSS),
+        Sighting("back-by-force", "follow", "swapped *", Rule.STATED_LOSS),
         Sighting("back-by-force", "follow", "interrupted after line [12]", Rule.STATED_LOSS, is_racy=True),
     ],
     "During the first copy of the way back, the old bucket can be neither promoted nor restored.": [
@@ -52,7 +53,8 @@ OPEN_FAULTS = {
     "A former primary follows a copy of itself as if that were its successor, and the status is good.": [
         Sighting("back-with-tail", "follow", "outdated --primary", Rule.TRUE_GREEN),
     ],
-    "If the primary's archive lacks its first object, a planned promotion says that there is no backup, and names no remedy.": [
-        Sighting("*", "promote", "missing archive *", Rule.WAY_OUT, is_racy=True),
+    "If the primary's archive lacks its first object, the standby says that there is no backup, and names no remedy.": [
+        Sighting("planned", "*", "missing archive in east", Rule.WAY_OUT, is_racy=True),
+        Sighting("planned", "*", "missing snapshot in east", Rule.WAY_OUT, is_racy=True),
     ],
 }
