@@ -15,7 +15,7 @@ nightly *STEPS:
 fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
-    UPDATE_DOCS=1 cargo test --quiet --lib --bins _current
+    UPDATE_DOCS=1 cargo test --quiet --workspace --lib --bins _current
     python3 -B testing/api/check.py --update
 
 # Starts a metadata node and a frontend in one process, with the folder data/.

@@ -193,12 +193,15 @@ def unreached_scenarios(tree: Tree) -> Iterator[str]:
 
 
 def unreached_rust(tree: Tree) -> Iterator[str]:
-    """Finds benchmarks and ignored tests that nothing names. The tiers select the tests that are `slow` or that `need` a program by their prefix."""
+    """Finds benchmarks and ignored tests that nothing names.
+
+    The tiers select the tests that are `heavy` or `slow`, or that `need` a program by their prefix.
+    """
     for path in tree.rust:
         if (benchmark := re.search(r"/benches/(\w+)(/main)?\.rs$", path)) and f"--bench {benchmark[1]}" not in tree.code(SUITES):
             yield path
         if "#[ignore" in tree.files[path]:
-            for name in re.findall(r'^ *#\[ignore(?! = "(?:slow|needs )).*?fn (\w+)', tree.files[path], re.MULTILINE | re.DOTALL):
+            for name in re.findall(r'^ *#\[ignore(?! = "(?:heavy|slow|needs )).*?fn (\w+)', tree.files[path], re.MULTILINE | re.DOTALL):
                 # A test may start another one in a child process.
                 if name not in tree.words(SUITES) and f'{name}"' not in tree.code(path):
                     yield name

@@ -131,7 +131,8 @@ fn produce(server: &Server, finished: &Arc<AtomicBool>) -> thread::JoinHandle<()
 }
 
 #[test]
-fn every_record_is_copied_once_although_mirrors_are_killed_and_responses_lost() {
+#[ignore = "heavy"]
+fn heavy_every_record_is_copied_once_although_mirrors_are_killed_and_responses_lost() {
     let clusters = Clusters::start();
     let Clusters { runtime, source, destination } = &clusters;
     source.succeed(&["topic", "create", "orders", "--partitions", "3"], b"");

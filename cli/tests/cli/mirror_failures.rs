@@ -32,7 +32,8 @@ fn values(server: &Server, topic: &str) -> String {
 }
 
 #[test]
-fn records_that_are_deleted_before_their_copy_are_reported() {
+#[ignore = "heavy"]
+fn heavy_records_that_are_deleted_before_their_copy_are_reported() {
     let [source, destination] = servers();
     create(&source, "t", 3);
     produce(&source, "t", 0, "a0 a1");
@@ -61,7 +62,8 @@ fn records_that_are_deleted_before_their_copy_are_reported() {
 }
 
 #[test]
-fn a_topic_that_is_created_again_is_suspended_while_the_others_continue() {
+#[ignore = "heavy"]
+fn heavy_a_topic_that_is_created_again_is_suspended_while_the_others_continue() {
     let [source, destination] = servers();
     for topic in ["again", "deleted", "other"] {
         create(&source, topic, 1);
@@ -90,7 +92,8 @@ fn a_topic_that_is_created_again_is_suspended_while_the_others_continue() {
 }
 
 #[test]
-fn records_that_the_configuration_no_longer_accepts_are_copied() {
+#[ignore = "heavy"]
+fn heavy_records_that_the_configuration_no_longer_accepts_are_copied() {
     let [source, destination] = servers();
     let unlimited = "message.timestamp.after.max.ms=-1";
     source.succeed(&["topic", "create", "t", "--partitions", "1", "--config", unlimited], b"");
@@ -139,7 +142,8 @@ fn the_next_mirror_restores_the_configuration_that_a_killed_one_has_replaced() {
 }
 
 #[test]
-fn records_are_not_copied_back_to_a_topic_that_they_came_from() {
+#[ignore = "heavy"]
+fn heavy_records_are_not_copied_back_to_a_topic_that_they_came_from() {
     let [first, second, third] = servers();
     create(&first, "t", 1);
     produce(&first, "t", 0, "1 2");

@@ -91,7 +91,8 @@ fn a_pipe_gets_decoded_records_only_on_request() {
 }
 
 #[test]
-fn an_import_keeps_ids_versions_references_and_levels_and_can_be_repeated() {
+#[ignore = "heavy"]
+fn heavy_an_import_keeps_ids_versions_references_and_levels_and_can_be_repeated() {
     let (source, destination) = (with_trips(), Server::start());
     call(&source, async |registry| registry.set_compatibility(None, "FULL").await);
     call(&source, async |registry| registry.set_compatibility(Some("p"), "NONE").await);

@@ -314,7 +314,7 @@ fn the_documentation_lists_the_permission_of_every_route() {
     let rows: Vec<_> =
         by_permission.iter().map(|(needs, names)| format!("| {needs} | {} |", names.join("<br> "))).collect();
     let table = rows.join("\n");
-    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/permissions.md");
+    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/permissions.md");
     let page = std::fs::read_to_string(page).unwrap();
     assert!(page.contains(&table), "docs/reference/permissions.md needs this table of routes:\n{table}");
 }

@@ -59,7 +59,8 @@ fn expected(path: &str, caller: &str) -> Outcome {
 }
 
 #[tokio::test]
-async fn each_call_accepts_only_its_intended_callers() {
+#[ignore = "heavy"]
+async fn heavy_each_call_accepts_only_its_intended_callers() {
     let ca = Authority::new("ca");
     let other = Authority::new("other");
     let dir = tempfile::tempdir().unwrap();

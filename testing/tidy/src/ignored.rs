@@ -1,5 +1,5 @@
 //! Tests that need other programs are in a module `external`, so that `cargo test -- --ignored external::` runs them.
-//! Slow tests have the prefix `slow_`, so that `cargo test -- --ignored slow_` runs them.
+//! The other tests that a tier runs have their reason as a prefix: `heavy_` in tier 2, and `slow_` in tier 3.
 
 use crate::tree::{TextFile, Violation, assert_none, files_ending};
 
@@ -13,14 +13,11 @@ fn check_ignored(file: &TextFile) -> Vec<Violation> {
             is_external = is_in_module;
         }
         let Some(reason) = line.trim_start().strip_prefix("#[ignore") else { continue };
-        if reason.starts_with(" = \"slow") {
+        for kind in ["heavy", "slow"].into_iter().filter(|kind| reason.starts_with(&format!(" = \"{kind}"))) {
             let function = file.text.lines().skip(number).find(|line| line.contains("fn "));
-            if !function.is_some_and(|line| line.contains("fn slow_")) {
-                violations.push(Violation::new(
-                    &file.path,
-                    number,
-                    "the name of a slow test starts with `slow_`",
-                ));
+            if !function.is_some_and(|line| line.contains(&format!("fn {kind}_"))) {
+                let message = format!("the name of a {kind} test starts with `{kind}_`");
+                violations.push(Violation::new(&file.path, number, message));
             }
         }
         if reason.starts_with(" = \"needs ") != is_external {
@@ -40,6 +37,7 @@ fn a_test_that_no_command_runs_is_found() {
     assert_eq!(count("mod external {\n    #[ignore]\n}\n"), 1);
     assert_eq!(count("#[ignore = \"slow\"]\nasync fn slow_restore() {}\n"), 0);
     assert_eq!(count("#[ignore = \"slow\"]\nfn restore() {}\n"), 1);
+    assert_eq!(count("#[ignore = \"heavy\"]\nfn slow_restore() {}\n"), 1);
 }
 
 #[test]

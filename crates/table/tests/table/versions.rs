@@ -41,7 +41,8 @@ fn listed(bucket: &Bucket, after_ms: i64, list: &str) -> Vec<serde_json::Value> 
 }
 
 #[test]
-fn a_thousand_exports_leave_fewer_than_forty_files() {
+#[ignore = "heavy"]
+fn heavy_a_thousand_exports_leave_fewer_than_forty_files() {
     let log: Vec<_> =
         log(1_000).into_iter().flat_map(|first| [first, Record { partition: 1, ..first }]).collect();
     let mut bucket = Bucket::new();

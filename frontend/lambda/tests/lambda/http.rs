@@ -93,7 +93,8 @@ fn noise(seed: u64, length: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_is_read_in_responses_that_fit() {
+#[ignore = "heavy"]
+async fn heavy_a_backlog_is_read_in_responses_that_fit() {
     const COUNT: u64 = 9;
     let (_metadata, function) = start_with_topic(&[]).await;
     for seed in 0..COUNT {
@@ -185,7 +186,8 @@ async fn an_append_to_a_stalled_object_store_gets_a_response_before_the_function
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_appends_in_one_environment_share_segments() {
+#[ignore = "heavy"]
+async fn heavy_concurrent_appends_in_one_environment_share_segments() {
     const CONCURRENCY: usize = 8;
     let concurrency = CONCURRENCY.to_string();
     // With one upload at a time, all appends that arrive during an upload share the next segment.

@@ -1,6 +1,7 @@
 //! Goal: readers of the same objects share GETs, and only sequential readers read ahead. Method: a second frontend, with an
 //! empty cache, reads what the first one wrote, and the object store counts the GETs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -11,7 +12,7 @@ use carnax_object_store::{Fault, Verb};
 use http::StatusCode;
 use serde_json::json;
 
-use crate::frontend::support::{Frontend, batch, start, wait_until};
+use crate::frontend::support::{DEADLINE, Frontend, batch, start, start_on_cluster, wait_until};
 
 const BATCHES: &str = "application/vnd.carnax.batches";
 
@@ -60,7 +61,11 @@ async fn readers_and_partitions_of_the_same_objects_share_gets() {
     let mut gets = Vec::new();
     for readers in [1, 10] {
         let before = a.store.calls(Verb::Get);
-        let b = a.start_another().await;
+        // The readers keep the only thread of the test busy, which delays the fake node too.
+        let b = start_on_cluster(a.metadata.clone(), Arc::clone(&a.store), |settings| {
+            (settings.calls.deadline, settings.calls.try_timeout) = (DEADLINE, DEADLINE);
+        });
+        let b = b.await;
         let partitions = (0..readers).flat_map(|_| 0..4);
         futures::future::join_all(partitions.map(|partition| read_all(&b, partition, OBJECTS))).await;
         b.stop().await;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carnax_core::http::content_type;
 use carnax_core::record::Compression;
+use carnax_frontend::AccessRule;
 use carnax_object_store::{Fault, Verb};
 use serde_json::json;
 
@@ -56,7 +57,12 @@ async fn records_are_encoded_at_once_if_there_is_no_memory_to_keep_them_parsed()
 
 #[tokio::test]
 async fn parsed_documents_count_until_their_requests_end() {
-    let frontend = start_with(|settings| settings.calls.deadline = DEADLINE).await;
+    let frontend = start_with(|settings| {
+        settings.calls.deadline = DEADLINE;
+        // Otherwise a request may wait for the check of tokens, before its body is read.
+        settings.access = Some(AccessRule::Open);
+    });
+    let frontend = frontend.await;
     frontend.create_topic("t", 1).await;
     // Without a quorum, each request waits for its deadline.
     frontend.metadata.set_quorum_lost(true);

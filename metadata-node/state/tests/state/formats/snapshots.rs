@@ -110,7 +110,8 @@ fn an_empty_state_is_restored() {
 }
 
 #[test]
-fn truncated_and_damaged_snapshots_are_refused() {
+#[ignore = "heavy"]
+fn heavy_truncated_and_damaged_snapshots_are_refused() {
     let bytes = snapshot_bytes(&cluster_with_jobs().state);
     for length in 0..bytes.len() {
         assert!(read_snapshot(&bytes[..length]).unwrap_err().is_damage(), "truncated to {length} bytes");

@@ -220,7 +220,8 @@ fn invalid_requests_do_not_create_a_group() {
 }
 
 #[test]
-fn the_partitions_and_patterns_of_a_group_are_limited() {
+#[ignore = "heavy"]
+fn heavy_the_partitions_and_patterns_of_a_group_are_limited() {
     let mut cluster = Cluster::new();
     for id in 0..10 {
         cluster.create(&format!("large-{id}"), id, 10_000);
@@ -241,7 +242,8 @@ fn the_partitions_and_patterns_of_a_group_are_limited() {
 }
 
 #[test]
-fn a_full_group_has_its_own_reason() {
+#[ignore = "heavy"]
+fn heavy_a_full_group_has_its_own_reason() {
     let mut cluster = Cluster::new();
     let mut joins = (0..=1_000).map(|number| Command::JoinGroup(join(&format!("m{number}"), &["t"], &[])));
     let refused = joins.find_map(|command| cluster.apply_unchecked(command).err());

@@ -338,7 +338,8 @@ fn groups_are_listed_by_page_and_prefix() {
 }
 
 #[test]
-fn the_number_of_groups_is_limited() {
+#[ignore = "heavy"]
+fn heavy_the_number_of_groups_is_limited() {
     let mut cluster = Cluster::new();
     let topic = cluster.create("flights", 1, 1);
     let commit_to = |number: usize| {

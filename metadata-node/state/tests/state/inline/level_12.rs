@@ -49,7 +49,8 @@ fn segments_of_128_kib_are_stored_from_level_12_on() {
 }
 
 #[test]
-fn the_state_stores_16_mib_below_level_12_and_is_flushed_at_that_size_afterwards() {
+#[ignore = "heavy"]
+fn heavy_the_state_stores_16_mib_below_level_12_and_is_flushed_at_that_size_afterwards() {
     let size = 16 * 1024 - 256;
     let mut fixture = at_level(11);
     for stored in 0..1_023 {

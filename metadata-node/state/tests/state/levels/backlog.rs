@@ -82,7 +82,8 @@ fn slices_leave_their_segments_in_steps() {
 }
 
 #[test]
-fn changes_of_a_topic_reach_groups_and_producers_in_steps() {
+#[ignore = "heavy"]
+fn heavy_changes_of_a_topic_reach_groups_and_producers_in_steps() {
     compare(add_members, &create("new", topic_id(2), 2, &[]));
     let prepare = |writer: &mut Writer| {
         add_kafka_producers(writer, 0);
@@ -93,7 +94,8 @@ fn changes_of_a_topic_reach_groups_and_producers_in_steps() {
 }
 
 #[test]
-fn rows_that_expire_together_are_removed_in_steps() {
+#[ignore = "heavy"]
+fn heavy_rows_that_expire_together_are_removed_in_steps() {
     let prepare = |writer: &mut Writer| {
         let open = |number: u32| OpenTransactionalProducer {
             id: number.to_string().parse().unwrap(),

@@ -43,7 +43,8 @@ fn with_producers(writer: &Writer) -> Vec<u32> {
 }
 
 #[test]
-fn new_groups_are_accepted_for_ever_and_each_is_remembered_for_the_window_of_keys() {
+#[ignore = "heavy"]
+fn heavy_new_groups_are_accepted_for_ever_and_each_is_remembered_for_the_window_of_keys() {
     let (mut writer, topic) = start(FeatureLevel::V0_5);
     // Twelve groups an hour, all with the same sequence.
     for group in 0..300 {

@@ -69,7 +69,8 @@ fn records_that_expire_within_the_grace_period_are_merged_only_if_memory_is_scar
 }
 
 #[test]
-fn records_that_newer_ones_will_soon_displace_are_not_merged() {
+#[ignore = "heavy"]
+fn heavy_records_that_newer_ones_will_soon_displace_are_not_merged() {
     let mut writer = writer(&[("retention.ms", "-1"), ("retention.bytes", "80000")]);
     append(&mut writer, 790, MINUTE);
     // 79,000 bytes are stored, and 1,500 bytes arrive in 15 minutes.
@@ -98,7 +99,8 @@ fn take_compaction(writer: &mut Writer) {
 }
 
 #[test]
-fn merges_wait_for_a_running_key_compaction_but_not_forever() {
+#[ignore = "heavy"]
+fn heavy_merges_wait_for_a_running_key_compaction_but_not_forever() {
     let mut writer = writer(&[("cleanup.policy", "compact")]);
     append(&mut writer, 40, 1);
     assert_eq!(planned(&writer), Some((0, 40)), "no worker compacts keys");

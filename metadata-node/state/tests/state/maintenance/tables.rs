@@ -359,7 +359,8 @@ fn only_a_drop_changes_a_table_from_or_to_change_data_capture() {
 }
 
 #[test]
-fn tables_are_listed_in_pages_and_limited() {
+#[ignore = "heavy"]
+fn heavy_tables_are_listed_in_pages_and_limited() {
     let mut fixture = Fixture::new(&[]);
     let tables =
         (0..=limits::TABLES_MAX as u128).map(|n| create(&format!("t{n}"), topic_id(n + 2), 1, &[ON]));

@@ -32,7 +32,8 @@ fn is_paused(workers: &Workers) -> bool {
 }
 
 #[test]
-fn large_changes_continue_in_later_entries_and_after_a_snapshot() {
+#[ignore = "heavy"]
+fn heavy_large_changes_continue_in_later_entries_and_after_a_snapshot() {
     for change in [
         trim("t", 0, 2_500),
         delete("t"),

@@ -44,7 +44,8 @@ fn partitions(parts: &[MergePart]) -> Vec<u32> {
 }
 
 #[test]
-fn a_round_grows_until_its_partitions_are_final_and_each_plan_has_one_rank() {
+#[ignore = "heavy"]
+fn heavy_a_round_grows_until_its_partitions_are_final_and_each_plan_has_one_rank() {
     let mut leader = leader(32);
     for _ in 0..10 {
         leader.append_ranks(15);
@@ -210,7 +211,8 @@ fn the_largest_plan_fits_into_a_message_and_its_objects_into_replacements() {
 }
 
 #[test]
-fn a_quiet_cluster_gets_the_same_plans_for_workers_of_any_size() {
+#[ignore = "heavy"]
+fn heavy_a_quiet_cluster_gets_the_same_plans_for_workers_of_any_size() {
     for seed in 0..4 {
         let [earlier, large] = [None, LARGE].map(|size| {
             let mut leader = leader(8);
@@ -248,7 +250,8 @@ fn level_14_allows_256_workers() {
 }
 
 #[test]
-fn a_partition_with_128_slices_is_paged_once_a_quarter_of_the_limit_is_used() {
+#[ignore = "heavy"]
+fn heavy_a_partition_with_128_slices_is_paged_once_a_quarter_of_the_limit_is_used() {
     let mut leader = leader(200);
     leader.writer.alter_settings(&[("slices.max", Some("1000"))]).unwrap();
     for _ in 0..128 {

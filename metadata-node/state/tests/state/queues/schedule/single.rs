@@ -72,7 +72,8 @@ fn purged_jobs_are_cancelled_whether_the_queue_has_passed_them_or_not() {
 }
 
 #[test]
-fn random_changes_agree_with_a_model() {
+#[ignore = "heavy"]
+fn heavy_random_changes_agree_with_a_model() {
     for seed in 0..24_u64 {
         let mut frontend = Frontend::new(ORDERS[usize::try_from(seed % 3).unwrap()]);
         frontend.workers.checks_entries = seed < 3;
