@@ -100,7 +100,8 @@ class Scenario:
         replaced = {kind for kind in kinds if {each["id"] for each in old.resources(kind)} - {each["id"] for each in new.resources(kind)}}
         assert replaced == {"aws_instance", "aws_volume_attachment", "aws_lambda_permission"}, replaced
         # Some resources would get the same id again.
-        lines = [line for log in self.cloud.folder.glob("*.log") if "deploying shop" in (text := log.read_text()) for line in text.splitlines()]
+        logs = [log.read_text() for log in sorted(self.cloud.folder.glob("*.log"))]
+        lines = [line for log in logs if "deploying shop" in log for line in log.splitlines()]
         # LocalStack does not store the condition of the new public permission, so each apply replaces it.
         deleted = [line for line in lines if ": Destroying..." in line and "invoke_through_url" not in line]
         assert len(deleted) == 7 and "public_invoke" in deleted[-1], deleted
