@@ -5,9 +5,12 @@ set -euo pipefail
 # Cargo also asks for the version and the properties of the compiler.
 [[ $* == *--emit=* ]] || exec "$@"
 
+tools=$("$1" --print sysroot)/bin
+# Clippy can compile too, which saves a pass. Its code differs a little from the compiler's, so programs and libraries do not use this.
+[[ " $* " != *" --test "* ]] || exec "$tools/clippy-driver" "${@:2}" --deny warnings
+
 "$@"
 
-tools=$("$1" --print sysroot)/bin
 shift
 arguments=()
 while (($#)); do
@@ -26,7 +29,6 @@ arguments+=(--out-dir "$scratch" --deny warnings)
 
 "$tools/clippy-driver" "${arguments[@]}" --emit metadata
 case " ${arguments[*]} " in
-  *" --test "*) ;;
   *"/src/lib.rs "*) "$tools/rustdoc" "${arguments[@]}" ;;
   *"/src/main.rs "*) "$tools/rustdoc" "${arguments[@]}" --document-private-items --allow rustdoc::private_intra_doc_links ;;
 esac

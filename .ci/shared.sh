@@ -39,11 +39,10 @@ offline() {
 }
 
 # build_programs test|optimized: builds all programs, and lists their libraries in libraries.txt beside them.
-# Optimized tests take long to build, so they are left to the steps that run them.
+# The tests of the formats are built for their libraries, which those of the releases need too.
 build_programs() {
-  local messages command=(test --no-run)
-  [[ $1 == test ]] || command=(build --bins --examples)
-  messages=$(cargo "${command[@]}" --workspace --profile "$1" --message-format json-render-diagnostics) || return
+  local messages
+  messages=$(cargo build --workspace --bins --examples --test formats --profile "$1" --message-format json-render-diagnostics) || return
   grep --only-matching '/[^"]*\.rlib' <<<"$messages" | sort --unique >"$target/${1/test/debug}/libraries.txt"
 }
 

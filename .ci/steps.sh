@@ -52,11 +52,16 @@ step_format() {
   cargo fmt --all --check
 }
 
-# Builds all programs and tests; with --long, only the programs.
+# Builds all programs and examples.
 step_build() {
-  build_programs "$profile" || return
+  build_programs "$profile"
+}
+
+# Builds all tests, at the lowest priority.
+step_test_build() {
+  nice -n 19 cargo test --workspace --profile "$profile" --no-run || return
   # The benchmarks are built only for the lints of .ci/rustc.sh.
-  [[ ${RUSTC_WORKSPACE_WRAPPER:-} != */.ci/rustc.sh ]] || cargo test --workspace --no-run --bench '*'
+  [[ ${RUSTC_WORKSPACE_WRAPPER:-} != */.ci/rustc.sh ]] || nice -n 19 cargo test --workspace --no-run --bench '*'
 }
 
 # Installs the tools of the checks, unless they are current.
@@ -137,11 +142,18 @@ step_suites() {
   [[ "$result $?" =~ ^(0 0|0 5|5 0)$ ]]
 }
 
-# Tests the crates that `cargo test` omits: released data, acceptance scenarios and fuzz targets.
+# Runs the acceptance scenarios, and opens the data of all releases.
 step_acceptance() {
-  local packages
-  mapfile -t packages < <(comm -13 <(members) <(members --workspace --exclude carnax-simulation))
-  ((${#packages[@]})) && run_tier "${packages[@]/#/--package=}"
+  run_tier --package carnax-acceptance
+}
+
+# Runs the heavy tests, and the tests of the crates that `cargo test` omits; with --long, also the slow tests and more random cases.
+step_crate_tests() {
+  local packages result=0
+  mapfile -t packages < <(comm -13 <(members) <(members --workspace --exclude carnax-simulation --exclude carnax-acceptance))
+  ! is_long || export CDC_SEEDS=30 COLUMN_SEEDS=30 DISK_SEEDS=0..20
+  cargo_test --workspace --tests -- --ignored heavy_ || result=$?
+  ((${#packages[@]})) && run_tier "${packages[@]/#/--package=}" && return "$result"
 }
 
 # Runs the Rust tests that need other programs.
@@ -170,7 +182,7 @@ step_external_tests() {
 
 # Runs a seed of the simulation for each feature; with --long, all seeds and deliberate bugs.
 step_seeds() {
-  # The simulation only computes and has its own clock, so it gets the processor time that the other tests leave while they wait.
+  # The simulation has its own clock, so a low priority does not change its results.
   runner="nice -n 19" run_tier --package carnax-simulation || return
   ! is_long || "$CARNAX_BIN_DIR/carnax-simulation" --count "${CARNAX_CI_SEEDS:-100}" --jobs "$(nproc)" --all
 }
@@ -181,7 +193,7 @@ step_tests() {
   if is_long; then
     PROPTEST_CASES=256 cargo_test --package carnax-metadata-state --test state || result=$?
     GENERATOR_ENTRIES=300000 cargo_test --package carnax-metadata-state --test generator || result=$?
-    export CDC_SEEDS=30 COLUMN_SEEDS=30 DISK_SEEDS=0..20 QUEUE_SEEDS=300 TABLE_SEEDS=200 TRANSACTION_SEEDS=0..500
+    export QUEUE_SEEDS=300 TABLE_SEEDS=200 TRANSACTION_SEEDS=0..500
   fi
   run_tier && return "$result"
 }

@@ -97,9 +97,9 @@ def test_openapi(case: str) -> None:
     run("testing/openapi/run.sh", case)
 
 
-@cases(*VERSIONS)
+@cases(VERSIONS[0], VERSIONS[-1], long=VERSIONS[1:-1])
 def test_released_programs(case: str) -> None:
-    """Runs the Rust, TypeScript and Python programs of each release with the current SDKs."""
+    """Runs the Rust, TypeScript and Python programs of the oldest and the newest release with the current SDKs; with --long, of each."""
     run("testing/released/programs.sh", RELEASES[case])
 
 
@@ -212,6 +212,12 @@ def test_recovery(case: str) -> None:
     """Recovers from unreadable snapshots and a panic; with --long, also a cluster that version 0.4.0 has destroyed."""
     released = ["--released", released_servers("0.4")] if case == "destroyed" else []
     run("testing/faults/recovery.py", PROGRAMS, case, *released)
+
+
+@cases("--seeds 3,40,52", long=[""])
+def test_mistakes(case: str) -> None:
+    """Follows the recovery procedures with one mistake each time; with --long, every mistake at every step."""
+    run("testing/mistakes/main.py", PROGRAMS, *case.split(), seconds=7200)
 
 
 def test_program_checks() -> None:
