@@ -54,6 +54,8 @@ fn selection(text: &str) -> Option<Vec<String>> {
 }
 
 /// The packages that these arguments of `cargo tree` select, each on a line with its features.
+///
+/// Cargo may download crates for this, so the tests that call it are not in tier 1.
 pub(crate) fn packages(selection: &[String]) -> String {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--locked", "--prefix=none", "--format={p} {f}"])
@@ -74,7 +76,8 @@ fn test_features(selection: &[String]) -> Vec<&'static str> {
 }
 
 #[test]
-fn commands_that_include_test_tools_are_found() {
+#[ignore = "heavy"]
+fn heavy_commands_that_include_test_tools_are_found() {
     let count = |text| check_commands(&[TextFile::new("a.md", text)]).len();
     assert_eq!(count("cargo build --release \\\n  --workspace --bins\n"), TEST_FEATURES.len());
     assert_eq!(count("cargo build -p carnax-frontend --examples"), TEST_FEATURES.len());
@@ -82,9 +85,10 @@ fn commands_that_include_test_tools_are_found() {
 }
 
 #[test]
-fn documented_commands_build_the_product_without_test_features() {
+#[ignore = "heavy"]
+fn heavy_documented_commands_build_the_product_without_test_features() {
     let mut files = files_ending(&[".md", ".sh", ".yml", "Dockerfile", "justfile", "src/binaries.rs"]);
-    // Upgrade steps name commands of earlier versions.
-    files.retain(|file| file.path != "CHANGELOG.md");
+    // Upgrade steps name commands of earlier versions, and the programs of the checks are not shipped.
+    files.retain(|file| file.path != "CHANGELOG.md" && !file.path.starts_with(".ci/"));
     assert_none(&check_commands(&files));
 }

@@ -18,12 +18,14 @@ fn variants(arguments: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_second_variant_is_found() {
+#[ignore = "heavy"]
+fn heavy_a_second_variant_is_found() {
     assert!(variants("--edges=no-dev").iter().any(|line| line.starts_with("tokio ")));
 }
 
 #[test]
-fn the_demo_and_the_tests_share_their_libraries() {
+#[ignore = "heavy"]
+fn heavy_the_demo_and_the_tests_share_their_libraries() {
     let demo = "--edges=no-dev --features=carnax-dev-features/tests";
     for arguments in [demo, "--package=carnax-core", "--package=carnax-frontend"] {
         let found = variants(arguments);

@@ -26,13 +26,20 @@ use crate::bucket::{GRACE, Record};
 use crate::support::topic_ref;
 use crate::writer::alter_settings;
 
-/// Enough for every rare event to occur.
-const SIMULATIONS: u32 = 150;
-
 #[test]
 fn records_stay_unchanged_until_they_expire() {
+    simulate(10);
+}
+
+#[test]
+#[ignore = "heavy"]
+fn heavy_records_stay_unchanged_through_every_rare_event() {
+    simulate(150).assert_complete();
+}
+
+fn simulate(cases: u32) -> Coverage {
     let config = ProptestConfig {
-        cases: SIMULATIONS,
+        cases,
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         ..ProptestConfig::default()
@@ -53,7 +60,7 @@ fn records_stay_unchanged_until_they_expire() {
     if let Err(error) = result {
         panic!("{error}");
     }
-    coverage.borrow().assert_complete();
+    coverage.into_inner()
 }
 
 #[test]

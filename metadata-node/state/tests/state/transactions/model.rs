@@ -196,7 +196,16 @@ fn chosen_seeds() -> Option<Range<u64>> {
 
 #[test]
 fn readers_get_exactly_the_committed_records() {
-    let seeds = chosen_seeds().unwrap_or(0..60);
+    run(chosen_seeds().unwrap_or(0..6));
+}
+
+#[test]
+#[ignore = "heavy"]
+fn heavy_readers_get_exactly_the_committed_records_through_every_rare_event() {
+    run(0..60);
+}
+
+fn run(seeds: Range<u64>) {
     let mut events: BTreeMap<&str, usize> = BTreeMap::new();
     for seed in seeds.clone() {
         let _running = Running(seed);

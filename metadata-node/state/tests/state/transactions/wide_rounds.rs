@@ -262,7 +262,8 @@ fn run(seeds: Range<u64>) {
 }
 
 #[test]
-fn plans_are_valid_disjoint_and_complete() {
+#[ignore = "heavy"]
+fn heavy_plans_are_valid_disjoint_and_complete() {
     run(0..16);
 }
 
