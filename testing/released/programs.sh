@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Programs that were written for a release still compile and run. They come from the history, and use the libraries of the test build:
+# Programs that were written for a release still compile and run. They come from the history, and use the libraries of `.ci/run build`:
 #
 # - The examples of the Rust SDK and of the TypeScript client run against `carnax dev`.
 # - So do the example of the Python README and the tutorial of the job queue.

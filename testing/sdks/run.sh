@@ -2,7 +2,7 @@
 # Checks the Python package, and runs the scenarios of all SDKs:
 # `testing/sdks/run.sh [package] [python] [streams] [short] [lambda] [gateways] [released] [previous] [long]`,
 # all but the last by default. `released` uses the servers of version 0.3, and `previous` those of the newest release.
-# Needs .ci/install.sh, `cargo test --workspace --no-run` and the build of .ci/typescript.sh.
+# Needs .ci/install.sh, `.ci/run build` and the build of .ci/typescript.sh.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"

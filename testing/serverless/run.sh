@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests a cluster whose only frontends are Lambda functions: `testing/serverless/run.sh [enforcement] [short] [sdks] [erasure] [usage] [restore]`,
-# all by default. Needs Terraform, .ci/install.sh and `cargo test --workspace --no-run`; `sdks` also the build of .ci/typescript.sh.
+# all by default. Needs Terraform, .ci/install.sh and `.ci/run build`; `sdks` also the build of .ci/typescript.sh.
 set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"

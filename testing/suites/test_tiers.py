@@ -72,6 +72,13 @@ class Tiers(unittest.TestCase):
             self.assert_finds({"core/a.rs": test, SUITES: 'run("cargo", "test", "huge")\n'})
             self.assert_finds({"core/a.rs": test + 'start("a::huge");\n'})
 
+    def test_a_rust_file_is_found_unless_cargo_compiles_it(self) -> None:
+        package = {"core/Cargo.toml": "[package]\n", "core/tests/a.rs": "#[test]\n"}
+        self.assert_finds(package)
+        self.assert_finds(package | {"core/Cargo.toml": "[package]\nautotests = false\n"}, "core/tests/a.rs")
+        self.assert_finds(package | {"core/tests/a/b.rs": "#[tokio::test]\n"}, "core/tests/a/b.rs")
+        self.assert_finds(package | {"core/tests/a/b.rs": "#[tokio::test]\n", "core/tests/a.rs": "mod b;\n"})
+
     def test_a_release_without_data_is_found(self) -> None:
         self.assert_finds({RELEASES: "def 0.2\n"}, "the data of version 0.2")
 

@@ -207,6 +207,22 @@ def unreached_rust(tree: Tree) -> Iterator[str]:
                     yield name
 
 
+def uncompiled_rust(tree: Tree) -> Iterator[str]:
+    """Finds files with tests that are neither a target of Cargo nor a declared module."""
+    by_folder: dict[str, str] = {}
+    for path in tree.files:
+        if path.endswith((".rs", "Cargo.toml")):
+            by_folder[os.path.dirname(path)] = by_folder.get(os.path.dirname(path), "") + tree.files[path]
+
+    for path in map(pathlib.PurePath, tree.rust):
+        if path.stem in ("lib", "main") or not re.search(r"^ *#\[(tokio::)?test\b", tree.files[str(path)], re.MULTILINE):
+            continue
+        nearby = "".join(by_folder.get(str(folder), "") for folder in path.parents[:2])
+        is_discovered = path.parent.name == "tests" and "[package]" in nearby and "autotests = false" not in nearby
+        if not is_discovered and not re.search(rf'^[\w ()]*mod {path.stem};|path = "[^"]*\b{path.name}"', nearby, re.MULTILINE):
+            yield str(path)
+
+
 def releases_without_data(tree: Tree) -> Iterator[str]:
     """The test of released data opens only the folders that exist."""
     for commit, version in map(str.split, tree.files[RELEASES].splitlines()):
@@ -217,7 +233,7 @@ def releases_without_data(tree: Tree) -> Iterator[str]:
 def check(files: Mapping[str, str], not_tests: Mapping[str, str]) -> list[str]:
     """Returns the findings for the content of each file by its path."""
     tree = Tree(files)
-    searches = [unreached_files, unreached_choices, unreached_scenarios, unreached_rust, releases_without_data]
+    searches = [unreached_files, unreached_choices, unreached_scenarios, unreached_rust, uncompiled_rust, releases_without_data]
     unreached = {name for search in searches for name in search(tree)}
     findings = [f"in no tier: {name}" for name in sorted(unreached - not_tests.keys())]
     return findings + [f"obsolete entry of NOT_TESTS: {name}" for name in sorted(not_tests.keys() - unreached)]
@@ -226,7 +242,7 @@ def check(files: Mapping[str, str], not_tests: Mapping[str, str]) -> list[str]:
 def read_repository() -> dict[str, str]:
     """Includes files that are not yet committed. Only code is read."""
     paths = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=ROOT, text=True).split("\0")
-    code = (".py", ".rs", ".sh", ".ci/run", RELEASES)
+    code = (".py", ".rs", ".sh", "Cargo.toml", ".ci/run", RELEASES)
     return {path: (ROOT / path).read_text() if path.endswith(code) else "" for path in paths if (ROOT / path).is_file()}
 
 

@@ -63,6 +63,15 @@ impl Drop for Server {
 }
 
 #[test]
+fn the_demo_reads_back_all_flights() {
+    let output = carnax(&["demo"]);
+    assert!(
+        output.status.success() && text(&output.stdout).contains("read       2000 records"),
+        "{output:?}"
+    );
+}
+
+#[test]
 fn a_development_server_uses_only_its_own_bucket_and_restores_a_lost_folder() {
     let folder = tempfile::tempdir().expect("temporary folder");
     let path = |name: &str| folder.path().join(name).display().to_string();

@@ -22,6 +22,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Option<Server>>,
     pub(crate) addresses: Vec<String>,
     pub(crate) store: Arc<FaultStore<MemoryStore>>,
+    backup: BackupMode,
     folder: TempDir,
 }
 
@@ -32,11 +33,19 @@ impl Cluster {
         cluster
     }
 
+    /// A single node that writes no backup, so that only frontends meet the faults of the store.
+    pub(crate) fn start_without_backup() -> Self {
+        let mut cluster = Self { backup: BackupMode::Off, ..Self::stopped(1) };
+        cluster.start_nodes();
+        cluster
+    }
+
     pub(crate) fn stopped(nodes: usize) -> Self {
         Self {
             nodes: (0..nodes).map(|_| None).collect(),
             addresses: (0..nodes).map(|_| free_address()).collect(),
             store: Arc::new(FaultStore::new(MemoryStore::new())),
+            backup: BackupMode::On,
             folder: tempfile::tempdir().unwrap(),
         }
     }
@@ -79,11 +88,7 @@ impl Cluster {
         let settings = Settings {
             node_listen: self.addresses[node].clone(),
             bootstrap: self.addresses.clone(),
-            backup: BackupSettings {
-                backup: BackupMode::On,
-                backup_interval_ms: 200,
-                ..BackupSettings::off()
-            },
+            backup: BackupSettings { backup: self.backup, backup_interval_ms: 200, ..BackupSettings::off() },
             ..Settings::local(self.disk(node), bucket.url)
         };
         let components = Components {

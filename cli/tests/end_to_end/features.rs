@@ -62,6 +62,22 @@ fn a_deleted_topic_comes_back_with_its_records() {
 }
 
 #[test]
+fn a_job_is_acknowledged_together_with_its_result_and_only_once() {
+    let (_cluster, frontend) = start();
+    frontend.carnax("topic create results --partitions 1");
+    frontend.carnax("queue create work --topic t");
+    frontend.append("t", "job");
+    let received = frontend
+        .post("/v1/queues/work/receive", &[], &json!({"wait_ms": 20_000, "lease_ms": 600_000}))
+        .json();
+
+    let finish = json!({"records": [{"topic": "results", "value": "done"}], "ack": [received["messages"][0]["receipt"]]});
+    assert_eq!(frontend.post("/v1/append", &[], &finish).status, 200);
+    assert_eq!(frontend.post("/v1/append", &[], &finish).json()["code"], "lease_lost");
+    assert_eq!(frontend.values("results"), ["done"]);
+}
+
+#[test]
 fn a_small_append_needs_no_upload_and_survives_the_loss_of_a_node() {
     let mut cluster = Cluster::start(3);
     let frontend = Frontend::start(&cluster);

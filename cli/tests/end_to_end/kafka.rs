@@ -1,4 +1,4 @@
-//! Transactions over the Kafka protocol. The mirror in `features.rs` is a Kafka consumer.
+//! Transactions and groups over the Kafka protocol. The mirror in `features.rs` is a Kafka consumer.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,6 +9,7 @@ use carnax_core::time::Timestamp;
 use carnax_kafka::{ApiKey, Reader, Writer};
 
 use crate::features::start;
+use crate::server::TIMEOUT;
 
 const ID: &str = "transfer";
 
@@ -33,28 +34,20 @@ impl Producer {
 
     /// Begins a transaction with one record.
     fn send(&mut self, value: &str) {
-        self.call_coordinator(ApiKey::AddPartitionsToTxn, |writer| {
-            writer.structs(&["t"], |writer, topic| {
-                writer.string(topic);
-                writer.array(&[0], |writer, partition| writer.i32(*partition));
-            });
+        let mut added = self.call_coordinator(ApiKey::AddPartitionsToTxn, |writer| {
+            write_partition(writer, |_| {});
         });
+        let _throttle = added.i32();
+        assert_eq!(partition_error(&mut added), 0);
 
         let batch = self.batch(value);
         let mut response = call(&mut self.connection, ApiKey::Produce, 7, |writer| {
             writer.string(ID);
             writer.i16(-1); // acks: all
             writer.i32(60_000); // timeout
-            writer.structs(&["t"], |writer, topic| {
-                writer.string(topic);
-                writer.structs(&[0], |writer, partition| {
-                    writer.i32(*partition);
-                    writer.bytes(&batch);
-                });
-            });
+            write_partition(writer, |writer| writer.bytes(&batch));
         });
-        let _up_to_the_error = (response.i32(), response.string(), response.i32(), response.i32());
-        assert_eq!(response.i16().unwrap(), 0);
+        assert_eq!(partition_error(&mut response), 0);
         self.sequence += 1;
     }
 
@@ -100,6 +93,7 @@ fn call(connection: &mut TcpStream, api: ApiKey, version: i16, write: impl FnOnc
     writer.i32(0); // correlation id
     writer.string("test");
     write(&mut writer);
+    connection.set_read_timeout(Some(TIMEOUT)).unwrap();
     connection.write_all(&writer.finish().concat()).unwrap();
 
     let mut length = [0; 4];
@@ -107,6 +101,71 @@ fn call(connection: &mut TcpStream, api: ApiKey, version: i16, write: impl FnOnc
     let mut frame = vec![0; u32::from_be_bytes(length) as usize];
     connection.read_exact(&mut frame).unwrap();
     Reader::new(Bytes::from(frame).slice(4..), version, false)
+}
+
+/// Writes the list of topics of a request, with the first partition of `t` and its fields.
+fn write_partition(writer: &mut Writer, write: impl Fn(&mut Writer)) {
+    writer.structs(&["t"], |writer, topic| {
+        writer.string(topic);
+        writer.structs(&[0], |writer, partition| {
+            writer.i32(*partition);
+            write(writer);
+        });
+    });
+}
+
+/// Reads the list of topics of a response, up to the error code of its first partition.
+fn partition_error(response: &mut Reader) -> i16 {
+    let (_topics, _name, _partitions, _index) =
+        (response.i32(), response.string(), response.i32(), response.i32());
+    response.i16().unwrap()
+}
+
+#[test]
+fn a_member_of_a_kafka_group_gets_its_assignment_and_commits_an_offset() {
+    let (_cluster, frontend) = start();
+    frontend.append("t", "read");
+    let connection = &mut TcpStream::connect(frontend.kafka).unwrap();
+
+    let mut joined = call(connection, ApiKey::JoinGroup, 0, |writer| {
+        writer.string("readers");
+        writer.i32(60_000); // session timeout
+        writer.string(""); // no member id yet
+        writer.string("consumer");
+        writer.structs(&["range"], |writer, protocol| {
+            writer.string(protocol);
+            // Version 0 of a subscription to `t`, without user data.
+            writer.bytes(&Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff"));
+        });
+    });
+    assert_eq!(joined.i16().unwrap(), 0);
+    let (generation, _protocol, leader) = (joined.i32().unwrap(), joined.string(), joined.string().unwrap());
+    let write_member = |writer: &mut Writer| {
+        writer.string("readers");
+        writer.i32(generation);
+        writer.string(&leader);
+    };
+
+    let assignment = Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\xff\xff\xff\xff");
+    let mut synced = call(connection, ApiKey::SyncGroup, 0, |writer| {
+        write_member(writer);
+        writer.structs(&[&leader], |writer, member| {
+            writer.string(member);
+            writer.bytes(&assignment);
+        });
+    });
+    assert_eq!((synced.i16().unwrap(), synced.bytes().unwrap()), (0, assignment));
+
+    let mut committed = call(connection, ApiKey::OffsetCommit, 2, |writer| {
+        write_member(writer);
+        writer.i64(-1); // default retention
+        write_partition(writer, |writer| {
+            writer.i64(1);
+            writer.string(""); // metadata
+        });
+    });
+    assert_eq!(partition_error(&mut committed), 0);
+    assert_eq!(frontend.get("/v1/groups/readers/offsets").json()["offsets"][0]["offset"], 1);
 }
 
 #[test]

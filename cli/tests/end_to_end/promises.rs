@@ -1,7 +1,5 @@
 //! The promises P1 to P10 of `docs/concepts.md`.
 
-use std::time::Duration;
-
 use carnax_object_store::{Fault, FaultRates, Verb};
 use serde_json::{Value, json};
 
@@ -14,12 +12,7 @@ const RECORDS: &str = "/v1/topics/t/records";
 /// A cluster with the topic `t`, and two of its frontends.
 fn start(nodes: usize) -> (Cluster, [Frontend; 2]) {
     let cluster = Cluster::start(nodes);
-    let frontends = [(); 2].map(|()| {
-        Frontend::start_with(&cluster, |settings| {
-            settings.calls.deadline = Duration::from_secs(3);
-            settings.append.upload_deadline = Duration::from_secs(3);
-        })
-    });
+    let frontends = [(); 2].map(|()| Frontend::start(&cluster));
     frontends[0].carnax("topic create t --partitions 1");
     (cluster, frontends)
 }
@@ -117,15 +110,12 @@ fn p6_without_a_majority_appends_and_reads_fail_until_it_returns() {
 
 #[test]
 fn p7_a_frontend_that_is_killed_between_upload_and_commit_affects_no_other_record() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::start_without_backup();
     let [killed, other] = [(); 2].map(|()| Frontend::start(&cluster));
     killed.carnax("topic create t --partitions 1");
     killed.append("t", "before");
 
-    // The backup writes objects too, so the script needs more than one fault.
-    cluster
-        .store
-        .script(Verb::PutIfAbsent, [Fault { delay_after: Duration::from_secs(5), ..Fault::default() }; 2]);
+    cluster.store.script(Verb::PutIfAbsent, [Fault { delay_after: TIMEOUT, ..Fault::default() }]);
     let address = killed.http;
     let client =
         std::thread::spawn(move || request(address, &format!("POST {RECORDS}"), &[], &record("uploaded")));
@@ -138,17 +128,24 @@ fn p7_a_frontend_that_is_killed_between_upload_and_commit_affects_no_other_recor
 }
 
 #[test]
-fn p8_merged_segments_are_deleted_while_their_records_stay_readable() {
+fn p8_merged_segments_are_deleted_only_after_the_grace_and_their_records_stay_readable() {
     let (cluster, frontends) = start(1);
-    frontends[0].carnax("cluster settings merge.slices=4 delete.grace.ms=1000");
+    frontends[0].carnax("cluster settings merge.slices=4");
     let values: Vec<_> = (0..8).map(|number| format!("value-{number}")).collect();
     for value in &values {
         frontends[0].append("t", value);
     }
 
+    let has_first = |folder: &str| cluster.objects_with("value-0").iter().any(|key| key.contains(folder));
+    wait_for("the merge", || has_first("/merged/"));
+    // Longer than a worker needs to delete a segment without the grace.
+    frontends[1].get("/v1/topics/t/partitions/0/records?offset=8&wait_ms=12000");
+    assert!(has_first("/segments/"));
+
+    frontends[0].carnax("cluster settings delete.grace.ms=1000");
     wait_for("the deletion of the first segment", || {
         assert_eq!(frontends[1].values("t"), values);
-        cluster.objects_with("value-0").iter().all(|key| !key.contains("/segments/"))
+        !has_first("/segments/")
     });
     // This frontend has nothing in its cache.
     assert_eq!(Frontend::start(&cluster).values("t"), values);
@@ -156,7 +153,7 @@ fn p8_merged_segments_are_deleted_while_their_records_stay_readable() {
 
 #[test]
 fn p9_an_append_beyond_the_memory_is_refused_with_a_time_to_retry() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::start_without_backup();
     let frontend = Frontend::start_with(&cluster, |settings| {
         settings.append.append_memory_bytes = 1_000_000;
         settings.http.body_bytes_max = 500_000;
@@ -179,7 +176,7 @@ fn p9_an_append_beyond_the_memory_is_refused_with_a_time_to_retry() {
 fn p10_an_idle_cluster_sends_no_requests_to_the_bucket_while_a_reader_waits() {
     let (cluster, [frontend, _]) = start(1);
     frontend.append("t", "last");
-    // Twenty intervals of the backup, and several of the workers.
+    // The three polls outlast the intervals of the backup and of idle workers. Rarer requests are left to the scenario `idle`.
     let requests_during_a_poll = || {
         let before = cluster.store.calls_total();
         assert_eq!(frontend.get("/v1/topics/t/partitions/0/records?offset=1&wait_ms=4000").status, 200);

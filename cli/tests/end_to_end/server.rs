@@ -40,7 +40,7 @@ pub(crate) fn free_address() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
         let number = NEXT.fetch_add(1, Ordering::Relaxed).wrapping_add(std::process::id().wrapping_mul(97));
-        let address = format!("127.0.0.1:{}", 27_000 + number % 5_000);
+        let address = format!("127.0.0.1:{}", 17_000 + number % 3_000);
         if TcpListener::bind(&address).is_ok() {
             return address;
         }

@@ -240,6 +240,7 @@ impl Grant {
     }
 
     /// Whether the grant names groups in a way that versions before feature level 12 refuse, and later ones accept.
+    // The name is released, and so cannot say what it tests.
     pub fn has_level_12(&self) -> bool {
         self.groups.as_ref().is_some_and(|names| !is_plain(names.text()) && is_group_text(names.text()))
     }

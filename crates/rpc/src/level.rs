@@ -41,7 +41,7 @@ pub const SCHEDULING: u32 = V0_4;
 pub const UNDELETE: u32 = V0_4;
 /// Erasure of keys, and its deadline.
 pub const ERASURE: u32 = V0_4;
-/// Rewrites of tables, and the formats that they need.
+/// Rewrites of tables, and the formats that version 0.3 cannot read, such as those of compacted tables.
 pub const TABLE_REWRITES: u32 = V0_4;
 
 /// The level of version 0.5.
@@ -64,6 +64,3 @@ pub const TABLE_CONDITION: u32 = V0_5;
 pub const TABLE_COLUMN_SIZES: u32 = V0_5;
 /// Tables remove the wrappers of values.
 pub const TABLE_UNWRAPPING: u32 = V0_5;
-
-/// The level of version 0.6.
-pub const V0_6: u32 = 15;

@@ -17,7 +17,7 @@ pub struct OnceKey {
 }
 
 impl OnceKey {
-    pub const LEVEL: u32 = 14;
+    pub const LEVEL: u32 = crate::level::V0_5;
     pub const BYTES_MAX: usize = 1_024;
     pub const KEEP_MILLIS: RangeInclusive<u64> = 1_000..=366 * DAY_MILLIS;
     pub const KEEP_MILLIS_DEFAULT: u64 = DAY_MILLIS;

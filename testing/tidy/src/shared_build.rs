@@ -27,7 +27,13 @@ fn heavy_a_second_variant_is_found() {
 #[ignore = "heavy"]
 fn heavy_the_demo_and_the_tests_share_their_libraries() {
     let demo = "--edges=no-dev --features=carnax-dev-features/tests";
-    for arguments in [demo, "--package=carnax-core", "--package=carnax-frontend"] {
+    for arguments in [
+        demo,
+        "--package=carnax-core",
+        "--package=carnax-frontend-tests",
+        "--package=carnax-acceptance",
+        "--package=carnax-simulation",
+    ] {
         let found = variants(arguments);
         assert!(
             found.is_empty(),

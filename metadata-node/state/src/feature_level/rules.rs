@@ -103,7 +103,8 @@ impl FeatureLevel {
     pub(crate) const MESSAGE_GROUPS: Self = Self::V0_5;
     /// New schema ids avoid those of mirrored records.
     pub(crate) const MIRROR_SCHEMA_IDS: Self = Self::V0_5;
-    /// A mirror can start at given offsets, skips deleted records while it catches up, and notices a replaced source.
+    /// A mirror can start at given offsets and take groups over, skips deleted records while it catches up, and treats a replaced
+    /// source as diverged in a promotion.
     pub(crate) const MIRROR_POSITIONS: Self = Self::V0_5;
     /// A queue keeps its progress in a topic that is deleted or removed from it.
     pub(crate) const QUEUES_KEEP_PROGRESS: Self = Self::V0_5;
@@ -119,10 +120,12 @@ impl FeatureLevel {
     pub(crate) const REWRITES_KEEP_APPEND_TIME: Self = Self::V0_5;
     /// More workers can merge at the same time.
     pub(crate) const WIDE_ROUNDS: Self = Self::V0_5;
-    /// An idempotency key can have a deadline.
+    /// An idempotency key can have a deadline, which the refusal at the limit of keys takes into account.
     pub(crate) const KEY_DEADLINES: Self = Self::V0_5;
     /// A queue remembers how each job has ended, and a cancelled job does not hold its record.
     pub(crate) const JOB_ENDINGS: Self = Self::V0_5;
+    /// A queue can be purged, by a reset to the ends of its topics.
+    pub(crate) const QUEUE_PURGE: Self = Self::V0_5;
     /// New messages, retries and scheduled jobs take turns.
     pub(crate) const QUEUE_TURNS: Self = Self::V0_5;
 

@@ -92,7 +92,7 @@ impl Queues {
         }
         queue.deaths = Arc::default();
         match &request.to {
-            QueueReset::All(QueueStart::Latest) if edit.at.level >= FeatureLevel::JOB_ENDINGS => {
+            QueueReset::All(QueueStart::Latest) if edit.at.level >= FeatureLevel::QUEUE_PURGE => {
                 queue.move_to_end(topics, now)?;
             }
             QueueReset::All(start) => {

@@ -132,6 +132,6 @@ pub(super) fn now(state: &State) -> Moment {
     Moment {
         index: state.applied,
         time: state.log_time,
-        level: state.feature_level().unwrap_or(FeatureLevel::SKIP_MISSING),
+        level: state.feature_level().unwrap_or(FeatureLevel::V0_3),
     }
 }
