@@ -82,12 +82,20 @@ fn a_small_append_needs_no_upload_and_survives_the_loss_of_a_node() {
     let mut cluster = Cluster::start(3);
     let frontend = Frontend::start(&cluster);
     frontend.carnax("topic create t --partitions 1 --config append.durability=quorum");
-    frontend.append("t", "small");
+    let is_uploaded = |value: &str| cluster.objects_with(value).iter().any(|key| key.contains("/segments/"));
+
+    // A new cluster has its records uploaded until it has three voters and a backup.
+    let mut values = Vec::new();
+    wait_for("an append without an upload", || {
+        let value = format!("small-{:04}", values.len());
+        frontend.append("t", &value);
+        values.push(value.clone());
+        !is_uploaded(&value)
+    });
 
     cluster.nodes[0] = None;
-    assert_eq!(frontend.values("t"), ["small"]);
-    wait_for("its backup", || !cluster.objects_with("small").is_empty());
-    assert!(cluster.objects_with("small").iter().all(|key| !key.contains("/segments/")));
+    assert_eq!(frontend.values("t"), values);
+    wait_for("the backup", || values.iter().all(|value| !cluster.objects_with(value).is_empty()));
 }
 
 #[test]

@@ -151,7 +151,7 @@ async fn appends_continue_when_the_connections_are_replaced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_append_without_a_metadata_node_fails_with_a_retryable_error() {
     let (metadata, function) = start_with_topic(&[]).await;
-    drop(metadata);
+    let _port = metadata.stop().await;
     let records = json!({ "records": [{ "value": "lost" }] }).to_string();
     let post = function_url("POST", "/v1/topics/t/records", "", Some(&records));
     let response = function.invoke_with_timeout(&post, Duration::from_secs(4)).await.unwrap();

@@ -10,6 +10,7 @@ use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::TcpNetwork;
 use carnax_sqs::SqsQueues;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -22,6 +23,21 @@ pub struct MetadataNode {
 }
 
 impl MetadataNode {
+    /// Stops the node. The result keeps its port closed, so that no server of another test answers there.
+    pub async fn stop(self) -> TcpSocket {
+        let address = self.address.parse().unwrap();
+        drop(self);
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        let bound = async {
+            while socket.bind(address).is_err() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), bound).await.unwrap();
+        socket
+    }
+
     /// The number of segment objects, up to 1,000.
     pub async fn segment_count(&self) -> usize {
         let url = self.object_store.parse().unwrap();
