@@ -210,9 +210,9 @@ def unreached_rust(tree: Tree) -> Iterator[str]:
 def uncompiled_rust(tree: Tree) -> Iterator[str]:
     """Finds files with tests that are neither a target of Cargo nor a declared module."""
     by_folder: dict[str, str] = {}
-    for path in tree.files:
-        if path.endswith((".rs", "Cargo.toml")):
-            by_folder[os.path.dirname(path)] = by_folder.get(os.path.dirname(path), "") + tree.files[path]
+    for name, text in tree.files.items():
+        if name.endswith((".rs", "Cargo.toml")):
+            by_folder[os.path.dirname(name)] = by_folder.get(os.path.dirname(name), "") + text
 
     for path in map(pathlib.PurePath, tree.rust):
         if path.stem in ("lib", "main") or not re.search(r"^ *#\[(tokio::)?test\b", tree.files[str(path)], re.MULTILINE):
