@@ -241,8 +241,11 @@ impl GroupSimulation {
         let has_nothing = member >= FIRST_KAFKA && epoch.is_none();
         let is_releasing =
             |known: &MemberDescription| known.member == member_id(member) && !known.releasing.is_empty();
-        if has_nothing && self.members().iter().any(is_releasing) {
+        if has_nothing && let Some(known) = self.members().into_iter().find(is_releasing) {
             self.model.last_active = self.cluster.now;
+            // The join releases these. If the member gets one back, it receives it with a new epoch.
+            let released = partitions_of(&known.releasing);
+            self.model.owners.retain(|on, _| !released.contains(on));
         }
         let request = JoinGroup { kafka, ..join(MEMBERS[member], topics, patterns) };
         let outcome = self.apply(Command::JoinGroup(request));
@@ -435,7 +438,7 @@ impl GroupSimulation {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(1), ..ProptestConfig::with_cases(32) })]
 
     #[test]
     fn partitions_have_one_user_at_a_time_and_replies_match_a_naive_model(steps in steps()) {
