@@ -159,6 +159,12 @@ else
   left_out "the chart and the manifests (helm, kubectl or kubernetes-validate is not installed)"
 fi
 
+if has helm promtool && python3 -c 'import yaml' 2>/dev/null; then
+  python3 test_monitoring.py
+else
+  left_out "the monitors and alerts of the chart (helm, promtool or PyYAML is not installed)"
+fi
+
 if has actionlint; then
   actionlint ../.github/workflows/*.yml
 else

@@ -1,5 +1,13 @@
 {{- $monitoring := .Values.monitoring }}
-{{- if $monitoring.serviceMonitor }}
+{{- /* The parts that this release runs, named as in their metrics. A promotion is a job without metrics. */}}
+{{- $parts := list }}
+{{- if eq .Values.standby.mode "follow" }}
+  {{- $parts = list "standby" }}
+{{- else if eq .Values.standby.mode "none" }}
+  {{- $parts = .Values.restore.enabled | ternary (list "frontend") (list "metadata" "frontend") }}
+{{- end }}
+{{- if and $monitoring.serviceMonitor (has "metadata" $parts) }}
+---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -19,6 +27,8 @@ spec:
         ca:
           secret: { name: metadata-tls, key: ca.crt }
       {{- end }}
+{{- end }}
+{{- if and $monitoring.serviceMonitor (has "frontend" $parts) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -41,7 +51,8 @@ spec:
         ca:
           secret: { name: carnax-tls, key: ca.crt }
       {{- end }}
-{{- if eq .Values.standby.mode "follow" }}
+{{- end }}
+{{- if and $monitoring.serviceMonitor (has "standby" $parts) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -55,8 +66,7 @@ spec:
   endpoints:
     - port: http
 {{- end }}
-{{- end }}
-{{- if $monitoring.alerts }}
+{{- if and $monitoring.alerts $parts }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -64,5 +74,19 @@ metadata:
   name: carnax
   labels: {{ toJson $monitoring.labels }}
 spec:
-  {{- .Files.Get "alerts.yaml" | nindent 2 }}
+  groups:
+    {{- /* Prometheus evaluates a rule on the series of all releases. Each release has its own namespace, so every selector gets that label. */}}
+    {{- $matcher := printf "namespace=%q" .Release.Namespace }}
+    {{- $ownMetric := printf `\b(carnax_(%s)_|up\b)` (join "|" $parts) }}
+    {{- range (.Files.Get "alerts.yaml" | fromYaml).groups }}
+    - name: {{ .name }}
+      rules:
+        {{- range .rules }}
+        {{- if regexMatch $ownMetric .expr }}
+        {{- $expression := regexReplaceAll `\b(carnax_\w+|up)\b` .expr (printf "${1}{%s}" $matcher) | replace "}{" ", " }}
+        {{- /* Aggregations drop the label. Without it, Alertmanager would merge the alerts of two releases. */}}
+        - {{ merge (dict "expr" $expression "labels" (dict "namespace" $.Release.Namespace)) . | toYaml | indent 10 | trim }}
+        {{- end }}
+        {{- end }}
+    {{- end }}
 {{- end }}
