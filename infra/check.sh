@@ -110,6 +110,7 @@ fi
 python3 lint_policies.py
 python3 ../.ci/portable_scripts.py
 python3 plans/test_architecture.py
+python3 package/test_units.py
 check_other_clouds
 check_cluster_name
 check_low_latency

@@ -201,7 +201,7 @@ def install(package, folder):
         hosts.writelines(f"{address} {name}\n" for name, address in HOSTS.items())
     shutil.copy(package, system / "carnax.deb")
     run("chroot", system, "dpkg", "--install", "/carnax.deb")
-    units = [f"/usr/lib/systemd/system/carnax-{server}.service" for server in ["metadata-node", "frontend"]]
+    units = [f"/usr/lib/systemd/system/carnax-{server}.service" for server in ["metadata-node", "frontend", "standby"]]
     run("chroot", system, "systemd-analyze", "verify", *units)
 
 
