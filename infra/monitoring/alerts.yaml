@@ -254,6 +254,14 @@ groups:
           summary: "The standby of {{ $labels.instance }} is stale"
           description: "A fail-over would lose {{ $value | humanizeDuration }}. `carnax-metadata-node standby status` names the cause."
 
+      - alert: CarnaxStandbyIncomplete
+        expr: carnax_standby_missing_objects > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The standby of {{ $labels.instance }} is incomplete"
+          description: "Objects that it needs are missing or damaged in both buckets: {{ $value }}. See `carnax-metadata-node standby status`."
+
       - alert: CarnaxStandbyFailing
         # A standby can be current while its deletions fail. They are tried once per delete.grace.ms.
         expr: increase(carnax_standby_failures_total[30m]) > 0

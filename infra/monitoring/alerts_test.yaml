@@ -183,3 +183,20 @@ tests:
               summary: The standby of west is stale
               description: A fail-over would lose 4m 0s. `carnax-metadata-node standby status` names the cause.
       - { alertname: CarnaxStandbyStale, eval_time: 5m }
+  - name: a standby is incomplete once objects are missing for five minutes, and until they are back
+    interval: 1m
+    input_series:
+      - series: carnax_standby_missing_objects{instance="west"}
+        values: 0 1x6 0
+      - series: carnax_standby_missing_objects{instance="south"}
+        values: 2x3 0x4
+    alert_rule_test:
+      - { alertname: CarnaxStandbyIncomplete, eval_time: 5m }
+      - alertname: CarnaxStandbyIncomplete
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: west }
+            exp_annotations:
+              summary: The standby of west is incomplete
+              description: "Objects that it needs are missing or damaged in both buckets: 1. See `carnax-metadata-node standby status`."
+      - { alertname: CarnaxStandbyIncomplete, eval_time: 8m }
