@@ -319,6 +319,11 @@ impl Frontend {
         })
     }
 
+    /// Starts to compare the bucket with the cluster. A frontend without a monitor would otherwise do so at its first upload.
+    pub fn check_bucket_early(&self) {
+        self.uploads.spawn(Arc::clone(&self.services.accept.context.bucket).compare_early());
+    }
+
     /// The HTTP API.
     pub fn router(&self) -> axum::Router {
         router(Arc::clone(&self.api))

@@ -34,8 +34,9 @@ use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::{RaftNode, ReadBacks, StateView};
+use carnax_metadata_state::answer::ObjectTopics;
 use carnax_metadata_state::{
-    Command, CommandRequest, FeatureLevel, Reply, State, check_fence, is_time_known,
+    Command, CommandRequest, FeatureLevel, Reply, State, check_fence, check_open, is_time_known,
 };
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
@@ -89,6 +90,8 @@ struct Inner {
     queue_workers: QueueWorkers,
     shared_quotas: SharedQuotas,
     findings: Mutex<Findings>,
+    /// The topics in the objects that erasures have waited for.
+    inspected_objects: Mutex<Arc<ObjectTopics>>,
     old_frontends: Mutex<OldFrontends>,
     /// Whether this node, as the leader, may still have to create the configured administrator token.
     admin_token_pending: AtomicBool,
@@ -143,6 +146,7 @@ impl Handle {
             queue_workers: QueueWorkers::default(),
             shared_quotas: SharedQuotas::default(),
             findings: Mutex::default(),
+            inspected_objects: Mutex::default(),
             old_frontends: Mutex::default(),
             admin_token_pending,
         }))
@@ -232,12 +236,30 @@ impl Handle {
         self.counted(answer(&view.state, &request))
     }
 
+    /// Answers a query that the status of a fenced cluster needs too, such as one about permissions.
+    pub(crate) async fn query_behind_fence<C: Call>(
+        &self,
+        request: C,
+        answer: Answer<C>,
+    ) -> Result<C::Reply, Problem> {
+        self.counted(answer(&self.latest_state().await?.state, &request))
+    }
+
     /// A state that includes everything that was acknowledged before this call.
+    ///
+    /// Behind a fence, there is none, because the promoted standby acknowledges writes too. It starts only after the fence was
+    /// committed, so each later read sees the fence.
     pub(crate) async fn linearizable(&self) -> Result<Arc<StateView>, Problem> {
+        let view = self.latest_state().await?;
+        self.counted(check_open(&view.state)).map(|()| view)
+    }
+
+    /// A state that includes everything that this cluster has acknowledged before the call, even if it is fenced.
+    pub(crate) async fn latest_state(&self) -> Result<Arc<StateView>, Problem> {
         self.linearizable_within(DEADLINE).await
     }
 
-    /// [`linearizable`](Self::linearizable) with a deadline of the caller's choice.
+    /// [`latest_state`](Self::latest_state) with a deadline of the caller's choice.
     pub(crate) async fn linearizable_within(&self, deadline: Duration) -> Result<Arc<StateView>, Problem> {
         let timer = self.metrics().read_index.start_timer();
         let view = self.raft().linearizable(deadline).await;

@@ -34,7 +34,7 @@ pub use config::{ADMIN_TOKEN_VARIABLE, AdminTokenError, LogLength, Settings};
 pub use restore::standby;
 pub use restore::{
     Copied, CopyOptions, CopyTarget, Named, Promoted, RestoreComponents, RestoreError, RestoreOptions,
-    RestoreSettings, Restored, SkippedOffsets, WithoutBackup, restore, restore_copy, restore_with,
+    RestoreSettings, Restored, SkippedOffsets, Successor, WithoutBackup, restore, restore_copy, restore_with,
 };
 pub use run::{Listening, RunError, run};
 pub use startup::bootstrap::BootstrapError;

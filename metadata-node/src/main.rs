@@ -1,5 +1,6 @@
 //! The `carnax-metadata-node` binary.
 
+mod confirmation;
 mod standby_command;
 
 use std::io::Write;
@@ -21,6 +22,8 @@ use carnax_sqs::SqsQueues;
 use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
+
+use crate::confirmation::Confirmation;
 
 /// Applying a log entry allocates many small values at once, which is slow with the allocator of glibc.
 #[global_allocator]
@@ -78,6 +81,9 @@ struct RestoreArguments {
 
     #[command(flatten)]
     copy: CopyOptions,
+
+    #[command(flatten)]
+    confirmation: Confirmation,
 
     /// Format of the report.
     #[arg(long, default_value = "text", value_name = "text|json")]
@@ -140,8 +146,7 @@ async fn main() -> anyhow::Result<()> {
         queues: Arc::new(SqsQueues::default()),
         disk: Disk::Directory(settings.dir.clone()),
     };
-    let shutdown = CancellationToken::new();
-    tokio::spawn(cancel_on_signal(shutdown.clone()));
+    let shutdown = cancelled_by_signal()?;
     let listening = |addresses: carnax_metadata_node::Listening| {
         tracing::info!(node = %addresses.node, http = %addresses.http, "listening");
     };
@@ -165,7 +170,22 @@ async fn restore(arguments: RestoreArguments) -> anyhow::Result<()> {
         };
     let (options, CopyOptions { into, until }) = (arguments.options, arguments.copy);
     let restored = if into.is_none() && until.is_none() {
-        Box::pin(carnax_metadata_node::restore_with(&settings, options, &components, network)).await
+        let restore = |options| {
+            Box::pin(carnax_metadata_node::restore_with(
+                &settings,
+                options,
+                &components,
+                Arc::clone(&network),
+            ))
+        };
+        if !options.dry_run && arguments.confirmation.is_needed() {
+            let report =
+                restore(RestoreOptions { dry_run: true, ..options }).await.context("restore failed")?;
+            arguments
+                .confirmation
+                .ask(&report, "stop the former cluster permanently, and restore this state?")?;
+        }
+        restore(options).await
     } else {
         let mut target = None;
         if !options.dry_run {
@@ -196,17 +216,20 @@ fn make_deliberate_bug() -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn cancel_on_signal(shutdown: CancellationToken) {
-    let (Ok(mut terminate), Ok(mut interrupt)) =
-        (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
-    else {
-        return;
-    };
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
-    shutdown.cancel();
+/// Returns a token that Ctrl-C or SIGTERM cancels, instead of ending the process.
+fn cancelled_by_signal() -> anyhow::Result<CancellationToken> {
+    let mut terminate = signal(SignalKind::terminate()).context("cannot handle signals")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot handle signals")?;
+    let token = CancellationToken::new();
+    let guard = token.clone().drop_guard();
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+        drop(guard);
+    });
+    Ok(token)
 }
 
 #[cfg(test)]
@@ -224,5 +247,16 @@ mod tests {
             commands.push(command.clone().name(&*name.leak()));
         }
         carnax_tidy::check_server_commands(commands);
+    }
+
+    #[test]
+    fn every_command_that_can_give_data_up_has_a_dry_run_and_asks() {
+        const KEEP_DATA: [&str; 3] = ["status", "cancel", "fence"];
+        let standby = standby_command::Command::command();
+        for command in standby.get_subcommands().chain([&RestoreArguments::command()]) {
+            let has = |option| command.get_arguments().any(|argument| argument.get_long() == Some(option));
+            let name = command.get_name();
+            assert_eq!(has("dry-run") && has("yes"), !KEEP_DATA.contains(&name), "{name}");
+        }
     }
 }

@@ -19,6 +19,7 @@
 mod copy;
 mod error;
 mod fence;
+mod gaps;
 mod guard;
 mod load;
 mod missing;
@@ -30,13 +31,12 @@ pub mod standby;
 mod survey;
 mod tail;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use carnax_core::cluster_document::{Former, IncarnationDocument};
+use carnax_core::cluster_document::Former;
 use carnax_core::id::{ClusterId, Incarnation, NodeId, TopicPartition};
 use carnax_metadata_state::restore::repair::repair;
-use carnax_metadata_state::restore::{self as state_restore, NewCluster, PartitionEnd};
+use carnax_metadata_state::restore::{self as state_restore, NewCluster};
 use carnax_metadata_state::{FeatureLevel, State, answer, invariant};
 use carnax_object_store::{ObjectStore, ObjectStoreError};
 use carnax_platform::clock::Clock;
@@ -45,13 +45,15 @@ use carnax_platform::network::{Network, TcpNetwork};
 
 pub use copy::{CopyTarget, restore_copy};
 pub use error::RestoreError;
-pub use report::{Copied, Named, Promoted, Restored, SkippedOffsets, WithoutBackup};
+pub use report::{Copied, Named, Promoted, Restored, SkippedOffsets, Successor, WithoutBackup};
 pub use settings::{CopyOptions, RestoreOptions, RestoreSettings};
 
+use self::gaps::{Gap, plan_gaps};
 use self::load::Loaded;
 use self::missing::Missing;
-use self::tail::Tail;
+use self::settings::UNSEEN_OFFSET_MARGIN;
 use crate::startup::bootstrap;
+use crate::startup::bucket_identity::{BucketIdentity, GivenUp, Origin, OriginKind};
 use crate::startup::identity::{Disk, Identity};
 use crate::tasks::backup::Vault;
 
@@ -94,40 +96,47 @@ pub async fn restore_with(
     if !options.dry_run && !disk.can_restore()? {
         return Err(RestoreError::NotEmpty);
     }
-    if !options.dry_run && fence::is_standby(&**object_store).await? {
+    let cluster = ClusterId::from_parts(clock.wall(), entropy.next_u128());
+    let (identity, replaced) = fence::next_incarnation(&**object_store, cluster).await?;
+    if !options.dry_run && identity.is_standby() {
         return Err(RestoreError::Standby);
     }
-    let cluster = ClusterId::from_parts(clock.wall(), entropy.next_u128());
-    let (fence, replaced) = fence::next_incarnation(&**object_store, cluster).await?;
-    let restore =
-        Restore { settings, options, components, fence, disk_id: entropy.next_u128(), is_fenced: false };
-    let (vault, loaded) = load_newest(object_store, &restore.fence, None).await?;
+    let restore = Restore::new(OriginKind::Restore, settings, options, components, identity);
+    let (vault, loaded) = load_newest(object_store, &restore.identity, None).await?;
     check_sound(&restore.begin(&loaded)?.state)?;
     if options.dry_run {
         return Ok(Box::pin(restore.plan(&vault, loaded, None)).await?.report);
     }
+    // `--force` is often typed out of habit, so it does not create a second cluster that accepts writes.
+    if let Some(successor) =
+        restore.successor(&vault, &loaded).await?.filter(|successor| !successor.is_given_up)
+    {
+        return Err(RestoreError::Fenced(successor.to_string()));
+    }
     if !options.force {
         let watch = settings.settle().saturating_sub(clock.wall().since(loaded.state.log_time()));
-        let former = restore.fence.former[0].cluster;
+        let former = restore.identity.former[0].cluster;
         guard::check_stopped(&network, former, &vault, &loaded.state, watch).await?;
     }
 
     if !disk.begin_restore()? {
         return Err(RestoreError::NotEmpty);
     }
-    fence::take_incarnation(&**object_store, &restore.fence, replaced).await?;
-    tracing::info!(incarnation = %restore.fence.incarnation, wait = ?settings.settle(), "former cluster fenced off");
+    fence::take_incarnation(&**object_store, &restore.identity, replaced).await?;
+    tracing::info!(incarnation = %restore.identity.incarnation, wait = ?settings.settle(), "former cluster fenced off");
     tokio::time::sleep(settings.settle()).await;
-    let (vault, loaded) = load_newest(object_store, &restore.fence, Some(loaded)).await?;
+    let (vault, loaded) = load_newest(object_store, &restore.identity, Some(loaded)).await?;
     let plan = Box::pin(restore.plan(&vault, loaded, None)).await?;
     Box::pin(restore.write(plan)).await
 }
 
 struct Restore<'a> {
+    kind: OriginKind,
     settings: &'a RestoreSettings,
     options: RestoreOptions,
     components: &'a RestoreComponents,
-    fence: IncarnationDocument,
+    /// The identity of the bucket while the restore runs.
+    identity: BucketIdentity,
     disk_id: u128,
     /// Whether the backup reaches the fence of its cluster, so that no tail is lost.
     is_fenced: bool,
@@ -149,18 +158,62 @@ struct Plan {
     tail_keys: Vec<String>,
     /// Whether later objects may hold the only copies of missing records, or a repaired backup may need them.
     needs_tail: bool,
+    origin: Origin,
     report: Restored,
 }
 
-impl Restore<'_> {
+impl<'a> Restore<'a> {
+    fn new(
+        kind: OriginKind,
+        settings: &'a RestoreSettings,
+        options: RestoreOptions,
+        components: &'a RestoreComponents,
+        identity: BucketIdentity,
+    ) -> Self {
+        Self {
+            kind,
+            settings,
+            options,
+            components,
+            identity,
+            disk_id: components.entropy.next_u128(),
+            is_fenced: false,
+        }
+    }
+
+    /// The backup of a standby is fenced for this very bucket.
+    async fn successor(&self, vault: &Vault, loaded: &Loaded) -> Result<Option<Successor>, RestoreError> {
+        if self.identity.is_standby() || self.kind == OriginKind::Promotion {
+            return Ok(None);
+        }
+        guard::successor(vault, &loaded.state, self.identity.former[0].incarnation).await
+    }
+
+    fn origin(&self, vault: &Vault, loaded: &Loaded, report: &Restored) -> Origin {
+        let RestoreOptions { skip_missing, drop_inconsistent, .. } = self.options;
+        Origin {
+            cluster: self.identity.cluster,
+            kind: self.kind,
+            parent: Former { cluster: vault.cluster, incarnation: vault.incarnation },
+            parent_bucket: self.identity.id,
+            last: loaded.last,
+            log_time: loaded.state.log_time(),
+            fence: self.is_fenced.then(|| loaded.state.fence()),
+            given_up: GivenUp {
+                missing_ranges: if skip_missing { report.missing_offsets.count } else { 0 },
+                dropped_parts: if drop_inconsistent { report.dropped.count } else { 0 },
+            },
+        }
+    }
+
     fn begin(&self, loaded: &Loaded) -> Result<Begun, RestoreError> {
         let mut state = loaded.state.clone();
         if self.options.skip_missing && state.feature_level() < Some(FeatureLevel::SKIP_MISSING) {
             return Err(RestoreError::CannotSkip);
         }
         let new = NewCluster {
-            cluster: self.fence.cluster,
-            incarnation: self.fence.incarnation,
+            cluster: self.identity.cluster,
+            incarnation: self.identity.incarnation,
             voters_wanted: self.settings.voters.unwrap_or_else(|| voters_before(&state)),
             address: self.settings.address().to_owned(),
             disk: self.disk_id,
@@ -184,10 +237,10 @@ impl Restore<'_> {
         later: Option<&State>,
     ) -> Result<Box<Plan>, RestoreError> {
         let RestoreComponents { clock, object_store, .. } = self.components;
-        let IncarnationDocument { cluster, incarnation, .. } = self.fence;
+        let BucketIdentity { cluster, incarnation, .. } = self.identity;
         let is_newer = |former: &&Former| former.incarnation >= vault.incarnation;
         let incarnations: Vec<_> =
-            self.fence.former.iter().filter(is_newer).map(|former| former.incarnation).collect();
+            self.identity.former.iter().filter(is_newer).map(|former| former.incarnation).collect();
         let without_backup = without_backup(vault, &incarnations).await?;
         loaded.unused += later_archive_objects(vault, &incarnations).await?;
         if loaded.unused > 0 {
@@ -206,11 +259,15 @@ impl Restore<'_> {
 
         let Begun { mut state, node, dropped } = self.begin(&loaded)?;
         let missing = Missing::find(&**object_store, &state, &tail).await?;
+        let successor = self.successor(vault, &loaded).await?;
         let (mut inline, mut aborted_records, mut gaps) = (0, 0, Vec::new());
         if !self.is_fenced {
             inline = state_restore::lost_inline_offsets(&loaded.state, loaded.unused);
             aborted_records = state_restore::open_records(&loaded.state);
-            gaps = plan_gaps(&mut state, &tail, later, self.settings.offset_margin, inline);
+            // Nothing in this bucket tells how many offsets a successor has assigned.
+            let margin =
+                self.settings.offset_margin.max(successor.as_ref().map_or(0, |_| UNSEEN_OFFSET_MARGIN));
+            gaps = plan_gaps(&mut state, &tail, later, margin, inline);
         }
         let offsets = gaps.iter().map(|gap| (gap.end.on, gap.offsets)).collect();
         let has_whole_log = loaded.unused == 0 && without_backup.is_empty();
@@ -250,7 +307,7 @@ impl Restore<'_> {
             without_backup,
             tail_objects_deleted: 0,
             skipped: gaps.into_iter().filter_map(Gap::skipped).collect(),
-            damaged: loaded.damaged,
+            damaged: std::mem::take(&mut loaded.damaged),
             dropped,
             refused_appends: loaded.refused_appends,
             missing_offsets: Named::of(&missing.records),
@@ -260,23 +317,23 @@ impl Restore<'_> {
             dry_run: self.options.dry_run,
             copy: None,
             promotion: None,
+            successor,
         };
-        Ok(Box::new(Plan { state, gaps: offsets, missing, tail_keys: tail.keys, needs_tail, report }))
+        let origin = self.origin(vault, &loaded, &report);
+        Ok(Box::new(Plan { state, gaps: offsets, missing, tail_keys: tail.keys, needs_tail, origin, report }))
     }
 
     async fn write(&self, plan: Box<Plan>) -> Result<Restored, RestoreError> {
-        let Plan { mut state, gaps, mut missing, tail_keys, needs_tail, mut report } = *plan;
+        let Plan { mut state, gaps, mut missing, tail_keys, needs_tail, origin, mut report } = *plan;
         let RestoreComponents { entropy, object_store, .. } = self.components;
-        let IncarnationDocument { cluster, incarnation, .. } = self.fence;
+        let incarnation = self.identity.incarnation;
         if self.options.skip_missing {
             missing.skip(&**object_store, &**entropy, &mut state, incarnation).await?;
         }
         missing.publish(&**object_store, incarnation).await?;
         skip::skip(object_store, &**entropy, &mut state, incarnation, gaps).await?;
         check_sound(&state)?;
-        fence::check_incarnation(&**object_store, &self.fence).await?;
-        let identity = Identity { cluster, incarnation, node: report.node, bootstrap: None };
-        write_node(self.components, self.disk_id, &identity, &report.address, state).await?;
+        self.write_node(report.node, origin, state).await?;
         let may_discard = self.options.skip_missing || !needs_tail;
         if self.settings.discard_tail && may_discard {
             // The restore is complete and cannot be repeated, so an error must not replace its report.
@@ -291,28 +348,28 @@ impl Restore<'_> {
         }
         Ok(report)
     }
+
+    /// Writes the disk of the first node, then lets other servers use the bucket.
+    async fn write_node(&self, node: NodeId, origin: Origin, state: State) -> Result<(), RestoreError> {
+        let RestoreComponents { clock, object_store, disk, .. } = self.components;
+        let (BucketIdentity { cluster, incarnation, .. }, address) =
+            (&self.identity, self.settings.address());
+        let version = fence::check_incarnation(&**object_store, &self.identity).await?;
+        Box::pin(carnax_metadata_raft::seed(disk.raft(), node, address, state)).await?;
+        disk.finish_restore(
+            self.disk_id,
+            &Identity { cluster: *cluster, incarnation: *incarnation, node, bootstrap: None },
+        )?;
+        fence::complete_identity(&**object_store, &self.identity, origin, version).await?;
+        let document = bootstrap::restored_document(*cluster, *incarnation, address, clock.wall());
+        fence::replace_bootstrap(&**object_store, &document).await?;
+        Ok(disk.end_restore()?)
+    }
 }
 
 fn check_sound(state: &State) -> Result<(), RestoreError> {
     let violations = invariant::check(state);
     if violations.is_empty() { Ok(()) } else { Err(RestoreError::Unsound(violations)) }
-}
-
-/// Writes the disk of the first node, then lets other nodes find the new cluster.
-async fn write_node(
-    components: &RestoreComponents,
-    disk_id: u128,
-    identity: &Identity,
-    address: &str,
-    state: State,
-) -> Result<(), RestoreError> {
-    let RestoreComponents { clock, object_store, disk, .. } = components;
-    Box::pin(carnax_metadata_raft::seed(disk.raft(), identity.node, address, state)).await?;
-    disk.finish_restore(disk_id, identity)?;
-    let document =
-        bootstrap::restored_document(identity.cluster, identity.incarnation, address, clock.wall());
-    fence::replace_bootstrap(&**object_store, &document).await?;
-    Ok(disk.end_restore()?)
 }
 
 /// The number of voters that the former cluster had or was to have.
@@ -326,10 +383,10 @@ fn voters_before(state: &State) -> u32 {
 /// An `earlier` result is used again if its backup is unchanged.
 async fn load_newest(
     store: &Arc<dyn ObjectStore>,
-    fence: &IncarnationDocument,
+    identity: &BucketIdentity,
     mut earlier: Option<Box<Loaded>>,
 ) -> Result<(Vault, Box<Loaded>), RestoreError> {
-    for former in &fence.former {
+    for former in &identity.former {
         let incarnation = former.incarnation;
         let vault = Vault { store: Arc::clone(store), cluster: former.cluster, incarnation };
         if let Some(earlier) = earlier.take()
@@ -369,62 +426,6 @@ async fn without_backup(
         all.extend(since.map(|since| WithoutBackup { incarnation, since }));
     }
     Ok(all)
-}
-
-/// The offsets to skip at the end of a partition.
-struct Gap {
-    end: PartitionEnd,
-    /// Records of the partition in objects after the end of the archive.
-    tail_records: u64,
-    offsets: u64,
-}
-
-impl Gap {
-    fn skipped(self) -> Option<SkippedOffsets> {
-        let from = self.end.high_watermark;
-        let to = from.checked_add(self.offsets).unwrap_or(from);
-        (to > from).then_some(SkippedOffsets {
-            topic: self.end.topic,
-            topic_id: self.end.on.topic,
-            partition: self.end.on.partition.0,
-            from,
-            to,
-            tail_records: self.tail_records,
-        })
-    }
-}
-
-/// Skips the records of the tail in each partition, plus the same number again or the margin if that is larger: a
-/// former frontend may have written more objects after the survey, and a former leader may have committed them. The
-/// cluster of an earlier restore may have run, so the offsets that it skipped are skipped again. `inline` more offsets may
-/// have been assigned without an object.
-fn plan_gaps(state: &mut State, tail: &Tail, later: Option<&State>, margin: u32, inline: u64) -> Vec<Gap> {
-    // The lost tail may have added partitions. They are created here, so that they get a gap too. If an
-    // operator added them later, they would assign their offsets again from 0.
-    let mut last_partitions: BTreeMap<_, TopicPartition> = BTreeMap::new();
-    let in_tail: BTreeSet<TopicPartition> = tail.records.keys().chain(tail.skipped.keys()).copied().collect();
-    last_partitions.extend(in_tail.into_iter().map(|on| (on.topic, on)));
-    for on in last_partitions.into_values() {
-        state_restore::grow_topic(state, on);
-    }
-
-    let later = later.into_iter().flat_map(state_restore::partition_ends);
-    let later_ends: BTreeMap<_, _> = later.map(|end| (end.on, end.high_watermark)).collect();
-
-    // A segment is uploaded before its commit, so the records in unknown objects bound the offsets that
-    // uploaded segments got in the tail. Objects that were never committed only make the gap larger, which is
-    // harmless. A gap that is too small would give an offset to a second record, which a consumer of the
-    // first would skip.
-    let gap = |end: PartitionEnd| {
-        let archived = later_ends.get(&end.on).map_or(0, |later| later.since(end.high_watermark));
-        let tail_records = tail.records.get(&end.on).copied().unwrap_or(0).max(archived);
-        let skipped_before = tail.skipped.get(&end.on).copied().unwrap_or(0);
-        let unseen = tail_records.max(margin.into());
-        let offsets = [tail_records, unseen, skipped_before, inline].into_iter().fold(0, u64::saturating_add);
-        let offsets = if state_restore::follows_source(state, end.on) { 0 } else { offsets };
-        Gap { end, tail_records, offsets }
-    };
-    state_restore::partition_ends(state).map(gap).collect()
 }
 
 async fn delete(store: &dyn ObjectStore, keys: &[String]) -> Result<u64, ObjectStoreError> {

@@ -31,7 +31,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         .query::<rpc::DescribeTopic>(answer::describe_topic)
         .query::<rpc::ListTopics>(answer::list_topics)
         .query::<rpc::ListDeletedTopics>(answer::list_deleted_topics)
-        .query::<rpc::DescribeAudit>(|state, _| Ok(answer::audit_state(state)))
+        .query_behind_fence::<rpc::DescribeAudit>(|state, _| Ok(answer::audit_state(state)))
         .query::<rpc::DescribeProducer>(answer::describe_producer)
         .query::<rpc::DescribeFencingToken>(answer::describe_fencing_token)
         .query::<rpc::ListWakeups>(answer::list_wakeups)
@@ -43,8 +43,8 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         .query::<rpc::ListDead>(answer::list_dead)
         .query::<rpc::ListTokens>(answer::list_tokens)
         .query::<rpc::acl::ListAcls>(|state, request| Ok(answer::list_acls(state, request)))
-        .query::<rpc::acl::FindRights>(|state, request| Ok(answer::find_rights(state, request)))
-        .query::<rpc::acl::ListDisabled>(|state, _| Ok(answer::list_disabled(state)))
+        .query_behind_fence::<rpc::acl::FindRights>(|state, request| Ok(answer::find_rights(state, request)))
+        .query_behind_fence::<rpc::acl::ListDisabled>(|state, _| Ok(answer::list_disabled(state)))
         .query::<rpc::user::ListUsers>(|state, request| Ok(answer::list_users(state, request)))
         .query::<rpc::mirror::ListAwaitedGroups>(|state, request| {
             Ok(answer::list_awaited_groups(state, request))
@@ -57,7 +57,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         .query::<rpc::FindSchemas>(|state, request| Ok(answer::find_schemas(state, request)))
         .query::<rpc::ListSchemaVersions>(|state, request| Ok(answer::list_schema_versions(state, request)))
         .query::<rpc::FindScramKeys>(|state, request| Ok(answer::find_scram_keys(state, request)))
-        .query::<rpc::DescribeSettings>(|state, _| Ok(answer::describe_settings(state)));
+        .query_behind_fence::<rpc::DescribeSettings>(|state, _| Ok(answer::describe_settings(state)));
     let router = unary! {
         calls.router, handle;
         rpc::CommitSegments => commit_segments,
@@ -156,6 +156,15 @@ impl Calls<'_> {
         let router = self.router.unary(move |request: C| {
             let handle = handle.clone();
             async move { handle.query(request, answer).await }
+        });
+        Self { router, handle: self.handle }
+    }
+
+    fn query_behind_fence<C: Call>(self, answer: Answer<C>) -> Self {
+        let handle = self.handle.clone();
+        let router = self.router.unary(move |request: C| {
+            let handle = handle.clone();
+            async move { handle.query_behind_fence(request, answer).await }
         });
         Self { router, handle: self.handle }
     }

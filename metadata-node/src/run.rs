@@ -339,7 +339,7 @@ async fn serve(node: Node, listener: Box<dyn Listener>, shutdown: CancellationTo
     ));
     tasks.spawn(concerns::run(handle.clone(), Arc::clone(&node.network), stop.clone()));
     tasks.spawn(usage_reporter::run(handle.clone(), node.network, stop.clone()));
-    tasks.spawn(erasures::run(handle.clone(), stop.clone()));
+    tasks.spawn(erasures::run(handle.clone(), Arc::clone(&node.store), stop.clone()));
     tasks.spawn(retention::run(handle.clone(), stop.clone()));
     tasks.spawn(transactions::run(handle.clone(), stop.clone()));
     tasks.spawn(page_in::run(handle.clone(), node.store, stop.clone()));

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use carnax_metadata_node::Disk;
-use carnax_metadata_node::standby::{self, Bucket, FollowSettings, Phase, PromoteSettings, Standby};
+use carnax_metadata_node::standby::{
+    self, Bucket, FollowSettings, Phase, PromoteSettings, Standby, StandbyError,
+};
+use carnax_metadata_node::{Disk, Restored};
 use carnax_object_store::{ObjectStoreSettings, ObjectStoreUrl};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
@@ -15,12 +17,14 @@ use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::quantity;
 use carnax_platform::telemetry::LogSettings;
 use clap::{Args, Parser};
-use tokio_util::sync::CancellationToken;
 
-use crate::{LOG_FILTER, Output, cancel_on_signal};
+use crate::confirmation::Confirmation;
+use crate::{LOG_FILTER, Output, cancelled_by_signal};
 
 /// Variables with this prefix replace the usual ones for the primary's bucket.
 const PRIMARY_PREFIX: &str = "CARNAX_PRIMARY_";
+/// How long an interrupted promotion tries to cancel itself.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 const EXAMPLE: &str = "Example:
   carnax-metadata-node standby follow --primary s3://east/prod --object-store s3://west/prod
 
@@ -46,12 +50,17 @@ pub(crate) enum Command {
             value_name = "HOST:PORT"
         )]
         http_listen: String,
+        /// Count the objects that following this primary would delete, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Show how current the standby is.
     Status {
         #[command(flatten)]
         own: OwnBucket,
-        /// Exit with 1 if the standby is older than this, or has no complete state.
+        /// Exit with 1 if the standby is older than this, has no complete state, or lacks objects.
         #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = quantity::duration)]
         age_max: Duration,
         /// Format of the status.
@@ -67,6 +76,11 @@ pub(crate) enum Command {
         dir: PathBuf,
         #[command(flatten)]
         settings: PromoteSettings,
+        /// Print the report for the current state of the standby, without changing anything; exit code 1 if it is incomplete.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
         /// Format of the report.
         #[arg(long, default_value = "text", value_name = "text|json")]
         output: Output,
@@ -79,7 +93,7 @@ pub(crate) enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Make the former primary refuse writes, after a forced promotion.
+    /// Make the former primary refuse reads and writes, after a forced promotion.
     Fence {
         #[command(flatten)]
         buckets: Buckets,
@@ -116,16 +130,24 @@ pub(crate) struct Buckets {
 
 pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Follow { buckets, settings, http_listen } => {
+        Command::Follow { buckets, settings, http_listen, dry_run, confirmation } => {
             let (standby, primary) = (buckets.own.open().await?, buckets.open_primary().await?);
+            if dry_run || settings.discard_tail && confirmation.is_needed() {
+                let preview = standby::preview_following(&standby, &primary)
+                    .await
+                    .context("cannot follow the primary")?;
+                if dry_run {
+                    return Output::Text.print(&preview);
+                } else if preview.lost_tail.is_some() {
+                    confirmation.ask(&preview, "delete the lost tail for good?")?;
+                }
+            }
             let listener = TcpNetwork
                 .listen(&http_listen)
                 .await
                 .with_context(|| format!("cannot listen on {http_listen}"))?;
             tracing::info!(http = %listener.local_address()?, "listening");
-            let shutdown = CancellationToken::new();
-            tokio::spawn(cancel_on_signal(shutdown.clone()));
-            Box::pin(standby::follow(&settings, &standby, &primary, listener, shutdown))
+            Box::pin(standby::follow(&settings, &standby, &primary, listener, cancelled_by_signal()?))
                 .await
                 .context("cannot follow the primary")
         }
@@ -133,6 +155,7 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
             let status = standby::status(&own.open().await?).await?;
             output.print(&status)?;
             anyhow::ensure!(status.complete, "the standby has no complete state");
+            anyhow::ensure!(status.missing_objects.count == 0, "the standby lacks objects");
             let is_current = status.age_seconds <= age_max.as_secs();
             anyhow::ensure!(
                 is_current || status.phase != Phase::Promoted,
@@ -141,15 +164,21 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
             anyhow::ensure!(is_current, "the standby is older than {age_max:?} (--age-max)");
             Ok(())
         }
-        Command::Promote { buckets, dir, settings, output } => {
+        Command::Promote { buckets, dir, settings, dry_run, confirmation, output } => {
             let standby = buckets.own.open().await?;
-            let primary = if settings.force || buckets.primary.is_none() {
-                None
-            } else {
-                Some(buckets.open_primary().await?)
-            };
-            let promoting = standby::promote(&settings, &standby, primary.as_ref(), Disk::Directory(dir));
-            output.print(&Box::pin(promoting).await.context("promotion failed")?)
+            let PromoteSettings { force, skip_missing, drop_inconsistent, .. } = settings;
+            if dry_run || (force || skip_missing || drop_inconsistent) && confirmation.is_needed() {
+                let previewing =
+                    standby::preview_promotion(&settings, &standby, Disk::Directory(dir.clone()));
+                let report = Box::pin(previewing).await.context("promotion failed")?;
+                if dry_run {
+                    output.print(&report)?;
+                    anyhow::ensure!(report.complete, "the standby is incomplete");
+                    return Ok(());
+                }
+                confirmation.ask(&report, "promote the standby with this loss?")?;
+            }
+            output.print(&Box::pin(promote(&buckets, &standby, &settings, dir)).await?)
         }
         Command::Cancel { buckets, force } => {
             let was_fenced =
@@ -162,10 +191,57 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
             standby::fence(&buckets.own.open().await?, &buckets.open_primary().await?).await?;
             Ok(writeln!(
                 std::io::stdout(),
-                "fence requested: the former primary refuses writes from its next heartbeat on"
+                "fence requested: the former primary refuses reads and writes from its next heartbeat on"
             )?)
         }
     }
+}
+
+/// Promotes the standby. Ctrl-C cancels the promotion if that is still possible, because its request would fence the primary later.
+async fn promote(
+    buckets: &Buckets,
+    standby: &Standby,
+    settings: &PromoteSettings,
+    dir: PathBuf,
+) -> anyhow::Result<Restored> {
+    let primary = match buckets.open_primary().await {
+        Ok(primary) => Some(primary),
+        Err(_) if buckets.primary.is_none() => None,
+        Err(error) if settings.force => {
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "failed to open --primary, promoting without its last changes"
+            );
+            None
+        }
+        Err(error) => return Err(error),
+    };
+    let promoting = Box::pin(standby::promote(settings, standby, primary.as_ref(), Disk::Directory(dir)));
+    if let Some(promoted) = cancelled_by_signal()?.run_until_cancelled(promoting).await {
+        return promoted.context("promotion failed");
+    }
+
+    let unfinished = "run the promotion again, or `standby cancel`";
+    let Some(primary) = primary.filter(|_| !settings.force) else {
+        anyhow::bail!("promotion interrupted: {unfinished}")
+    };
+    tracing::info!("interrupted, cancelling the promotion");
+    let outcome =
+        match tokio::time::timeout(CANCEL_TIMEOUT, Box::pin(standby::cancel(standby, &primary, false))).await
+        {
+            Ok(Ok(false)) => "it was cancelled before the fence, so nothing has changed".to_owned(),
+            Ok(Ok(true)) => {
+                "it was cancelled, so the primary accepts writes from its next heartbeat on".to_owned()
+            }
+            Ok(Err(StandbyError::TooLate)) => {
+                "the primary is fenced, and it is too late to cancel: run the promotion again".to_owned()
+            }
+            Ok(Err(error)) => {
+                format!("the primary may be fenced, because the cancellation failed ({error}): {unfinished}")
+            }
+            Err(_) => format!("the primary may be fenced, because the cancellation timed out: {unfinished}"),
+        };
+    anyhow::bail!("promotion interrupted: {outcome}")
 }
 
 impl OwnBucket {

@@ -1,6 +1,7 @@
 //! What a node needs before it serves: its environment, its identity and its cluster.
 
 pub(crate) mod bootstrap;
+pub(crate) mod bucket_identity;
 pub(crate) mod components;
 pub(crate) mod identity;
 pub(crate) mod join;

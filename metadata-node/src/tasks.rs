@@ -11,6 +11,7 @@ pub(crate) mod erasures;
 pub(crate) mod expire_leases;
 pub(crate) mod expire_members;
 pub(crate) mod flush;
+pub(crate) mod footer;
 pub(crate) mod incarnation_check;
 pub(crate) mod page_in;
 pub(crate) mod queue_losses;

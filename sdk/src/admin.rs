@@ -3,6 +3,7 @@
 pub mod acl;
 pub(crate) mod cluster;
 pub(crate) mod deleted_topic;
+pub(crate) mod dry_run;
 pub(crate) mod erasure;
 pub(crate) mod group;
 pub(crate) mod jobs;
@@ -48,7 +49,9 @@ pub use carnax_core::name::TransactionalId;
 pub use carnax_core::quota::Quotas;
 pub use carnax_core::usage::{Prices, StoreRequests, Traffic};
 
+pub use cluster::{ClusterDetails, StandbyAge};
 pub use deleted_topic::DeletedTopic;
+pub use dry_run::{Destruction, DryRun};
 pub use erasure::{EraseKeys, ErasedKey, Erasure, ErasureState};
 pub use jobs::{JobChange, JobDetails, JobState, QueuePosition};
 pub use login::{Identity, Login, SignIn, TokenExplanation};

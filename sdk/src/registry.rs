@@ -177,7 +177,7 @@ fn subject_path(subject: &str) -> String {
     format!("/subjects/{}", percent_encoded(subject))
 }
 
-fn deletion_path(subject: &str, version: Option<u32>) -> String {
+pub(crate) fn deletion_path(subject: &str, version: Option<u32>) -> String {
     subject_path(subject) + &version.map(|version| format!("/versions/{version}")).unwrap_or_default()
 }
 

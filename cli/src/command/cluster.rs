@@ -7,10 +7,12 @@ mod verify;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use carnax::{AlterSettingsRequest, ClusterResponse, ConfigValue, NodeId};
+use carnax::admin::{ClusterDetails, Destruction};
+use carnax::{AlterSettingsRequest, ConfigValue, NodeId};
 use clap::Subcommand;
 use serde_json::json;
 
+use crate::confirm::Confirmation;
 use crate::options::GlobalOptions;
 use crate::output::Output;
 use crate::parse;
@@ -79,6 +81,8 @@ pub(crate) enum Cluster {
         /// Reset a setting to its default; repeatable
         #[arg(long, value_name = "NAME")]
         reset: Vec<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -86,12 +90,12 @@ impl Cluster {
     pub(crate) async fn run(self, global: &GlobalOptions, out: &mut Output) -> anyhow::Result<()> {
         let admin = global.client()?.admin();
         match self {
-            Self::Status { checksums: false } => {
-                out.document(&status(global).await?, description::cluster)?
-            }
+            Self::Status { checksums: false } => out.document(&status(global).await?, |details| {
+                description::cluster(&details.cluster, details.standby.as_ref())
+            })?,
             Self::Status { checksums: true } => {
                 let cluster = admin.compare_states().await?;
-                out.document(&cluster, description::cluster)?;
+                out.document(&cluster, |cluster| description::cluster(cluster, None))?;
                 out.flush()?;
                 let differ = cluster.states.as_ref().is_some_and(|states| states.differ);
                 ensure!(!differ, "the states of the metadata nodes differ");
@@ -122,13 +126,19 @@ impl Cluster {
             Self::Maintenance => out.document(&admin.maintenance().await?, description::maintenance)?,
             Self::Usage(usage) => usage.run(&admin, out).await?,
             Self::Verify(verify) => Box::pin(verify.run(global, out)).await?,
-            Self::Settings { set, reset } if set.is_empty() && reset.is_empty() => {
+            Self::Settings { set, reset, .. } if set.is_empty() && reset.is_empty() => {
                 out.document(&admin.settings().await?, description::settings)?;
             }
-            Self::Settings { set, reset } => {
+            Self::Settings { set, reset, confirmation } => {
                 let set = set.into_iter().map(|(name, value)| (name, Some(ConfigValue(value))));
                 let reset = reset.into_iter().map(|name| (name, None));
                 let change = AlterSettingsRequest { settings: set.chain(reset).collect() };
+                if !confirmation
+                    .allows(&admin, Destruction::AlterSettings(&change), "change the settings", out)
+                    .await?
+                {
+                    return Ok(());
+                }
                 out.document(&admin.alter_settings(&change).await?, description::settings)?;
             }
         }
@@ -138,8 +148,8 @@ impl Cluster {
 
 /// Describes the cluster. Without a quorum, frontends cannot verify an access token that was not in use, but they report
 /// the cause and the state of each node without one.
-async fn status(global: &GlobalOptions) -> anyhow::Result<ClusterResponse> {
-    let error = match global.with_timeout_max(STATUS_TIMEOUT_MAX).client()?.admin().cluster().await {
+async fn status(global: &GlobalOptions) -> anyhow::Result<ClusterDetails> {
+    let error = match global.with_timeout_max(STATUS_TIMEOUT_MAX).client()?.admin().cluster_details().await {
         Err(error) if error.retryable() => error,
         result => return Ok(result?),
     };

@@ -3,6 +3,7 @@
 mod reset;
 
 use anyhow::Context;
+use carnax::admin::Destruction;
 use carnax::{
     AssignedTopic, CommitOffsetsRequest, GroupDetailsResponse, GroupOffsetResponse, GroupOffsetsResponse,
     GroupPhase, Offset, OffsetEntry, PartitionIndex, TopicName,
@@ -104,9 +105,16 @@ impl Group {
                 })?;
             }
             Self::Delete { group, confirmation } => {
-                if confirmation.is_needed() {
-                    let offsets = admin.group_details(&group).await?.description.offsets;
-                    confirmation.ask(&format!("delete group {group} with {offsets} offsets for good?"))?;
+                if !confirmation
+                    .allows(
+                        &admin,
+                        Destruction::DeleteGroup(&group),
+                        &format!("delete group {group} for good"),
+                        out,
+                    )
+                    .await?
+                {
+                    return Ok(());
                 }
                 let deleted = admin.delete_group(&group).await?;
                 let document = json!({ "group": group, "offsets": deleted.offsets });

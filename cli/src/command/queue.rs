@@ -8,8 +8,8 @@ mod single;
 
 use std::time::Duration;
 
-use carnax::admin::{MessageCounts, QueuePosition};
-use carnax::{Admin, QueueDetails, QueueResponse, QueueTotals};
+use carnax::admin::{Destruction, MessageCounts, QueuePosition};
+use carnax::{QueueDetails, QueueResponse, QueueTotals};
 use clap::Subcommand;
 use serde_json::json;
 
@@ -126,20 +126,35 @@ impl Queue {
             }
             Self::Describe { queue } => out.document(&admin.queue_details(&queue).await?, description)?,
             Self::Delete { queue, confirmation } => {
-                confirm(confirmation, &admin, "delete", &queue).await?;
+                if !confirmation
+                    .allows(&admin, Destruction::DeleteQueue(&queue), &format!("delete queue {queue}"), out)
+                    .await?
+                {
+                    return Ok(());
+                }
                 admin.delete_queue(&queue).await?;
                 out.document(&json!({ "name": queue }), |_| format!("deleted {queue}\n"))?;
             }
             Self::Purge { queue, confirmation } => {
-                confirm(confirmation, &admin, "purge", &queue).await?;
+                if !confirmation
+                    .allows(&admin, Destruction::PurgeQueue(&queue), &format!("purge queue {queue}"), out)
+                    .await?
+                {
+                    return Ok(());
+                }
                 out.document(&admin.purge_queue(&queue).await?, summary)?;
             }
             Self::Reset { queue, to, confirmation } => {
-                confirm(confirmation, &admin, "reset", &queue).await?;
                 let to = match to {
                     settings::Start::Earliest => QueuePosition::Earliest,
                     settings::Start::Latest => QueuePosition::Latest,
                 };
+                if !confirmation
+                    .allows(&admin, Destruction::ResetQueue(&queue, to), &format!("reset queue {queue}"), out)
+                    .await?
+                {
+                    return Ok(());
+                }
                 out.document(&admin.reset_queue(&queue, to).await?, summary)?;
             }
             Self::Pause { queue } => out.document(&admin.pause_queue(&queue).await?, summary)?,
@@ -155,16 +170,6 @@ impl Queue {
         }
         Ok(())
     }
-}
-
-async fn confirm(confirmation: Confirmation, admin: &Admin, action: &str, queue: &str) -> anyhow::Result<()> {
-    if !confirmation.is_needed() {
-        return Ok(());
-    }
-    let MessageCounts { waiting, scheduled, leased, dead, .. } =
-        admin.queue_details(queue).await?.message_counts();
-    let messages = waiting + scheduled + leased + dead;
-    confirmation.ask(&format!("{action} queue {queue} with {messages} unfinished messages?"))
 }
 
 /// `None` if it is not known whether the queue has workers.

@@ -4,7 +4,8 @@ mod file;
 mod import;
 
 use anyhow::ensure;
-use carnax::{Deleted, Registry, RequestError, SchemaSource, SchemaType};
+use carnax::admin::Destruction;
+use carnax::{Admin, Deleted, Registry, RequestError, SchemaSource, SchemaType};
 use clap::{Args, Subcommand};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
@@ -116,7 +117,7 @@ impl Schema {
                     format!("compatible with {subject}{note}\n")
                 })?;
             }
-            Self::Delete(delete) => delete.run(&registry, out).await?,
+            Self::Delete(delete) => delete.run(&global.client()?.admin(), &registry, out).await?,
             Self::Import(import) => import.run(global, &registry, out).await?,
         }
         Ok(())
@@ -124,12 +125,13 @@ impl Schema {
 }
 
 impl Delete {
-    async fn run(self, registry: &Registry, out: &mut Output) -> anyhow::Result<()> {
+    async fn run(self, admin: &Admin, registry: &Registry, out: &mut Output) -> anyhow::Result<()> {
         let Self { subject, version, permanent, confirmation } = self;
         let versions = version.map_or("all versions".to_owned(), |version| format!("version {version}"));
         let what = format!("{versions} of {subject}{}", if permanent { " for good" } else { "" });
-        if confirmation.is_needed() {
-            confirmation.ask(&format!("delete {what}?"))?;
+        let call = if permanent { Destruction::DeleteSchemasPermanently } else { Destruction::DeleteSchemas };
+        if !confirmation.allows(admin, call(&subject, version), &format!("delete {what}"), out).await? {
+            return Ok(());
         }
         if permanent {
             registry.delete_permanently(&subject, version).await?;

@@ -4,7 +4,7 @@ pub(crate) mod condition;
 mod readers;
 mod repair;
 
-use carnax::admin::{ListedTable, TableDescription};
+use carnax::admin::{Destruction, ListedTable, TableDescription};
 use carnax::{RebuildPreview, TableDetailsResponse, TableResponse, TableRewrite};
 use carnax_core::time::Utc;
 use clap::Subcommand;
@@ -45,9 +45,6 @@ pub(crate) enum Table {
     Rebuild {
         /// Name of the topic
         topic: String,
-        /// Show how many rows would be lost, without rebuilding the table
-        #[arg(long)]
-        dry_run: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -105,10 +102,10 @@ impl Table {
                     message(&format!("note: workers continue; see `carnax table rewrite {topic} --status`"));
                 }
             }
-            Self::Rebuild { topic, dry_run: true, .. } => {
+            Self::Rebuild { topic, confirmation } if confirmation.dry_run => {
                 out.document(&admin.preview_table_rebuild(&topic).await?, |preview| loss(preview) + "\n")?;
             }
-            Self::Rebuild { topic, dry_run: false, confirmation } => {
+            Self::Rebuild { topic, confirmation } => {
                 admin.describe_table(&topic).await?;
                 match admin.preview_table_rebuild(&topic).await {
                     Ok(RebuildPreview { lost_rows_max: 0, .. }) => {}
@@ -135,10 +132,14 @@ impl Table {
             Self::Repair(repair) => repair.run(&admin, out).await?,
             Self::SkipDamaged { topic, confirmation } => {
                 let gap = admin.describe_table(&topic).await?.gap;
-                if confirmation.is_needed() {
-                    confirmation.ask(&format!(
-                        "skip the damaged records of table {topic}? If you restore them later, only a rebuild adds their rows"
-                    ))?;
+                let action = format!(
+                    "skip the damaged records of table {topic}, whose rows then only a rebuild can add"
+                );
+                if !confirmation
+                    .allows(&admin, Destruction::SkipDamagedTableRecords(&topic), &action, out)
+                    .await?
+                {
+                    return Ok(());
                 }
                 out.document(&admin.skip_damaged_table_records(&topic).await?, |table| {
                     let skipped = table.gap.saturating_sub(gap);
@@ -149,9 +150,16 @@ impl Table {
                 })?;
             }
             Self::Drop { topic, confirmation } => {
-                if confirmation.is_needed() {
-                    let rows = admin.describe_table(&topic).await?.rows;
-                    confirmation.ask(&format!("delete table {topic} with {rows} rows for good?"))?;
+                if !confirmation
+                    .allows(
+                        &admin,
+                        Destruction::DropTable(&topic),
+                        &format!("delete table {topic} for good"),
+                        out,
+                    )
+                    .await?
+                {
+                    return Ok(());
                 }
                 admin.drop_table(&topic).await?;
                 out.document(&json!({ "topic": topic }), |_| format!("dropped table {topic}\n"))?;

@@ -3,9 +3,11 @@
 pub(super) mod delete;
 mod erase;
 
+use carnax::admin::Destruction;
 use carnax::{AlterTopic, PartitionDetailsResponse, TopicDetailsResponse, TopicResponse};
 use clap::{Args, Subcommand};
 
+use crate::confirm::Confirmation;
 use crate::exit::UsageError;
 use crate::options::GlobalOptions;
 use crate::output::{Output, message, table};
@@ -79,6 +81,8 @@ pub(crate) struct Alter {
     /// Reset a configuration entry to its default; repeatable
     #[arg(long, value_name = "NAME")]
     reset: Vec<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Topic {
@@ -100,7 +104,19 @@ impl Topic {
             }
             Self::Describe { topic } => out.document(&admin.topic_details(&topic).await?, description)?,
             Self::Alter(alter) => {
-                let change = alter.change()?;
+                let (change, topic) = (alter.change()?, &alter.topic);
+                if !alter
+                    .confirmation
+                    .allows(
+                        &admin,
+                        Destruction::AlterTopic(topic, &change),
+                        &format!("change topic {topic}"),
+                        out,
+                    )
+                    .await?
+                {
+                    return Ok(());
+                }
                 out.document(&admin.alter_topic(&alter.topic, &change).await?, summary)?;
                 explain_table(&alter.topic, &alter.config);
             }

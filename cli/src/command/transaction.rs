@@ -3,13 +3,14 @@
 use std::cmp::Reverse;
 
 use anyhow::ensure;
+use carnax::admin::Destruction;
 use carnax::{Admin, TransactionDetailsResponse, TransactionResponse, TransactionState};
 use clap::Subcommand;
 use serde_json::json;
 
 use crate::confirm::Confirmation;
 use crate::options::GlobalOptions;
-use crate::output::{Output, or_dash, table};
+use crate::output::{Output, message, or_dash, table};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Transaction {
@@ -63,7 +64,7 @@ impl Transaction {
             }
             Self::Describe { id } => out.document(&admin.describe_transaction(&id).await?, description)?,
             Self::Abort { id, confirmation } => {
-                let number = abort(&admin, &id, confirmation).await?;
+                let Some(number) = abort(&admin, &id, confirmation, out).await? else { return Ok(()) };
                 let document = json!({ "transactional_id": id, "number": number });
                 out.document(&document, |_| format!("aborted transaction {number} of {id}\n"))?;
             }
@@ -72,17 +73,26 @@ impl Transaction {
     }
 }
 
-/// Aborts the transaction that is open now, and not one that begins while the user decides. Returns its number.
-async fn abort(admin: &Admin, id: &str, confirmation: Confirmation) -> anyhow::Result<u64> {
+/// Aborts the transaction that is open now, and not one that begins while the user decides. Returns its number, except in a dry run.
+async fn abort(
+    admin: &Admin,
+    id: &str,
+    confirmation: Confirmation,
+    out: &mut Output,
+) -> anyhow::Result<Option<u64>> {
     let details = admin.describe_transaction(id).await?;
     let number = details.summary.number;
     ensure!(details.summary.state == TransactionState::Ongoing, "{id} has no open transaction");
     if confirmation.is_needed() {
-        confirmation.ask(&format!("{}abort it, and delete its records for good?", description(&details)))?;
+        message(description(&details).trim_end());
+    }
+    let action = format!("abort transaction {number} of {id}, and delete its records for good");
+    if !confirmation.allows(admin, Destruction::AbortTransaction(id, number), &action, out).await? {
+        return Ok(None);
     }
     let is_aborted = admin.abort_transaction(id, number).await?;
     ensure!(is_aborted, "transaction {number} of {id} has ended meanwhile, nothing was aborted");
-    Ok(number)
+    Ok(Some(number))
 }
 
 fn description(details: &TransactionDetailsResponse) -> String {

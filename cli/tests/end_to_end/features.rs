@@ -149,11 +149,12 @@ fn a_promoted_standby_has_all_records_and_the_old_cluster_accepts_no_more() {
 
     let (followed, primary) = (standby.clone(), east.bucket());
     let follower = Server::start(async move {
-        let settings = FollowSettings { interval: Duration::from_millis(200), discard_tail: false };
+        let settings =
+            FollowSettings { interval: Duration::from_millis(200), discard_tail: false, report: false };
         let listener = TcpNetwork.listen("127.0.0.1:0").await.unwrap();
         standby::follow(&settings, &followed, &primary, listener, CancellationToken::new()).await.unwrap();
     });
-    wait_for("the first copy", || block_on(standby::status(&standby)).is_ok_and(|status| status.complete));
+    wait_for("the first copy", || block_on(standby::status(&standby)).is_ok_and(|status| status.heartbeat));
     drop(follower);
     old.append("t", "behind");
 

@@ -21,5 +21,6 @@ pub mod quantity;
 pub mod requests;
 pub mod rpc;
 pub mod telemetry;
+pub mod terminal;
 pub mod timeout_stream;
 pub mod tls;

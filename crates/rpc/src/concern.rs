@@ -5,6 +5,7 @@ use std::time::Duration;
 use carnax_core::id::LogIndex;
 use serde::{Deserialize, Serialize};
 
+use crate::standby::StandbyReport;
 use crate::{ClusterStatus, NodeRole, NodeStatus};
 
 /// The percentage of `slices.max` from which the slices in memory are a concern.
@@ -38,6 +39,7 @@ kinds! {
     ReplicationLag = "replication_lag",
     Snapshot = "snapshot",
     Backup = "backup",
+    Standby = "standby",
     Slices = "slices",
     OldFrontend = "old_frontend",
     Fenced = "fenced",
@@ -181,6 +183,9 @@ pub struct ListConcerns {}
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConcernList {
     pub concerns: Vec<Concern>,
+    /// The last report of a standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyReport>,
 }
 
 /// Returns what only the called node knows about itself. Nodes up to version 0.4 lack the call.

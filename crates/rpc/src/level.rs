@@ -64,3 +64,8 @@ pub const TABLE_CONDITION: u32 = V0_5;
 pub const TABLE_COLUMN_SIZES: u32 = V0_5;
 /// Tables remove the wrappers of values.
 pub const TABLE_UNWRAPPING: u32 = V0_5;
+
+/// The level of version 0.6.
+pub const V0_6: u32 = 15;
+/// The repair of a table can be undone.
+pub const REPAIR_UNDO: u32 = V0_6;

@@ -158,7 +158,7 @@ pub use self::wakeup::{ListWakeups, PutWakeup, WakeupList, check_wakeup};
 pub const DELIBERATE_BUGS: bool = cfg!(feature = "deliberate-bugs");
 /// The fact `expected` of a refusal that keeps room in a limit of the cluster for others. The fact `actual` names the limit.
 pub const SHARE: &str = "share";
-/// The `disk` in the bootstrap document of a standby, which keeps nodes and frontends from writing to its bucket.
+/// The `disk` in the bootstrap document of a standby. Up to version 0.5, this was the only record of its role.
 pub const STANDBY_DISK: &str = "standby";
 /// The token id in the units of all SQS queues, which gives them one share of the cluster's limits. It grants no access.
 pub const INGEST_TOKEN: &str = "sqsingest";

@@ -29,6 +29,9 @@ pub struct MissingObject {
     pub topic_id: TopicId,
     /// None for a table file.
     pub records: Option<MissingRecords>,
+    /// The size of the damaged object under this key; none if there was no object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub damaged_size: Option<u64>,
 }
 
 /// The offsets `from..to` of a partition.

@@ -93,6 +93,9 @@ pub struct CommitTable {
     /// Why this version is not complete; from level 14 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<TableFault>,
+    /// From level 15 on: this version has the files of an earlier one, which was current until this time or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returns_to: Option<Timestamp>,
 }
 
 /// Lists tables, also paused ones, in order of their topic names (linearizable read).

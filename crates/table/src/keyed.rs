@@ -23,6 +23,7 @@ mod review;
 mod shape;
 mod snapshot;
 mod source;
+mod undo;
 
 pub use capture::{Capture, PartitionState};
 pub use changes::{Changes, Donor};
@@ -37,3 +38,4 @@ pub use repair::{RepairRefusal, repair_advice};
 pub use review::Review;
 pub(crate) use source::CdcSource;
 pub use source::Refusal;
+pub use undo::Undo;

@@ -50,7 +50,7 @@ pub use iceberg::manifest_list::listed_manifests;
 pub use keyed::{
     Capture, Changes, Copied, Deletes, Deletion, Donor, Event, EventReader, FailedRows, KeyHash, KeyIndex,
     KeyKind, PartitionState, Positions, RecordId, Refusal, Removal, RepairRefusal, Review, RowId, SourceInfo,
-    repair_advice,
+    Undo, repair_advice,
 };
 pub use merge::Merge;
 pub use period::Partitioning;

@@ -12,9 +12,11 @@ use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_core::problem::Problem;
 use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError, ObjectStoreUrl, Verb};
+use carnax_rpc::standby::BucketRole;
 use carnax_rpc::{DescribeCluster, STANDBY_DISK};
 use futures::future::BoxFuture;
 use serde::Deserialize;
+use tokio::sync::watch;
 
 use crate::health::Health;
 use crate::metadata_client::MetadataClient;
@@ -27,6 +29,7 @@ pub struct BucketCheck {
     client: Arc<MetadataClient>,
     health: Health,
     last_match: Mutex<Option<Match>>,
+    is_comparing_early: watch::Sender<bool>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -42,6 +45,9 @@ struct Match {
 struct Owner {
     cluster: ClusterId,
     incarnation: Incarnation,
+    /// Only in the identity, from version 0.6 on.
+    role: Option<BucketRole>,
+    /// Only in the bootstrap document.
     #[serde(default)]
     disk: String,
 }
@@ -53,7 +59,25 @@ impl BucketCheck {
         client: Arc<MetadataClient>,
         health: Health,
     ) -> Self {
-        Self { url, store, client, health, last_match: Mutex::default() }
+        Self {
+            url,
+            store,
+            client,
+            health,
+            last_match: Mutex::default(),
+            is_comparing_early: watch::Sender::new(false),
+        }
+    }
+
+    /// Returns a task that compares while a short-lived frontend reads its first request, so that the first upload seldom waits.
+    /// Uploads wait until the task has run.
+    pub fn compare_early(self: Arc<Self>) -> impl Future<Output = ()> {
+        self.is_comparing_early.send_replace(true);
+        async move {
+            // The first upload repeats a comparison that has failed.
+            let _ = self.compare().await;
+            self.is_comparing_early.send_replace(false);
+        }
     }
 
     /// Must succeed before an object is written or deleted for `incarnation`.
@@ -61,6 +85,9 @@ impl BucketCheck {
     /// # Errors
     /// As [`compare`](Self::compare).
     pub async fn confirm(&self, incarnation: Incarnation) -> Result<(), ObjectStoreError> {
+        if *self.is_comparing_early.borrow() {
+            let _ = self.is_comparing_early.subscribe().wait_for(|is_comparing| !is_comparing).await;
+        }
         if self.last_match().is_some_and(|known| known.is_current && known.incarnation == incarnation) {
             return Ok(());
         }
@@ -122,7 +149,7 @@ impl BucketCheck {
     async fn ask_nodes(&self) -> Result<(ClusterId, Incarnation), ObjectStoreError> {
         let unknown = |reason: String| ObjectStoreError::Unavailable {
             verb: Verb::Get,
-            key: BOOTSTRAP.to_owned(),
+            key: INCARNATION.to_owned(),
             source: Arc::new(std::io::Error::other(format!("id of the cluster unknown: {reason}"))),
         };
         let status =
@@ -130,18 +157,21 @@ impl BucketCheck {
         status.cluster.zip(status.incarnation).ok_or_else(|| unknown("not initialized".to_owned()))
     }
 
-    /// Reads the owner of the bucket from the bootstrap document, which also distinguishes a standby from its primary.
-    /// Falls back to the incarnation document, because running nodes tolerate a deleted bootstrap document.
+    /// Reads the identity of the bucket. An earlier version has stored the role in the bootstrap document instead.
     async fn read_owner(&self) -> Result<Option<Owner>, ObjectStoreError> {
-        for key in [BOOTSTRAP, INCARNATION] {
-            let bytes = match self.store.get(key, GetRange::WholeUpTo(BYTES_MAX)).await {
-                Err(ObjectStoreError::NotFound { .. }) => continue,
-                read => read?.0,
-            };
-            let unreadable = |error| self.refuse(format!("cannot read {key} in {}: {error}", self.url));
-            return cluster_document::parse(&bytes).map(Some).map_err(unreadable);
+        match self.read_document(INCARNATION).await? {
+            Some(owner) if owner.role.is_some() => Ok(Some(owner)),
+            released => Ok(self.read_document(BOOTSTRAP).await?.or(released)),
         }
-        Ok(None)
+    }
+
+    async fn read_document(&self, key: &str) -> Result<Option<Owner>, ObjectStoreError> {
+        let bytes = match self.store.get(key, GetRange::WholeUpTo(BYTES_MAX)).await {
+            Err(ObjectStoreError::NotFound { .. }) => return Ok(None),
+            read => read?.0,
+        };
+        let unreadable = |error| self.refuse(format!("cannot read {key} in {}: {error}", self.url));
+        cluster_document::parse(&bytes).map(Some).map_err(unreadable)
     }
 
     fn last_match(&self) -> MutexGuard<'_, Option<Match>> {
@@ -153,7 +183,9 @@ impl BucketCheck {
 fn difference(owner: Option<Owner>, cluster: ClusterId, incarnation: Incarnation) -> Option<String> {
     match owner {
         None => Some("contains no cluster".to_owned()),
-        Some(owner) if owner.disk == STANDBY_DISK => Some("is a standby".to_owned()),
+        Some(owner) if owner.role == Some(BucketRole::Standby) || owner.disk == STANDBY_DISK => {
+            Some("is a standby".to_owned())
+        }
         Some(owner) if (owner.cluster, owner.incarnation) == (cluster, incarnation) => None,
         Some(owner) => {
             Some(format!("belongs to incarnation {} of cluster {}", owner.incarnation, owner.cluster))

@@ -7,6 +7,9 @@
 //! | the object store | 503 | closed after a moment | end | fail at once if they need the store |
 //! | no metadata node answers | 503 | closed at once | end | fail at once |
 //! | nodes answer, but no leader | 503 | closed at once | continue | fail at their deadlines |
+//! | the cluster is fenced | 503 | closed at once | end | fail at once |
+//!
+//! The frontends of a fenced cluster all withdraw, because the promoted standby takes over.
 //!
 //! Without a leader, the other frontends probably have none either, and a browser gives up an event stream for good if it
 //! cannot reconnect. If no other frontend works, nothing is gained by a withdrawal: requests are tried as usual.
@@ -30,6 +33,8 @@ pub struct Status {
     pub store: Option<Problem>,
     /// Set while the object store is not that of the metadata nodes.
     pub wrong_bucket: Option<Problem>,
+    /// Set while the cluster is fenced for its standby.
+    pub fenced: Option<Problem>,
     /// Whether another frontend can take over the clients, according to the last answer of the metadata leader.
     pub others_work: bool,
 }
@@ -94,6 +99,11 @@ impl Status {
         self.wrong_bucket.as_ref().or(self.store.as_ref())
     }
 
+    /// The cluster has handed its clients over to its standby.
+    pub fn fenced(&self) -> Option<&Problem> {
+        self.fenced.as_ref()
+    }
+
     /// No request should be sent to this frontend.
     pub fn unready(&self) -> Option<&Problem> {
         self.wrong_bucket.as_ref().or(self.nodes_lost()).or(self.cut_off())
@@ -101,7 +111,7 @@ impl Status {
 
     /// Clients should use another frontend, for any reason.
     pub fn withdrawn(&self) -> Option<&Problem> {
-        self.leader_lost().or(self.store_lost()).filter(|_| self.others_work)
+        self.fenced().or(self.leader_lost().or(self.store_lost()).filter(|_| self.others_work))
     }
 
     /// Withdrawn because no metadata node answers.
@@ -114,8 +124,8 @@ impl Status {
         self.store.as_ref().filter(|_| self.others_work)
     }
 
-    /// Withdrawn for a reason that the other frontends probably do not share.
+    /// Withdrawn for a reason that the frontend which a client tries next probably does not share.
     pub fn cut_off(&self) -> Option<&Problem> {
-        self.cut_off_from_nodes().or(self.cut_off_from_store())
+        self.fenced().or(self.cut_off_from_nodes()).or(self.cut_off_from_store())
     }
 }

@@ -96,7 +96,6 @@ impl Action {
         self,
         services: &Services,
         caller: &Caller,
-
         request: Request,
         next: Next,
     ) -> Result<Response, Problem> {

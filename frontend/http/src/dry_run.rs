@@ -1,18 +1,116 @@
-//! Refuses `dry_run` wherever a route would ignore it, so that no request for a dry run is executed.
+//! Makes sure that no request for a dry run is executed.
 //!
-//! A route with a dry run has the field in its document. The other documents, including those of appends, refuse all
-//! unknown fields. That leaves queries, documents that may have unknown fields, and the bodies of routes that need none.
-//! Other spellings, such as `dryRun`, count too. Only the value `false` asks for the execution.
+//! A route that destroys data has a [preview](previews), which gets the request instead of the handler. A few routes have the field
+//! in their own document. All others refuse it: most documents, including those of appends, refuse all unknown fields. That leaves
+//! queries, documents that may have unknown fields, and the bodies of routes that need none. Other spellings, such as `dryRun`, are
+//! refused too. Only the value `false` asks for the execution.
+//!
+//! Design: `docs/dev/design/dry-runs.md`.
 
+pub(crate) mod previews;
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::handler::Handler;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodFilter, MethodRouter, on};
 use carnax_core::problem::Problem;
-use http::{Method, Uri};
+use carnax_frontend_services::Services;
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
+use http::{Method, StatusCode, Uri};
+use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::parameters;
+use crate::api::ApiState;
 
+/// Before the path of a route, it asks for a dry run in a way that no earlier version executes.
+pub(crate) const PATH_PREFIX: &str = "/dry-run";
 /// The name as [`folded`] returns it.
 const NAME: &str = "dryrun";
 const UNSUPPORTED: &str = "is not supported by this route";
+
+/// The result of a dry run. Nothing was changed.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct DryRun {
+    /// Always true.
+    dry_run: bool,
+    /// What the request would remove, such as `records`, `bytes` or `rows`. Numbers of records are upper bounds.
+    removes: BTreeMap<String, u64>,
+    /// What the numbers do not say; for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
+}
+
+/// Marks a request that [`take`] has found to be a dry run.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Asked;
+
+impl DryRun {
+    pub(crate) fn removing<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> Self {
+        let removes = counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
+        Self { dry_run: true, removes, note: None }
+    }
+
+    pub(crate) fn with_note(self, note: Option<impl Into<String>>) -> Self {
+        Self { note: note.map(Into::into), ..self }
+    }
+}
+
+/// The status differs from that of the execution, so that each has one type of response.
+impl IntoResponse for DryRun {
+    fn into_response(self) -> Response {
+        (StatusCode::ACCEPTED, Json(self)).into_response()
+    }
+}
+
+/// Gives the requests with [`Asked`] to the preview, and all others to the route.
+pub(crate) fn dispatching(
+    method: &str,
+    route: MethodRouter<ApiState>,
+    preview: MethodRouter<ApiState>,
+) -> MethodRouter<ApiState> {
+    let method =
+        method.to_uppercase().parse::<Method>().ok().and_then(|method| MethodFilter::try_from(method).ok());
+    on(
+        method.expect("the table of routes has only standard methods"),
+        move |State(state): State<ApiState>, request: Request| {
+            let is_asked = request.extensions().get::<Asked>().is_some();
+            Handler::call(if is_asked { preview } else { route }, request, state)
+        },
+    )
+}
+
+/// Removes `dry_run` from the query and the document of a request, and adds [`Asked`] if either says so.
+pub(crate) async fn take(services: &Services, request: Request) -> Result<Request, Problem> {
+    let (mut parts, body) = request.into_parts();
+    let pairs = parts.uri.query().unwrap_or_default().split('&');
+    let (own, others): (Vec<_>, Vec<_>) =
+        pairs.partition(|pair| matches!(*pair, "dry_run=true" | "dry_run=false"));
+    let mut is_asked = own.contains(&"dry_run=true");
+    if !own.is_empty() {
+        let uri = format!("{}?{}", parts.uri.path(), others.join("&"));
+        parts.uri = uri.parse().map_err(|error| parameters::invalid(&format!("invalid query: {error}")))?;
+    }
+    check_query(&parts.method, &parts.uri)?;
+
+    let (mut bytes, _memory) = crate::body::read_document_bytes(services, body, &parts.headers).await?;
+    parts.headers.remove(CONTENT_ENCODING);
+    parts.headers.remove(CONTENT_LENGTH);
+    if let Ok(mut fields) = serde_json::from_slice::<Map<_, _>>(&bytes)
+        && let Some(Value::Bool(value)) = fields.remove("dry_run")
+    {
+        is_asked |= value;
+        bytes = Value::Object(fields).to_string().into();
+    }
+    if is_asked {
+        parts.extensions.insert(Asked);
+    }
+    Ok(Request::from_parts(parts, Body::from(bytes)))
+}
 
 /// Allocates nothing for an ordinary query, because every request passes here. A read changes nothing anyway.
 pub(crate) fn check_query(method: &Method, uri: &Uri) -> Result<(), Problem> {
@@ -23,7 +121,7 @@ pub(crate) fn check_query(method: &Method, uri: &Uri) -> Result<(), Problem> {
     }
     let pairs: Vec<(String, String)> = parameters::query(uri)?;
     let is_asked = pairs.iter().any(|(name, value)| is_name(name) && !value.eq_ignore_ascii_case("false"));
-    refuse_if(is_asked, "is not a query parameter; the routes with a dry run take it in the JSON body")
+    refuse_if(is_asked, "in this form is not supported by this route; see its description in /openapi.json")
 }
 
 /// Checks only the names of the fields, because a value such as a schema may contain the word.

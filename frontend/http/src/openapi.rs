@@ -14,7 +14,7 @@ use super::handlers::{
     acls, append, atomic, cluster, fencing, fetch, fetch_partitions, groups, mirrors, operations, producers,
     queues, tables, tokens, topic_records, topics, transactions, usage, wakeups,
 };
-use modifiers::{AccessToken, OptionalFields, Parameters, Problems, RequiredBodies};
+use modifiers::{AccessToken, DryRuns, OptionalFields, Parameters, Problems, RequiredBodies};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -129,9 +129,9 @@ use modifiers::{AccessToken, OptionalFields, Parameters, Problems, RequiredBodie
         operations::readiness,
         operations::metrics,
     ),
-    components(schemas(carnax_core::problem::ProblemDocument, RecordEncoding)),
+    components(schemas(carnax_core::problem::ProblemDocument, RecordEncoding, crate::dry_run::DryRun)),
     security((), ("token" = [])),
-    modifiers(&Problems, &AccessToken, &RequiredBodies, &Parameters, &OptionalFields)
+    modifiers(&DryRuns, &Problems, &AccessToken, &RequiredBodies, &Parameters, &OptionalFields)
 )]
 struct ApiDescription;
 

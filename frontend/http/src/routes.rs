@@ -31,6 +31,7 @@ use tokio::time::Instant;
 
 use super::actions::{self, Action};
 use super::api::ApiState;
+use super::dry_run::previews;
 use super::handlers::deduplication::ArrivalTime;
 use super::handlers::key_query::KeyQuery;
 use super::handlers::stream_permission::while_permitted;
@@ -93,8 +94,8 @@ macro_rules! routes {
         ];
 
         fn $function(services: &Arc<Services>) -> Router<ApiState> {
-            let routes = [$(($path, guarded($method($handler), services, $permission, Action::of(stringify!($method), $path))),)*];
-            routes.into_iter().fold(Router::new(), add_route)
+            let handlers = [$($method($handler),)*];
+            $table.iter().zip(handlers).fold(Router::new(), |router, (route, handler)| add_route(router, services, route, handler))
         }
     };
 }
@@ -268,47 +269,60 @@ pub(crate) fn all(services: &Arc<Services>) -> Router<ApiState> {
 
 fn add_route(
     mut router: Router<ApiState>,
-    (path, route): (&str, MethodRouter<ApiState>),
+    services: &Arc<Services>,
+    &Route { method, path, permission }: &Route,
+    mut handler: MethodRouter<ApiState>,
 ) -> Router<ApiState> {
-    if let Some(second) = confluent::root_path(path) {
-        router = router.route(second, route.clone());
+    let mut rules = Rules { permission, action: Action::of(method, path), has_preview: false };
+    if let Some(preview) = previews::of(method, path) {
+        rules.has_preview = true;
+        let always = guarded(preview.clone(), services, Rules { action: None, ..rules });
+        router = router.route(&format!("{}{path}", dry_run::PATH_PREFIX), always);
+        handler = dry_run::dispatching(method, handler, preview);
     }
-    router.route(path, route)
+    let handler = guarded(handler, services, rules);
+    if let Some(second) = confluent::root_path(path) {
+        router = router.route(second, handler.clone());
+    }
+    router.route(path, handler)
 }
 
-fn guarded(
-    route: MethodRouter<ApiState>,
-    services: &Arc<Services>,
+/// What happens to a request before its handler.
+#[derive(Debug, Clone, Copy)]
+struct Rules {
     permission: Permission,
     action: Option<Action>,
-) -> MethodRouter<ApiState> {
-    route.route_layer(middleware::from_fn_with_state((Arc::clone(services), permission, action), respond))
+    has_preview: bool,
+}
+
+fn guarded(route: MethodRouter<ApiState>, services: &Arc<Services>, rules: Rules) -> MethodRouter<ApiState> {
+    route.route_layer(middleware::from_fn_with_state((Arc::clone(services), rules), respond))
 }
 
 /// The only layer of a route, because each layer adds several allocations to every request.
 async fn respond(
-    State((services, permission, action)): State<(Arc<Services>, Permission, Option<Action>)>,
+    State((services, rules)): State<(Arc<Services>, Rules)>,
     params: Result<RawPathParams, RawPathParamsRejection>,
     request: Request,
     next: Next,
 ) -> Response {
     let path = params.ok().as_ref().map(Path::of);
-    let handle =
-        |request| guard(&services, permission, action, path, request, next).map(IntoResponse::into_response);
+    let handle = |request| guard(&services, rules, path, request, next).map(IntoResponse::into_response);
     problem::render(&services, request, handle).await
 }
 
 /// Rejects requests without the required permission. `path` is `None` if a parameter is not UTF-8.
 async fn guard(
     services: &Arc<Services>,
-    permission: Permission,
-    action: Option<Action>,
+    Rules { permission, action, has_preview }: Rules,
     path: Option<Path>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
     let path = path.ok_or_else(|| Problem::new(ErrorCode::Malformed, "path is not valid UTF-8"))?;
-    dry_run::check_query(request.method(), request.uri())?;
+    if !has_preview {
+        dry_run::check_query(request.method(), request.uri())?;
+    }
     if permission == Public {
         return Ok(next.run(request).await);
     }
@@ -330,10 +344,14 @@ async fn guard(
     let is_read = request.method().is_safe();
     let started = Instant::now();
     request_memory::keep_caller(caller.clone(), started);
-    let response = match action {
-        Some(action) => Box::pin(action.run(services, &caller, request, next)).await?,
-        None => next.run(request).await,
-    };
+    if has_preview {
+        request = Box::pin(dry_run::take(services, request)).await?;
+    }
+    let response =
+        match action.filter(|_| !has_preview || request.extensions().get::<dry_run::Asked>().is_none()) {
+            Some(action) => Box::pin(action.run(services, &caller, request, next)).await?,
+            None => next.run(request).await,
+        };
     // The token may have been revoked during a long poll. Errors contain no records and need no second check.
     if is_read && started.elapsed() >= CACHE_TTL && response.extensions().get::<Problem>().is_none() {
         check(&services.access.reauthenticate_after_poll(&caller).await?, permission, &path)?;
@@ -380,7 +398,9 @@ async fn admit(
     path: &Path,
 ) -> Result<Caller, Problem> {
     let is_diagnosis = DIAGNOSIS_PATHS.contains(&uri.path());
-    if !is_diagnosis && let Some(problem) = health.get(Status::cut_off_from_nodes) {
+    if !is_diagnosis
+        && let Some(problem) = health.get(|status| status.fenced().or(status.cut_off_from_nodes()))
+    {
         return Err(problem);
     }
     let signed = if permission == ReadUrl { signed_read(uri, path)? } else { None };

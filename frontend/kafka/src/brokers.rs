@@ -102,8 +102,9 @@ impl Brokers {
     pub(crate) async fn dismissed(&self) {
         loop {
             self.health.when(Status::withdrawn).await;
-            // Without a metadata leader, the frontend can describe neither topics nor the current brokers.
-            let _ = timeout(WITHDRAWN_CONNECTION_TIME, self.health.when(Status::leader_lost)).await;
+            // Without a metadata leader or behind a fence, the frontend can describe neither topics nor the current brokers.
+            let is_useless = self.health.when(|status| status.leader_lost().or(status.fenced()));
+            let _ = timeout(WITHDRAWN_CONNECTION_TIME, is_useless).await;
             if self.health.get(Status::withdrawn).is_some() {
                 return;
             }

@@ -158,6 +158,7 @@ impl Environment {
         };
         let name = std::env::var("AWS_LAMBDA_LOG_STREAM_NAME").unwrap_or_else(|_| "lambda".to_owned());
         let frontend = Arc::new(Frontend::new(&self.options.frontend, components, &name)?);
+        frontend.check_bucket_early();
         *cached = Some(CachedFrontend { frontend: Arc::clone(&frontend), store, last_used: now });
         Ok(frontend)
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_frontend_base::config::{CallSettings, Role};
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::health::{NodesOutage, ObservedStore, Status};
@@ -103,11 +103,30 @@ impl Monitor {
     async fn report(&self, report: ReportFrontend) -> Option<bool> {
         loop {
             match self.services.client.report_frontend(report.clone()).await {
-                Ok(reported) => return reported.others_work,
+                Ok(reported) => {
+                    self.set_fenced(None);
+                    return reported.others_work;
+                }
+                Err(problem) if problem.reason() == Some(Reason::ClusterFenced) => {
+                    self.set_fenced(Some(&problem));
+                    return None;
+                }
                 Err(problem) if is_node_error(problem.code) => sleep(RETRY_DELAY).await,
                 // A refusal does not say that this frontend is the last one.
                 Err(_) => return Some(true),
             }
+        }
+    }
+
+    fn set_fenced(&self, refusal: Option<&Problem>) {
+        let before = self.services.health.update(|status| status.fenced = refusal.cloned());
+        match (before.fenced, refusal) {
+            (None, Some(_)) => {
+                tracing::warn!("cluster is fenced, sending all clients away");
+                self.services.fetch.feed.wake_all();
+            }
+            (Some(_), None) => tracing::info!("cluster is no longer fenced"),
+            _ => {}
         }
     }
 

@@ -32,6 +32,7 @@ mod rebuild;
 mod repair;
 mod rewrite;
 mod turn;
+mod undo;
 mod upkeep;
 mod upload;
 mod values;
@@ -54,7 +55,7 @@ use files::TableFiles;
 pub use condition::{Condition, TableState};
 pub use erasure::{ErasedRows, KeySearch, RowErasure, StoredKey, Verdict};
 pub use plan::{Plan, explain, list_tables};
-pub use repair::RepairStep;
+pub use repair::{RepairPreview, RepairStep};
 pub use turn::Turns;
 
 /// Returns true when an export must take no further records.

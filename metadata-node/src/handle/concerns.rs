@@ -6,19 +6,21 @@ use std::time::Duration;
 use carnax_core::problem::Problem;
 use carnax_metadata_raft::ReadBacks;
 use carnax_metadata_state::answer::{self, Pending, Work};
+use carnax_metadata_state::restore::copy::heartbeat_period;
 use carnax_rpc::concern::{
     AuditDelayReported, Concern, ConcernList, DescribeNodeHealth, Kind, ListConcerns, NodeHealth,
     ReportAuditDelay,
 };
+use carnax_rpc::standby::StandbyReport;
 
 use super::Handle;
 use super::jobs::WORKER_SCAN_AGE_MAX;
-use crate::local::concerns::{Findings, SnapshotFailures, overdue, pending_copies};
+use crate::local::concerns::{Findings, SnapshotFailures, of_standby, overdue, pending_copies};
 
 impl Handle {
     pub(crate) async fn list_concerns(&self, _: ListConcerns) -> Result<ConcernList, Problem> {
         self.counted(self.live_term())?;
-        Ok(ConcernList { concerns: self.concerns() })
+        Ok(ConcernList { concerns: self.concerns(), standby: self.standby_report() })
     }
 
     pub(crate) async fn describe_node_health(&self, _: DescribeNodeHealth) -> Result<NodeHealth, Problem> {
@@ -54,13 +56,23 @@ impl Handle {
             Concern::new(Kind::OldFrontend, problem, "upgrade or stop it")
         }));
         if self.raft().state().state.fence().is_closed {
-            let problem = "the cluster is fenced for the promotion of a standby, and refuses all writes";
+            let problem =
+                "the cluster is fenced for the promotion of a standby, and refuses reads and writes";
             let remedy = "use the promoted cluster, or run `carnax-metadata-node standby cancel`";
             concerns.push(Concern::new(Kind::Fenced, problem.to_owned(), remedy));
         }
+        let standby = self.standby_report();
+        concerns
+            .extend(standby.and_then(|report| of_standby(&report, self.log_time(), self.overdue_after())));
         let (term, checked) = &self.findings().checked;
         concerns.extend(checked.iter().filter(|_| *term == status.term).cloned());
         concerns
+    }
+
+    /// Without heartbeats, the leader reads no reports.
+    fn standby_report(&self) -> Option<StandbyReport> {
+        heartbeat_period(&self.raft().state().state)?;
+        self.findings().standby.clone()
     }
 
     /// The setting `health.overdue.ms`.

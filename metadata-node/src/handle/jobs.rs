@@ -1,7 +1,7 @@
 //! Maintenance: which jobs are due, and the plans and results of the workers.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use carnax_core::id::LogIndex;
@@ -107,9 +107,15 @@ impl Handle {
     pub(crate) async fn list_erasures(&self, request: ListErasures) -> Result<ErasureList, Problem> {
         self.linearizable_at_leader().await?;
         let (now, backup_start) = (self.log_time(), self.backup_start());
+        let inspected = Arc::clone(&self.inspected_objects());
         self.counted(
-            self.search(move |state| answer::list_erasures(state, &request, now, backup_start)).await,
+            self.search(move |state| answer::list_erasures(state, &request, now, backup_start, &inspected))
+                .await,
         )
+    }
+
+    pub(crate) fn inspected_objects(&self) -> MutexGuard<'_, Arc<answer::ObjectTopics>> {
+        self.0.inspected_objects.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) async fn plan_page(&self, request: PlanPage) -> Result<PagePlan, Problem> {

@@ -8,7 +8,7 @@ use super::Handle;
 
 impl Handle {
     pub(crate) async fn find_token(&self, request: FindToken) -> Result<TokenFound, Problem> {
-        let view = self.linearizable().await?;
+        let view = self.latest_state().await?;
         // Lambda functions report nothing, so only this call reveals one from before version 0.4.
         if !request.checks_acls {
             self.check_frontend(FeatureLevel::V0_3)?;

@@ -24,6 +24,7 @@ use carnax_metadata_raft::UnreadableSnapshot;
 use carnax_metadata_state::answer::{Pending, Work};
 use carnax_rpc::concern::{Concern, Kind, NodeHealth, ReportAuditDelay};
 use carnax_rpc::mirror::{Fence, MirrorStatus, TopicStatus};
+use carnax_rpc::standby::{STANDBY_REPORT, StandbyReport};
 use carnax_rpc::{ClusterStatus, NodeStatus};
 
 pub(crate) use self::watch::Watch;
@@ -39,6 +40,8 @@ pub(crate) struct Findings {
     pub(crate) checked: (u64, Vec<Concern>),
     /// The wake-ups of queues whose last event was not accepted.
     pub(crate) failing_wakeups: Vec<(TopicId, WakeupName)>,
+    /// The last report of a follower that this leader has read.
+    pub(crate) standby: Option<StandbyReport>,
     /// By frontend: when it has last reported, and since when its records wait.
     audit_delays: BTreeMap<String, (Timestamp, Timestamp)>,
 }
@@ -86,6 +89,22 @@ impl SnapshotFailures {
             Some(Concern { cause: Some(unreadable?.cause), ..concern })
         })
     }
+}
+
+/// The concern about a standby that is stale or incomplete.
+pub(crate) fn of_standby(report: &StandbyReport, now: Timestamp, overdue: Duration) -> Option<Concern> {
+    let age = now.since(report.current_at);
+    let problem = match report.is_complete {
+        _ if age > overdue => {
+            format!("the standby is {} s behind, which a forced promotion would lose", age.as_secs())
+        }
+        true => return None,
+        false => "the standby lacks objects, or its first copy is not finished".to_owned(),
+    };
+    let remedy = format!(
+        "run `carnax-metadata-node standby status`; if it is retired, delete the object {STANDBY_REPORT}"
+    );
+    Some(Concern { cause: Some(report.location.clone()), ..Concern::new(Kind::Standby, problem, &remedy) })
 }
 
 /// The followers that answer, but lack entries that the leader has applied.

@@ -13,6 +13,10 @@ carnax_platform::metrics! {
         lag: IntGauge("carnax_standby_lag_seconds");
         /// 1 if the standby has a state that can be promoted.
         complete: IntGauge("carnax_standby_complete");
+        /// Objects that the standby's state needs, and that neither bucket has intact.
+        missing_objects: IntGauge("carnax_standby_missing_objects");
+        /// Objects that were copied again, because the standby lacked them or had them damaged.
+        repaired_objects: IntCounter("carnax_standby_repaired_objects_total");
         /// Bytes of copied objects.
         copied_bytes: IntCounter("carnax_standby_copied_bytes_total");
         /// Copied objects.

@@ -6,13 +6,14 @@ pub(super) mod objects;
 
 use std::sync::Arc;
 
-use carnax_core::cluster_document::{FORMAT_VERSION, IncarnationDocument};
+use carnax_core::cluster_document::FORMAT_VERSION;
 use carnax_core::id::{ClusterId, LogIndex};
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::State;
 use carnax_metadata_state::restore::copy::{detach, history, restart_table};
 use carnax_object_store::ObjectStore;
+use carnax_rpc::standby::BucketRole;
 use serde::{Deserialize, Serialize};
 
 use self::objects::Copier;
@@ -22,6 +23,7 @@ use super::{
     delete, fence, load,
 };
 use crate::startup::bootstrap::BootstrapDocument;
+use crate::startup::bucket_identity::{BucketId, BucketIdentity, OriginKind};
 use crate::tasks::backup::Vault;
 
 /// The key of [`Unfinished`].
@@ -67,8 +69,8 @@ pub async fn restore_copy(
         tokio::time::sleep(settings.settle().saturating_sub(clock.wall().since(until))).await;
     }
     let cluster = ClusterId::from_parts(clock.wall(), entropy.next_u128());
-    let (fence, _) = fence::next_incarnation(&**object_store, cluster).await?;
-    let vault = newest_backup(object_store, &fence).await?;
+    let (identity, _) = fence::next_incarnation(&**object_store, cluster).await?;
+    let vault = newest_backup(object_store, &identity).await?;
     let until = until.or(unfinished.map(|copy| copy.log_time));
     // With a time, the newest state only tells which offsets to skip, and how long the history is.
     let newest = match Box::pin(load::load(&vault)).await {
@@ -95,8 +97,7 @@ pub async fn restore_copy(
         log_time: loaded.state.log_time(),
     };
 
-    let restore =
-        Restore { settings, options, components, fence, disk_id: entropy.next_u128(), is_fenced: false };
+    let restore = Restore::new(OriginKind::Copy, settings, options, components, identity);
     let mut plan = Box::pin(restore.plan(&vault, loaded, Some(&newest.state))).await?;
     for file in std::mem::take(&mut plan.missing.table_files) {
         restart_table(&mut plan.state, file.topic_id);
@@ -109,27 +110,29 @@ pub async fn restore_copy(
         return Err(RestoreError::Incomplete { complete_from });
     }
 
-    claim(&*target.store, unfinished, wanted, &restore.fence).await?;
+    let identity =
+        BucketIdentity { id: Some(BucketId(cluster)), role: BucketRole::Primary, ..restore.identity };
+    claim(&*target.store, unfinished, wanted, &identity).await?;
     if !disk.begin_restore()? {
         return Err(RestoreError::NotEmpty);
     }
-    plan.missing.skip(&*target.store, &**entropy, &mut plan.state, restore.fence.incarnation).await?;
+    plan.missing.skip(&*target.store, &**entropy, &mut plan.state, identity.incarnation).await?;
     let mut copier = Copier::new(&**object_store, &*target.store, carnax_object_store::location(&target.url));
     Box::pin(copier.copy_all(&plan.state, &newest.state)).await?;
     let (objects, bytes) = copier.written();
     plan.report.copy = Some(Copied { into: Some(target.url.to_string()), objects, bytes, ..copied });
     let components = &RestoreComponents { object_store: Arc::clone(&target.store), ..components.clone() };
-    let report = Box::pin(Restore { components, ..restore }.write(plan)).await?;
+    let report = Box::pin(Restore { components, identity, ..restore }.write(plan)).await?;
     delete(&*target.store, &[UNFINISHED.to_owned()]).await?;
     Ok(report)
 }
 
 /// The newest incarnation that has a backup.
-async fn newest_backup(
+pub(super) async fn newest_backup(
     store: &Arc<dyn ObjectStore>,
-    fence: &IncarnationDocument,
+    identity: &BucketIdentity,
 ) -> Result<Vault, RestoreError> {
-    for former in &fence.former {
+    for former in &identity.former {
         let vault =
             Vault { store: Arc::clone(store), cluster: former.cluster, incarnation: former.incarnation };
         if vault.inventory().await?.holdings.end() > LogIndex(0) {
@@ -171,15 +174,15 @@ async fn claim(
     store: &dyn ObjectStore,
     found: Option<Unfinished>,
     wanted: Unfinished,
-    incarnation: &IncarnationDocument,
+    identity: &BucketIdentity,
 ) -> Result<(), RestoreError> {
     let replaced = match found {
         None => fence::swap(store, UNFINISHED, None, &wanted).await.map(|_| None)?,
-        Some(found) if found == wanted => fence::read::<IncarnationDocument>(store, INCARNATION).await?,
+        Some(found) if found == wanted => fence::version_of(store, INCARNATION).await?,
         Some(found) if found.original == wanted.original => {
             return Err(RestoreError::OtherCopy(found.log_time));
         }
         Some(_) => return Err(RestoreError::TargetNotEmpty),
     };
-    fence::swap(store, INCARNATION, replaced.map(|(_, version)| version), incarnation).await.map(drop)
+    fence::swap(store, INCARNATION, replaced, identity).await.map(drop)
 }

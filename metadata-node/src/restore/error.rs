@@ -30,6 +30,13 @@ pub enum RestoreError {
         .0.join("; ")
     )]
     StillRunning(Vec<String>),
+    /// The standby of the cluster may have been promoted.
+    #[error(
+        "this cluster is fenced for the standby in {0}, which may accept writes; nothing was changed. To copy this bucket, \
+         use `restore --into`. To recover the promoted cluster, restore with its --object-store. If that standby was not \
+         promoted, or is lost for good, first run `standby cancel --force` with this bucket as --primary"
+    )]
+    Fenced(String),
     /// Frontends of the cluster may not know holes.
     #[error(
         "--skip-missing needs feature level 12: restore without it, upgrade the cluster, and restore again"
@@ -51,7 +58,7 @@ pub enum RestoreError {
          choose a later time or add --skip-missing"
     )]
     Vanished(String),
-    /// A manifest page or a file of a table is damaged.
+    /// An object is damaged.
     #[error("cannot copy {key}: {reason}")]
     Damaged { key: String, reason: String },
     /// The place for a copy has other objects.

@@ -1,34 +1,37 @@
 //! The documents with which a restore fences the former cluster off and lets nodes join the new one.
 
 use bytes::Bytes;
-use carnax_core::cluster_document::{self, FORMAT_VERSION, Former, IncarnationDocument};
-use carnax_core::id::{ClusterId, Incarnation};
+use carnax_core::id::ClusterId;
 use carnax_core::object_key;
-use carnax_object_store::{GetRange, ObjectStore, ObjectStoreError, Version};
+use carnax_object_store::{ObjectStore, ObjectStoreError, Version};
+use carnax_rpc::standby::FENCE;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::RestoreError;
-use crate::startup::bootstrap::{BootstrapDocument, BootstrapError, STANDBY_DISK, parse_document};
+use crate::startup::bootstrap::{self, BootstrapDocument, StoredIdentity};
+use crate::startup::bucket_identity::{BucketIdentity, Origin};
+use crate::tasks::backup::heartbeat::FenceRequest;
 
-/// Returns the document of the next incarnation, which lists all former ones, newest first, and the version that it replaces.
+/// None if the bucket never had a cluster.
+pub(super) async fn identity(store: &dyn ObjectStore) -> Result<Option<BucketIdentity>, RestoreError> {
+    Ok(bootstrap::read_identity(store).await?.map(|stored| stored.identity))
+}
+
+/// Returns the identity with the next incarnation, and the version that it replaces.
 pub(super) async fn next_incarnation(
     store: &dyn ObjectStore,
     cluster: ClusterId,
-) -> Result<(IncarnationDocument, Version), RestoreError> {
-    let found = read::<IncarnationDocument>(store, object_key::INCARNATION).await?;
-    let (found, version) = found.ok_or(RestoreError::NoCluster)?;
-    let mut former = vec![Former { cluster: found.cluster, incarnation: found.incarnation }];
-    former.extend(found.former);
-    let incarnation = Incarnation(found.incarnation.0.saturating_add(1));
-    let wanted = IncarnationDocument { format_version: FORMAT_VERSION, cluster, incarnation, former };
-    Ok((wanted, version))
+) -> Result<(BucketIdentity, Version), RestoreError> {
+    let StoredIdentity { identity, version, .. } =
+        bootstrap::read_identity(store).await?.ok_or(RestoreError::NoCluster)?;
+    Ok((identity.next(cluster), version))
 }
 
 /// The leader of the former cluster stops at its next write to the archive after this.
 pub(super) async fn take_incarnation(
     store: &dyn ObjectStore,
-    wanted: &IncarnationDocument,
+    wanted: &BucketIdentity,
     replaced: Version,
 ) -> Result<(), RestoreError> {
     swap(store, object_key::INCARNATION, Some(replaced), wanted).await.map(drop)
@@ -40,15 +43,25 @@ pub(super) async fn first_addresses(store: &dyn ObjectStore) -> Result<Vec<Strin
     Ok(found.map(|(document, _)| document.voters).unwrap_or_default())
 }
 
-/// Fails if another restore has taken a newer incarnation.
+/// Fails if another restore has taken a newer incarnation. Returns the version of the identity.
 pub(super) async fn check_incarnation(
     store: &dyn ObjectStore,
-    own: &IncarnationDocument,
-) -> Result<(), RestoreError> {
-    match read::<IncarnationDocument>(store, object_key::INCARNATION).await? {
-        Some((found, _)) if found == *own => Ok(()),
+    own: &BucketIdentity,
+) -> Result<Version, RestoreError> {
+    match read::<BucketIdentity>(store, object_key::INCARNATION).await? {
+        Some((found, version)) if found == *own => Ok(version),
         _ => Err(RestoreError::Overtaken),
     }
+}
+
+/// Records where the new cluster comes from, and lets its servers write to the bucket.
+pub(super) async fn complete_identity(
+    store: &dyn ObjectStore,
+    own: &BucketIdentity,
+    origin: Origin,
+    replaced: Version,
+) -> Result<(), RestoreError> {
+    swap(store, object_key::INCARNATION, Some(replaced), &own.completed(origin)).await.map(drop)
 }
 
 /// Lets nodes with empty folders find the new cluster.
@@ -56,14 +69,26 @@ pub(super) async fn replace_bootstrap(
     store: &dyn ObjectStore,
     wanted: &BootstrapDocument,
 ) -> Result<(), RestoreError> {
-    let version = read::<BootstrapDocument>(store, object_key::BOOTSTRAP).await?.map(|(_, version)| version);
-    swap(store, object_key::BOOTSTRAP, version, wanted).await.map(drop)
+    swap(store, object_key::BOOTSTRAP, version_of(store, object_key::BOOTSTRAP).await?, wanted)
+        .await
+        .map(drop)
 }
 
-/// Whether the bucket belongs to a standby whose promotion is not complete.
-pub(super) async fn is_standby(store: &dyn ObjectStore) -> Result<bool, RestoreError> {
-    let found = read::<BootstrapDocument>(store, object_key::BOOTSTRAP).await?;
-    Ok(found.is_some_and(|(document, _)| document.disk == STANDBY_DISK))
+/// The last request to fence a cluster, and the version of the document, which may be about an earlier cluster.
+pub(super) async fn requested_fence(
+    store: &dyn ObjectStore,
+    cluster: ClusterId,
+) -> Result<(Option<FenceRequest>, Option<Version>), RestoreError> {
+    let (request, version) = read::<FenceRequest>(store, FENCE).await?.unzip();
+    Ok((request.filter(|request| request.cluster == cluster), version))
+}
+
+/// The version of a document that is replaced whatever it contains.
+pub(super) async fn version_of(store: &dyn ObjectStore, key: &str) -> Result<Option<Version>, RestoreError> {
+    match store.head(key).await {
+        Err(ObjectStoreError::NotFound { .. }) => Ok(None),
+        head => Ok(Some(head?.version)),
+    }
 }
 
 pub(super) async fn swap<T: Serialize + DeserializeOwned + PartialEq>(
@@ -88,9 +113,5 @@ pub(super) async fn read<T: DeserializeOwned>(
     store: &dyn ObjectStore,
     key: &'static str,
 ) -> Result<Option<(T, Version)>, RestoreError> {
-    match store.get(key, GetRange::WholeUpTo(cluster_document::BYTES_MAX)).await {
-        Ok((bytes, version)) => Ok(Some((parse_document(key, &bytes)?, version))),
-        Err(ObjectStoreError::NotFound { .. }) => Ok(None),
-        Err(error) => Err(BootstrapError::ObjectStore(error).into()),
-    }
+    Ok(bootstrap::read_versioned(store, key).await?)
 }

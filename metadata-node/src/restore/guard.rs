@@ -1,11 +1,11 @@
-//! Looks for signs that the former cluster still runs, before a restore stops it permanently.
+//! Looks for signs that the former cluster or its successor still runs, before a restore creates another one.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::id::ClusterId;
+use carnax_core::id::{ClusterId, Incarnation};
 use carnax_metadata_state::{State, answer};
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{Channel, ChannelSettings};
@@ -15,10 +15,35 @@ use tokio::time::timeout;
 
 use super::error::RestoreError;
 use super::fence;
+use super::report::Successor;
 use crate::tasks::backup::Vault;
 
 /// The timeout of each step for one address.
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The standby for which the cluster of a backup was fenced, unless its promotion was cancelled in time. `newest` is the last
+/// incarnation that the bucket has.
+pub(super) async fn successor(
+    vault: &Vault,
+    state: &State,
+    newest: Incarnation,
+) -> Result<Option<Successor>, RestoreError> {
+    let applied = state.fence();
+    let request = fence::requested_fence(&*vault.store, vault.cluster).await?.0;
+    Ok(match request.filter(|request| request.fence.number >= applied.number) {
+        Some(request) if request.fence.is_closed => {
+            Some(Successor { location: Some(request.standby), is_given_up: false })
+        }
+        Some(request) if request.is_forced && request.fence.number > applied.number => {
+            Some(Successor { location: Some(request.standby), is_given_up: true })
+        }
+        // The bucket of a promoted standby has the fenced backup too, but with a later incarnation.
+        None if applied.is_closed && newest == vault.incarnation => {
+            Some(Successor { location: None, is_given_up: false })
+        }
+        _ => None,
+    })
+}
 
 /// Fails if a node of `cluster` answers, or if the backup grows within `watch`. The latter finds a busy cluster that is not
 /// reachable from here.

@@ -1,6 +1,6 @@
 //! The records and tables that need objects which the bucket lacks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -59,13 +59,20 @@ impl Missing {
         for (key, on, offsets) in &found.slices {
             found.records.extend(missing::describe(state, key.to_string(), *on, offsets));
         }
+        for object in &mut found.records {
+            object.damaged_size = tail.damaged_sizes.get(&object.key).copied();
+        }
         for table in missing::used_tables(state) {
-            for key in missing_files(store, &table).await? {
-                let topic = table.topic.clone();
-                found.table_files.push(MissingObject { key, topic, topic_id: table.topic_id, records: None });
+            for (key, damaged_size) in missing_files(store, &table).await? {
+                let (topic, topic_id) = (table.topic.clone(), table.topic_id);
+                found.table_files.push(MissingObject { key, topic, topic_id, records: None, damaged_size });
             }
         }
         Ok(found)
+    }
+
+    pub(super) fn keys(&self) -> BTreeSet<String> {
+        self.records.iter().chain(&self.table_files).map(|object| object.key.clone()).collect()
     }
 
     /// Turns the records into holes. Tables are unchanged, because they may have rows that the log no longer has.
@@ -119,7 +126,8 @@ impl Missing {
 /// The keys that a version of a table uses.
 #[derive(Debug, Default)]
 pub(super) struct TableFiles {
-    pub(super) used: BTreeSet<String>,
+    /// With the sizes of the data and delete files.
+    pub(super) used: BTreeMap<String, Option<u64>>,
     /// Its missing or damaged metadata file and manifests. With any of these, `used` is incomplete.
     pub(super) unreadable: Vec<String>,
 }
@@ -138,30 +146,38 @@ pub(super) async fn table_files(
         return Ok(TableFiles { unreadable: vec![metadata], ..TableFiles::default() });
     };
     let mut found = TableFiles::default();
-    found.used.extend(table.manifest_list().map(key).into_iter().chain([metadata]));
+    found.used.extend(table.manifest_list().map(key).into_iter().chain([metadata]).map(|key| (key, None)));
     for path in table.used_manifests() {
         let manifest = key(path);
         match get_small(store, &manifest, TABLE_FILE_BYTES_MAX)
             .await?
-            .and_then(|bytes| carnax_table::data_files(&bytes).ok())
+            .and_then(|bytes| carnax_table::listed_runs(&bytes).ok())
         {
-            Some(files) => found.used.extend(files.into_iter().map(key).chain([manifest])),
+            Some(runs) => {
+                found.used.extend(
+                    runs.iter().map(|run| (key(run.path().to_owned()), Some(run.totals().file_bytes))),
+                );
+                found.used.insert(manifest, None);
+            }
             None => found.unreadable.push(manifest),
         }
     }
     Ok(found)
 }
 
-/// The missing files of a table, and its damaged metadata files and manifests.
+/// The missing and damaged files of a table, with the sizes of the truncated data files.
 async fn missing_files(
     store: &dyn ObjectStore,
     used: &UsedTable,
-) -> Result<BTreeSet<String>, ObjectStoreError> {
+) -> Result<BTreeMap<String, Option<u64>>, ObjectStoreError> {
     let TableFiles { used: mut absent, unreadable } = table_files(store, used).await?;
+    let mut damaged = BTreeMap::new();
     list_each(store, &table_folder(used.id), &mut |object| {
-        absent.remove(&object.key);
+        if absent.remove(&object.key).flatten().is_some_and(|size| size != object.size) {
+            damaged.insert(object.key, Some(object.size));
+        }
     })
     .await?;
-    absent.extend(unreadable);
-    Ok(absent)
+    damaged.extend(absent.into_keys().chain(unreadable).map(|key| (key, None)));
+    Ok(damaged)
 }

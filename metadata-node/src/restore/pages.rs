@@ -20,8 +20,8 @@ use crate::tasks::backup::list_each;
 /// The objects that the pages of a partition refer to.
 #[derive(Debug, Default)]
 struct References {
-    /// The objects by incarnation, and whether they contain live records.
-    objects: BTreeMap<Incarnation, BTreeMap<SegmentId, bool>>,
+    /// The objects by incarnation, with the sizes of those that contain live records.
+    objects: BTreeMap<Incarnation, BTreeMap<SegmentId, Option<u64>>>,
     /// The id ranges of unreadable pages.
     unreadable: Vec<(SegmentId, SegmentId)>,
 }
@@ -45,13 +45,17 @@ pub(super) async fn check_partition(
         let has_tail = incarnations.contains(&incarnation);
         list_each(store, &merged_partition_folder(incarnation, on), &mut |object| {
             let Ok(key) = object.key.parse::<SegmentKey>() else { return };
-            let is_known = wanted.remove(&key.segment).is_some() || known.contains(&key.segment);
+            let referenced = wanted.remove(&key.segment);
+            if referenced.flatten().is_some_and(|size| !tail.check_size(key, &object, size)) {
+                lost.insert(key.segment);
+            }
+            let is_known = referenced.is_some() || known.contains(&key.segment);
             if has_tail && !is_known && !references.may_include(key.segment) {
                 tail.add_merged(object);
             }
         })
         .await?;
-        for (segment, _) in wanted.into_iter().filter(|(_, live)| *live) {
+        for (segment, _) in wanted.into_iter().filter(|(_, size)| size.is_some()) {
             lost.insert(segment);
             tail.missing.insert(SegmentKey { incarnation, segment, merged: Some(on) });
         }
@@ -117,8 +121,9 @@ pub(super) async fn read_page(
 
 impl References {
     fn add(&mut self, page: &ManifestPage, live: bool) {
-        for SegmentKey { incarnation, segment, .. } in page.slices().iter().map(|slice| slice.segment) {
-            self.objects.entry(incarnation).or_default().insert(segment, live);
+        for slice in page.slices() {
+            let SegmentKey { incarnation, segment, .. } = slice.segment;
+            self.objects.entry(incarnation).or_default().insert(segment, live.then_some(slice.segment_size));
         }
     }
 

@@ -6,7 +6,7 @@ use carnax_core::id::{ClusterId, Incarnation, LogIndex, NodeId, TopicId};
 use carnax_core::offset::Offset;
 use carnax_core::time::{Timestamp, Utc};
 use carnax_core::topic::TopicName;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The restored and the lost data.
 #[derive(Debug, Clone, Serialize)]
@@ -61,7 +61,7 @@ pub struct Restored {
     pub tail_unreadable: Vec<String>,
     /// The number of unreferenced merged objects and manifest pages, from merges after the end of the archive.
     pub unreferenced_merged_objects: u64,
-    /// Missing objects that the new cluster refers to. Their records cannot be read.
+    /// Missing and truncated objects that the new cluster refers to. Their records cannot be read.
     pub missing_objects: Named,
     /// Missing or damaged manifest pages. The records that they refer to cannot be read, and objects that they may
     /// refer to are not deleted.
@@ -96,6 +96,24 @@ pub struct Restored {
     /// Present only if a standby was promoted. The numbers of lost records then include only what it had begun to copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promotion: Option<Promoted>,
+    /// Present only if the restored cluster was fenced. The numbers of lost records omit what its successor has acknowledged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub successor: Option<Successor>,
+}
+
+/// The standby for which a cluster was fenced.
+#[derive(Debug, Clone, Serialize)]
+pub struct Successor {
+    /// The location of its bucket; none if the request for the fence was deleted.
+    pub location: Option<String>,
+    /// Whether `standby cancel --force` has declared it lost.
+    pub is_given_up: bool,
+}
+
+impl fmt::Display for Successor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.location.as_deref().unwrap_or("an unknown bucket"))
+    }
 }
 
 /// What the promotion of a standby adds to the report.
@@ -134,7 +152,7 @@ pub struct WithoutBackup {
 }
 
 /// A number of objects, with the names of the first ones.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named {
     /// The total number.
     pub count: u64,
@@ -204,19 +222,7 @@ impl fmt::Display for Restored {
             Utc(self.last_archived_log_time),
             self.last_archived_age_seconds
         )?;
-        match self.promotion {
-            None => self.write_tail(f)?,
-            Some(Promoted { planned: true, .. }) => {
-                writeln!(f, "  lost         nothing: the former primary is fenced, and refuses all writes")?;
-            }
-            Some(Promoted { moment, .. }) => {
-                writeln!(f, "  lost         what the former primary acknowledged after {:.3}", Utc(moment))?;
-                writeln!(
-                    f,
-                    "               it is not fenced: stop it, or run `standby fence` when its bucket is back"
-                )?;
-            }
-        }
+        self.write_loss(f)?;
         if self.aborted_records > 0 {
             writeln!(
                 f,
@@ -247,6 +253,36 @@ impl fmt::Display for Restored {
 }
 
 impl Restored {
+    fn write_loss(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.promotion {
+            None => self.write_tail(f)?,
+            Some(Promoted { planned: true, .. }) => {
+                let is = if self.dry_run { "would be" } else { "is" };
+                writeln!(
+                    f,
+                    "  lost         nothing: the former primary {is} fenced, and refuses reads and writes"
+                )?;
+            }
+            Some(Promoted { moment, .. }) => {
+                writeln!(f, "  lost         what the former primary acknowledged after {:.3}", Utc(moment))?;
+                if self.dry_run {
+                    writeln!(
+                        f,
+                        "               or less, if the promotion can still read the bucket in --primary"
+                    )?;
+                }
+                writeln!(
+                    f,
+                    "               it is not fenced: stop it, or run `standby fence` when its bucket is back"
+                )?;
+            }
+        }
+        self.successor.iter().try_for_each(|successor| {
+            let time = Utc(self.last_archived_log_time);
+            writeln!(f, "  fenced       this cluster lacks what its successor in {successor} acknowledged after {time:.3}")
+        })
+    }
+
     fn write_tail(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -268,7 +304,10 @@ impl Restored {
     fn write_skipped(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let offsets: u64 = self.skipped.iter().map(|skipped| skipped.to.since(skipped.from)).sum();
         writeln!(f, "  skipped      {offsets} offsets in {} partitions", self.skipped.len())?;
-        for skipped in self.skipped.iter().filter(|skipped| skipped.tail_records > 0) {
+        // A standby has only a part of the tail, so its numbers would understate the loss.
+        for skipped in
+            self.skipped.iter().filter(|skipped| skipped.tail_records > 0 && self.promotion.is_none())
+        {
             let SkippedOffsets { topic, partition, from, to, tail_records, .. } = skipped;
             writeln!(
                 f,
@@ -331,7 +370,7 @@ impl Restored {
             "table files: put them back, or drop the table and enable it again"
         };
         let missing = [
-            ("objects: their records cannot be read", &self.missing_objects),
+            ("objects, or their ends: their records cannot be read", &self.missing_objects),
             ("manifest pages: records that they refer to cannot be read", &self.unusable_pages),
             (offsets, &self.missing_offsets),
             (tables, &self.missing_table_files),

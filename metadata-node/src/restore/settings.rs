@@ -10,6 +10,8 @@ use carnax_platform::quantity;
 use clap::Args;
 
 const OFFSET_MARGIN: u32 = 10_000;
+/// The margin if the tail is in another bucket.
+pub(super) const UNSEEN_OFFSET_MARGIN: u32 = 1_000_000_000;
 const SETTLE_MS: u64 = 15_000;
 
 /// The settings of `carnax-metadata-node restore`.

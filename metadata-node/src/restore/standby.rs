@@ -4,28 +4,34 @@
 //!  bucket of the primary                        bucket of the standby
 //!  heartbeat ─▶ new archive objects ─▶ apply ─▶ the objects that they add ─▶ then the entries
 //!  absent objects ────────────────────────────▶ deleted, unless the state needs them
+//!  intact objects ────────────────────────────▶ copied again if the standby has lost them
 //!  fence ◀───────────────────────────────────── planned promotion: waits for the entry that closes it
 //! ```
 //!
 //! The two sides communicate only through the buckets. Invariants:
 //!
-//! - The standby's bucket is a backup whose end has all its objects. A promotion and a drill are restores from it.
+//! - The standby's bucket is a backup whose end has all its objects, except those that its status names as missing. A
+//!   promotion and a drill are restores from it.
 //! - One process owns the standby, by compare-and-swap on its document. A process that has lost it may still add objects for a
 //!   moment, but deletes only those that no later state needs.
-//! - Nothing but the fence is written to the primary's bucket.
+//! - Nothing but the fence, and on request a report, is written to the primary's bucket.
 //!
 //! Design: `docs/dev/design/standby.md`.
 
 mod advance;
 mod claim;
+mod compare;
 mod document;
 mod error;
 mod follow;
 mod follower;
+mod last_changes;
 mod lease;
 mod lineage;
 mod port;
+mod preview;
 mod promote;
+mod report;
 mod request;
 mod settings;
 mod sweep;
@@ -39,6 +45,7 @@ use carnax_platform::entropy::Entropy;
 pub use document::{Phase, Status, status};
 pub use error::StandbyError;
 pub use follow::follow;
+pub use preview::{FollowPreview, preview_following, preview_promotion};
 pub use promote::promote;
 pub use request::{cancel, fence};
 pub use settings::{FollowSettings, PromoteSettings};

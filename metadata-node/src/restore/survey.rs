@@ -5,7 +5,7 @@
 //! recent enough to have been committed after the end of the archive, limit the number of offsets that were assigned
 //! after it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::id::Incarnation;
 use carnax_core::object_key::{PageKey, SegmentKey, merged_folder, page_folder};
@@ -28,17 +28,19 @@ pub(super) async fn survey(
     let has_inline = restore::lost_inline_offsets(state, 0) > 0;
     let mut tail = Tail::new(has_inline.then_some(oldest));
     let mut recent = Vec::new();
-    let mut live = restore::live_objects(state);
+    let mut live: BTreeMap<SegmentKey, u64> = restore::live_sizes(state).collect();
     let pages = restore::known_pages(state);
     let page_keys: BTreeSet<PageKey> = pages.values().flatten().map(|page| page.key).collect();
-    let mut all: BTreeSet<Incarnation> = live.iter().map(|key| key.incarnation).collect();
+    let mut all: BTreeSet<Incarnation> = live.keys().map(|key| key.incarnation).collect();
     all.extend(incarnations);
     for incarnation in all {
         let has_tail = incarnations.contains(&incarnation);
         let segments = format!("{incarnation}/segments/");
         list_each(store, &segments, &mut |object| {
             let Ok(key) = object.key.parse::<SegmentKey>() else { return };
-            live.remove(&key);
+            if let Some(size) = live.remove(&key) {
+                tail.check_size(key, &object, size);
+            }
             if !has_tail || known.contains(&key.segment) {
                 return;
             }
@@ -50,7 +52,9 @@ pub(super) async fn survey(
         .await?;
         list_each(store, &merged_folder(incarnation), &mut |object| {
             let Ok(key) = object.key.parse::<SegmentKey>() else { return };
-            live.remove(&key);
+            if let Some(size) = live.remove(&key) {
+                tail.check_size(key, &object, size);
+            }
             let is_paged = key.merged.is_some_and(|on| pages.contains_key(&on));
             if has_tail && !is_paged && !known.contains(&key.segment) {
                 tail.add_merged(object);
@@ -66,7 +70,7 @@ pub(super) async fn survey(
             .await?;
         }
     }
-    tail.missing = live;
+    tail.missing.extend(live.into_keys());
     for (on, pages) in &pages {
         pages::check_partition(store, *on, pages, &known, incarnations, &mut tail).await?;
     }

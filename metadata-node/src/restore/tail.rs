@@ -8,7 +8,7 @@ use carnax_core::id::TopicPartition;
 use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::record::BATCH_HEADER_BYTES;
-use carnax_core::segment::{Footer, HEADER_BYTES, SegmentError};
+use carnax_core::segment::{Footer, HEADER_BYTES};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{State, restore};
 use carnax_object_store::{GetRange, ListedObject, ObjectStore, ObjectStoreError};
@@ -16,9 +16,8 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::error::RestoreError;
 use super::report::Named;
+use crate::tasks::footer::read_footer;
 
-/// The number of bytes that are read from the end of an object to find its footer.
-const FOOTER_READ_BYTES: u64 = 64 * 1024;
 /// The number of objects that are read concurrently.
 pub(super) const CONCURRENT_READS: usize = 16;
 
@@ -43,8 +42,10 @@ pub(super) struct Tail {
     flushed_since: Option<Timestamp>,
     /// Merged objects that may contain such records, which have no other copy.
     maybe_flushed: Vec<ListedObject>,
-    /// Missing objects that the state or one of its pages refers to.
+    /// Missing and truncated objects that the state or one of its pages refers to.
     pub(super) missing: BTreeSet<SegmentKey>,
+    /// The sizes of the truncated ones.
+    pub(super) damaged_sizes: BTreeMap<String, u64>,
     /// Live pages that cannot be read, or may refer to a missing object.
     pub(super) suspect_pages: Vec<restore::KnownPage>,
     /// Manifest pages that cannot be read, with the reasons.
@@ -56,6 +57,15 @@ impl Tail {
     /// they did not.
     pub(super) fn new(flushed_since: Option<Timestamp>) -> Self {
         Self { flushed_since, ..Self::default() }
+    }
+
+    /// Returns whether a needed object has its size, and counts it as missing otherwise.
+    pub(super) fn check_size(&mut self, key: SegmentKey, object: &ListedObject, size: u64) -> bool {
+        if object.size != size {
+            self.missing.insert(key);
+            self.damaged_sizes.insert(object.key.clone(), object.size);
+        }
+        object.size == size
     }
 
     /// Adds a merged object or a page that nothing refers to.
@@ -151,31 +161,4 @@ async fn read_offsets(
     let batches = footer.slices().iter().flat_map(|slice| footer.batches_of(slice));
     let offsets: u64 = batches.map(|batch| u64::from(batch.offset_count)).sum();
     Ok(Some(Offset(u64::from_be_bytes(base).saturating_add(offsets))))
-}
-
-/// Returns the footer of an object, or the reason why the object is not valid.
-async fn read_footer(
-    store: &dyn ObjectStore,
-    object: &ListedObject,
-) -> Result<Result<Footer, String>, ObjectStoreError> {
-    let size = object.size;
-    let mut length = FOOTER_READ_BYTES.min(size);
-    loop {
-        if length == 0 {
-            return Ok(Err("empty object".to_owned()));
-        }
-        let range = ByteRange { start: size - length, length };
-        let end = match store.get(&object.key, GetRange::Bytes(range)).await {
-            Ok((end, _)) => end,
-            Err(ObjectStoreError::NotFound { .. }) => return Ok(Err("object was deleted".to_owned())),
-            Err(error) => return Err(error),
-        };
-        match Footer::parse(&end, size) {
-            Ok(footer) => return Ok(Ok(footer)),
-            Err(SegmentError::TailTooShort { needed }) if needed > length && needed <= size => {
-                length = needed;
-            }
-            Err(error) => return Ok(Err(error.to_string())),
-        }
-    }
 }

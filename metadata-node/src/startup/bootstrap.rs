@@ -9,16 +9,20 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use carnax_core::cluster_document::{self, FORMAT_VERSION, IncarnationDocument};
+use carnax_core::cluster_document::{self, FORMAT_VERSION};
 use carnax_core::id::{ClusterId, Incarnation, LogIndex};
 use carnax_core::object_key;
 use carnax_core::time::Timestamp;
 use carnax_object_store::{
-    ConditionalWriteError, GetRange, ObjectStore, ObjectStoreError, Payload, check_conditional_writes,
+    ConditionalWriteError, GetRange, ObjectStore, ObjectStoreError, Payload, Version,
+    check_conditional_writes,
 };
 use carnax_platform::entropy::Entropy;
 pub(crate) use carnax_rpc::STANDBY_DISK;
+use carnax_rpc::standby::BucketRole;
 use serde::{Deserialize, Serialize};
+
+use super::bucket_identity::{BucketId, BucketIdentity};
 
 /// `cluster/bootstrap.json`: written once, and replaced only by a restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +80,11 @@ pub enum BootstrapError {
         /// The incarnation of this disk.
         own: Incarnation,
     },
+    /// The bucket follows this cluster.
+    #[error(
+        "this bucket is a standby of the node's cluster: give the node the --object-store of the primary"
+    )]
+    Standby,
     /// The leader lacks entries that the backup has.
     #[error(
         "the backup has log entries up to {archived}, this cluster only up to {applied}: its nodes run on older \
@@ -87,6 +96,12 @@ pub enum BootstrapError {
         /// The last entry of the cluster.
         applied: LogIndex,
     },
+}
+
+impl BootstrapError {
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self, Self::Unreadable { .. })
+    }
 }
 
 /// Tries to create the cluster. May be repeated, also after a crash.
@@ -127,8 +142,7 @@ pub(crate) async fn write_incarnation(
 ) -> Result<(), BootstrapError> {
     let cluster = bootstrap.cluster;
     let incarnation = bootstrap.incarnation;
-    let document =
-        IncarnationDocument { format_version: FORMAT_VERSION, cluster, incarnation, former: Vec::new() };
+    let document = BucketIdentity::new(cluster, incarnation);
     let bytes = Bytes::from(serde_json::to_vec(&document).expect("the document is plain data"));
     match store.compare_and_swap(object_key::INCARNATION, None, bytes).await {
         Ok(_) => Ok(()),
@@ -139,23 +153,63 @@ pub(crate) async fn write_incarnation(
     }
 }
 
-/// Fails if a restore has replaced this incarnation.
+/// Fails unless the bucket is the primary one of this incarnation. Stores its identity if an earlier version has not.
 pub(crate) async fn check_incarnation(
     store: &dyn ObjectStore,
     cluster: ClusterId,
     own: Incarnation,
 ) -> Result<(), BootstrapError> {
-    let found = read_document::<IncarnationDocument>(store, object_key::INCARNATION).await?;
-    match found {
-        Some(found) if (found.cluster, found.incarnation) == (cluster, own) => Ok(()),
-        Some(found) => {
-            Err(BootstrapError::OtherIncarnation { cluster: found.cluster, found: found.incarnation, own })
-        }
-        None => Err(BootstrapError::Unreadable {
+    let Some(StoredIdentity { identity, version, is_implied }) = read_identity(store).await? else {
+        return Err(BootstrapError::Unreadable {
             key: object_key::INCARNATION,
             reason: "the document is missing although the cluster exists".to_owned(),
-        }),
+        });
+    };
+    if (identity.cluster, identity.incarnation) != (cluster, own) {
+        return Err(BootstrapError::OtherIncarnation {
+            cluster: identity.cluster,
+            found: identity.incarnation,
+            own,
+        });
     }
+    if identity.is_standby() {
+        return Err(BootstrapError::Standby);
+    }
+    if is_implied {
+        let bytes = Bytes::from(serde_json::to_vec(&identity).expect("the document is plain data"));
+        if let Err(error) = store.compare_and_swap(object_key::INCARNATION, Some(version), bytes).await {
+            tracing::debug!(%error, "failed to store the identity of the bucket, retrying at the next check");
+        }
+    }
+    Ok(())
+}
+
+/// The identity of a bucket, with the version of its document.
+pub(crate) struct StoredIdentity {
+    pub(crate) identity: BucketIdentity,
+    pub(crate) version: Version,
+    /// Whether an earlier version has written the document, so that the id and the role are not stored yet.
+    pub(crate) is_implied: bool,
+}
+
+/// None if the bucket never had a cluster.
+pub(crate) async fn read_identity(store: &dyn ObjectStore) -> Result<Option<StoredIdentity>, BootstrapError> {
+    let Some((mut identity, version)) =
+        read_versioned::<BucketIdentity>(store, object_key::INCARNATION).await?
+    else {
+        return Ok(None);
+    };
+    let is_implied = identity.id.is_none();
+    if is_implied {
+        let bootstrap = read_document::<BootstrapDocument>(store, object_key::BOOTSTRAP).await?;
+        if bootstrap.is_some_and(|document| document.disk == STANDBY_DISK) {
+            // Its follower draws the id.
+            identity.role = BucketRole::Standby;
+        } else {
+            identity.id = Some(BucketId(identity.cluster));
+        }
+    }
+    Ok(Some(StoredIdentity { identity, version, is_implied }))
 }
 
 /// The document of a new cluster.
@@ -206,21 +260,21 @@ pub(crate) async fn read_document<T: serde::de::DeserializeOwned>(
     store: &dyn ObjectStore,
     key: &'static str,
 ) -> Result<Option<T>, BootstrapError> {
-    let bytes = match store.get(key, GetRange::WholeUpTo(cluster_document::BYTES_MAX)).await {
-        Ok((bytes, _)) => bytes,
-        Err(ObjectStoreError::NotFound { .. }) => return Ok(None),
-        Err(error) => return Err(error.into()),
-    };
-    parse_document(key, &bytes).map(Some)
+    Ok(read_versioned(store, key).await?.map(|(document, _)| document))
 }
 
-/// Parses a document after checking its version.
-pub(crate) fn parse_document<T: serde::de::DeserializeOwned>(
+pub(crate) async fn read_versioned<T: serde::de::DeserializeOwned>(
+    store: &dyn ObjectStore,
     key: &'static str,
-    bytes: &[u8],
-) -> Result<T, BootstrapError> {
-    cluster_document::parse(bytes)
-        .map_err(|error| BootstrapError::Unreadable { key, reason: error.to_string() })
+) -> Result<Option<(T, Version)>, BootstrapError> {
+    let (bytes, version) = match store.get(key, GetRange::WholeUpTo(cluster_document::BYTES_MAX)).await {
+        Err(ObjectStoreError::NotFound { .. }) => return Ok(None),
+        read => read?,
+    };
+    match cluster_document::parse(&bytes) {
+        Ok(document) => Ok(Some((document, version))),
+        Err(error) => Err(BootstrapError::Unreadable { key, reason: error.to_string() }),
+    }
 }
 
 #[cfg(test)]
@@ -229,7 +283,7 @@ mod tests {
     use std::sync::Arc;
 
     use carnax_core::usage::StoreRequests;
-    use carnax_object_store::{FaultStore, ListPage, MemoryStore, ObjectHead, StoreFuture, Verb, Version};
+    use carnax_object_store::{FaultStore, ListPage, MemoryStore, ObjectHead, StoreFuture, Verb};
     use carnax_platform::entropy::SystemEntropy;
     use futures::future::BoxFuture;
 
@@ -338,5 +392,26 @@ mod tests {
         write_incarnation(&store, &bootstrap).await.unwrap();
         let other = check_incarnation(&store, bootstrap.cluster, Incarnation(2)).await.unwrap_err();
         assert!(matches!(other, BootstrapError::OtherIncarnation { .. }), "{other}");
+    }
+
+    #[tokio::test]
+    async fn a_bucket_of_an_earlier_version_gets_its_identity_unless_it_is_a_standby() {
+        for disk in ["1", STANDBY_DISK] {
+            let store = MemoryStore::new();
+            let bootstrap = BootstrapDocument { disk: disk.to_owned(), ..document(1) };
+            let released =
+                format!(r#"{{"format_version":1,"cluster":"{}","incarnation":1}}"#, bootstrap.cluster);
+            for (key, text) in [
+                (object_key::INCARNATION, released),
+                (object_key::BOOTSTRAP, serde_json::to_string(&bootstrap).unwrap()),
+            ] {
+                store.put_if_absent(key, Bytes::from(text).into()).await.unwrap();
+            }
+            let checked = check_incarnation(&store, bootstrap.cluster, Incarnation(1)).await;
+            let stored = read_identity(&store).await.unwrap().unwrap();
+            let is_standby = disk == STANDBY_DISK;
+            assert_eq!(matches!(checked, Err(BootstrapError::Standby)), is_standby, "{checked:?}");
+            assert_eq!((stored.is_implied, stored.identity.is_standby()), (is_standby, is_standby));
+        }
     }
 }

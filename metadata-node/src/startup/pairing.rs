@@ -38,6 +38,7 @@ impl Pairing {
             (Some(own), None) => {
                 match bootstrap::check_incarnation(store, own.cluster, own.incarnation).await {
                     Err(BootstrapError::Unreadable { .. }) => Self::EmptyBucket(own.cluster),
+                    Err(BootstrapError::Standby) => Self::Standby(own.cluster),
                     checked => checked.map(|()| Self::Matching)?,
                 }
             }

@@ -11,6 +11,8 @@
 //!
 //! A snapshot counts only after it was read back. If that fails, the archive continues and nothing is deleted.
 //!
+//! Once per `delete.grace.ms`, a write also checks that the bucket still has the backup.
+//!
 //! After a write, the leader notes in the log what the archive contains, which allows further inline appends.
 //!
 //! The incarnation is checked before and after each write. If a restore has replaced it, the write does not count, and
@@ -35,7 +37,9 @@ use carnax_core::object_key::BackupOffKey;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::archive::ArchivedEntry;
+use carnax_metadata_state::restore::copy::delete_grace;
 use carnax_metadata_state::{Command, InlineMark, LogCut, answer};
+use carnax_object_store::ObjectStoreError;
 use carnax_platform::entropy::Entropy;
 use carnax_platform::log_repeated;
 use tokio::time::{Instant, timeout};
@@ -72,6 +76,10 @@ pub(crate) struct Backup {
     /// After a failure, an urgent write has to wait as well.
     retry_at: Instant,
     last_heartbeat: Option<Instant>,
+    /// When the report of the standby was last read.
+    last_report: Option<Instant>,
+    /// When the backup was last compared with what this node knows about it.
+    last_check: Instant,
 }
 
 /// The progress of a leader in one term.
@@ -105,6 +113,8 @@ struct Stored {
 enum WriteError {
     #[error(transparent)]
     Vault(#[from] VaultError),
+    #[error("failed to access the backup in the object store")]
+    ObjectStore(#[from] ObjectStoreError),
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
     #[error("leadership not confirmed: {0}")]
@@ -133,6 +143,8 @@ impl Backup {
             next_write: Instant::now(),
             retry_at: Instant::now(),
             last_heartbeat: None,
+            last_report: None,
+            last_check: Instant::now(),
         }
     }
 
@@ -167,6 +179,7 @@ impl Backup {
                     }
                     Err(WriteError::Bootstrap(
                         superseded @ (BootstrapError::OtherIncarnation { .. }
+                        | BootstrapError::Standby
                         | BootstrapError::OlderThanBackup { .. }),
                     )) => return superseded,
                     Err(error) => {
@@ -196,6 +209,7 @@ impl Backup {
             self.progress = None;
             self.handle.backup_read_backs().clear();
             self.waiting_since = None;
+            (self.handle.findings().standby, self.last_report) = (None, None);
             return None;
         };
         let archivable = *self.handle.raft().watch_archivable().borrow();
@@ -250,6 +264,7 @@ impl Backup {
         };
 
         snapshot_written |= self.archive(&mut stored).await?;
+        snapshot_written |= self.replace_if_damaged(&mut stored).await?;
         let is_large = stored.archive_bytes >= self.settings.archive_bytes_after(stored.snapshot_bytes);
         let is_retry = self.handle.backup_read_backs().is_retry_due();
         if is_large || is_retry || stored.archive_objects >= ARCHIVE_OBJECTS_MAX {
@@ -285,6 +300,26 @@ impl Backup {
         Ok(())
     }
 
+    /// Writes a snapshot if the bucket has lost a part of the backup, and returns whether it did. A restore or a standby would
+    /// otherwise end before the damage, however much is archived after it.
+    async fn replace_if_damaged(&mut self, stored: &mut Stored) -> Result<bool, WriteError> {
+        if self.last_check.elapsed() < delete_grace(&self.handle.raft().state().state) {
+            return Ok(false);
+        }
+        let is_damaged = !self.vault.reaches(stored.end, stored.archive_bytes).await?;
+        if is_damaged {
+            tracing::warn!("bucket has lost a part of the backup, writing a snapshot");
+            self.vault.delete_damaged_snapshot().await?;
+            match self.snapshot(stored).await {
+                // The read-back has its own retries.
+                Err(WriteError::Unreadable) => return Ok(false),
+                written => written?,
+            }
+        }
+        self.last_check = Instant::now();
+        Ok(is_damaged)
+    }
+
     /// Allows further small appends.
     async fn note_archived(&self, mark: Option<InlineMark>) {
         if mark.is_some()
@@ -307,19 +342,19 @@ impl Backup {
         let Some(first) = marks.first() else { return Ok(false) };
         tracing::warn!(since = %first.applied, "backup was off for some time, writing a snapshot");
         // A quorum confirms that this node has applied all changes of those leaders.
-        self.handle.linearizable().await.map_err(WriteError::Unconfirmed)?;
+        self.handle.latest_state().await.map_err(WriteError::Unconfirmed)?;
         if self.handle.raft().leading_term() != Some(term) {
             return Err(WriteError::LeaderChanged);
         }
         self.snapshot(stored).await?;
         self.check_incarnation().await?;
-        self.vault.delete_marks(&marks).await.map_err(VaultError::from)?;
+        self.vault.delete_marks(&marks).await?;
         Ok(true)
     }
 
     /// Lists the backup of earlier leaders, and the marks of leaders without a backup.
     async fn list_stored(&self) -> Result<(Stored, Vec<BackupOffKey>), WriteError> {
-        let inventory = self.vault.inventory().await.map_err(VaultError::from)?;
+        let inventory = self.vault.inventory().await?;
         let stored = Stored {
             end: inventory.holdings.end(),
             archive_bytes: inventory.archive_bytes,
@@ -336,7 +371,7 @@ impl Backup {
             return Ok(());
         }
         // This node may just be behind. After the confirmation, it has all entries that any leader had at the listing.
-        let applied = self.handle.linearizable().await.map_err(WriteError::Unconfirmed)?.applied;
+        let applied = self.handle.latest_state().await.map_err(WriteError::Unconfirmed)?.applied;
         if applied < archived {
             Err(BootstrapError::OlderThanBackup { archived, applied }.into())
         } else {

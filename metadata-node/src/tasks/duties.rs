@@ -199,7 +199,7 @@ impl Duties {
     }
 
     async fn log_admin_token(&self, token: &Token) -> Result<(), Problem> {
-        let view = self.handle.linearizable().await?;
+        let view = self.handle.latest_state().await?;
         let found = answer::find_token(&view.state, &FindToken::new(Some(token.id().clone())));
         let known = found.token.filter(|known| known.hash.is_of(token));
         if known

@@ -51,7 +51,9 @@ impl IncarnationCheck {
             activity.reset();
             match bootstrap::check_incarnation(&*self.store, self.cluster, self.incarnation).await {
                 Ok(()) => last_succeeded = true,
-                Err(superseded @ BootstrapError::OtherIncarnation { .. }) => return superseded,
+                Err(superseded @ (BootstrapError::OtherIncarnation { .. } | BootstrapError::Standby)) => {
+                    return superseded;
+                }
                 Err(error) => {
                     // The answers since the last check may be stale: check again without waiting for another fetch.
                     activity.record_fetch();

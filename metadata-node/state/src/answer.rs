@@ -47,6 +47,7 @@ pub use crate::cluster::node::Node;
 pub use audit::{audit_state, missing_audit_topic};
 pub use compact::{CompactionPlanner, plan_compaction};
 pub use due::{DueJob, DueWork, NextJob, describe_job, describe_maintenance, due_jobs, next_job};
+pub use due_object::ObjectTopics;
 pub use flush::{FlushPlan, is_flush_due, plan_flush};
 pub use group::classic::{
     ClassicJoinStatus, GroupPhaseTimeout, classic_assignment, classic_heartbeat, classic_join_status,
@@ -59,7 +60,7 @@ pub use group::{
 };
 pub use inline::{accepts_inline, inline_mark, is_archive_urgent, new_inline_mark};
 pub use job::{find_dead, find_orphans, pending_erasure};
-pub use key_erasure::{erasures_to_advance, list_erasures, plan_erasure};
+pub use key_erasure::{blocking_objects, erasures_to_advance, list_erasures, plan_erasure};
 pub use manifest::{list_dead, list_manifests, list_pages};
 pub use merge::{MergePlanner, due_retention, plan_merge};
 pub use mirror::{

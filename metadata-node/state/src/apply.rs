@@ -38,7 +38,7 @@ use carnax_core::id::LogIndex;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 
-pub use self::fence::check_fence;
+pub use self::fence::{check_fence, check_open};
 use crate::budget::Budget;
 use crate::command::{Command, Outcome};
 use crate::deliberate_bugs::{self, DeliberateBug};

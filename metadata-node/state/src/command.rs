@@ -406,8 +406,8 @@ commands! {
     ConfigureSubject(ConfigureSubject { subject, revision, config, token }) -> [SubjectChanged], level(12, when(token.is_some(), 13)), rpc;
 
     /// Makes an uploaded version of a table the current one.
-    CommitTable(CommitTable { incarnation, table, version, oldest_file, offsets, restart, complete_at, schedule, fault })
-        -> TableChanged(rpc::TableChanged), level(12, when(fault.is_some(), 14)), rpc;
+    CommitTable(CommitTable { incarnation, table, version, oldest_file, offsets, restart, complete_at, schedule, fault, returns_to })
+        -> TableChanged(rpc::TableChanged), level(12, when(fault.is_some(), 14), when(returns_to.is_some(), 15)), rpc;
 
     /// Removes the table of a topic.
     DropTable(DropTable { topic }) -> [TableChanged], level(12), rpc;

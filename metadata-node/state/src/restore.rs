@@ -135,9 +135,15 @@ pub fn known_segments(state: &State) -> BTreeSet<SegmentId> {
 /// Returns the objects that slices in the state refer to, without inline segments and without objects that only manifest
 /// pages refer to.
 pub fn live_objects(state: &State) -> BTreeSet<SegmentKey> {
+    live_sizes(state).map(|(key, _)| key).collect()
+}
+
+/// Returns the [`live_objects`] with their sizes.
+pub fn live_sizes(state: &State) -> impl Iterator<Item = (SegmentKey, u64)> {
     let segments = &state.segments;
-    let key = |(number, segment): (_, &Segment)| segments.key(number, segment.incarnation, segment.id);
-    segments.iter().filter(|(number, _)| !segments.inline().contains(*number)).map(key).collect()
+    let stored = segments.iter().filter(|(number, _)| !segments.inline().contains(*number));
+    stored
+        .map(|(number, segment)| (segments.key(number, segment.incarnation, segment.id), segment.size.into()))
 }
 
 /// Returns all manifest pages by partition, including those that wait for their deletion.

@@ -106,10 +106,14 @@ impl Link {
     }
 
     fn follow_with(&self, discard_tail: bool) -> Follower {
+        self.follow_and_report(discard_tail, false)
+    }
+
+    fn follow_and_report(&self, discard_tail: bool, report: bool) -> Follower {
         let Self { primary, standby } = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
             let listener = TcpNetwork.listen("127.0.0.1:0").await.unwrap();
-            let settings = FollowSettings { interval: INTERVAL, discard_tail };
+            let settings = FollowSettings { interval: INTERVAL, discard_tail, report };
             Box::pin(standby::follow(&settings, &standby, &primary, listener, CancellationToken::new())).await
         }))
     }

@@ -7,10 +7,35 @@ use carnax_core::http::{
 use carnax_core::id::NodeId;
 use carnax_core::metadata::{ClusterUpgraded, MaintenanceDescription};
 use http::Method;
+use serde::{Deserialize, Serialize};
 
 use super::Admin;
 use crate::error::RequestError;
 use crate::transport::ApiRequest;
+
+/// The state of a cluster and of its standby.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClusterDetails {
+    /// The state of the cluster.
+    #[serde(flatten)]
+    pub cluster: ClusterResponse,
+    /// None unless a follower reports to the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyAge>,
+}
+
+/// How current a standby was at its last report.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StandbyAge {
+    /// The location of its bucket.
+    pub location: String,
+    /// A forced promotion would lose at most the changes of this time.
+    pub age_seconds: u64,
+    /// Whether it has a state with all its objects.
+    pub complete: bool,
+}
 
 impl Admin {
     /// Describes the cluster, as seen by the frontend and one metadata node.
@@ -18,6 +43,14 @@ impl Admin {
     /// # Errors
     /// Any [`RequestError`].
     pub async fn cluster(&self) -> Result<ClusterResponse, RequestError> {
+        self.send(&ApiRequest::new(Method::GET, "/v1/cluster"), true).await?.json()
+    }
+
+    /// As [`cluster`](Self::cluster), with the age of the standby.
+    ///
+    /// # Errors
+    /// Any [`RequestError`].
+    pub async fn cluster_details(&self) -> Result<ClusterDetails, RequestError> {
         self.send(&ApiRequest::new(Method::GET, "/v1/cluster"), true).await?.json()
     }
 

@@ -180,7 +180,7 @@ fn topic_queries(topics: &[&str]) -> Result<Vec<String>, RequestError> {
     Ok(queries)
 }
 
-fn group_request(method: Method, group: &str, subpath: &str) -> Result<ApiRequest, RequestError> {
+pub(super) fn group_request(method: Method, group: &str, subpath: &str) -> Result<ApiRequest, RequestError> {
     let group: GroupName = parse(group)?;
     Ok(ApiRequest::new(method, format!("/v1/groups/{}{subpath}", percent_encoded(group.as_str()))))
 }

@@ -116,6 +116,8 @@ pub enum TableRepairStep {
         /// If more rows would be removed, none is.
         max_removed: u64,
     },
+    /// Brings back the rows that the last repair has removed, within `table.grace.ms`. Needs feature level 15.
+    Undo,
 }
 
 /// A table after a step of its repair.
@@ -245,7 +247,7 @@ impl Admin {
     }
 }
 
-fn table_request(method: Method, topic: &str, subpath: &str) -> Result<ApiRequest, RequestError> {
+pub(super) fn table_request(method: Method, topic: &str, subpath: &str) -> Result<ApiRequest, RequestError> {
     let topic: TopicName = parse(topic)?;
     Ok(ApiRequest::new(method, format!("/v1/tables/{topic}{subpath}")))
 }

@@ -26,7 +26,7 @@ use crate::transport::{ApiRequest, parse};
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct AlterTopic {
-    request: AlterTopicRequest,
+    pub(super) request: AlterTopicRequest,
 }
 
 impl AlterTopic {

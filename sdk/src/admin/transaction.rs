@@ -92,7 +92,11 @@ impl Admin {
     }
 }
 
-fn transaction_request(method: Method, id: &str, subpath: &str) -> Result<ApiRequest, RequestError> {
+pub(super) fn transaction_request(
+    method: Method,
+    id: &str,
+    subpath: &str,
+) -> Result<ApiRequest, RequestError> {
     let id: TransactionalId = parse(id)?;
     Ok(ApiRequest::new(method, format!("/v1/transactions/{}{subpath}", percent_encoded(id.as_str()))))
 }

@@ -2,20 +2,26 @@
 
 use std::time::Duration;
 
+use carnax::admin::StandbyAge;
 use carnax::{
     ClusterResponse, ClusterUpgraded, JobDescription, JobKind, MaintenanceDescription, SettingsResponse,
 };
 use carnax_core::metadata::{DiskUsage, NodeRole, StateComparison};
 
 use super::usage::bytes;
-use crate::output::{or_dash, table};
+use crate::output::{or_dash, printable, table};
 
-pub(super) fn cluster(cluster: &ClusterResponse) -> String {
+pub(super) fn cluster(cluster: &ClusterResponse, standby: Option<&StandbyAge>) -> String {
     let metadata = &cluster.metadata;
     let health = if cluster.healthy { "good".to_owned() } else { cluster.reasons.join("\n              ") };
     let mut text = format!("health        {health}\n");
     for notice in &cluster.notices {
         text.push_str(&format!("notice        {notice}\n"));
+    }
+    if let Some(StandbyAge { location, age_seconds, complete, .. }) = standby {
+        let (age, state) =
+            (duration(Duration::from_secs(*age_seconds)), if *complete { "" } else { ", incomplete" });
+        text.push_str(&format!("standby       {}, {age} behind{state}\n", printable(location)));
     }
     let unknown = || "unknown".to_owned();
     let slices_max = metadata.slices_max.map(|max| format!(" (limit {max})")).unwrap_or_default();

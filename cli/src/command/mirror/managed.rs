@@ -4,6 +4,7 @@ mod inspect;
 mod promote;
 mod status;
 
+use carnax::admin::Destruction;
 use carnax::{MirrorOptions, MirrorState};
 use clap::{Args, Command, Subcommand};
 use serde_json::json;
@@ -157,8 +158,17 @@ impl Action {
             Self::Delete { name, confirmation } => {
                 let topics = admin.describe_mirror(&name).await?.topics;
                 let following = topics.iter().filter(|topic| topic.phase != MirrorState::Promoted).count();
-                if following > 0 && confirmation.is_needed() {
-                    confirmation.ask(&format!("{following} topics are not promoted, and their copy cannot be continued. Delete mirror {name}?"))?;
+                if (following > 0 || confirmation.dry_run)
+                    && !confirmation
+                        .allows(
+                            &admin,
+                            Destruction::DeleteMirror(&name),
+                            &format!("delete mirror {name}"),
+                            out,
+                        )
+                        .await?
+                {
+                    return Ok(());
                 }
                 admin.delete_mirror(&name).await?;
                 let rest = if following > 0 {

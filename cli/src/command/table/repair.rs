@@ -1,7 +1,7 @@
 //! `carnax table repair`.
 
 use anyhow::ensure;
-use carnax::admin::{Admin, TableRepair, TableRepairStep};
+use carnax::admin::{Admin, Destruction, TableRepair, TableRepairStep};
 use clap::Args;
 
 use crate::confirm::Confirmation;
@@ -23,47 +23,44 @@ pub(crate) struct Repair {
     /// Declare that the table equals its source, without changing a row; this also cancels a repair
     #[arg(long)]
     accept: bool,
+    /// Bring back the rows that the last repair has removed; possible for table.grace.ms
+    #[arg(long, conflicts_with_all = ["begin", "accept", "allow_empty", "max_removed"])]
+    undo: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
 
 impl Repair {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
-        let Self { topic, begin, allow_empty, max_removed, accept, confirmation } = self;
-        if begin {
-            let repair = admin.repair_table(&topic, TableRepairStep::Begin).await?;
-            out.document(&repair, |_| {
-                format!(
+        let Self { topic, begin, allow_empty, max_removed, accept, undo, confirmation } = self;
+        let (step, action) = match max_removed {
+            _ if begin => (TableRepairStep::Begin, "begin a repair"),
+            _ if accept => (TableRepairStep::Accept, "accept the rows"),
+            _ if undo => (TableRepairStep::Undo, "undo the last repair"),
+            Some(max_removed) => {
+                (TableRepairStep::FinishUpTo { allow_empty, max_removed }, "remove the stale rows")
+            }
+            None => (TableRepairStep::Finish { allow_empty }, "remove the stale rows"),
+        };
+        let (call, action) = (Destruction::RepairTable(&topic, step), format!("{action} of table {topic}"));
+        let removes_rows = !(begin || accept || undo);
+        if (removes_rows || confirmation.dry_run) && !confirmation.allows(admin, call, &action, out).await? {
+            return Ok(());
+        }
+
+        let repair = admin.repair_table(&topic, step).await?;
+        if !removes_rows {
+            return Ok(out.document(&repair, |TableRepair { rows, .. }| match step {
+                TableRepairStep::Begin => format!(
                     "began the repair of table {topic}: let Debezium take a snapshot of the source table, wait for its \
                      end, and run `carnax table repair {topic}`\n"
-                )
-            })?;
-            return Ok(());
+                ),
+                TableRepairStep::Undo => format!(
+                    "undid the last repair of table {topic}: rows: {rows}; queries see them when `carnax table list` shows no backlog\n"
+                ),
+                _ => format!("accepted the {rows} rows of table {topic}; failed values are still reported\n"),
+            })?);
         }
-        if accept {
-            let repair = admin.repair_table(&topic, TableRepairStep::Accept).await?;
-            out.document(&repair, |repair| {
-                format!(
-                    "accepted the {} rows of table {topic}; failed values are still reported\n",
-                    repair.rows
-                )
-            })?;
-            return Ok(());
-        }
-        if confirmation.is_needed() && allow_empty {
-            confirmation.ask(&format!(
-                "remove the rows of table {topic} that were not sent since --begin? Without a snapshot, that can be all"
-            ))?;
-        } else if confirmation.is_needed() {
-            confirmation.ask(&format!(
-                "remove the rows of table {topic} that the last snapshot has not sent? It must have ended, without a filter"
-            ))?;
-        }
-        let step = match max_removed {
-            Some(max_removed) => TableRepairStep::FinishUpTo { allow_empty, max_removed },
-            None => TableRepairStep::Finish { allow_empty },
-        };
-        let repair = admin.repair_table(&topic, step).await?;
         ensure!(
             repair.running || !repair.uncertain,
             "table {topic} is still uncertain after the removal of {} rows: run `carnax table repair {topic} --begin`, \

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{bail, ensure};
+use carnax::admin::DryRun;
 use carnax::{AccessExplanation, Grant};
 use carnax_rpc::acl::{
     self, CLUSTER_NAME, GROUP_PREFIX, Operation, Pattern, Permission, ResourceType, USER_PREFIX,
@@ -122,8 +123,12 @@ impl Acl {
                 let mut acls = admin.acls(Some(principal)).await?;
                 acls.retain(|acl| all || named.contains(acl));
                 ensure!(!acls.is_empty(), "no such ACL: see `carnax acl list '{principal}'`");
-                if all && confirmation.is_needed() {
-                    confirmation.ask(&format!("Remove all {} ACLs of {principal}?", acls.len()))?;
+                let mut counts = DryRun::default();
+                counts.removes.insert("acls".to_owned(), acls.len() as u64);
+                if (all || confirmation.dry_run)
+                    && !confirmation.allows_counted(&counts, &format!("remove ACLs of {principal}"), out)?
+                {
+                    return Ok(());
                 }
                 // Denies go last, so that an interruption leaves no more access than before.
                 acls.sort_by_key(|acl| acl.permission == "deny");

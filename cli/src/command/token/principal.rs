@@ -1,5 +1,7 @@
 //! `carnax principal`: locks out users, groups and access tokens.
 
+use std::cmp::Reverse;
+
 use anyhow::{bail, ensure};
 use carnax::Admin;
 use carnax::admin::acl::{self, DisabledPrincipal};
@@ -13,6 +15,8 @@ use crate::exit::UsageError;
 use crate::options::GlobalOptions;
 use crate::output::{Output, message, printable};
 
+/// The open transactions that are named.
+const TRANSACTIONS_MAX: usize = 5;
 const HEADING: [&str; 3] = ["principal", "disabled since", "reason"];
 
 #[derive(Debug, Subcommand)]
@@ -57,6 +61,7 @@ impl Principal {
                     message(&format!("warning: no token, user or recorded login is {principal:?}: {advice}"));
                 }
                 warn_about_dead_letters(&admin).await;
+                warn_about_transactions(&admin).await;
             }
             Self::Enable { principal } => {
                 let parsed = parse(&principal)?;
@@ -77,6 +82,23 @@ fn parse(text: &str) -> anyhow::Result<acl::Principal<'_>> {
         (Some(user), _) => Ok(acl::Principal::User(user)),
         (_, Some(group)) => Ok(acl::Principal::Group(group)),
         _ => bail!(UsageError("invalid principal: expected User:NAME or Group:NAME")),
+    }
+}
+
+/// Names the oldest open transactions. The cluster does not record which principal has opened one, so it aborts none.
+async fn warn_about_transactions(admin: &Admin) {
+    let mut open = admin.open_transactions("", None).await.unwrap_or_default();
+    open.sort_by_key(|transaction| Reverse(transaction.open_ms));
+    for transaction in open.iter().take(TRANSACTIONS_MAX) {
+        let id = printable(transaction.transactional_id.as_str());
+        let left = transaction.timeout_ms.saturating_sub(transaction.open_ms.unwrap_or(0)) / 1_000;
+        message(&format!(
+            "warning: transactional id {id} has an open transaction. If it is this principal's, readers wait for another {left} s, \
+             unless you run `carnax transaction abort`"
+        ));
+    }
+    if open.len() > TRANSACTIONS_MAX {
+        message(&format!("warning: `carnax transaction list` shows all {} open transactions", open.len()));
     }
 }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::bail;
+use carnax::admin::Destruction;
 use carnax::admin::acl::Acl;
-use carnax::{Admin, DeletedTopic, RequestError, TopicDetailsResponse, TopicResponse};
+use carnax::{Admin, DeletedTopic, RequestError, TopicResponse};
 use carnax_core::id::TopicId;
 use carnax_core::time::Utc;
 use clap::Args;
@@ -61,8 +62,12 @@ struct Selection {
 impl Delete {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
         let Self { topic, purge, confirmation } = self;
-        if confirmation.is_needed() {
-            confirmation.ask(&question(&admin.topic_details(&topic).await?, purge))?;
+        let finality = if purge { " for good" } else { "" };
+        if !confirmation
+            .allows(admin, Destruction::DeleteTopic(&topic), &format!("delete topic {topic}{finality}"), out)
+            .await?
+        {
+            return Ok(());
         }
         let topic_id =
             if purge { delete_and_purge(admin, &topic).await? } else { admin.delete_topic(&topic).await? };
@@ -105,10 +110,18 @@ impl Undelete {
 
 impl Purge {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
-        let DeletedTopic { name, topic_id, bytes, .. } = self.selection.find(admin).await?;
-        if self.confirmation.is_needed() {
-            self.confirmation
-                .ask(&format!("purge the deleted topic {name} ({}) for good?", HumanBytes(bytes)))?;
+        let DeletedTopic { name, topic_id, .. } = self.selection.find(admin).await?;
+        if !self
+            .confirmation
+            .allows(
+                admin,
+                Destruction::PurgeTopic(name.as_str(), topic_id),
+                &format!("purge the deleted topic {name} for good"),
+                out,
+            )
+            .await?
+        {
+            return Ok(());
         }
         admin.purge_topic(name.as_str(), topic_id).await?;
         out.document(&json!({ "name": name, "topic_id": topic_id }), |_| {
@@ -191,15 +204,4 @@ fn row(topic: &DeletedTopic) -> Vec<String> {
         Utc(topic.expires).to_string(),
         topic.topic_id.to_string(),
     ]
-}
-
-/// The question before a topic is deleted, with the amount of data.
-fn question(topic: &TopicDetailsResponse, purge: bool) -> String {
-    let bounds = || topic.partition_offsets.iter().map(|details| &details.bounds);
-    let offsets: u64 = bounds().map(|bounds| bounds.high_watermark.since(bounds.log_start_offset)).sum();
-    let bytes = HumanBytes(bounds().map(|bounds| bounds.bytes).sum());
-    let has_table = topic.config.get("table.mode").is_some_and(|mode| mode != "off");
-    let table = if has_table { " and its table" } else { "" };
-    let finality = if purge { " for good" } else { "" };
-    format!("delete topic {} with {offsets} records ({bytes}){table}{finality}?", topic.name)
 }

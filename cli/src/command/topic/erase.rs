@@ -29,9 +29,6 @@ pub(crate) struct Erase {
     /// Erase the key with these bytes; repeatable
     #[arg(long, value_name = "BASE64")]
     key_base64: Vec<String>,
-    /// Count the records and rows without erasing them
-    #[arg(long)]
-    dry_run: bool,
     /// Wait until the erasure has reached this stage; it continues after the command ends
     #[arg(long, value_enum, default_value = "unreadable")]
     wait: Wait,
@@ -63,17 +60,21 @@ enum Wait {
 impl Erase {
     pub(crate) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
         let topic = &self.topic;
-        let mut keys = self.key.iter().fold(EraseKeys::default().dry_run(self.dry_run), EraseKeys::key);
+        let mut keys = self.key.iter().fold(EraseKeys::default(), EraseKeys::key);
         for key in &self.key_base64 {
             keys = keys.key_bytes(
                 BASE64_STANDARD.decode(key).map_err(|_| UsageError("invalid base64 in --key-base64"))?,
             );
         }
-        if !self.dry_run && self.confirmation.is_needed() {
+        if self.confirmation.is_needed() {
+            message("counting the records and rows first; --yes skips this");
+            let counted = admin.erase_keys(topic, &keys.clone().dry_run(true)).await?;
+            let counted = wait_for(admin, topic, counted, Wait::Unreadable).await?;
+            let Erasure { records, rows, .. } = counted;
             self.confirmation
-                .ask(&format!("erase all records and rows of these keys from {topic} for good?"))?;
+                .ask(&format!("erase {records} records and {rows} rows from {topic} for good?"))?;
         }
-        let erasure = admin.erase_keys(topic, &keys).await?;
+        let erasure = admin.erase_keys(topic, &keys.dry_run(self.confirmation.dry_run)).await?;
         message(&format!(
             "started; `carnax topic erasures {topic} {}` shows the progress at any time",
             erasure.id
@@ -106,31 +107,16 @@ impl Erasures {
     }
 }
 
-/// Prints each change until a point is reached, and then the result. Keys without `names` are numbered.
+/// Waits until a point is reached, and prints the result. Keys without `names` are numbered.
 async fn watch(
     admin: &Admin,
     topic: &str,
-    mut erasure: Erasure,
+    erasure: Erasure,
     names: &[String],
     wait: Wait,
     out: &mut Output,
 ) -> anyhow::Result<()> {
-    let mut shown = String::new();
-    while !(wait == Wait::Started
-        || erasure.finished.is_some()
-        || wait == Wait::Unreadable && has_searched(&erasure))
-    {
-        let line = progress(&erasure);
-        if line != shown {
-            message(&line);
-            shown = line;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-        erasure = admin
-            .describe_erasure(topic, erasure.id)
-            .await
-            .context("cannot read the progress of the erasure")?;
-    }
+    let erasure = wait_for(admin, topic, erasure, wait).await?;
     out.document(&erasure, |erasure| summary(erasure, names))?;
     out.flush()?;
     let missing = erasure.keys.iter().enumerate().filter(|(_, key)| key.records == 0 && key.rows == 0);
@@ -153,6 +139,27 @@ async fn watch(
         message(NO_MATCH);
     }
     Ok(())
+}
+
+/// Prints each change until a point is reached.
+async fn wait_for(admin: &Admin, topic: &str, mut erasure: Erasure, wait: Wait) -> anyhow::Result<Erasure> {
+    let mut shown = String::new();
+    while !(wait == Wait::Started
+        || erasure.finished.is_some()
+        || wait == Wait::Unreadable && has_searched(&erasure))
+    {
+        let line = progress(&erasure);
+        if line != shown {
+            message(&line);
+            shown = line;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        erasure = admin
+            .describe_erasure(topic, erasure.id)
+            .await
+            .context("cannot read the progress of the erasure")?;
+    }
+    Ok(erasure)
 }
 
 fn has_searched(erasure: &Erasure) -> bool {

@@ -120,9 +120,9 @@ reasons! {
     /// The group or queue is active at the source of a mirror.
     GroupAtSource = "group_at_source", Unavailable,
         "the group is active at the source of a mirror: see `carnax mirror status {expected}`";
-    /// The cluster refuses all writes, because its standby takes over.
+    /// The cluster refuses reads and writes, because its standby takes over.
     ClusterFenced = "cluster_fenced", Unavailable,
-        "the cluster is fenced, because its standby takes over: write to the promoted cluster";
+        "the cluster is fenced, because its standby takes over: use the promoted cluster";
 }
 
 impl Reason {

@@ -15,6 +15,7 @@ use super::review::Review;
 use super::shape::{Cause, Shape};
 use super::snapshot::Snapshot;
 use super::source::CdcSource;
+use super::undo::Undo;
 use crate::columns::is_default;
 use crate::limits::COLUMNS_MAX;
 use crate::table::Table;
@@ -60,6 +61,11 @@ pub(crate) struct Lineage {
     /// The rows that the last repair has removed so far.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) removed_rows: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) undo: Option<Undo>,
+    /// The number of repairs that were undone.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) undone: u64,
 }
 
 /// A repair between its begin and its end.
@@ -140,9 +146,9 @@ impl Lineage {
         Self { repaired: self.repaired.clone(), has_erasure: self.has_erasure, ..Self::default() }
     }
 
-    /// No hash of a key may outlive its erasure.
+    /// No hash of a key may outlive its erasure, and no undo may bring its rows back.
     pub(crate) fn note_erasure(&mut self) {
-        self.has_erasure = true;
+        (self.has_erasure, self.undo) = (true, None);
         for table in self.tables.values_mut().filter(|table| !table.outdated.is_empty()) {
             table.outdated.clear();
             table.loss.get_or_insert(Loss::Updates);

@@ -177,7 +177,7 @@ impl Table {
         doubts
     }
 
-    fn with_lineage(&self, change: impl FnOnce(&mut Lineage)) -> Self {
+    pub(super) fn with_lineage(&self, change: impl FnOnce(&mut Lineage)) -> Self {
         let (mut table, mut lineage) = (self.clone(), self.lineage_or_new());
         change(&mut lineage);
         table.set_lineage(lineage);

@@ -1,6 +1,6 @@
 //! `/v1/cluster`: status, membership and settings of the metadata cluster.
 
-mod health;
+pub(crate) mod health;
 mod states;
 
 use std::collections::BTreeMap;
@@ -40,6 +40,7 @@ use self::health::{ClusterConcern, ClusterResponse};
 use super::transactions;
 use crate::Api;
 use crate::body::read_document;
+use crate::dry_run::DryRun;
 use crate::problem::Failure;
 use crate::{parameters, units};
 
@@ -82,7 +83,8 @@ pub(crate) async fn describe(
         notices.extend(of_transactions.unwrap_or_default());
         notices.extend(of_frontends.unwrap_or_default());
     }
-    let mut concerns = Box::pin(health::concerns(&services.client, &caller, &metadata, reaches_leader)).await;
+    let (mut concerns, standby) =
+        Box::pin(health::concerns(&services.client, &caller, &metadata, reaches_leader)).await;
     let store_lost = services.health.get(Status::store_lost);
     if reaches_leader && store_lost.is_none() {
         let missing = Box::pin(missing_object(&api, &metadata)).await;
@@ -103,6 +105,7 @@ pub(crate) async fn describe(
         metadata,
         frontend_version: env!("CARGO_PKG_VERSION").to_owned(),
         object_store: services.settings.object_store.to_string(),
+        standby: standby.map(|report| health::StandbyAge::at(services.clock.wall(), report)),
     }))
 }
 
@@ -340,6 +343,21 @@ pub(crate) async fn alter_settings(
         attempt.finish(None);
     }
     Ok(Json(response(&services, altered).await))
+}
+
+/// Only a shorter time to undelete topics removes anything.
+pub(crate) async fn preview_settings(
+    State(services): State<Arc<Services>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<DryRun, Failure> {
+    let AlterSettingsRequest { settings } = read_document(&services, body, &headers).await?;
+    let entries = units::changes(settings);
+    check_settings(&entries)?;
+    let Some(value) = entries.get("topic.undelete.ms") else { return Ok(DryRun::removing([])) };
+    let millis = value.as_ref().and_then(|value| value.parse().ok());
+    let period = millis.map_or(ClusterSettings::default().undelete_period, Duration::from_millis);
+    Ok(super::topics::deleted::preview_expiry(&services, period).await?)
 }
 
 /// Checks the new values, and that settings to restore to their defaults exist.

@@ -31,6 +31,7 @@ use http::{HeaderMap, Uri};
 use serde::Deserialize;
 
 use crate::body::{discard_body, read_document};
+use crate::dry_run::DryRun;
 use crate::parameters;
 use crate::problem::Failure;
 use released::ReadableNames;
@@ -268,6 +269,16 @@ pub(crate) async fn delete(
     let group = group_name(&services, &group).await?;
     let deleted = services.client.command(DeleteGroup { group }).await?;
     Ok(Json(DeletedGroupResponse { offsets: deleted.offsets }))
+}
+
+pub(crate) async fn preview_deletion(
+    State(services): State<Arc<Services>>,
+    Path(group): Path<String>,
+) -> Result<DryRun, Failure> {
+    let group = services.client.query(DescribeGroup { group: group_name(&services, &group).await? }).await?;
+    let note =
+        (!group.members.is_empty()).then_some("the deletion would be refused, because the group has members");
+    Ok(DryRun::removing([("offsets", group.offsets)]).with_note(note))
 }
 
 /// A name that the metadata nodes can read.

@@ -29,6 +29,7 @@ use utoipa::ToSchema;
 
 use self::response::{MirrorResponse, MirrorsResponse, NO_WORKER, has_direct_writers};
 use crate::body::read_document;
+use crate::dry_run::DryRun;
 use crate::parameters;
 use crate::problem::Failure;
 
@@ -290,6 +291,17 @@ pub(crate) async fn delete(
     }
     mirrors.change(MirrorChange::Delete(status.mirror.id)).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) async fn preview_deletion(
+    State(mirrors): State<Arc<Mirrors>>,
+    Path(name): Path<String>,
+) -> Result<DryRun, Failure> {
+    let (_, topics, _) = find(&mirrors, &name).await?;
+    let following = topics.iter().filter(|topic| !topic.stored.phase.is_promoted()).count() as u64;
+    let note = (following > 0)
+        .then_some("topics that are not promoted stay read-only, and their copies cannot be continued");
+    Ok(DryRun::removing([("running_copies", following)]).with_note(note))
 }
 
 /// Why a planned promotion would only interrupt the writers of a topic.

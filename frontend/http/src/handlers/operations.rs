@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
 use carnax_frontend_base::health::Status;
 use carnax_frontend_log::append::draining;
 use carnax_frontend_services::Services;
@@ -57,6 +57,10 @@ pub(crate) async fn readiness(State(services): State<Arc<Services>>) -> Result<J
     }
     if let Some(problem) = services.health.get(Status::leader_lost) {
         return Err(Failure(problem));
+    }
+    // A Lambda function has no monitor that would have noticed it.
+    if cluster::health::is_fenced(&services.client).await {
+        return Err(Failure(Problem::because(Reason::ClusterFenced).described()));
     }
     let is_degraded = services.health.get(Status::store_lost).is_some();
     Ok(Json(Health { status: if is_degraded { "degraded" } else { "ready" } }))

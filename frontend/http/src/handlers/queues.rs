@@ -2,6 +2,7 @@
 
 mod details;
 pub(crate) mod messages;
+pub(crate) mod previews;
 pub(crate) mod receive;
 pub(crate) mod redrive;
 pub(crate) mod settle;

@@ -3,6 +3,7 @@
 pub(crate) mod catalog;
 mod condition;
 mod listing;
+pub(crate) mod previews;
 pub(crate) mod repair;
 pub(crate) mod rewrite;
 pub(crate) mod rows;

@@ -2,6 +2,7 @@
 
 pub(crate) mod deleted;
 pub(crate) mod erasures;
+pub(crate) mod previews;
 
 use std::sync::Arc;
 
@@ -177,18 +178,7 @@ pub(crate) async fn alter(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<TopicResponse>, Failure> {
-    let AlterTopicRequest { partitions, config } = read_document(&services, body, &headers).await?;
-    let resource = Resource::Topic(topic.name.as_str());
-    if partitions.is_some() {
-        caller.check(Operation::Alter, resource)?;
-    }
-    if partitions.is_none() || !config.is_empty() {
-        caller.check(Operation::AlterConfigs, resource)?;
-    }
-    let config = units::changes(config);
-    let set = config.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
-    check_config(&set)?;
-    let command = AlterTopic { topic, partitions, config };
+    let command = alteration(topic, read_document(&services, body, &headers).await?, &caller)?;
     let altered = services.client.command(command).await?;
     services.topics.insert(&altered);
     Ok(Json(response(altered)))
@@ -223,14 +213,7 @@ pub(crate) async fn trim(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Json<TrimResponse>, Failure> {
-    let topic = topic_ref(&topic, &headers)?;
-    let partition: PartitionIndex = parameters::partition(&partition)?;
-    let TrimQuery { before } = parameters::query(&uri)?;
-    let before = Offset::ZERO.checked_add(before).ok_or_else(|| {
-        parameters::invalid(&format!("before too large: {before}, maximum {}", Offset::MAX))
-    })?;
-    let command = TrimPartition { topic, partition, before };
-    let trimmed = tables.trim(command).await?;
+    let trimmed = tables.trim(trimming(&topic, &partition, &uri, &headers)?).await?;
     Ok(Json(TrimResponse { log_start_offset: trimmed.log_start }))
 }
 
@@ -249,6 +232,30 @@ impl<S: Send + Sync> FromRequestParts<S> for PathTopic {
 
 pub(crate) fn topic_ref(name: &str, headers: &HeaderMap) -> Result<TopicRef, Problem> {
     Ok(TopicRef { name: parameters::topic(name)?, id: parameters::topic_id(headers)? })
+}
+
+fn alteration(topic: TopicRef, request: AlterTopicRequest, caller: &Caller) -> Result<AlterTopic, Problem> {
+    let AlterTopicRequest { partitions, config } = request;
+    let resource = Resource::Topic(topic.name.as_str());
+    if partitions.is_some() {
+        caller.check(Operation::Alter, resource)?;
+    }
+    if partitions.is_none() || !config.is_empty() {
+        caller.check(Operation::AlterConfigs, resource)?;
+    }
+    let config = units::changes(config);
+    let set = config.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
+    check_config(&set)?;
+    Ok(AlterTopic { topic, partitions, config })
+}
+
+fn trimming(topic: &str, partition: &str, uri: &Uri, headers: &HeaderMap) -> Result<TrimPartition, Problem> {
+    let (topic, partition) = (topic_ref(topic, headers)?, parameters::partition(partition)?);
+    let TrimQuery { before } = parameters::query(uri)?;
+    let before = Offset::ZERO.checked_add(before).ok_or_else(|| {
+        parameters::invalid(&format!("before too large: {before}, maximum {}", Offset::MAX))
+    })?;
+    Ok(TrimPartition { topic, partition, before })
 }
 
 fn check_config(entries: &carnax_core::topic::ConfigEntries) -> Result<(), Problem> {

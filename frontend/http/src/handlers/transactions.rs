@@ -30,6 +30,7 @@ use http::{HeaderMap, Uri};
 use serde::Deserialize;
 
 use crate::body::read_document;
+use crate::dry_run::DryRun;
 use crate::parameters;
 use crate::problem::Failure;
 
@@ -155,6 +156,21 @@ pub(crate) async fn abort(
     let reply =
         services.client.command(command).await.map_err(|error| not_found(error.into_problem(), &id))?;
     Ok(Json(AbortedTransactionResponse { aborted: reply.aborted }))
+}
+
+pub(crate) async fn preview_abort(
+    State(services): State<Arc<Services>>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<DryRun, Failure> {
+    let id = transactional_id(&id)?;
+    let AbortTransactionRequest { number } = read_document(&services, body, &headers).await?;
+    let described = services.client.query(DescribeTransaction { id: id.clone() }).await;
+    let summary = described.map_err(|problem| not_found(problem, &id))?.summary;
+    let is_open = summary.opened.is_some() && number.is_none_or(|number| number == summary.transaction.0);
+    let (partitions, offsets) = if is_open { (summary.partitions, summary.offsets) } else { (0, 0) };
+    Ok(DryRun::removing([("partitions_with_its_records", partitions), ("pending_offsets", offsets)]))
 }
 
 /// The notice for the status of the cluster if readers have long been waiting for a transaction. It has no id, because

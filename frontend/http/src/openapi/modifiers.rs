@@ -2,10 +2,12 @@
 
 use carnax_core::http::content_type;
 use utoipa::Modify;
-use utoipa::openapi::path::Operation;
-use utoipa::openapi::schema::{Schema, SchemaType, Type};
+use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
+use utoipa::openapi::schema::{ObjectBuilder, Schema, SchemaType, Type};
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{Content, OpenApi, Ref, RefOr, Required, ResponseBuilder};
+
+use crate::dry_run::previews;
 
 /// Adds the error response to all operations but probes and metrics, and sets the media type of errors (RFC 9457).
 pub(super) struct Problems;
@@ -26,6 +28,35 @@ impl Modify for Problems {
             }
             if !operation.tags.iter().flatten().any(|tag| tag == "operations") {
                 operation.responses.responses.insert("default".to_owned(), RefOr::T(failed.clone()));
+            }
+        }
+    }
+}
+
+/// Adds the parameter and the response of a dry run to the operations that have one.
+pub(super) struct DryRuns;
+
+impl Modify for DryRuns {
+    fn modify(&self, description: &mut OpenApi) {
+        let parameter = ParameterBuilder::new()
+            .name("dry_run")
+            .parameter_in(ParameterIn::Query)
+            .description(Some("Count what the request would remove, and change nothing"))
+            .schema(Some(ObjectBuilder::new().schema_type(Type::Boolean)))
+            .build();
+        let counts = Content::new(Some(Ref::from_schema_name("DryRun")));
+        let response = ResponseBuilder::new()
+            .description("The result of a dry run")
+            .content(content_type::JSON, counts)
+            .build();
+        for (path, item) in &mut description.paths.paths {
+            for (method, operation) in
+                [("post", &mut item.post), ("patch", &mut item.patch), ("delete", &mut item.delete)]
+            {
+                if let Some(operation) = operation.as_mut().filter(|_| previews::of(method, path).is_some()) {
+                    operation.parameters.get_or_insert_default().push(parameter.clone().into());
+                    operation.responses.responses.insert("202".to_owned(), RefOr::T(response.clone()));
+                }
             }
         }
     }

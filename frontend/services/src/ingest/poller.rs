@@ -84,7 +84,13 @@ impl Ingest {
             };
             let mut failures = 0_u32;
             let mut receive_failed = false;
+            let mut health = self.services.health.changes();
             loop {
+                // The messages belong to the promoted standby, and each receive brings them closer to their dead-letter queue.
+                stop.run_until_cancelled(async {
+                    health.wait_for(|status| status.fenced.is_none()).await.is_ok()
+                })
+                .await;
                 let received = tokio::select! {
                     biased;
                     () = stop.cancelled() => return,

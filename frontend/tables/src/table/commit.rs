@@ -29,6 +29,8 @@ pub(super) struct Progress {
     pub(super) offsets: Vec<Offset>,
     /// Whether the version has none of the earlier files.
     pub(super) restart: bool,
+    /// For a restart from an earlier version: a time at which that was current.
+    pub(super) returns_to: Option<Timestamp>,
     pub(super) schedule: TableSchedule,
     /// The rows that the exported records replace.
     pub(super) deletions: Vec<Deletion>,
@@ -49,6 +51,7 @@ impl Progress {
         Self {
             offsets: plan.offsets(|partition| partition.exported),
             restart: false,
+            returns_to: None,
             schedule: plan.schedule,
             deletions: Vec::new(),
         }
@@ -72,7 +75,13 @@ impl Progress {
 
     pub(super) fn restart(plan: &Plan) -> Self {
         let offsets = plan.offsets(|partition| partition.log_start);
-        Self { offsets, restart: true, schedule: TableSchedule::default(), deletions: Vec::new() }
+        Self {
+            offsets,
+            restart: true,
+            returns_to: None,
+            schedule: TableSchedule::default(),
+            deletions: Vec::new(),
+        }
     }
 }
 
@@ -87,7 +96,7 @@ impl Tables {
         upload: &mut Upload<'_>,
     ) -> Result<Outcome, Problem> {
         let id = plan.table.id;
-        let Progress { offsets, restart, mut schedule, deletions } = progress;
+        let Progress { offsets, restart, returns_to, mut schedule, deletions } = progress;
         let is_export = matches!(
             change,
             Change::Append { .. } | Change::Rewrite { .. } | Change::Replace { reason: Reason::Export, .. }
@@ -155,6 +164,7 @@ impl Tables {
             complete_at,
             schedule,
             fault: fault(plan, &table).filter(|_| plan.level >= level::TABLE_CONDITION),
+            returns_to,
         };
         match self.client.idempotent_command(command).await.map_err(CommandError::into_problem) {
             Ok(_) => {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::{TopicRef, level};
-use carnax_table::{Change, Doubt, RepairRefusal, Table};
+use carnax_table::{Change, Doubt, Removal, RepairRefusal, Table};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
@@ -15,6 +15,7 @@ use super::Tables;
 use super::commit::{COMMIT_ATTEMPTS, Outcome, Progress, contended};
 use super::current::{check_running, end_of_wait};
 use super::plan::Plan;
+use super::undo::way_back;
 use super::upload::Upload;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,16 @@ pub enum RepairStep {
     Begin,
     Finish { allows_empty: bool, max_removed: Option<u64> },
     Accept,
+    Undo,
+}
+
+/// What the step `Finish` would do.
+#[derive(Debug, Clone)]
+pub struct RepairPreview {
+    pub rows: u64,
+    pub removal: Removal,
+    /// Why it would be refused.
+    pub refusal: Option<Problem>,
 }
 
 impl Tables {
@@ -37,26 +48,11 @@ impl Tables {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, Result<Arc<Table>, Problem>> {
         Box::pin(async move {
-            self.client.check_level(level::TABLE_CONDITION, "repairing a table").await?;
-            let (first, name) = (self.plan(topic).await?, &topic.name);
-            check_running(&first)?;
-            if !first.is_cdc {
-                let detail =
-                    format!("table {name} has no source to be repaired from: its table.mode is not cdc");
-                return Err(Problem::new(ErrorCode::Conflict, detail));
-            }
-            let end = end_of_wait(deadline);
-            // These steps judge the events up to the request.
-            if step != RepairStep::Begin && self.catch_up(&first, Some(end)).await.map_err(stopped)?.is_none()
-            {
-                let detail = format!(
-                    "table {name} is not current yet; retry when `carnax table list` shows no backlog"
-                );
-                return Err(Problem::new(ErrorCode::Unavailable, detail));
-            }
+            let (end, name) = (end_of_wait(deadline), &topic.name);
+            let first = Box::pin(self.prepare_step(topic, step, end)).await?;
             Box::pin(self.commit_step(&first, step, end)).await?;
             tracing::info!(topic = %name, ?step, "repairing table on request");
-            if step == RepairStep::Begin {
+            if matches!(step, RepairStep::Begin | RepairStep::Undo) {
                 if let Err(problem) = self.catch_up(&first, Some(end)).await {
                     tracing::warn!(topic = %name, %problem, "failed to export table, leaving it to the workers");
                 }
@@ -68,12 +64,68 @@ impl Tables {
         })
     }
 
+    /// Counts the rows that the step `Finish` would remove. It only exports the newest records.
+    ///
+    /// # Errors
+    /// As [`repair`](Self::repair), except that the rows need no confirmation.
+    pub fn preview_repair<'a>(
+        &'a self,
+        topic: &'a TopicRef,
+        allows_empty: bool,
+        max_removed: Option<u64>,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Result<RepairPreview, Problem>> {
+        Box::pin(async move {
+            let (end, name) = (end_of_wait(deadline), topic.name.as_str());
+            let first =
+                Box::pin(self.prepare_step(topic, RepairStep::Finish { allows_empty, max_removed }, end))
+                    .await?;
+            let plan = self.plan_again(&first).await?;
+            let stored = self.metadata(&plan, plan.table.version).await?;
+            let table = stored.finishing_repair(allows_empty).map_err(|own| refused(name, &own))?;
+            let removal = match table.review() {
+                Some(review) => Box::pin(self.count_removal(&plan, &table, review, halfway_to(end))).await?,
+                None => Removal { rows: 0, is_exact: true },
+            };
+            let refusal =
+                table.check_removal(removal, max_removed).err().filter(|_| !stored.is_removing_rows());
+            Ok(RepairPreview {
+                rows: table.visible_totals().rows,
+                removal,
+                refusal: refusal.map(|own| refused(name, &own)),
+            })
+        })
+    }
+
+    /// Checks the table, and returns its first plan.
+    async fn prepare_step(&self, topic: &TopicRef, step: RepairStep, end: Instant) -> Result<Plan, Problem> {
+        self.client.check_level(level::TABLE_CONDITION, "repairing a table").await?;
+        if step == RepairStep::Undo {
+            self.client.check_level(level::REPAIR_UNDO, "undoing a repair").await?;
+        }
+        let (first, name) = (self.plan(topic).await?, &topic.name);
+        check_running(&first)?;
+        if !first.is_cdc {
+            let detail = format!("table {name} has no source to be repaired from: its table.mode is not cdc");
+            return Err(Problem::new(ErrorCode::Conflict, detail));
+        }
+        // These steps judge the events up to the request.
+        if matches!(step, RepairStep::Finish { .. } | RepairStep::Accept)
+            && self.catch_up(&first, Some(end)).await.map_err(stopped)?.is_none()
+        {
+            let detail =
+                format!("table {name} is not current yet; retry when `carnax table list` shows no backlog");
+            return Err(Problem::new(ErrorCode::Unavailable, detail));
+        }
+        Ok(first)
+    }
+
     async fn commit_step(&self, first: &Plan, step: RepairStep, end: Instant) -> Result<(), Problem> {
         let topic = first.topic.name.as_str();
         let known = self.metadata(first, first.table.version).await?.change_doubts(topic);
         let is_known =
             |new: &Doubt| known.iter().any(|old| (old.kind, &old.column) == (new.kind, &new.column));
-        let mut checked = None;
+        let (mut checked, mut removes_rows) = (None, false);
         // It takes no turn, because a worker can keep one for longer than a client waits.
         for _ in 0..COMMIT_ATTEMPTS {
             let plan = self.plan_again(first).await?;
@@ -97,9 +149,11 @@ impl Tables {
                         let removal =
                             Box::pin(self.count_removal(&plan, &table, review, halfway_to(end))).await?;
                         table.check_removal(removal, max_removed).map_err(|own| refused(topic, &own))?;
-                        checked = Some(review.clone());
+                        (checked, removes_rows) = (Some(review.clone()), removal.rows > 0);
                     }
-                    (table, Progress::unchanged(&plan))
+                    // A repeated command must keep the way back from the first one.
+                    let undo = way_back(&plan).filter(|_| removes_rows && !stored.is_removing_rows());
+                    (undo.map(|undo| table.with_undo(undo)).unwrap_or(table), Progress::unchanged(&plan))
                 }
                 RepairStep::Accept if !stored.change_doubts(topic).iter().all(is_known) => {
                     let detail = format!(
@@ -109,6 +163,7 @@ impl Tables {
                     return Err(Problem::new(ErrorCode::Conflict, detail));
                 }
                 RepairStep::Accept => (stored.accepted(), Progress::unchanged(&plan)),
+                RepairStep::Undo => Box::pin(self.before_removal(&plan, &stored)).await?,
             };
             let upload = &mut Upload::new(self);
             if Box::pin(self.commit(&plan, &table, &Change::Progress, progress, upload)).await?

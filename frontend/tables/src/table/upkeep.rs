@@ -120,12 +120,19 @@ impl Tables {
         mut upload: Upload<'_>,
     ) -> Result<Outcome, Problem> {
         let _turn = self.turns.take(first.table.id).await;
+        let mut undone_repairs = None;
+        if first.is_cdc {
+            undone_repairs = Some(self.metadata(first, first.table.version).await?.undone_repairs());
+        }
         for _ in 0..COMMIT_ATTEMPTS {
             let plan = self.plan_again(first).await?;
             if (plan.table.id, plan.incarnation) != (first.table.id, first.incarnation) {
                 return Ok(Outcome::Obsolete);
             }
             let table = self.metadata(&plan, plan.table.version).await?;
+            if undone_repairs.is_some_and(|undone| undone != table.undone_repairs()) {
+                return Ok(Outcome::Obsolete);
+            }
             let commit = self.commit(&plan, &table, change, Progress::unchanged(&plan), &mut upload);
             let outcome = Box::pin(commit).await?;
             if outcome != Outcome::Conflict {

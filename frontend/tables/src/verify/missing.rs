@@ -121,7 +121,7 @@ async fn are_records_missing(
         plan.slices.extend_from_slice(page.slices());
     }
     let is_used = plan.slices.iter().any(|slice| slice.segment.to_string() == object.key);
-    Ok(is_used && is_absent(store, &object.key).await?)
+    Ok(is_used && is_absent(store, object).await?)
 }
 
 async fn is_table_file_missing(
@@ -135,7 +135,7 @@ async fn is_table_file_missing(
     let files = TableFiles::new(Arc::clone(store));
     for version in table.version.into_iter().chain(table.published) {
         match files.used_by(table.id, version).await {
-            Ok(used) if used.contains(&object.key) => return is_absent(&**store, &object.key).await,
+            Ok(used) if used.contains(&object.key) => return is_absent(&**store, object).await,
             Ok(_) => {}
             Err(problem) if problem.code == ErrorCode::DamagedBatch => return Ok(true),
             Err(problem) => return Err(problem.into()),
@@ -144,9 +144,10 @@ async fn is_table_file_missing(
     Ok(false)
 }
 
-async fn is_absent(store: &dyn ObjectStore, key: &str) -> Result<bool> {
-    match store.head(key).await {
-        Ok(_) => Ok(false),
+/// A truncated object counts as absent.
+async fn is_absent(store: &dyn ObjectStore, object: &MissingObject) -> Result<bool> {
+    match store.head(&object.key).await {
+        Ok(head) => Ok(object.damaged_size == Some(head.size)),
         Err(ObjectStoreError::NotFound { .. }) => Ok(true),
         Err(error) => Err(error.into()),
     }

@@ -27,7 +27,7 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
         .unary(handler(inner, propose::<ReportErasure>))
         .unary(timed_query(inner, |state, _: &PlanErasure, now| Ok(answer::plan_erasure(state, now))))
         .unary(timed_query(inner, |state, request: &ListErasures, now| {
-            answer::list_erasures(state, request, now, ARCHIVED)
+            answer::list_erasures(state, request, now, ARCHIVED, &answer::ObjectTopics::new())
         }))
         .unary(timed_query(inner, |state, request: &FindDead, now| {
             answer::find_dead(state, request, now, ARCHIVED)

@@ -37,6 +37,7 @@ impl FakeMetadata {
             complete_at: None,
             schedule: plan.schedule,
             fault: plan.table.fault,
+            returns_to: None,
         };
         self.inner.apply(Command::CommitTable(commit)).unwrap();
         [former, version].map(|version| table_metadata(plan.table.id, version.number, version.file))

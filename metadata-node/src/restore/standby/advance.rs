@@ -1,5 +1,7 @@
 //! The two ways to a later state: the next entries, or the newest snapshot. Both copy objects, and commit nothing.
 
+use std::collections::BTreeSet;
+
 use carnax_core::id::LogIndex;
 use carnax_metadata_raft::try_apply;
 use carnax_metadata_state::archive::{ArchivedEntry, Holdings, chain};
@@ -35,12 +37,14 @@ pub(super) struct Batch {
 }
 
 impl Route {
-    /// Reads the entries after a state, and copies the objects that they add. None if the primary no longer has some of these.
+    /// Reads the entries after a state, and copies the objects that they add. None if the primary lacks some of these, other
+    /// than those that are known to be `missing`.
     pub(super) async fn next_batch(
         &self,
         source: &Vault,
         holdings: &Holdings,
         loaded: &Loaded,
+        missing: &BTreeSet<String>,
     ) -> Result<Option<Box<Batch>>, StandbyError> {
         let mut batch =
             Box::new(Batch { entries: Vec::new(), state: loaded.state.clone(), last: loaded.last });
@@ -61,23 +65,71 @@ impl Route {
             }
         }
         let count = |bytes| self.metrics.count_copy(bytes);
-        match Box::pin(self.copier(&count).copy_added(&loaded.state, &batch.state)).await {
-            Err(RestoreError::Vanished(key)) => {
-                tracing::warn!(key, "object was deleted before it was copied, catching up from a snapshot");
-                Ok(None)
-            }
-            copied => Ok(copied.map(|()| Some(batch).filter(|batch| !batch.entries.is_empty()))?),
+        let copier = self.copier(&count);
+        Box::pin(copier.copy_added(&loaded.state, &batch.state)).await?;
+        if let Some(key) = copier.into_missing().difference(missing).next() {
+            tracing::warn!(
+                key,
+                "object is missing or damaged in the primary's bucket, catching up from a snapshot"
+            );
+            return Ok(None);
         }
+        Ok(Some(batch).filter(|batch| !batch.entries.is_empty()))
     }
 
-    /// Reads the end of the primary's backup, which must be beyond `last`, and copies the objects that the standby lacks.
+    /// Reads the end of the primary's backup, which must be beyond `last`, and copies the objects that the standby lacks. Also
+    /// returns those that the primary has lost. `is_first`: the bucket has no state yet that anything could read.
     pub(super) async fn newest(
         &self,
         source: &Vault,
         last: LogIndex,
         is_first: bool,
-    ) -> Result<Box<Loaded>, StandbyError> {
-        let loaded = Box::new(Box::pin(load::load(source)).await?.ok_or(StandbyError::NoBackup)?);
+        known_missing: &BTreeSet<String>,
+    ) -> Result<(Box<Loaded>, BTreeSet<String>), StandbyError> {
+        // The primary deletes an object only after its backup has dropped it. So an object is lost if it was absent before a state
+        // was read that still needs it. Any other absent object may just have been deleted during the copy.
+        let mut absent_before = known_missing.clone();
+        let mut is_repeated = false;
+        loop {
+            let loaded = self.load_newest(source, last).await?;
+            let count = |bytes| self.metrics.count_copy(bytes);
+            let mut copier = self.copier(&count);
+            copier.replaces_versions = is_first;
+            Box::pin(copier.copy_all(&loaded.state, &loaded.state)).await?;
+            let absent = copier.into_missing();
+            match absent.difference(&absent_before).next() {
+                None => return Ok((loaded, absent)),
+                Some(key) if is_repeated => return Err(StandbyError::Vanished(key.clone())),
+                Some(_) => (absent_before, is_repeated) = (absent, true),
+            }
+        }
+    }
+
+    /// Copies objects of a state again, and returns those that the primary cannot supply.
+    pub(super) async fn repair(
+        &self,
+        state: &State,
+        keys: BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, StandbyError> {
+        if keys.is_empty() {
+            return Ok(keys);
+        }
+        let count = |bytes| self.metrics.count_copy(bytes);
+        let mut copier = self.copier(&count);
+        Box::pin(copier.repair(state, keys)).await?;
+        let (objects, _) = copier.written();
+        if objects > 0 {
+            self.metrics.repaired_objects.inc_by(objects);
+            tracing::warn!(objects, "copied objects that the standby lacked or had damaged");
+        }
+        Ok(copier.into_missing())
+    }
+
+    async fn load_newest(&self, source: &Vault, last: LogIndex) -> Result<Box<Loaded>, StandbyError> {
+        let loaded = match Box::pin(load::load(source)).await {
+            Err(RestoreError::Unusable(_)) => return Err(StandbyError::Stuck(last)),
+            loaded => Box::new(loaded?.ok_or(StandbyError::NoBackup)?),
+        };
         let deciding = Named::of(loaded.dropped.iter().filter(|rows| rows.decides));
         if deciding.count > 0 {
             return Err(RestoreError::Unsound(deciding.first).into());
@@ -87,21 +139,12 @@ impl Route {
         }
         tracing::info!(last = %loaded.last, "copying the newest state of the primary");
         self.metrics.catch_ups.inc();
-        self.copy_all(&loaded.state, is_first).await?;
         Ok(loaded)
-    }
-
-    /// `is_first`: the bucket has no state yet that anything could read.
-    pub(super) async fn copy_all(&self, state: &State, is_first: bool) -> Result<(), StandbyError> {
-        let count = |bytes| self.metrics.count_copy(bytes);
-        let mut copier = self.copier(&count);
-        copier.replaces_versions = is_first;
-        Ok(Box::pin(copier.copy_all(state, state)).await?)
     }
 
     fn copier<'a>(&'a self, on_copy: &'a (dyn Fn(u64) + Sync)) -> Copier<'a> {
         let own = &self.standby.bucket;
-        let mut copier = Copier::new(&*self.primary.store, &*own.store, own.location());
+        let mut copier = Copier::new(&*self.primary.store, &*own.store, own.location()).skipping_missing();
         copier.on_copy = on_copy;
         copier
     }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use carnax_core::cluster_document::{FORMAT_VERSION, Former, IncarnationDocument};
-use carnax_core::object_key::INCARNATION;
+use carnax_core::cluster_document::FORMAT_VERSION;
 use carnax_object_store::{ConditionalWriteError, check_conditional_writes};
 use carnax_rpc::standby::HEARTBEAT;
 use tokio::time::Instant;
@@ -12,10 +11,10 @@ use super::document::{Document, Stage};
 use super::error::StandbyError;
 use super::lease::Lease;
 use super::lineage::{self, Remains};
-use super::request::requested_fence;
 use super::settings::FollowSettings;
 use super::{Bucket, Standby};
-use crate::restore::fence;
+use crate::restore::{Named, fence};
+use crate::startup::bucket_identity::BucketIdentity;
 use crate::tasks::backup::heartbeat::Heartbeat;
 
 /// A cluster counts as stopped when this many heartbeats are missing.
@@ -33,36 +32,31 @@ pub(super) async fn claim(
     if own != other && (own.starts_with(&other) || other.starts_with(&own)) {
         return Err(StandbyError::Overlap);
     }
-    let store = &*standby.bucket.store;
     let url = primary.url.to_string();
-    let found = Document::read(store).await?;
+    let found = Document::read(&*standby.bucket.store).await?;
     if let Some((document, _)) = found.as_ref().filter(|(document, _)| document.promotion().is_none()) {
-        // A process with wrong options must not displace a follower that works.
-        let is_abandoned = standby.clock.wall().since(document.updated) >= settings.silence();
-        match lineage::of_primary(primary).await {
-            Ok(lineage) => lineage::check_descent(&lineage, document.following)?,
-            Err(_) if is_abandoned && document.primary == url => {}
-            Err(error) => return Err(error),
-        }
-        let follow = |document: &mut Document| {
-            if document.stage == Stage::Following { Ok(()) } else { Err(StandbyError::Replaced) }
-        };
-        return Lease::take(standby, &follow).await;
+        return take_over(standby, primary, settings, document).await;
     }
 
-    let was_promoted = found.as_ref().is_some_and(|(document, _)| document.primary == url);
-    let lineage = match lineage::of_primary(primary).await {
-        Err(_) if was_promoted => return Err(StandbyError::Promoted),
+    // A follower that is restarted after the promotion ends, even if the former primary is gone.
+    let had_this_url = found.as_ref().is_some_and(|(document, _)| document.primary == url);
+    let identity = match lineage::of_primary(primary).await {
+        Err(_) if had_this_url => return Err(StandbyError::Promoted),
         read => read?,
     };
-    match fence::read::<IncarnationDocument>(store, INCARNATION).await?.map(|(own, _)| lineage::current(&own))
-    {
-        Some(former) if lineage.former.contains(&former) => {
-            check_former_primary(standby, primary, former, settings.discard_tail).await?;
+    let own = fence::identity(&*standby.bucket.store).await?;
+    lineage::check_distinct(&identity, own.as_ref())?;
+    match own {
+        Some(own) if identity.former.contains(&own.current()) => {
+            check_former_primary(standby, primary, &identity, &own, settings.discard_tail).await?;
         }
-        _ if was_promoted => return Err(StandbyError::Promoted),
+        Some(own) if found.is_some() && (had_this_url || own.former.contains(&identity.current())) => {
+            return Err(StandbyError::Promoted);
+        }
+        // The standby has lost its document.
+        Some(own) if own.is_standby() && own.current() == identity.current() => {}
         Some(_) => {
-            lineage::check_not_exchanged(primary).await?;
+            lineage::check_not_exchanged(&identity)?;
             check_empty(standby).await?;
         }
         None => check_empty(standby).await?,
@@ -74,15 +68,42 @@ pub(super) async fn claim(
         stage: Stage::Following,
         location: standby.bucket.location(),
         primary: url,
-        following: lineage::current(&lineage),
+        following: identity.current(),
         created: now,
         updated: now,
         progress: None,
         behind_since: None,
         heartbeat: false,
         problem: None,
+        missing: Named::default(),
+        compared: None,
+        discards_for: settings.discard_tail.then_some(identity.cluster),
     };
     Lease::create(standby, document, found.map(|(_, version)| version)).await
+}
+
+/// Takes an existing standby. A process with wrong options must not displace a follower that works.
+async fn take_over(
+    standby: &Standby,
+    primary: &Bucket,
+    settings: &FollowSettings,
+    document: &Document,
+) -> Result<Lease, StandbyError> {
+    let is_abandoned = standby.clock.wall().since(document.updated) >= settings.silence();
+    let cluster = match lineage::of_primary(primary).await {
+        Ok(identity) => {
+            lineage::check_distinct(&identity, lineage::of_standby(&standby.bucket).await?.as_ref())?;
+            lineage::check_descent(&identity, document.following)?;
+            identity.cluster
+        }
+        Err(_) if is_abandoned && document.primary == primary.url.to_string() => document.following.cluster,
+        Err(error) => return Err(error),
+    };
+    let follow = |document: &mut Document| {
+        document.discards_for = settings.discard_tail.then(|| document.discards_for.unwrap_or(cluster));
+        if document.stage == Stage::Following { Ok(()) } else { Err(StandbyError::Replaced) }
+    };
+    Lease::take(standby, &follow).await
 }
 
 async fn check_empty(standby: &Standby) -> Result<(), StandbyError> {
@@ -105,17 +126,18 @@ async fn check_empty(standby: &Standby) -> Result<(), StandbyError> {
 async fn check_former_primary(
     standby: &Standby,
     primary: &Bucket,
-    former: Former,
+    identity: &BucketIdentity,
+    own: &BucketIdentity,
     discard_tail: bool,
 ) -> Result<(), StandbyError> {
     let store = &*standby.bucket.store;
-    let request = requested_fence(&standby.bucket, former.cluster).await?.0;
-    let fence = request.map(|request| request.fence).unwrap_or_default();
-    if !discard_tail {
-        lineage::check_no_tail(primary, former, Remains { last: None, fence }).await?;
+    lineage::check_descent(identity, own.current())?;
+    let remains = Remains::of_former_primary(&standby.bucket, own.current()).await?;
+    if !discard_tail && let Some(lost) = remains.lost_in(primary, identity).await? {
+        return Err(StandbyError::LostTail { cluster: own.cluster, lost });
     }
     let heartbeat = fence::read::<Heartbeat>(store, HEARTBEAT).await?;
-    let Some((heartbeat, version)) = heartbeat.filter(|_| !fence.is_closed) else { return Ok(()) };
+    let Some((heartbeat, version)) = heartbeat.filter(|_| !remains.fence.is_closed) else { return Ok(()) };
     let silence = Duration::from_millis(heartbeat.period_ms).saturating_mul(MISSED_HEARTBEATS);
     let end = Instant::now() + silence.saturating_sub(standby.clock.wall().since(heartbeat.time));
     while Instant::now() < end {

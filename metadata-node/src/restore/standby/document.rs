@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Standby;
 use super::error::StandbyError;
-use crate::restore::fence;
+use crate::restore::{Named, fence};
 
 /// [`STANDBY`]. The backup in the bucket may be ahead of it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +35,14 @@ pub(super) struct Document {
     /// Whether the primary is configured to write heartbeats.
     pub(super) heartbeat: bool,
     pub(super) problem: Option<String>,
+    /// The objects that the state needs, and that neither bucket has intact.
+    #[serde(default)]
+    pub(super) missing: Named,
+    /// When the bucket was last compared with the state and with the primary.
+    pub(super) compared: Option<Timestamp>,
+    /// The primary's cluster at the first start with `--discard-tail`. An option that stays in a service's settings must not
+    /// consent to the losses of later incidents. A start without the option removes it.
+    pub(super) discards_for: Option<ClusterId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,8 +105,12 @@ pub struct Status {
     pub heartbeat: bool,
     /// When a follower last reported.
     pub updated: Timestamp,
-    /// Why its last attempt failed.
+    /// Why its last attempt failed, or what else needs an operator.
     pub problem: Option<String>,
+    /// The objects that the state needs, and that neither bucket has intact.
+    pub missing_objects: Named,
+    /// When the follower last checked that the bucket has all other objects.
+    pub compared: Option<Timestamp>,
 }
 
 /// Reads the status of a standby.
@@ -141,7 +153,11 @@ impl Document {
             lag_seconds: self.behind_since.map_or(0, |since| now.since(since).as_secs()),
             heartbeat: self.heartbeat,
             updated: self.updated,
-            problem: self.problem.clone(),
+            problem: self.problem.clone().or_else(|| {
+                (self.missing.count > 0).then(|| StandbyError::Missing(self.missing.clone()).to_string())
+            }),
+            missing_objects: self.missing.clone(),
+            compared: self.compared,
         }
     }
 }
@@ -168,6 +184,9 @@ impl fmt::Display for Status {
         if self.phase != Phase::Promoted {
             writeln!(f, "age         {} s", self.age_seconds)?;
             writeln!(f, "lag         {} s, according to the last report", self.lag_seconds)?;
+        }
+        if let Some(time) = self.compared.filter(|_| self.phase != Phase::Promoted) {
+            writeln!(f, "compared    both buckets at {:.3}", Utc(time))?;
         }
         if self.complete && !self.heartbeat {
             writeln!(

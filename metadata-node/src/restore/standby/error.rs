@@ -5,9 +5,12 @@ use std::time::Duration;
 use carnax_core::id::{ClusterId, LogIndex};
 use carnax_object_store::{ConditionalWriteError, ObjectStoreError};
 
-use crate::restore::RestoreError;
+use crate::restore::{Named, RestoreError};
 use crate::startup::identity::IdentityError;
 use crate::tasks::backup::VaultError;
+
+/// The keys in a message.
+const NAMED_MAX: usize = 3;
 
 /// The reason why a command of a standby failed. It may be repeated in every case.
 #[derive(Debug, thiserror::Error)]
@@ -24,16 +27,32 @@ pub enum StandbyError {
     NoBackup,
     #[error("the primary has run with --backup off since log entry {0}: turn its backup on")]
     BackupOff(LogIndex),
-    #[error("the primary's backup cannot be read beyond log entry {0}: test it with `restore --dry-run`")]
+    #[error(
+        "the primary's backup cannot be read beyond log entry {0}: its leader replaces missing parts within delete.grace.ms, or \
+         at its restart. Until then, `restore --dry-run` shows the damage"
+    )]
     Stuck(LogIndex),
     #[error(
         "the primary's backup ends at log entry {0}, before the standby's: it has lost objects, or its bucket was rolled back"
     )]
     Shortened(LogIndex),
-    #[error(
-        "the primary's bucket lacks {0}: the copy is slower than its deletions, or `carnax cluster verify` fails there"
-    )]
+    #[error("the primary has deleted {0} before it was copied: the copy is slower than its deletions")]
     Vanished(String),
+    #[error(
+        "both buckets lack {count} needed objects, or have them damaged: {named}{more}. Put them back, or delete their records on \
+         the primary. The standby deletes nothing until then. To give the records up, promote with --skip-missing",
+        count = .0.count,
+        named = .0.first[..NAMED_MAX.min(.0.first.len())].join(", "),
+        more = if .0.count > NAMED_MAX as u64 { ", …" } else { "" }
+    )]
+    Missing(Named),
+    #[error("--object-store and --primary name the same bucket, or a copy of it that Carnax has not made")]
+    SameBucket,
+    #[error(
+        "--primary is a copy that was restored into another place, not the successor of this bucket's cluster: check \
+         --primary, or follow into an empty prefix"
+    )]
+    Copy,
     #[error("--object-store and --primary overlap: the standby needs a bucket or prefix of its own")]
     Overlap,
     #[error("--primary is the bucket of a standby: are --primary and --object-store exchanged?")]
@@ -55,18 +74,27 @@ pub enum StandbyError {
     )]
     OtherCluster { own: ClusterId, found: ClusterId },
     #[error(
-        "this bucket may have a lost tail: changes of cluster {cluster} that the primary lacks{}. Nothing was changed. Follow into \
-         an empty prefix, or save them with `restore --into` and run `standby follow --discard-tail`. If this is a standby, \
-         `standby promote --force` keeps them",
-        .after.map(|after| format!(", after log entry {after}")).unwrap_or_default()
+        "this bucket may have a lost tail of cluster {cluster}: the primary lacks {lost}. Nothing was changed. Follow into an \
+         empty prefix, or save this bucket with `restore --into` and run `standby follow --discard-tail`. If this is a standby, \
+         `standby promote --force` keeps the tail"
     )]
-    LostTail { cluster: ClusterId, after: Option<LogIndex> },
+    LostTail { cluster: ClusterId, lost: String },
+    #[error(
+        "the primary was replaced again, and lacks changes that this bucket has. Nothing was changed, because --discard-tail \
+         applies only to the incident for which it was first given: run `standby follow` without it"
+    )]
+    OutdatedDiscard,
     #[error(
         "the former primary in this bucket still runs: stop its nodes, or run `standby fence` for the promoted standby"
     )]
     StillRunning,
     #[error("the standby has no complete state yet: wait for the first copy of `standby follow`")]
     NoState,
+    #[error(
+        "the standby has only the state of the cluster that ran in its bucket before: wait for the first copy of `standby \
+         follow`. If the primary is lost, add --force, which loses everything that the primary has acknowledged"
+    )]
+    FormerState,
     #[error("a planned promotion needs --primary; without the primary, use --force")]
     NeedsPrimary,
     #[error(
@@ -82,10 +110,8 @@ pub enum StandbyError {
          `standby cancel`"
     )]
     Timeout(Duration),
-    #[error(
-        "the standby lacks objects, and the primary is fenced: see `restore --dry-run`, then run `standby cancel` or add --skip-missing"
-    )]
-    Incomplete,
+    #[error("{}, or run `standby cancel`: the primary is fenced", Self::Missing(.0.clone()))]
+    Incomplete(Named),
     #[error(
         "this standby is already promoted, and nothing is left to do: start the first node with the folder of that promotion. If \
          that folder is lost, run `carnax-metadata-node restore` on this bucket"
@@ -110,6 +136,9 @@ impl StandbyError {
         matches!(
             self,
             Self::Overlap
+                | Self::SameBucket
+                | Self::Copy
+                | Self::OutdatedDiscard
                 | Self::Exchanged
                 | Self::NotEmpty
                 | Self::Unfit(_)

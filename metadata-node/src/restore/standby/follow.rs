@@ -1,7 +1,5 @@
 //! The process of a follower: it takes the standby, runs rounds, and waits while another process has it.
 
-use std::time::Duration;
-
 use carnax_platform::log_repeated;
 use carnax_platform::network::Listener;
 use tokio::sync::watch;
@@ -13,10 +11,10 @@ use super::claim::claim;
 use super::document::{Document, Stage};
 use super::error::StandbyError;
 use super::follower::Follower;
-use super::port;
 use super::settings::FollowSettings;
 use super::sweep::Sweeper;
 use super::{Bucket, Standby};
+use super::{port, report};
 use crate::http;
 use crate::metrics::standby::Metrics;
 
@@ -45,7 +43,8 @@ pub async fn follow(
         stop.cancel();
         ended
     };
-    match tokio::join!(following, http::serve_routes(listener, routes, stop.clone())).0 {
+    let reporting = stop.run_until_cancelled(report::run(primary, settings, published.subscribe()));
+    match tokio::join!(following, reporting, http::serve_routes(listener, routes, stop.clone())).0 {
         None => Ok(()),
         Some(StandbyError::Promoted) => {
             tracing::info!("standby was promoted, stopping");
@@ -67,7 +66,7 @@ async fn run(
                 tracing::info!(primary = %route.primary.url, "following");
                 lease.publish_to(published.clone());
                 let follower = Follower::new(route.clone(), settings.clone(), lease);
-                Box::pin(run_rounds(route, follower, settings.interval)).await
+                Box::pin(run_rounds(route, follower, settings)).await
             }
             Err(error) => error,
         };
@@ -87,15 +86,18 @@ async fn run(
 }
 
 /// Returns a permanent error, or `Replaced`.
-async fn run_rounds(route: &Route, mut follower: Follower, interval: Duration) -> StandbyError {
-    let mut sweeper = Sweeper::new(route.clone());
+async fn run_rounds(route: &Route, mut follower: Follower, settings: &FollowSettings) -> StandbyError {
+    let mut sweeper = Sweeper::new(route.clone(), settings.report_period());
     let mut pause = 1;
     let mut had_heartbeat = true;
     loop {
         let has_listing = sweeper.has_listing();
         let mut result = follower.round(has_listing).await;
         if let (Ok(()), Some(position)) = (&result, &follower.position) {
-            result = sweeper.advance(has_listing, &position.loaded).await;
+            result = match sweeper.advance(has_listing, &position.loaded.state, &follower.missing).await {
+                Ok(Some(swept)) => Box::pin(follower.conclude(swept)).await,
+                advanced => advanced.map(drop),
+            };
             let has_heartbeat = follower.lease.document().heartbeat;
             if std::mem::replace(&mut had_heartbeat, has_heartbeat) && !has_heartbeat {
                 tracing::warn!("primary writes no heartbeats: set its cluster setting backup.heartbeat.ms");
@@ -118,7 +120,7 @@ async fn run_rounds(route: &Route, mut follower: Follower, interval: Duration) -
                 pause = (pause * 2).min(PAUSE_INTERVALS_MAX);
             }
         }
-        sleep(interval * pause).await;
+        sleep(settings.interval * pause).await;
     }
 }
 

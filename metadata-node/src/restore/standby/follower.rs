@@ -3,26 +3,27 @@
 //! Design: `docs/dev/design/standby.md`.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use carnax_core::cluster_document::{Former, IncarnationDocument};
+use carnax_core::cluster_document::Former;
 use carnax_core::id::{ClusterId, LogIndex};
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::archive::Holdings;
 use carnax_metadata_state::restore::copy::heartbeat_period;
-use carnax_rpc::standby::HEARTBEAT;
+use carnax_rpc::standby::{BucketRole, HEARTBEAT};
 use tokio::time::Instant;
 
 use super::advance::{Batch, Route};
-use super::document::Progress;
+use super::document::{Progress, Stage};
 use super::error::StandbyError;
 use super::lease::Lease;
 use super::lineage::{self, Remains};
 use super::settings::FollowSettings;
+use super::sweep::Swept;
 use crate::restore::load::Loaded;
-use crate::restore::{RestoreError, fence, load_newest};
+use crate::restore::{Named, RestoreError, fence, load_newest};
 use crate::startup::bootstrap::{self, BootstrapDocument, STANDBY_DISK};
+use crate::startup::bucket_identity::{BucketId, BucketIdentity};
 use crate::tasks::backup::Vault;
 use crate::tasks::backup::heartbeat::Heartbeat;
 
@@ -30,8 +31,8 @@ use crate::tasks::backup::heartbeat::Heartbeat;
 const LISTING_INTERVALS: u32 = 30;
 /// The same for a primary without heartbeats.
 const LISTING_INTERVALS_WITHOUT_HEARTBEAT: u32 = 5;
-/// The intervals between two reports during a long copy.
-const REPORT_INTERVALS: u32 = 15;
+const FENCED: &str = "the primary is fenced, and serves no clients: run `standby promote` again, or `standby cancel`. If another \
+    standby was promoted, make it the --primary";
 
 pub(super) struct Follower {
     route: Route,
@@ -39,6 +40,8 @@ pub(super) struct Follower {
     pub(super) lease: Lease,
     /// The end of the standby's backup. None until it is read, and before the first copy.
     pub(super) position: Option<Position>,
+    /// The objects that this state needs, and that neither bucket has intact.
+    pub(super) missing: BTreeSet<String>,
     /// The cluster that the other documents of the bucket are known to name.
     announced: Option<Former>,
     /// The snapshots of the primary when the standby's backup was last shortened.
@@ -59,6 +62,7 @@ impl Follower {
         let document = lease.document();
         let caught_up_at = document.progress.map_or(document.created, |progress| progress.current_at);
         Self {
+            missing: document.missing.first.iter().cloned().collect(),
             route,
             settings,
             lease,
@@ -85,7 +89,7 @@ impl Follower {
         let lists = must_list || has_news || is_due;
         if lists {
             self.listed = None;
-            Box::pin(self.follow_backup()).await?;
+            Box::pin(self.follow_backup(heartbeat)).await?;
             self.listed = Some(Instant::now());
         }
         (self.heartbeat, self.caught_up_at) = (heartbeat, started);
@@ -93,10 +97,48 @@ impl Follower {
             self.note_progress(
                 heartbeat.filter(|heartbeat| self.includes(*heartbeat)).map(|heartbeat| heartbeat.time),
             );
-            self.lease.note(|document| (document.behind_since, document.problem) = (None, None));
+            let is_fenced =
+                self.position.as_ref().is_some_and(|position| position.loaded.state.fence().is_closed);
+            self.lease.note(|document| {
+                document.behind_since = None;
+                document.problem =
+                    (is_fenced && document.stage == Stage::Following).then(|| FENCED.to_owned());
+            });
             self.lease.write().await?;
         }
         Ok(())
+    }
+
+    /// Stores the result of a sweep. After a comparison, it also checks the standby's backup and documents.
+    pub(super) async fn conclude(
+        &mut self,
+        Swept { examined, missing, has_compared }: Swept,
+    ) -> Result<(), StandbyError> {
+        self.set_missing(&(&self.missing - &examined) | &missing);
+        if has_compared {
+            (self.announced, self.listed) = (None, None);
+            if let Some(Position { vault, loaded }) = &self.position
+                && !vault.reaches(loaded.last, loaded.archive_bytes).await?
+            {
+                tracing::warn!("standby has lost a part of its backup, writing a snapshot");
+                self.put_snapshot().await?;
+            }
+            let now = self.route.standby.clock.wall();
+            self.lease.note(|document| document.compared = Some(now));
+        }
+        self.lease.write().await
+    }
+
+    pub(super) fn set_missing(&mut self, missing: BTreeSet<String>) {
+        if let Some(key) = missing.difference(&self.missing).next() {
+            tracing::error!(
+                key,
+                count = missing.len(),
+                "objects are missing or damaged in both buckets, continuing without them"
+            );
+        }
+        self.lease.note(|document| document.missing = Named::of(&missing));
+        self.missing = missing;
     }
 
     /// Makes the next round list the backup, and stores the reason.
@@ -117,9 +159,11 @@ impl Follower {
             .map(|position| position.loaded.last)
     }
 
-    async fn follow_backup(&mut self) -> Result<(), StandbyError> {
+    /// `heartbeat` was read before the call.
+    async fn follow_backup(&mut self, heartbeat: Option<Heartbeat>) -> Result<(), StandbyError> {
         if self.position.is_none() && self.lease.document().progress.is_some() {
-            self.position = self.lease.hold(self.report_period(), read_position(&self.route)).await?;
+            self.position =
+                self.lease.hold(self.settings.report_period(), read_position(&self.route)).await?;
         }
         let following = self.follow_incarnation().await?;
         let source = lineage::vault(&self.route.primary, following);
@@ -134,8 +178,11 @@ impl Follower {
             }
             self.note_progress(None);
         }
+        let has_gap = heartbeat
+            .is_some_and(|heartbeat| heartbeat.cluster == following.cluster && heartbeat.index > end);
         match inventory.marks.first() {
             Some(mark) => Err(StandbyError::BackupOff(mark.applied)),
+            None if has_gap => Err(StandbyError::Stuck(end)),
             None if end == LogIndex(0) => Err(StandbyError::NoBackup),
             None if self.last_of(following.cluster) > Some(end) => Err(StandbyError::Shortened(end)),
             None => self.prune(&inventory.holdings).await,
@@ -144,62 +191,81 @@ impl Follower {
 
     /// Returns the cluster to follow, which changes when the primary is restored or replaced.
     async fn follow_incarnation(&mut self) -> Result<Former, StandbyError> {
-        let Route { standby, primary, .. } = &self.route;
-        let lineage = lineage::of_primary(primary).await?;
-        let (own, newest) = (self.lease.document().following, lineage::current(&lineage));
+        let primary = &self.route.primary;
+        let identity = lineage::of_primary(primary).await?;
+        let (own, newest) = (self.lease.document().following, identity.current());
         if own != newest {
-            lineage::check_descent(&lineage, own)?;
-            if self.position.is_some()
+            lineage::check_descent(&identity, own)?;
+            if self.lease.document().progress.is_some()
                 && lineage::vault(primary, newest).inventory().await?.holdings.end() == LogIndex(0)
             {
                 return Ok(own);
             }
-            if let Some(Position { vault, loaded }) =
-                self.position.as_ref().filter(|_| !self.settings.discard_tail)
-            {
-                let former = Former { cluster: vault.cluster, incarnation: vault.incarnation };
-                lineage::check_no_tail(
-                    primary,
-                    former,
-                    Remains { last: Some(loaded.last), fence: loaded.state.fence() },
-                )
-                .await?;
-            }
+            self.check_no_tail(&identity).await?;
             tracing::info!(cluster = %newest.cluster, incarnation = %newest.incarnation, "following a new incarnation");
             self.lease.note(|document| document.following = newest);
             self.pruned_for = None;
         }
         if self.announced != Some(newest) {
-            // Read before the write of the lease, so that the swaps fail after a promotion.
-            let store = &*standby.bucket.store;
-            let incarnation = fence::read::<IncarnationDocument>(store, INCARNATION).await?;
-            let replaced =
-                fence::read::<BootstrapDocument>(store, BOOTSTRAP).await?.map(|(_, version)| version);
-            self.lease.note(|document| document.primary = primary.url.to_string());
-            self.lease.write().await?;
-            if incarnation.as_ref().is_none_or(|(found, _)| *found != lineage) {
-                let document = bootstrap::restored_document(
-                    newest.cluster,
-                    newest.incarnation,
-                    "",
-                    standby.clock.wall(),
-                );
-                let document =
-                    BootstrapDocument { disk: STANDBY_DISK.to_owned(), voters: Vec::new(), ..document };
-                fence::swap(store, BOOTSTRAP, replaced, &document).await?;
-                fence::swap(store, INCARNATION, incarnation.map(|(_, version)| version), &lineage).await?;
-            }
+            self.announce(identity).await?;
             self.announced = Some(newest);
         }
         Ok(newest)
     }
 
+    /// Fails if the standby has something that the new cluster of the primary lacks, unless the operator has given it up.
+    async fn check_no_tail(&self, identity: &BucketIdentity) -> Result<(), StandbyError> {
+        let document = self.lease.document();
+        let of_position = self.position.as_ref().map(|Position { vault, loaded }| Remains {
+            of: Former { cluster: vault.cluster, incarnation: vault.incarnation },
+            last: Some(loaded.last),
+            fence: loaded.state.fence(),
+        });
+        let Some(remains) = of_position.or(Remains::of_standby(document)) else { return Ok(()) };
+        match remains.lost_in(&self.route.primary, identity).await? {
+            Some(lost) if !self.settings.discard_tail => {
+                Err(StandbyError::LostTail { cluster: remains.of.cluster, lost })
+            }
+            Some(_) if document.discards_for != Some(identity.cluster) => Err(StandbyError::OutdatedDiscard),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes the documents of the bucket say that it is a standby of this cluster. That stops the nodes of a former primary.
+    async fn announce(&mut self, primary: BucketIdentity) -> Result<(), StandbyError> {
+        let Route { standby, primary: source, .. } = &self.route;
+        let (store, now) = (&*standby.bucket.store, standby.clock.wall());
+
+        // Read before the write of the lease, so that the swaps fail after a promotion.
+        let versions =
+            (fence::version_of(store, BOOTSTRAP).await?, fence::version_of(store, INCARNATION).await?);
+        let own = lineage::of_standby(&standby.bucket).await?;
+        let bootstrap = bootstrap::read_document::<BootstrapDocument>(store, BOOTSTRAP).await.ok().flatten();
+        self.lease.note(|document| document.primary = source.url.to_string());
+        self.lease.write().await?;
+
+        if bootstrap.is_none_or(|found| found.cluster != primary.cluster || found.disk != STANDBY_DISK) {
+            let document = bootstrap::restored_document(primary.cluster, primary.incarnation, "", now);
+            let document =
+                BootstrapDocument { disk: STANDBY_DISK.to_owned(), voters: Vec::new(), ..document };
+            fence::swap(store, BOOTSTRAP, versions.0, &document).await?;
+        }
+        let new_id = || BucketId(ClusterId::from_parts(now, standby.entropy.next_u128()));
+        let id = own.as_ref().and_then(|own| own.id).unwrap_or_else(new_id);
+        let wanted = BucketIdentity { id: Some(id), role: BucketRole::Standby, ..primary };
+        if own.as_ref() != Some(&wanted) {
+            fence::swap(store, INCARNATION, versions.1, &wanted).await?;
+        }
+        Ok(())
+    }
+
     /// Returns false if the entries of the primary do not lead further.
     async fn copy_batch(&mut self, source: &Vault, holdings: &Holdings) -> Result<bool, StandbyError> {
-        let period = self.report_period();
+        let period = self.settings.report_period();
         let position = self.position.as_mut().filter(|position| position.vault.cluster == source.cluster);
         let Some(Position { vault, loaded }) = position else { return Ok(false) };
-        let Some(batch) = self.lease.hold(period, self.route.next_batch(source, holdings, loaded)).await?
+        let Some(batch) =
+            self.lease.hold(period, self.route.next_batch(source, holdings, loaded, &self.missing)).await?
         else {
             return Ok(false);
         };
@@ -217,36 +283,50 @@ impl Follower {
     async fn catch_up(&mut self, source: &Vault, following: Former) -> Result<(), StandbyError> {
         let last = self.last_of(source.cluster).unwrap_or(LogIndex(0));
         let is_first = self.lease.document().progress.is_none();
-        let loaded = self.lease.hold(self.report_period(), self.route.newest(source, last, is_first)).await?;
+        let newest = self.route.newest(source, last, is_first, &self.missing);
+        let (loaded, missing) = self.lease.hold(self.settings.report_period(), newest).await?;
         let vault = lineage::vault(&self.route.standby.bucket, following);
-        let position =
-            Position { vault, loaded: Box::new(Loaded { damaged: Vec::new(), unused: 0, ..*loaded }) };
-        self.lease.check().await?;
-        self.lease.hold(self.report_period(), put_snapshot(&self.route, &position)).await?;
+        let loaded = Box::new(Loaded { damaged: Vec::new(), unused: 0, archive_bytes: 0, ..*loaded });
+        let position = Position { vault, loaded };
+
+        // The status must name the missing objects before the state needs them. Objects that were copied long ago are not
+        // copied again, so only a sweep shows that one is no longer missing.
+        self.set_missing(&self.missing | &missing);
+        self.lease.write().await?;
+        self.lease.hold(self.settings.report_period(), put_snapshot(&self.route, &position)).await?;
         tracing::info!(last = %position.loaded.last, "standby has a complete state");
         self.position = Some(position);
+        Ok(())
+    }
+
+    /// Writes a snapshot of the current state.
+    async fn put_snapshot(&mut self) -> Result<(), StandbyError> {
+        let Some(position) = &mut self.position else { return Ok(()) };
+        self.lease.check().await?;
+        self.lease.hold(self.settings.report_period(), put_snapshot(&self.route, position)).await?;
+        position.loaded.archive_bytes = 0;
         Ok(())
     }
 
     /// Writes a snapshot for each one of the primary, and deletes what is older than the primary's oldest. So records that the
     /// primary has erased from its backup leave this one too.
     async fn prune(&mut self, source: &Holdings) -> Result<(), StandbyError> {
-        let Some(position) =
-            self.position.as_ref().filter(|_| self.pruned_for.as_ref() != Some(&source.snapshots))
-        else {
+        // An earlier state may have the records of a missing object.
+        let is_due = self.pruned_for.as_ref() != Some(&source.snapshots) && self.missing.is_empty();
+        let Some(Position { vault, loaded }) = self.position.as_ref().filter(|_| is_due) else {
             return Ok(());
         };
-        let mut own = position.vault.inventory().await?.holdings;
+        let (vault, last) = (vault.clone(), loaded.last);
+        let mut own = vault.inventory().await?.holdings;
         if own.base() < source.base() {
-            self.lease.check().await?;
-            self.lease.hold(self.report_period(), put_snapshot(&self.route, position)).await?;
-            own.snapshots.insert(position.loaded.last);
+            self.put_snapshot().await?;
+            own.snapshots.insert(last);
         }
         self.lease.check().await?;
         if let Some(kept) = source.snapshots.first().and_then(|oldest| own.snapshots.range(oldest..).next()) {
-            position.vault.delete_superseded(own.before(*kept)).await?;
+            vault.delete_superseded(own.before(*kept)).await?;
         }
-        position.vault.delete_former().await?;
+        vault.delete_former().await?;
         self.pruned_for = Some(source.snapshots.clone());
         Ok(())
     }
@@ -262,17 +342,13 @@ impl Follower {
             document.heartbeat = heartbeat_period(&loaded.state).is_some();
         });
     }
-
-    fn report_period(&self) -> Duration {
-        self.settings.interval * REPORT_INTERVALS
-    }
 }
 
 /// None if the standby's own backup is damaged. A new snapshot then replaces it.
 async fn read_position(route: &Route) -> Result<Option<Position>, StandbyError> {
     let store = &route.standby.bucket.store;
-    let (next, _) = fence::next_incarnation(&**store, ClusterId::from_bytes([0; 16])).await?;
-    match load_newest(store, &next, None).await {
+    let Some(identity) = lineage::of_standby(&route.standby.bucket).await? else { return Ok(None) };
+    match load_newest(store, &identity.next(identity.cluster), None).await {
         Ok((vault, loaded)) => {
             Ok((loaded.unused == 0 && loaded.damaged.is_empty()).then_some(Position { vault, loaded }))
         }
@@ -282,5 +358,6 @@ async fn read_position(route: &Route) -> Result<Option<Position>, StandbyError> 
 }
 
 async fn put_snapshot(route: &Route, Position { vault, loaded }: &Position) -> Result<u64, StandbyError> {
+    vault.delete_damaged_snapshot().await?;
     Ok(vault.put_snapshot(loaded.last, loaded.state.clone(), route.standby.entropy.next_u64()).await?)
 }

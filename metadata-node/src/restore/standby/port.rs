@@ -21,9 +21,11 @@ pub(super) fn routes(
     let started = clock.wall();
     let scrape = move || {
         let status = document.borrow().as_ref().map(|document| document.status(clock.wall()));
+        let missing = status.as_ref().map_or(0, |status| status.missing_objects.count);
         let unknown = (clock.wall().since(started).as_secs(), 0, false);
         let (age, lag, is_complete) =
             status.map_or(unknown, |status| (status.age_seconds, status.lag_seconds, status.complete));
+        metrics.missing_objects.set(signed(missing));
         metrics.age.set(signed(age));
         metrics.lag.set(signed(lag));
         metrics.complete.set(is_complete.into());

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  take the standby ─▶ catch up ─▶ request the fence ─▶ follow up to it ─▶ plan ─▶ promoted ─▶ delete unused objects ─▶ restore
-//!                      └─────────────── only if planned ──────────────┘            (no cancellation from here on)
+//!                                  └───────── only if planned ────────┘            (no cancellation from here on)
 //! ```
 //!
 //! Design: `docs/dev/design/standby.md`.
@@ -10,35 +10,34 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use carnax_core::id::{ClusterId, Incarnation, SegmentId};
 use carnax_core::object_key::{PageKey, SegmentKey, parse_table_file};
+use carnax_core::time::Timestamp;
 use carnax_metadata_state::State;
 use carnax_metadata_state::restore::copy::renew_table_marks;
 use carnax_metadata_state::restore::{known_segments, oldest_uncommitted, successor};
-use carnax_platform::log_repeated;
-use tokio::time::Instant;
 
 use super::advance::Route;
 use super::document::{Document, Progress, Promotion, Stage};
 use super::error::StandbyError;
-use super::follower::{Follower, Position};
+use super::follower::Position;
+use super::last_changes::{follow_to_fence, follow_while_readable};
 use super::lease::Lease;
-use super::request::close_fence;
-use super::settings::{FollowSettings, PromoteSettings};
+use super::settings::PromoteSettings;
 use super::sweep::delete_unused;
 use super::{Bucket, Standby};
 use crate::metrics::standby::Metrics;
+use crate::restore::copy::newest_backup;
+use crate::restore::load::Loaded;
 use crate::restore::{
-    Promoted, Restore, RestoreComponents, RestoreOptions, RestoreSettings, Restored, check_sound, fence,
-    load_newest,
+    Named, Promoted, Restore, RestoreComponents, RestoreError, RestoreOptions, RestoreSettings, Restored,
+    check_sound, fence, load_newest,
 };
+use crate::startup::bucket_identity::{BucketIdentity, OriginKind};
 use crate::startup::identity::Disk;
 use crate::tasks::backup::list_each;
-
-/// The primary refuses writes while the promotion waits.
-const INTERVAL: Duration = Duration::from_millis(200);
 
 /// Promotes a standby, and writes the empty `disk` of its first node. Without `force`, this fences the `primary` first. If the future
 /// is dropped, the same call completes the promotion.
@@ -53,140 +52,138 @@ pub async fn promote(
 ) -> Result<Restored, StandbyError> {
     let Standby { bucket, clock, entropy } = standby;
     let store = &*bucket.store;
-    let is_unfinished = fence::is_standby(store).await? || disk.is_half_restored()?;
-    let can_restore = disk.can_restore()?;
-    let begin = |document: &mut Document| match document.stage {
-        Stage::Promoted(_) if !is_unfinished => Err(StandbyError::Promoted),
-        _ if !can_restore => Err(StandbyError::FolderInUse),
-        Stage::Promoted(_) => Ok(()),
-        _ if document.progress.is_none() => Err(StandbyError::NoState),
-        _ if primary.is_none() && !settings.force => Err(StandbyError::NeedsPrimary),
-        Stage::Following | Stage::Promoting => {
-            document.stage = Stage::Promoting;
-            Ok(())
-        }
-    };
-    let mut lease = Lease::take(standby, &begin).await?;
+    let (mut lease, was_following) = take(settings, standby, primary.is_some(), &disk).await?;
     let decided = lease.document().promotion();
-    if !disk.begin_restore()? {
-        return Err(StandbyError::FolderInUse);
-    }
-    let route = primary.filter(|_| decided.is_none() && !settings.force);
-    let route = route.map(|primary| Route {
+    let planned = decided.map_or(!settings.force, |promotion| promotion.fence.is_some());
+
+    // The route stays only if the primary's bucket can be read.
+    let mut route = primary.filter(|_| decided.is_none()).map(|primary| Route {
         standby: standby.clone(),
         primary: primary.clone(),
         metrics: Metrics::new(),
     });
-    let mut fenced = None;
-    if let Some(route) = &route {
-        let follower = Box::pin(follow_to_fence(route, lease, settings.timeout)).await?;
-        (lease, fenced) = (follower.lease, follower.position);
+    let mut caught_up = None;
+    if let Some(readable) = route.take() {
+        (lease, caught_up) = if planned {
+            Box::pin(follow_to_fence(&readable, lease, settings, was_following)).await?
+        } else {
+            Box::pin(follow_while_readable(&readable, lease, settings.timeout, was_following)).await?
+        };
+        route = caught_up.is_some().then_some(readable);
     }
-    let planned = route.is_some() || decided.is_some_and(|promotion| promotion.fence.is_some());
 
     let following = lease.document().following;
     let cluster = ClusterId::from_parts(clock.wall(), entropy.next_u128());
     let cluster = if planned { successor(following.cluster, cluster) } else { cluster };
     let (next, replaced) = fence::next_incarnation(store, cluster).await?;
-    let (vault, loaded) = match fenced {
+    let (vault, loaded) = match caught_up {
         Some(Position { vault, loaded }) => (vault, loaded),
         None => load_newest(&bucket.store, &next, None).await?,
     };
     if vault.incarnation > following.incarnation {
         return Err(StandbyError::Promoted);
     }
-    let components = RestoreComponents {
-        clock: Arc::clone(clock),
-        entropy: Arc::clone(entropy),
-        object_store: Arc::clone(&bucket.store),
-        disk,
-    };
-    let PromoteSettings { skip_missing, drop_inconsistent, .. } = *settings;
-    let restore = Restore {
-        settings: &restore_settings(settings, bucket),
-        options: RestoreOptions { skip_missing, drop_inconsistent, ..RestoreOptions::default() },
-        components: &components,
-        fence: next,
-        disk_id: entropy.next_u128(),
-        is_fenced: planned,
-    };
+    let parts = RestoreParts::new(settings, standby, disk);
+    let restore = parts.restore(next, planned);
     let mut plan = Box::pin(restore.plan(&vault, loaded.clone(), None)).await?;
-    if let Some(route) = route.filter(|_| !plan.report.complete && !skip_missing) {
-        tracing::warn!("standby lacks objects, copying them again");
-        route.copy_all(&loaded.state, false).await?;
+    if let Some(route) = route.filter(|_| !plan.report.complete) {
+        match route.repair(&loaded.state, plan.missing.keys()).await {
+            Err(error) if !planned => {
+                tracing::warn!(error = error.described(), "failed to copy missing objects")
+            }
+            repaired => drop(repaired?),
+        }
         plan = Box::pin(restore.plan(&vault, loaded.clone(), None)).await?;
-        if !plan.report.complete {
-            return Err(StandbyError::Incomplete);
+        if planned && !plan.report.complete && !settings.skip_missing {
+            return Err(StandbyError::Incomplete(Named::of(plan.missing.keys())));
         }
     }
     renew_table_marks(&mut plan.state);
     check_sound(&plan.state)?;
 
-    let (last, log_time) = (loaded.last, loaded.state.log_time());
-    let known = lease.document().progress.filter(|progress| progress.last <= last);
-    let moment = known.map_or(log_time, |progress| progress.current_at.max(log_time));
+    let (last, log_time, moment) = (loaded.last, loaded.state.log_time(), moment(lease.document(), &loaded));
     let promotion = Promotion { last, fence: planned.then(|| loaded.state.fence()) };
     lease.note(|document| {
         document.stage = Stage::Promoted(promotion);
         document.progress = Some(Progress { last, log_time, current_at: moment });
-        (document.behind_since, document.problem) = (None, None);
+        (document.behind_since, document.problem, document.missing) = (None, None, Named::default());
     });
     lease.write().await?;
     tracing::info!(%last, planned, "standby promoted, writing the new cluster");
 
-    let keeps_tail = !planned && !settings.discard_tail;
-    let keys = leftovers(bucket, &loaded.state, vault.incarnation, keeps_tail).await?;
-    // Otherwise, the listing may have files of a cluster that another promotion has started.
-    lease.check().await?;
-    delete_unused(store, &loaded.state, keys).await?;
-    fence::take_incarnation(store, &restore.fence, replaced).await?;
+    // In an incomplete bucket, unused objects may have the last copies of missing records.
+    if plan.report.complete || settings.skip_missing {
+        let keeps_tail = !planned && !settings.discard_tail;
+        let keys = leftovers(bucket, &loaded.state, vault.incarnation, keeps_tail).await?;
+        // Otherwise, the listing may have files of a cluster that another promotion has started.
+        lease.check().await?;
+        delete_unused(store, &loaded.state, keys).await?;
+    }
+    fence::take_incarnation(store, &restore.identity, replaced).await?;
     plan.report.promotion = Some(Promoted { planned, moment });
     Ok(Box::pin(restore.write(plan)).await?)
 }
 
-/// Returns a follower whose state has the fence, and so everything that the primary has acknowledged.
-async fn follow_to_fence(
-    route: &Route,
-    lease: Lease,
-    timeout: Duration,
-) -> Result<Box<Follower>, StandbyError> {
-    let settings = FollowSettings { interval: INTERVAL, discard_tail: false };
-    let mut follower = Box::new(Follower::new(route.clone(), settings, lease));
-    let requested = async {
-        follower.round(true).await?;
-        let document = follower.lease.document();
-        if !document.heartbeat {
-            return Err(StandbyError::NoHeartbeat);
-        }
-        close_fence(&route.standby, &route.primary, document.following.cluster).await
-    };
-    let fence = match Box::pin(requested).await {
-        Ok(fence) => fence,
-        Err(error) => {
-            // The follower continues. If this fails too, the status asks for a cancellation.
-            follower.lease.note(|document| document.stage = Stage::Following);
-            let _ = follower.lease.release().await;
-            return Err(error);
-        }
-    };
-    tracing::info!("fence requested, waiting for the primary");
-    let started = Instant::now();
-    while follower.position.as_ref().is_none_or(|position| position.loaded.state.fence() != fence) {
-        if started.elapsed() >= timeout {
-            return Err(StandbyError::Timeout(timeout));
-        }
-        tokio::time::sleep(INTERVAL).await;
-        match follower.round(false).await {
-            Ok(()) => {}
-            Err(error) if error.is_permanent() || matches!(error, StandbyError::Replaced) => {
-                return Err(error);
+/// Takes the standby and the disk for a promotion. Also returns whether no earlier attempt had the standby.
+async fn take(
+    settings: &PromoteSettings,
+    standby: &Standby,
+    has_primary: bool,
+    disk: &Disk,
+) -> Result<(Lease, bool), StandbyError> {
+    let identity = fence::identity(&*standby.bucket.store).await?;
+    let is_unfinished =
+        identity.as_ref().is_some_and(BucketIdentity::is_standby) || disk.is_half_restored()?;
+    let can_restore = disk.can_restore()?;
+    let has_backup = has_backup(&standby.bucket, identity).await?;
+    let was_following = AtomicBool::new(false);
+    let begin = |document: &mut Document| match document.stage {
+        Stage::Promoted(_) if !is_unfinished => Err(StandbyError::Promoted),
+        _ if !can_restore => Err(StandbyError::FolderInUse),
+        Stage::Promoted(_) => Ok(()),
+        stage => {
+            check_state(document, has_backup, settings.force)?;
+            if !has_primary && !settings.force {
+                return Err(StandbyError::NeedsPrimary);
             }
-            Err(error) => {
-                log_repeated!(warn, error = error.described(), "failed to follow the primary, retrying")
-            }
+            was_following.store(stage == Stage::Following, Ordering::Relaxed);
+            document.stage = Stage::Promoting;
+            Ok(())
         }
+    };
+    let lease = Lease::take(standby, &begin).await?;
+    if disk.begin_restore()? {
+        Ok((lease, was_following.into_inner()))
+    } else {
+        Err(StandbyError::FolderInUse)
     }
-    Ok(follower)
+}
+
+/// Whether the bucket has the backup of any incarnation.
+pub(super) async fn has_backup(
+    bucket: &Bucket,
+    identity: Option<BucketIdentity>,
+) -> Result<bool, StandbyError> {
+    let Some(identity) = identity else { return Ok(false) };
+    match newest_backup(&bucket.store, &identity.next(identity.cluster)).await {
+        Err(RestoreError::NoBackup) => Ok(false),
+        found => Ok(found.map(|_| true)?),
+    }
+}
+
+/// During the first copy of the way back, the bucket still has the state of the cluster that ran there.
+pub(super) fn check_state(document: &Document, has_backup: bool, force: bool) -> Result<(), StandbyError> {
+    match document.progress {
+        None if !has_backup => Err(StandbyError::NoState),
+        None if !force => Err(StandbyError::FormerState),
+        _ => Ok(()),
+    }
+}
+
+/// The time up to which a state of the standby has everything that was acknowledged.
+pub(super) fn moment(document: &Document, loaded: &Loaded) -> Timestamp {
+    let known = document.progress.filter(|progress| progress.last <= loaded.last);
+    known.map_or(loaded.state.log_time(), |progress| progress.current_at.max(loaded.state.log_time()))
 }
 
 /// The objects to delete unless the state needs them. The new cluster never would, although they may contain erased records.
@@ -218,16 +215,42 @@ async fn leftovers(
     Ok(keys)
 }
 
-fn restore_settings(settings: &PromoteSettings, bucket: &Bucket) -> RestoreSettings {
-    RestoreSettings {
-        object_store: bucket.url.clone(),
-        s3_path_style: false,
-        dir: PathBuf::new(),
-        node_listen: settings.node_listen.clone(),
-        node_advertise: settings.node_advertise.clone(),
-        voters: settings.voters,
-        offset_margin: settings.offset_margin,
-        settle_ms: 0,
-        discard_tail: false,
+/// The arguments of the restore that a promotion ends with.
+pub(super) struct RestoreParts {
+    settings: RestoreSettings,
+    pub(super) options: RestoreOptions,
+    components: RestoreComponents,
+}
+
+impl RestoreParts {
+    pub(super) fn new(
+        settings: &PromoteSettings,
+        Standby { bucket, clock, entropy }: &Standby,
+        disk: Disk,
+    ) -> Self {
+        let PromoteSettings { skip_missing, drop_inconsistent, voters, offset_margin, .. } = *settings;
+        Self {
+            settings: RestoreSettings {
+                node_advertise: settings.node_advertise.clone(),
+                voters,
+                offset_margin,
+                settle_ms: 0,
+                ..RestoreSettings::new(bucket.url.clone(), PathBuf::new(), settings.node_listen.clone())
+            },
+            options: RestoreOptions { skip_missing, drop_inconsistent, ..RestoreOptions::default() },
+            components: RestoreComponents {
+                clock: Arc::clone(clock),
+                entropy: Arc::clone(entropy),
+                object_store: Arc::clone(&bucket.store),
+                disk,
+            },
+        }
+    }
+
+    pub(super) fn restore(&self, identity: BucketIdentity, is_fenced: bool) -> Restore<'_> {
+        Restore {
+            is_fenced,
+            ..Restore::new(OriginKind::Promotion, &self.settings, self.options, &self.components, identity)
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! The requests to the primary to close or open its fence.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use carnax_core::cluster_document::FORMAT_VERSION;
 use carnax_core::id::ClusterId;
 use carnax_metadata_state::Fence;
@@ -10,8 +12,17 @@ use super::document::{Document, Stage};
 use super::error::StandbyError;
 use super::lease::Lease;
 use super::{Bucket, Standby, lineage};
-use crate::restore::fence::{read, swap};
+use crate::restore::fence::{requested_fence, swap};
+use crate::startup::bucket_identity::{BucketId, BucketIdentity};
 use crate::tasks::backup::heartbeat::FenceRequest;
+
+/// The last request to a primary, which no other standby has closed.
+struct LastRequest {
+    cluster: ClusterId,
+    fence: Fence,
+    version: Option<Version>,
+    own_id: Option<BucketId>,
+}
 
 /// Abandons a promotion: the follower continues, and the primary opens its fence at its next heartbeat. With `force`, the
 /// standby's bucket may be lost. Returns whether the fence was requested.
@@ -19,22 +30,29 @@ use crate::tasks::backup::heartbeat::FenceRequest;
 /// # Errors
 /// `TooLate` after the point of no return.
 pub async fn cancel(standby: &Standby, primary: &Bucket, force: bool) -> Result<bool, StandbyError> {
-    lineage::check_not_exchanged(primary).await?;
-    let cluster = lineage::of_primary(primary).await?.cluster;
+    let own = match lineage::of_standby(&standby.bucket).await {
+        Err(_) if force => None,
+        own => own?,
+    };
     // Read first: a promotion that takes the standby later writes a new request, which this swap cannot replace.
-    let (request, version) = requested_fence(primary, cluster).await?;
-    let request = request.filter(|request| request.fence.is_closed);
-    if let Some(other) = request.as_ref().filter(|request| request.standby != standby.bucket.location()) {
-        return Err(StandbyError::OtherStandby(other.standby.clone()));
-    }
+    let last = LastRequest::read(standby, own.as_ref(), primary).await?;
+
+    let was_promoting = AtomicBool::new(false);
     let follow = |document: &mut Document| {
+        was_promoting.store(document.stage == Stage::Promoting, Ordering::Relaxed);
         let promotion = document.promotion();
         document.stage = Stage::Following;
         promotion.map_or(Ok(()), |_| Err(StandbyError::TooLate))
     };
-    match Lease::take(standby, &follow).await {
+    // After a promotion, the bucket has an incarnation of its own, even if it has lost the document of the standby.
+    if own.is_some_and(|own| {
+        !own.is_standby() && own.former.iter().any(|former| former.cluster == last.cluster)
+    }) {
+        return Err(StandbyError::TooLate);
+    }
+    let is_forced = match Lease::take(standby, &follow).await {
         Ok(lease) => match lease.release().await {
-            Ok(()) | Err(StandbyError::Replaced) => {}
+            Ok(()) | Err(StandbyError::Replaced) => false,
             Err(error) => return Err(error),
         },
         Err(error @ (StandbyError::NoStandby | StandbyError::Restore(_))) if force => {
@@ -42,27 +60,41 @@ pub async fn cancel(standby: &Standby, primary: &Bucket, force: bool) -> Result<
                 error = error.described(),
                 "standby is unusable: if it was promoted, both clusters accept writes"
             );
+            true
         }
         Err(error) => return Err(error),
+    };
+
+    let was_closed = last.fence.is_closed;
+    if was_closed || force {
+        last.replace(standby, primary, false, is_forced).await?;
+    } else if was_promoting.into_inner()
+        // The request of an interrupted promotion may still be on its way, or may have been deleted. That of a forced one never
+        // existed, and its role may lack the permission.
+        && let Err(error) = last.replace(standby, primary, false, false).await
+    {
+        tracing::warn!(
+            error = error.described(),
+            "failed to open the fence: if the primary is fenced, cancel with --force"
+        );
     }
-    let Some(request) = request else { return Ok(false) };
-    let fence = Fence { number: request.fence.number.saturating_add(1), is_closed: false };
-    swap(&*primary.store, FENCE, version, &FenceRequest { fence, ..request }).await?;
-    Ok(true)
+    Ok(was_closed)
 }
 
-/// Asks the former primary of a promoted standby to refuse writes from its next heartbeat on.
+/// Asks the former primary of a promoted standby to refuse reads and writes from its next heartbeat on.
 ///
 /// # Errors
 /// `NotPromoted`, `OtherCluster`, and `NoHeartbeat` if it would never see the request.
 pub async fn fence(standby: &Standby, primary: &Bucket) -> Result<(), StandbyError> {
     let (document, _) = Document::read(&*standby.bucket.store).await?.ok_or(StandbyError::NoStandby)?;
     document.promotion().ok_or(StandbyError::NotPromoted)?;
-    let (own, found) = (document.following.cluster, lineage::of_primary(primary).await?.cluster);
+    let identity = lineage::of_primary(primary).await?;
+    lineage::check_distinct(&identity, lineage::of_standby(&standby.bucket).await?.as_ref())?;
+    let (own, found) = (document.following.cluster, identity.cluster);
     if own != found {
         return Err(StandbyError::OtherCluster { own, found });
     }
-    if requested_fence(primary, own).await?.0.is_some_and(|request| request.fence.is_closed) {
+    if requested_fence(&*primary.store, own).await?.0.is_some_and(|request| request.fence.is_closed) {
         return Ok(());
     }
     close_fence(standby, primary, own).await?;
@@ -75,27 +107,61 @@ pub(super) async fn close_fence(
     primary: &Bucket,
     cluster: ClusterId,
 ) -> Result<Fence, StandbyError> {
-    let (request, version) = requested_fence(primary, cluster).await?;
-    let location = standby.bucket.location();
-    if let Some(other) =
-        request.as_ref().filter(|request| request.fence.is_closed && request.standby != location)
-    {
-        return Err(StandbyError::OtherStandby(other.standby.clone()));
+    let own = lineage::of_standby(&standby.bucket).await?;
+    let last = LastRequest::read(standby, own.as_ref(), primary).await?;
+    if last.cluster != cluster {
+        return Err(StandbyError::OtherCluster { own: cluster, found: last.cluster });
     }
-    // The time keeps the numbers increasing if an operator deletes the document.
-    let now = u64::try_from(standby.clock.wall().millis()).unwrap_or(0);
-    let number = request.map_or(0, |request| request.fence.number).saturating_add(1).max(now);
-    let fence = Fence { number, is_closed: true };
-    let request = FenceRequest { format_version: FORMAT_VERSION, cluster, fence, standby: location };
-    swap(&*primary.store, FENCE, version, &request).await?;
-    Ok(fence)
+    last.replace(standby, primary, true, false).await
 }
 
-/// The last request to a cluster, and the version of the document, which may be about an earlier cluster.
-pub(super) async fn requested_fence(
-    bucket: &Bucket,
-    cluster: ClusterId,
-) -> Result<(Option<FenceRequest>, Option<Version>), StandbyError> {
-    let (request, version) = read::<FenceRequest>(&*bucket.store, FENCE).await?.unzip();
-    Ok((request.filter(|request| request.cluster == cluster), version))
+impl LastRequest {
+    async fn read(
+        standby: &Standby,
+        own: Option<&BucketIdentity>,
+        primary: &Bucket,
+    ) -> Result<Self, StandbyError> {
+        let identity = lineage::of_primary(primary).await?;
+        lineage::check_distinct(&identity, own)?;
+        lineage::check_not_exchanged(&identity)?;
+        let (request, version) = requested_fence(&*primary.store, identity.cluster).await?;
+        let own_id = own.and_then(|own| own.id);
+        let is_own = |request: &FenceRequest| {
+            request.standby == standby.bucket.location()
+                && request.standby_id.zip(own_id).is_none_or(|(id, own)| id == own)
+        };
+        match request {
+            Some(other) if other.fence.is_closed && !is_own(&other) => {
+                Err(StandbyError::OtherStandby(other.standby))
+            }
+            _ => Ok(Self {
+                cluster: identity.cluster,
+                fence: request.map(|request| request.fence).unwrap_or_default(),
+                version,
+                own_id,
+            }),
+        }
+    }
+
+    async fn replace(
+        self,
+        standby: &Standby,
+        primary: &Bucket,
+        is_closed: bool,
+        is_forced: bool,
+    ) -> Result<Fence, StandbyError> {
+        // The time keeps the numbers increasing if an operator deletes the document.
+        let now = u64::try_from(standby.clock.wall().millis()).unwrap_or(0);
+        let fence = Fence { number: self.fence.number.saturating_add(1).max(now), is_closed };
+        let request = FenceRequest {
+            format_version: FORMAT_VERSION,
+            cluster: self.cluster,
+            fence,
+            standby: standby.bucket.location(),
+            standby_id: self.own_id,
+            is_forced,
+        };
+        swap(&*primary.store, FENCE, self.version, &request).await?;
+        Ok(fence)
+    }
 }

@@ -5,9 +5,12 @@ use std::time::Duration;
 use carnax_platform::quantity;
 use clap::Args;
 
+use crate::restore::settings::UNSEEN_OFFSET_MARGIN;
+
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 const SILENCE_INTERVALS: u32 = 60;
+const REPORT_INTERVALS: u32 = 15;
 
 /// The settings of `carnax-metadata-node standby follow`.
 #[derive(Debug, Clone, Args)]
@@ -16,15 +19,25 @@ pub struct FollowSettings {
     #[arg(long, env = "CARNAX_STANDBY_INTERVAL", default_value = "2s", value_name = "DURATION", value_parser = interval)]
     pub interval: Duration,
 
-    /// Delete what a former primary in this bucket has acknowledged, but the current primary lacks.
+    /// Delete what this bucket has of a former cluster, but the current primary lacks. Does not apply to later incidents.
     #[arg(long)]
     pub discard_tail: bool,
+
+    /// Report the age of the standby to the primary, whose status and health then include it. Needs the permission to put
+    /// cluster/standby-report.json in the primary's bucket.
+    #[arg(long, env = "CARNAX_STANDBY_REPORT")]
+    pub report: bool,
 }
 
 impl FollowSettings {
     /// A follower that has not reported for this long is replaced by one that waits.
     pub(super) fn silence(&self) -> Duration {
         self.interval * SILENCE_INTERVALS
+    }
+
+    /// The time between two reports during a long copy, and between two attempts of work that can wait.
+    pub(super) fn report_period(&self) -> Duration {
+        self.interval * REPORT_INTERVALS
     }
 }
 
@@ -43,16 +56,16 @@ pub struct PromoteSettings {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=carnax_core::limits::NODES_MAX as i64))]
     pub voters: Option<u32>,
 
-    /// Time to wait for the primary to close its fence.
+    /// Time to wait for the primary to close its fence; with --force, for a copy from its bucket that makes no progress.
     #[arg(long, default_value = "2m", value_name = "DURATION", value_parser = quantity::duration)]
     pub timeout: Duration,
 
-    /// Promote without the primary, and lose what the standby lacks.
+    /// Promote without fencing the primary. Copies what its bucket still offers, and loses the rest.
     #[arg(long)]
     pub force: bool,
 
     /// With --force: minimum number of offsets to skip in each partition.
-    #[arg(long, default_value_t = 1_000_000_000, value_name = "OFFSETS")]
+    #[arg(long, default_value_t = UNSEEN_OFFSET_MARGIN, value_name = "OFFSETS")]
     pub offset_margin: u32,
 
     /// With --force: delete the objects that were copied without their log entries, instead of keeping them.

@@ -1,137 +1,164 @@
-//! Follows the deletions of the primary, in the background.
+//! Repairs the standby's bucket and follows the deletions of the primary, in the background.
 //!
 //! ```text
-//!  list both buckets ─▶ a round of the follower ─▶ delete what only the standby has, and its state does not need
+//!  compare both buckets ─▶ a round of the follower ─▶ copy what the standby lacks ─▶ delete what only the standby has, and its
+//!                                                                                   state does not need
 //! ```
 //!
 //! The primary deletes an object only after its backup has dropped it. So after the round, neither this state nor a later one needs
 //! the object, and its deletion is safe however late it happens. The comparison with the state protects the standby from a primary
 //! that loses objects.
+//!
+//! While an object is missing in both buckets, nothing is deleted: if it is a merged one, its sources have the last copies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use carnax_core::id::{LogIndex, SegmentId, TopicPartition};
-use carnax_core::object_key::{PageKey, SegmentKey, parse_table_file, table_folder};
+use carnax_core::id::{SegmentId, TopicPartition};
+use carnax_core::object_key::{SegmentKey, table_folder};
 use carnax_metadata_state::State;
 use carnax_metadata_state::restore::copy::delete_grace;
 use carnax_metadata_state::restore::missing::used_tables;
 use carnax_metadata_state::restore::{known_pages, live_objects};
-use carnax_object_store::{LIST_PAGE_KEYS_MAX, ListPage, ObjectStore, ObjectStoreError};
+use carnax_object_store::{ObjectStore, ObjectStoreError};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::advance::Route;
+use super::compare::{Differences, compare};
 use super::error::StandbyError;
 use crate::restore::delete;
-use crate::restore::load::Loaded;
 use crate::restore::missing::table_files;
 use crate::restore::pages::read_page;
 
-/// The keys of one sweep. The next one deletes the rest.
-const KEYS_MAX: usize = 250_000;
-
-type Task<T> = AbortOnDropHandle<Result<T, ObjectStoreError>>;
+type Task<T> = AbortOnDropHandle<Result<T, StandbyError>>;
 
 pub(super) struct Sweeper {
     route: Route,
+    /// The pause after a failure, and between two attempts to copy missing objects.
+    retry_period: Duration,
     step: Step,
-    /// The last entry at the start of the last sweep, if that left nothing. The primary logs its deletions after it has made them.
-    swept: Option<LogIndex>,
-    started: Option<Instant>,
+    /// The start of the last comparison that has led to its end.
+    compared: Option<Instant>,
+    /// The end of the last attempt, if it has failed or left objects missing.
+    unfinished: Option<Instant>,
 }
 
 enum Step {
     Idle,
-    Listing(Task<BTreeSet<String>>),
-    Deleting(Task<u64>),
+    /// With the start of the comparison.
+    Comparing(Task<Differences>, Instant),
+    Settling(Task<Swept>, Option<Instant>),
+}
+
+/// The result of a sweep.
+pub(super) struct Swept {
+    /// The objects that were missing or suspect before.
+    pub(super) examined: BTreeSet<String>,
+    /// Those that the state needs, and that neither bucket has intact.
+    pub(super) missing: BTreeSet<String>,
+    /// Whether it began with a comparison of the buckets.
+    pub(super) has_compared: bool,
 }
 
 impl Sweeper {
-    pub(super) fn new(route: Route) -> Self {
-        Self { route, step: Step::Idle, swept: None, started: None }
+    pub(super) fn new(route: Route, retry_period: Duration) -> Self {
+        Self { route, retry_period, step: Step::Idle, compared: None, unfinished: None }
     }
 
     pub(super) fn has_listing(&self) -> bool {
-        matches!(&self.step, Step::Listing(task) if task.is_finished())
+        matches!(&self.step, Step::Comparing(task, _) if task.is_finished())
     }
 
-    /// Starts the next step, without waiting for it. `had_listing` is from before the round that has led to `loaded`.
-    pub(super) async fn advance(&mut self, had_listing: bool, loaded: &Loaded) -> Result<(), StandbyError> {
-        let (own, primary) = (self.route.standby.bucket.store.clone(), self.route.primary.store.clone());
-        let is_due = self.swept != Some(loaded.last)
-            && self.started.is_none_or(|at| at.elapsed() >= delete_grace(&loaded.state));
-        // A failure leaves it empty.
-        let mut swept = self.swept.take();
-        self.step = match std::mem::replace(&mut self.step, Step::Idle) {
-            Step::Idle if is_due => {
-                (swept, self.started) = (Some(loaded.last), Some(Instant::now()));
-                Step::Listing(spawn(async move { only_in(&*own, &*primary).await }))
+    /// Starts the next step, without waiting for it. `had_listing` is from before the round that has led to `state`.
+    pub(super) async fn advance(
+        &mut self,
+        had_listing: bool,
+        state: &State,
+        missing: &BTreeSet<String>,
+    ) -> Result<Option<Swept>, StandbyError> {
+        let grace = delete_grace(state);
+        let may_retry = self.unfinished.is_none_or(|at| at.elapsed() >= self.retry_period.min(grace));
+        let is_due = self.compared.is_none_or(|at| at.elapsed() >= grace);
+        let settling =
+            |differences| spawn(settle(self.route.clone(), state.clone(), differences, missing.clone()));
+        match std::mem::replace(&mut self.step, Step::Idle) {
+            Step::Idle if may_retry && is_due => {
+                let (Route { standby, primary, .. }, state) = (self.route.clone(), state.clone());
+                let comparing =
+                    async move { Ok(compare(&*standby.bucket.store, &*primary.store, &state).await?) };
+                self.step = Step::Comparing(spawn(comparing), Instant::now());
             }
-            Step::Listing(task) if had_listing => {
-                let (keys, state) = (finish(task).await?, loaded.state.clone());
-                swept = swept.filter(|_| keys.len() < KEYS_MAX);
-                Step::Deleting(spawn(async move { delete_unused(&*own, &state, keys).await }))
+            Step::Idle if may_retry && !missing.is_empty() => {
+                self.step = Step::Settling(settling(Differences::default()), None);
             }
-            Step::Deleting(task) if task.is_finished() => {
-                self.route.metrics.deleted_objects.inc_by(finish(task).await?);
-                Step::Idle
+            Step::Comparing(task, started) if had_listing => {
+                self.unfinished = Some(Instant::now());
+                self.step = Step::Settling(settling(finish(task).await?), Some(started));
             }
-            step => step,
-        };
-        self.swept = swept;
-        Ok(())
+            Step::Settling(task, started) if task.is_finished() => {
+                self.unfinished = Some(Instant::now());
+                let swept = Swept { has_compared: started.is_some(), ..finish(task).await? };
+                self.compared = started.or(self.compared);
+                self.unfinished.take_if(|_| swept.missing.is_empty());
+                return Ok(Some(swept));
+            }
+            step => self.step = step,
+        }
+        Ok(None)
     }
 }
 
-fn spawn<T: Send + 'static>(
-    work: impl Future<Output = Result<T, ObjectStoreError>> + Send + 'static,
-) -> Task<T> {
+fn spawn<T: Send + 'static>(work: impl Future<Output = Result<T, StandbyError>> + Send + 'static) -> Task<T> {
     AbortOnDropHandle::new(tokio::spawn(work))
 }
 
-async fn finish<T>(task: Task<T>) -> Result<T, ObjectStoreError> {
+async fn finish<T>(task: Task<T>) -> Result<T, StandbyError> {
     task.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
 
-/// The segments, pages and table files that `other` lacks. Keeps one page of each listing in memory.
-async fn only_in(
-    store: &dyn ObjectStore,
-    other: &dyn ObjectStore,
-) -> Result<BTreeSet<String>, ObjectStoreError> {
-    let last_key = |page: &ListPage| page.objects.last().map(|object| object.key.clone()).unwrap_or_default();
-    let mut found = BTreeSet::new();
-    let mut own = ListPage { objects: Vec::new(), more: true };
-    let mut others = own.clone();
-    while own.more && found.len() < KEYS_MAX {
-        own = store.list("", &last_key(&own), LIST_PAGE_KEYS_MAX).await?;
-        for object in &own.objects {
-            let key = &object.key;
-            if key.parse::<SegmentKey>().is_err()
-                && key.parse::<PageKey>().is_err()
-                && parse_table_file(key).is_none()
-            {
-                continue;
-            }
-            while others.more && others.objects.last().is_none_or(|last| last.key < *key) {
-                others = other.list("", &last_key(&others), LIST_PAGE_KEYS_MAX).await?;
-            }
-            if others.objects.binary_search_by(|other| other.key.cmp(key)).is_err() {
-                found.insert(key.clone());
-            }
-        }
+async fn settle(
+    route: Route,
+    state: State,
+    Differences { surplus, suspects, .. }: Differences,
+    missing: BTreeSet<String>,
+) -> Result<Swept, StandbyError> {
+    let store = &*route.standby.bucket.store;
+    let examined = &suspects | &missing;
+    let missing = copy_needed(&route, &state, &examined).await?;
+    if missing.is_empty() {
+        route.metrics.deleted_objects.inc_by(delete_unused(store, &state, surplus).await?);
     }
-    Ok(found)
+    Ok(Swept { examined, missing, has_compared: false })
 }
 
-/// Deletes those of the keys that the state does not need, and returns their number. Keeps whatever an unreadable page or manifest
-/// may refer to.
+/// Copies those of the objects that the state needs, and returns the ones that the primary cannot supply.
+pub(super) async fn copy_needed(
+    route: &Route,
+    state: &State,
+    keys: &BTreeSet<String>,
+) -> Result<BTreeSet<String>, StandbyError> {
+    let unused = unused(&*route.standby.bucket.store, state, keys.clone()).await?;
+    route.repair(state, keys - &unused).await
+}
+
+/// Deletes those of the keys that the state does not need, and returns their number.
 pub(super) async fn delete_unused(
     store: &dyn ObjectStore,
     state: &State,
-    mut keys: BTreeSet<String>,
+    keys: BTreeSet<String>,
 ) -> Result<u64, ObjectStoreError> {
+    delete(store, &Vec::from_iter(unused(store, state, keys).await?)).await
+}
+
+/// Those of the keys that the state does not need. Whatever an unreadable page or manifest may refer to counts as needed.
+async fn unused(
+    store: &dyn ObjectStore,
+    state: &State,
+    mut keys: BTreeSet<String>,
+) -> Result<BTreeSet<String>, ObjectStoreError> {
     if keys.is_empty() {
-        return Ok(0);
+        return Ok(keys);
     }
     for key in live_objects(state) {
         keys.remove(&key.to_string());
@@ -162,10 +189,10 @@ pub(super) async fn delete_unused(
             if !files.unreadable.is_empty() {
                 keys.retain(|key| !key.starts_with(&folder));
             }
-            for key in &files.used {
+            for key in files.used.keys() {
                 keys.remove(key);
             }
         }
     }
-    delete(store, &Vec::from_iter(keys)).await
+    Ok(keys)
 }

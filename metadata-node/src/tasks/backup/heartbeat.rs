@@ -13,12 +13,16 @@ use carnax_metadata_state::restore::copy::heartbeat_period;
 use carnax_metadata_state::{Command, Fence};
 use carnax_object_store::ObjectStoreError;
 use carnax_platform::log_repeated;
-use carnax_rpc::standby::{FENCE, HEARTBEAT};
+use carnax_rpc::standby::{FENCE, HEARTBEAT, STANDBY_REPORT, StandbyReport};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{Backup, Progress, WriteError};
 use crate::startup::bootstrap::read_document;
+use crate::startup::bucket_identity::BucketId;
+
+/// The time between two reads of the standby's report, unless `health.overdue.ms` is short.
+const REPORT_PERIOD: Duration = Duration::from_secs(30);
 
 /// [`HEARTBEAT`]: the backup has the entries up to `index`, and with them all that was acknowledged before `time`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +42,21 @@ pub(crate) struct FenceRequest {
     pub(crate) fence: Fence,
     /// The location of the standby that asks.
     pub(crate) standby: String,
+    /// Its id, which also distinguishes buckets of one name at two endpoints. None up to version 0.5.
+    pub(crate) standby_id: Option<BucketId>,
+    /// Whether the fence is opened although that standby could not be read, and may have been promoted.
+    #[serde(default)]
+    pub(crate) is_forced: bool,
+}
+
+/// [`STANDBY_REPORT`], which a follower writes on request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReportDocument {
+    pub(crate) format_version: u32,
+    /// The cluster that it follows.
+    pub(crate) cluster: ClusterId,
+    #[serde(flatten)]
+    pub(crate) report: StandbyReport,
 }
 
 impl Backup {
@@ -65,7 +84,24 @@ impl Backup {
             self.handle.metrics().backup.failures.inc();
             log_repeated!(warn, error = format!("{error:#}"), "failed to write heartbeat, retrying");
         }
+        self.read_report().await;
         Ok(())
+    }
+
+    /// After a failure, the last report stays, and grows old.
+    async fn read_report(&mut self) {
+        let period = REPORT_PERIOD.min(self.handle.overdue_after() / 4);
+        if self.last_report.is_some_and(|last| last.elapsed() < period) {
+            return;
+        }
+        self.last_report = Some(Instant::now());
+        match read_document::<ReportDocument>(&*self.vault.store, STANDBY_REPORT).await {
+            Ok(found) => {
+                let own = found.filter(|found| found.cluster == self.vault.cluster);
+                self.handle.findings().standby = own.map(|found| found.report);
+            }
+            Err(error) => log_repeated!(warn, %error, "failed to read the report of the standby, retrying"),
+        }
     }
 
     /// A leader that cannot read the fence writes no heartbeat, so that the alert comes before a promotion needs it.
@@ -77,11 +113,11 @@ impl Backup {
             request.filter(|request| request.cluster == cluster && request.fence.number > current.number)
         {
             self.handle.propose(Command::SetFence { fence }).await.map_err(WriteError::Unconfirmed)?;
-            tracing::warn!(standby, refuses_writes = fence.is_closed, "fence changed");
+            tracing::warn!(standby, is_closed = fence.is_closed, "fence changed");
         }
         let time = self.handle.log_time();
         // A deposed leader lacks entries that its successor has acknowledged.
-        self.handle.linearizable().await.map_err(WriteError::Unconfirmed)?;
+        self.handle.latest_state().await.map_err(WriteError::Unconfirmed)?;
         let index = self.handle.raft().watch_archivable().borrow().worth;
         let period_ms = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
         Ok(Heartbeat { format_version: FORMAT_VERSION, cluster, index, time, period_ms })

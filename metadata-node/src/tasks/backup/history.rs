@@ -64,14 +64,14 @@ impl Backup {
         }
         self.check_incarnation().await?;
         if is_first {
-            self.vault.delete_former().await.map_err(VaultError::from)?;
+            self.vault.delete_former().await?;
         }
         Ok(())
     }
 
     /// Whether an earlier leader has written the snapshots of a cut. One of version 0.4 has not read them back.
     async fn was_covered(&self, cut: LogCut) -> Result<bool, WriteError> {
-        let holdings = self.vault.inventory().await.map_err(VaultError::from)?.holdings;
+        let holdings = self.vault.inventory().await?.holdings;
         if holdings.second_newest() < Some(cut.index) {
             return Ok(false);
         }
@@ -96,8 +96,7 @@ impl Backup {
         // A failure is retried.
         let due = progress.prune_for.map_or(horizon, |time| time.min(horizon));
         self.progress = Some(Progress { prune_for: Some(due), ..progress });
-        let Pruned { objects, start, next } =
-            self.vault.prune_before(horizon).await.map_err(VaultError::from)?;
+        let Pruned { objects, start, next } = self.vault.prune_before(horizon).await?;
         if objects > 0 {
             tracing::info!(objects, "deleted old backup objects");
         }

@@ -3,6 +3,7 @@
 //! The index is JSON and is written last, after the parts were read back: a snapshot without an index is ignored. The index
 //! contains the size and the checksum of each part, so that parts written concurrently by two leaders are never mixed.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::{self, Read, Write};
 
@@ -11,6 +12,7 @@ use carnax_core::id::{ClusterId, Incarnation, LogIndex};
 use carnax_core::object_key::SnapshotPartKey;
 use carnax_core::time::Timestamp;
 use carnax_metadata_raft::{UnreadableSnapshot, read_state};
+use carnax_metadata_state::archive::Holdings;
 use carnax_metadata_state::snapshot::{Dropped, Tolerance};
 use carnax_metadata_state::{State, snapshot};
 use carnax_object_store::{GetRange, ObjectStoreError, Payload};
@@ -193,6 +195,37 @@ impl Vault {
         let snapshot = self.snapshot_key(index.last_index);
         let attempt = u64::from_str_radix(&index.attempt, 16).map_err(|error| damaged(snapshot, error))?;
         Ok((0..).zip(&index.parts).map(|(part, _)| SnapshotPartKey { snapshot, attempt, part }).collect())
+    }
+
+    /// Whether a restore would reach the entry `end`, according to the keys and sizes of the objects. `archive_bytes` were written
+    /// after the newest snapshot.
+    pub(crate) async fn reaches(&self, end: LogIndex, archive_bytes: u64) -> Result<bool, ObjectStoreError> {
+        let inventory = self.inventory().await?;
+        let has_archive = inventory.holdings.end() >= end && inventory.archive_bytes >= archive_bytes;
+        Ok(has_archive && self.incomplete_snapshot(&inventory.holdings).await?.is_none())
+    }
+
+    /// Deletes the index of the newest snapshot if that lacks a part, because a new snapshot may need its key.
+    pub(crate) async fn delete_damaged_snapshot(&self) -> Result<(), ObjectStoreError> {
+        let damaged = self.incomplete_snapshot(&self.inventory().await?.holdings).await?;
+        self.delete(Vec::from_iter(damaged.map(|last| self.snapshot_key(last).to_string()))).await.map(drop)
+    }
+
+    /// The newest snapshot, if its index is damaged, or one of its parts is missing or has another size.
+    async fn incomplete_snapshot(&self, holdings: &Holdings) -> Result<Option<LogIndex>, ObjectStoreError> {
+        let Some(&last) = holdings.snapshots.last() else { return Ok(None) };
+        let parts =
+            self.snapshot_index(last).await.and_then(|index| Ok((self.part_keys(&index)?, index.parts)));
+        let (keys, parts) = match parts {
+            Ok(parts) => parts,
+            Err(VaultError::ObjectStore(error)) => return Err(error),
+            Err(_) => return Ok(Some(last)),
+        };
+        let listed = self.list(&SnapshotPartKey::folder(self.incarnation)).await?;
+        let sizes: BTreeMap<_, _> = listed.into_iter().map(|object| (object.key, object.size)).collect();
+        let is_whole =
+            keys.iter().zip(parts).all(|(key, part)| sizes.get(&key.to_string()) == Some(&part.bytes));
+        Ok((!is_whole).then_some(last))
     }
 
     /// The log time of a snapshot; none if it is damaged.

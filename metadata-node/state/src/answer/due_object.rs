@@ -1,13 +1,17 @@
 //! The objects with deleted records that must be rewritten or deleted next.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use carnax_core::id::{TopicId, TopicPartition};
+use carnax_core::object_key::SegmentKey;
 use carnax_core::time::Timestamp;
 
 use super::job::deletable_from;
 use crate::State;
 use crate::log::segment::SegmentNumber;
+
+/// The topics that have ever had records in some shared objects, according to the objects themselves. The state does not know them.
+pub type ObjectTopics = BTreeMap<SegmentKey, BTreeSet<TopicId>>;
 
 /// An object, and when its rewrite or deletion is due.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,7 +23,7 @@ pub(super) struct DueObject {
 /// The live objects that have had dead bytes for the longest time.
 pub(super) struct DeadBytes<'a> {
     state: &'a State,
-    /// For each topic, among the objects that were written for it alone; under `None`, among all others.
+    /// For each topic, among the objects that are known to have had its records; under `None`, among those of unknown topics.
     oldest: BTreeMap<Option<TopicId>, (Timestamp, Holder)>,
 }
 
@@ -32,17 +36,25 @@ enum Holder {
 
 impl<'a> DeadBytes<'a> {
     /// Visits all objects with dead bytes.
-    pub(super) fn find(state: &'a State) -> Self {
-        let segments = state.segments.partly_dead().map(|(number, since)| {
-            let owner = state.segments.rewritten().get(&number).copied().flatten();
-            (owner.map(|on| on.topic), (since, Holder::Segment(number)))
-        });
-        let pages = state.erasure.trimmed_pages.iter();
-        let pages = pages.map(|(on, since)| (Some(on.topic), (*since, Holder::Page(*on))));
+    pub(super) fn find(state: &'a State, inspected: &ObjectTopics) -> Self {
         let mut oldest = BTreeMap::new();
-        for (owner, found) in segments.chain(pages) {
+        let mut add = |owner: Option<TopicId>, found: (Timestamp, Holder)| {
             let known = oldest.entry(owner).or_insert(found);
             *known = found.min(*known);
+        };
+        let segments = &state.segments;
+        for (number, since) in segments.partly_dead() {
+            let found = (since, Holder::Segment(number));
+            let segment = segments.get(number).filter(|_| !inspected.is_empty());
+            match segment
+                .and_then(|segment| inspected.get(&segments.key(number, segment.incarnation, segment.id)))
+            {
+                Some(topics) => topics.iter().for_each(|topic| add(Some(*topic), found)),
+                None => add(segments.rewritten().get(&number).copied().flatten().map(|on| on.topic), found),
+            }
+        }
+        for (on, since) in &state.erasure.trimmed_pages {
+            add(Some(on.topic), (*since, Holder::Page(*on)));
         }
         Self { state, oldest }
     }

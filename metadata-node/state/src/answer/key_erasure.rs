@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use carnax_core::id::LogIndex;
 use carnax_core::limits;
+use carnax_core::object_key::SegmentKey;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -17,7 +18,7 @@ use carnax_rpc::{
 };
 
 use self::copies::{Copies, expected_by};
-use super::due_object::DueObject;
+use super::due_object::{DueObject, ObjectTopics};
 use super::merge::first_part;
 use super::pending::{Pending, Work};
 use crate::State;
@@ -71,8 +72,9 @@ pub fn erasures_to_advance(
     state: &State,
     now: Timestamp,
     backup_start: LogIndex,
+    inspected: &ObjectTopics,
 ) -> Vec<(ErasureId, ErasureStage)> {
-    let copies = Copies::new(state, now, backup_start);
+    let copies = Copies::new(state, now, backup_start, inspected);
     let is_over = |(id, erasure): &(&ErasureId, &KeyErasure)| match need(state, **id, erasure) {
         Some(need) => matches!(need, Need::NextStage),
         None => erasure.stage != ErasureStage::Done && copies.remaining(**id, erasure).is_none(),
@@ -80,7 +82,17 @@ pub fn erasures_to_advance(
     state.erasure.keys.0.iter().filter(is_over).map(|(id, erasure)| (*id, erasure.stage)).collect()
 }
 
-/// Describes erasures; `backup_start` is as for [`erasures_to_advance`].
+/// The objects that erasures wait for, although their rewrite is overdue. They are probably damaged.
+pub fn blocking_objects(state: &State, now: Timestamp, inspected: &ObjectTopics) -> BTreeSet<SegmentKey> {
+    let copies = Copies::new(state, now, LogIndex(0), inspected);
+    let waiting = state.erasure.keys.0.iter().filter(|(_, erasure)| erasure.stage == ErasureStage::Rewrites);
+    let objects =
+        waiting.filter_map(|(id, erasure)| copies.due_object(id.topic, copies.remaining(*id, erasure)));
+    let overdue = objects.filter(|object| now.since(object.due) >= state.settings.typed.health_overdue);
+    overdue.filter_map(|object| object.key.parse().ok()).collect()
+}
+
+/// Describes erasures; the last arguments are as for [`erasures_to_advance`].
 ///
 /// # Errors
 /// `topic_not_found`, `topic_recreated`.
@@ -89,9 +101,10 @@ pub fn list_erasures(
     request: &ListErasures,
     now: Timestamp,
     backup_start: LogIndex,
+    inspected: &ObjectTopics,
 ) -> Result<ErasureList, Problem> {
     let (topic_id, topic) = state.topics.resolve(&request.topic)?;
-    let copies = Copies::new(state, now, backup_start);
+    let copies = Copies::new(state, now, backup_start, inspected);
     let wanted =
         state.erasure.keys.of(topic_id).filter(|(id, _)| request.number.is_none_or(|n| n == id.number));
     let erasures = wanted.map(|(id, erasure)| {
@@ -132,7 +145,8 @@ pub fn list_erasures(
 
 /// The erasures that should have advanced by now.
 pub(super) fn pending_erasures(state: &State, now: Timestamp, backup_start: LogIndex) -> Vec<Pending> {
-    let copies = Copies::new(state, now, backup_start);
+    let inspected = ObjectTopics::new();
+    let copies = Copies::new(state, now, backup_start, &inspected);
     let pending = state.erasure.keys.0.iter().filter_map(|(id, erasure)| {
         let topic = state.topics.get(id.topic)?;
         let pending = match &erasure.search {

@@ -15,7 +15,7 @@ use carnax_rpc::{AuditState, JobKind, QueueOrder, TableFault};
 
 use super::audit::audit_state;
 use super::due::{DueWork, describe_job};
-use super::due_object::{DeadBytes, next_dead_object};
+use super::due_object::{DeadBytes, ObjectTopics, next_dead_object};
 use super::flush::flush_deadline;
 use super::job::deletable_from;
 use super::key_erasure::pending_erasures;
@@ -228,8 +228,10 @@ fn jobs(state: &State, due: &DueWork, now: Timestamp) -> impl Iterator<Item = Pe
 
 fn deletions(state: &State, now: Timestamp, backup_start: LogIndex) -> Vec<Pending> {
     let settings = &state.settings.typed;
-    let objects =
-        [(Work::Rewrite, DeadBytes::find(state).next()), (Work::DeadObjects, next_dead_object(state))];
+    let objects = [
+        (Work::Rewrite, DeadBytes::find(state, &ObjectTopics::new()).next()),
+        (Work::DeadObjects, next_dead_object(state)),
+    ];
     let objects = objects.into_iter().filter_map(|(work, object)| {
         object.map(|object| Pending::new(work).since(object.due).because(format!("object {}", object.key)))
     });

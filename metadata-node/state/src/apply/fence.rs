@@ -34,7 +34,15 @@ pub fn check_fence(state: &State, command: &Command) -> Result<(), Problem> {
             | Command::ExpireSessions
             | Command::ReportUsage(_)
     );
-    if is_exempt || !state.fence().is_closed {
+    if is_exempt { Ok(()) } else { check_open(state) }
+}
+
+/// Checks that the cluster is not fenced.
+///
+/// # Errors
+/// As [`check_fence`].
+pub fn check_open(state: &State) -> Result<(), Problem> {
+    if !state.fence().is_closed {
         return Ok(());
     }
     Err(Problem::because(Reason::ClusterFenced).with(|facts| facts.retry_after_seconds = Some(1)))

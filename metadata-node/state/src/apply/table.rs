@@ -14,6 +14,7 @@ use carnax_core::time::{Backoff, Timestamp};
 use carnax_core::topic::{TABLE_MODE, TableMode};
 use carnax_rpc::{
     AlterTopic, CommitTable, DropTable, MarkTable, ReportTable, TABLE_MODE_CDC, TableChanged, TableProgress,
+    TableVersion,
 };
 
 use super::commit::stale_incarnation;
@@ -24,6 +25,8 @@ use crate::maintenance::table::{Exported, Table, lease_duration};
 use crate::state::State;
 
 const CHANGED: Outcome = Ok(Reply::TableChanged(TableChanged {}));
+/// The versions whose files one sweep keeps.
+const MARKED_VERSIONS_MAX: usize = 32;
 /// The pause after a failed job.
 const PAUSES: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(64) };
 
@@ -45,6 +48,13 @@ impl Apply for CommitTable {
         check_version(table, self)?;
         check_file_times(self, table.open_from(&state.settings.typed, at.time), at.time)?;
         check_offsets(topic, &table.current, &new, self.restart)?;
+        if let Some(replaced) = self.returns_to {
+            keep_earlier_files(
+                table,
+                self.version,
+                at.time.since(replaced) < state.settings.typed.table_grace,
+            )?;
+        }
 
         let since = table.behind_since.max(self.complete_at).unwrap_or(at.time);
         table.behind_since = new.is_behind(topic).then_some(since.min(at.time));
@@ -217,6 +227,21 @@ fn check_version(table: &Table, request: &CommitTable) -> Result<(), Problem> {
         return Ok(());
     }
     Err(mismatch(ErrorCode::Conflict, format!("table version {next}"), request.version.number.to_string()))
+}
+
+/// Protects a version that has the files of an earlier one from the next sweep.
+///
+/// A sweep deletes old files that the marked versions do not use. A mark from before the earlier version was replaced keeps its
+/// files. A later mark does not, but its sweep cannot start within the grace period, so there is time to add the new version to it.
+fn keep_earlier_files(table: &mut Table, version: TableVersion, is_in_grace: bool) -> Result<(), Problem> {
+    let has_room = table.mark.as_ref().is_none_or(|mark| mark.versions.len() < MARKED_VERSIONS_MAX);
+    if !is_in_grace || !has_room {
+        let expected =
+            format!("an undo within table.grace.ms, and at most {MARKED_VERSIONS_MAX} in that time");
+        return Err(Problem::of(ErrorCode::InvalidValue).with(|facts| facts.expected = Some(expected)));
+    }
+    table.mark.iter_mut().for_each(|mark| mark.versions.push(version));
+    Ok(())
 }
 
 fn check_file_times(request: &CommitTable, oldest: Timestamp, now: Timestamp) -> Result<(), Problem> {

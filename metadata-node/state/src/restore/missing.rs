@@ -68,6 +68,7 @@ pub fn describe(
         topic: topic.name.clone(),
         topic_id: on.topic,
         records,
+        damaged_size: None,
     })
 }
 

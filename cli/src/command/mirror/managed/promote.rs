@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
-use carnax::{Admin, MirrorState, MirroredTopic, Promotion};
+use carnax::{Admin, Mirror, MirrorState, MirroredTopic, Promotion};
 use carnax_core::time::Utc;
 use clap::Args;
 
@@ -16,7 +16,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example: carnax mirror promote old")]
+#[command(
+    after_help = "Example: carnax mirror promote old",
+    mut_arg("dry_run", |option| option.help("Only list what the topics would lose, and exit with 1 if there is any such thing"))
+)]
 pub(crate) struct Promote {
     /// Name of the mirror
     name: String,
@@ -32,27 +35,25 @@ pub(crate) struct Promote {
     /// Skip this many offsets beyond the known lag in each partition [default: 1000000]
     #[arg(long, value_name = "N", requires = "force")]
     offset_margin: Option<u32>,
-    /// Only list what the topics would lose, and exit with 1 if there is any such thing
-    #[arg(long)]
-    dry_run: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
 
 impl Promote {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
-        let Self { name, topics, force, writers_stopped, offset_margin, dry_run, confirmation } = self;
-        if force && !dry_run && confirmation.is_needed() {
-            let lag = admin.describe_mirror(&name).await?.lag_seconds;
-            confirmation
-                .ask(&format!("Mirror {name} is {lag} s behind. Give up the records that are not copied?"))?;
+        let Self { name, topics, force, writers_stopped, offset_margin, confirmation } = self;
+        if force && confirmation.is_needed() {
+            let Mirror { lag_seconds, lag_offsets, .. } = admin.describe_mirror(&name).await?;
+            confirmation.ask(&format!(
+                "Mirror {name} is {lag_seconds} s and at least {lag_offsets} records behind. Give up the records that are not copied?"
+            ))?;
         }
         let mut promotion = Promotion::default();
         (promotion.topics, promotion.writers_stopped) = (topics, writers_stopped);
         (promotion.force, promotion.offset_margin) = (force, offset_margin);
         let mut preview = promotion.clone();
         preview.dry_run = true;
-        if dry_run {
+        if confirmation.dry_run {
             let mirror = admin.promote_mirror(&name, &preview).await?;
             out.document(&mirror, |mirror| inspect::list(&mirror.findings))?;
             out.flush()?;

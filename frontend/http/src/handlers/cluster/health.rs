@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
+use carnax_core::time::Timestamp;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::concern::{Concern, ListConcerns, Subject};
+use carnax_rpc::concern::{Concern, ConcernList, Kind, ListConcerns, Subject};
+use carnax_rpc::standby::StandbyReport;
 use carnax_rpc::{ClusterSettings, ClusterStatus, StateComparison};
 use serde::Serialize;
 
@@ -37,6 +39,29 @@ pub(crate) struct ClusterResponse {
     pub(super) frontend_version: String,
     /// The location of the segments, without credentials.
     pub(super) object_store: String,
+    /// The standby, if its follower reports to this cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) standby: Option<StandbyAge>,
+}
+
+/// How current a standby was at its last report.
+#[derive(Debug, Serialize, utoipa::ToSchema)]
+pub(crate) struct StandbyAge {
+    /// The location of its bucket.
+    location: String,
+    /// A forced promotion would lose at most the changes of this time.
+    age_seconds: u64,
+    /// Whether it has a state with all its objects.
+    complete: bool,
+}
+
+impl StandbyAge {
+    pub(super) fn at(
+        now: Timestamp,
+        StandbyReport { location, current_at, is_complete }: StandbyReport,
+    ) -> Self {
+        Self { location, age_seconds: now.since(current_at).as_secs(), complete: is_complete }
+    }
 }
 
 /// A problem that needs an operator.
@@ -70,13 +95,13 @@ impl ClusterConcern {
     }
 }
 
-/// The concerns of the leader. Without a leader that has the list, only those that follow from the status.
+/// The concerns of the leader, and the report of its standby. Without a leader that has the list, only those that follow from the status.
 pub(super) async fn concerns(
     client: &MetadataClient,
     caller: &Caller,
     status: &ClusterStatus,
     reaches_leader: bool,
-) -> Vec<ClusterConcern> {
+) -> (Vec<ClusterConcern>, Option<StandbyReport>) {
     let listed = if reaches_leader { list(client).await } else { Ok(None) };
     let failure = listed.as_ref().err().map(|reason| {
         ClusterConcern::own(
@@ -84,16 +109,27 @@ pub(super) async fn concerns(
             format!("failed to get the concerns of the leader: {reason}; ask again"),
         )
     });
-    let of_status = || Concern::of_status(status, ClusterSettings::default().health_overdue);
-    let concerns = listed.ok().flatten().unwrap_or_else(of_status);
-    concerns.iter().map(|concern| ClusterConcern::shown_to(caller, concern)).chain(failure).collect()
+    let ConcernList { concerns, standby } = listed.ok().flatten().unwrap_or_else(|| ConcernList {
+        concerns: Concern::of_status(status, ClusterSettings::default().health_overdue),
+        standby: None,
+    });
+    (
+        concerns.iter().map(|concern| ClusterConcern::shown_to(caller, concern)).chain(failure).collect(),
+        standby,
+    )
+}
+
+/// Whether the leader says that the cluster is fenced.
+pub(crate) async fn is_fenced(client: &MetadataClient) -> bool {
+    let listed = list(client).await.ok().flatten().unwrap_or_default();
+    listed.concerns.iter().any(|concern| concern.kind == Kind::Fenced.as_str())
 }
 
 /// `None` if the leader has an earlier version.
-async fn list(client: &MetadataClient) -> Result<Option<Vec<Concern>>, String> {
+async fn list(client: &MetadataClient) -> Result<Option<ConcernList>, String> {
     let answer = tokio::time::timeout(LIST_TIMEOUT, client.idempotent_command(ListConcerns {})).await;
     match answer.map_err(|_| format!("timeout after {LIST_TIMEOUT:?}"))?.map_err(CommandError::into_problem) {
-        Ok(list) => Ok(Some(list.concerns)),
+        Ok(list) => Ok(Some(list)),
         Err(problem) if problem.code == ErrorCode::RouteNotFound => Ok(None),
         Err(problem) => Err(problem.detail),
     }

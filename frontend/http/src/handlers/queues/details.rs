@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 pub(crate) struct QueueDetails {
     #[serde(flatten)]
     queue: QueueResponse,
-    counts: MessageCounts,
+    pub(super) counts: MessageCounts,
     status: QueueStatus,
     /// Whether deliveries are stopped.
     paused: bool,
@@ -40,12 +40,12 @@ pub(crate) struct QueueDetails {
 
 /// The number of messages in each state in which they can be listed.
 #[derive(Debug, Serialize, ToSchema)]
-struct MessageCounts {
-    waiting: u64,
-    scheduled: u64,
-    leased: u64,
+pub(super) struct MessageCounts {
+    pub(super) waiting: u64,
+    pub(super) scheduled: u64,
+    pub(super) leased: u64,
     /// Kept, not copied yet, or in the dead-letter topic and neither sent back nor discarded.
-    dead: u64,
+    pub(super) dead: u64,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, ToSchema)]

@@ -9,6 +9,7 @@ use super::reply::{Error, Reply, refused, reply};
 use super::request::Request;
 use super::subject::{ATTEMPTS_MAX, Subject, Version, applied, check_writable, contended};
 use crate::confluent::Code;
+use crate::dry_run::DryRun;
 
 pub(crate) async fn subject(request: Request) -> Reply {
     let permanent = request.query.permanent;
@@ -37,6 +38,16 @@ pub(crate) async fn version(request: Request) -> Reply {
         }
     };
     reply(&delete(&request, &choose).await?.first())
+}
+
+/// Counts the versions that a deletion would mark, or remove if it is permanent.
+pub(crate) async fn preview(request: Request) -> Result<DryRun, Error> {
+    let versions = request.subject().await?.versions(request.query.permanent)?;
+    let count = match request.path.version {
+        Some(_) => request.version()?.find(&versions).map(|_| 1)?,
+        None => versions.len() as u64,
+    };
+    Ok(DryRun::removing([("versions", count)]))
 }
 
 async fn delete(

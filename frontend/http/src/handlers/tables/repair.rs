@@ -5,12 +5,14 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use axum::{Extension, Json};
+use carnax_core::problem::Problem;
 use carnax_frontend_services::{Deadline, Services};
-use carnax_frontend_tables::table::{RepairStep, Tables};
+use carnax_frontend_tables::table::{RepairPreview, RepairStep, Tables};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 
 use crate::body::read_document;
+use crate::dry_run::DryRun;
 use crate::handlers::topics::PathTopic;
 use crate::parameters;
 use crate::problem::Failure;
@@ -29,13 +31,15 @@ pub(crate) struct TableRepairRequest {
 }
 
 /// `begin` notes the end of the topic, and lets a stopped export continue. `finish` removes the rows that were not sent
-/// since then, or else since the start of the last snapshot. `accept` declares that the rows are right.
+/// since then, or else since the start of the last snapshot. `accept` declares that the rows are right. `undo` brings back
+/// the rows that the last `finish` has removed, within `table.grace.ms`.
 #[derive(Debug, Clone, Copy, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum TableRepairStep {
     Begin,
     Finish,
     Accept,
+    Undo,
 }
 
 /// A table after a step of its repair.
@@ -67,16 +71,7 @@ pub(crate) async fn repair(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<TableRepair>, Failure> {
-    let TableRepairRequest { step, allow_empty, max_removed } =
-        read_document(&services, body, &headers).await?;
-    let step = match step {
-        TableRepairStep::Finish => RepairStep::Finish { allows_empty: allow_empty, max_removed },
-        _ if allow_empty || max_removed.is_some() => {
-            return Err(parameters::invalid("allow_empty and max_removed need the step finish").into());
-        }
-        TableRepairStep::Begin => RepairStep::Begin,
-        TableRepairStep::Accept => RepairStep::Accept,
-    };
+    let step = read_document::<TableRepairRequest>(&services, body, &headers).await?.step()?;
     let table = tables.repair(&topic, step, deadline.map(|Extension(Deadline(at))| at)).await?;
     Ok(Json(TableRepair {
         running: table.is_removing_rows(),
@@ -84,4 +79,43 @@ pub(crate) async fn repair(
         rows: table.visible_totals().rows,
         uncertain: !table.change_doubts(topic.name.as_str()).is_empty(),
     }))
+}
+
+pub(crate) async fn preview(
+    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
+    PathTopic(topic): PathTopic,
+    deadline: Option<Extension<Deadline>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<DryRun, Failure> {
+    let step = read_document::<TableRepairRequest>(&services, body, &headers).await?.step()?;
+    let RepairStep::Finish { allows_empty, max_removed } = step else {
+        tables.plan(&topic).await?;
+        return Ok(DryRun::removing([]));
+    };
+    let deadline = deadline.map(|Extension(Deadline(at))| at);
+    let RepairPreview { rows, removal, refusal } =
+        tables.preview_repair(&topic, allows_empty, max_removed, deadline).await?;
+    let bound = if removal.is_exact { "" } else { "that is an upper bound; " };
+    let note = match refusal {
+        Some(refusal) => format!("the repair would be refused with: {}", refusal.detail),
+        None => format!("{bound}the table has {rows} rows"),
+    };
+    Ok(DryRun::removing([("rows", removal.rows)]).with_note(Some(note)))
+}
+
+impl TableRepairRequest {
+    fn step(self) -> Result<RepairStep, Problem> {
+        let Self { step, allow_empty, max_removed } = self;
+        Ok(match step {
+            TableRepairStep::Finish => RepairStep::Finish { allows_empty: allow_empty, max_removed },
+            _ if allow_empty || max_removed.is_some() => {
+                return Err(parameters::invalid("allow_empty and max_removed need the step finish"));
+            }
+            TableRepairStep::Begin => RepairStep::Begin,
+            TableRepairStep::Accept => RepairStep::Accept,
+            TableRepairStep::Undo => RepairStep::Undo,
+        })
+    }
 }

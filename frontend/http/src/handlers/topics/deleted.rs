@@ -1,6 +1,7 @@
 //! `/v1/deleted-topics`: lists, undeletes and purges deleted topics.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PAGE_TOPICS_MAX, response};
 use crate::body::read_document;
+use crate::dry_run::DryRun;
 use crate::parameters;
 use crate::problem::Failure;
 
@@ -137,6 +139,50 @@ pub(crate) async fn purge(
     services.client.check_level(level::UNDELETE, "a purge").await?;
     services.client.idempotent_command(PurgeTopic { id, name }).await.map_err(explained)?;
     Ok(Json(DeletedTopicResponse { topic_id: id }))
+}
+
+pub(crate) async fn preview_purge(
+    State(services): State<Arc<Services>>,
+    Path((topic, id)): Path<(String, String)>,
+) -> Result<DryRun, Failure> {
+    let (name, id) = (parameters::topic(&topic)?, parse_id(&id)?);
+    let mut topics = all(&services, Some(name)).await?;
+    topics.retain(|topic| topic.topic_id == id);
+    if topics.is_empty() {
+        let problem = Problem::of(ErrorCode::TopicNotFound).with(|facts| facts.topic = Some(topic));
+        return Err(explained(CommandError::NotDone(problem)).into());
+    }
+    Ok(purging(&topics))
+}
+
+/// The dry run of a change of `topic.undelete.ms`.
+pub(crate) async fn preview_expiry(services: &Services, period: Duration) -> Result<DryRun, Problem> {
+    let now = services.clock.wall();
+    let mut topics = all(services, None).await?;
+    topics.retain(|topic| now.since(topic.deleted) >= period);
+    Ok(purging(&topics))
+}
+
+fn purging(topics: &[DeletedTopicSummary]) -> DryRun {
+    let (bytes, tables) =
+        (topics.iter().map(|topic| topic.bytes), topics.iter().map(|topic| u64::from(topic.has_table)));
+    DryRun::removing([
+        ("deleted_topics", topics.len() as u64),
+        ("bytes", bytes.sum()),
+        ("tables", tables.sum()),
+    ])
+}
+
+async fn all(services: &Services, name: Option<TopicName>) -> Result<Vec<DeletedTopicSummary>, Problem> {
+    let mut query = ListDeletedTopics { name, after: None, limit: PAGE_TOPICS_MAX };
+    let mut topics = Vec::new();
+    let mut more = services.client.has_level(level::UNDELETE).await?;
+    while more {
+        let page = services.client.query(query.clone()).await?;
+        (query.after, more) = (page.topics.last().map(|topic| topic.topic_id), page.more);
+        topics.extend(page.topics);
+    }
+    Ok(topics)
 }
 
 fn parse_id(text: &str) -> Result<TopicId, Problem> {

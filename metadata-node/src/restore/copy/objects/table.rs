@@ -6,7 +6,7 @@ use bytes::Bytes;
 use carnax_core::id::TableId;
 use carnax_core::object_key::{table_folder, table_metadata};
 use carnax_metadata_state::restore::missing::UsedTable;
-use carnax_object_store::{GetRange, Version};
+use carnax_object_store::{GetRange, ObjectStoreError, Version};
 use carnax_rpc::TableVersion;
 use carnax_table::{Table, data_files};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -22,9 +22,9 @@ impl Copier<'_> {
         &self,
         tables: Vec<(UsedTable, Option<TableVersion>)>,
     ) -> Result<(), RestoreError> {
-        let copies = tables
-            .into_iter()
-            .map(|(used, earlier)| Box::pin(self.copy_table(used.id, used.version, earlier)));
+        let copies = tables.into_iter().map(|(used, earlier)| async move {
+            self.skip_missing(Box::pin(self.copy_table(used.id, used.version, earlier)).await)
+        });
         stream::iter(copies).buffer_unordered(CONCURRENT_TABLES).try_collect().await
     }
 
@@ -38,10 +38,19 @@ impl Copier<'_> {
         let location = format!("{}/{}", self.location, folder.trim_end_matches('/'));
         let metadata = table_metadata(id, version.number, version.file);
         let mut table = Table::parse(&self.get(&metadata).await?).map_err(damaged(&metadata))?;
-        let copied = match earlier {
-            Some(earlier) => self.adopt(&mut table, id, earlier).await?,
-            None => BTreeSet::new(),
-        };
+        let mut copied = BTreeSet::new();
+        if let Some(earlier) = earlier {
+            let mut adopting = table.clone();
+            match self.adopt(&mut adopting, id, earlier).await {
+                Ok(paths) => (table, copied) = (adopting, paths),
+                // The target lacks a part of the earlier version, so all of this one is copied.
+                Err(
+                    RestoreError::ObjectStore(ObjectStoreError::NotFound { .. })
+                    | RestoreError::Damaged { .. },
+                ) => {}
+                Err(error) => return Err(error),
+            }
+        }
         let (of_data, of_deletes) = (table.manifests(), table.delete_manifests());
         // Only workers read the manifests of a rewrite, and ignore the location in them.
         let staged = table.rewrite().map(|rewrite| rewrite.staged.clone()).unwrap_or_default();

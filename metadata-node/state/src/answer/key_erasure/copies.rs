@@ -1,5 +1,5 @@
 //! The copies of erased records that may be left. The state does not know which dead bytes had a key, so an erasure waits for
-//! all that are older than it, unless their object has only ever had records of another topic.
+//! all that are older than it, unless their object has only ever had records of other topics.
 //!
 //! Design: `docs/dev/design/erasure.md`.
 
@@ -10,7 +10,7 @@ use carnax_core::time::Timestamp;
 use carnax_rpc::{ErasureId, ErasureStage, ErasureWait};
 
 use crate::State;
-use crate::answer::due_object::{DeadBytes, DueObject, next_dead_object};
+use crate::answer::due_object::{DeadBytes, DueObject, ObjectTopics, next_dead_object};
 use crate::maintenance::key_erasure::KeyErasure;
 
 /// Searches the state at most once for all erasures.
@@ -18,13 +18,26 @@ pub(super) struct Copies<'a> {
     state: &'a State,
     now: Timestamp,
     backup_start: LogIndex,
+    inspected: &'a ObjectTopics,
     dead_bytes: OnceCell<DeadBytes<'a>>,
     oldest_dropped_table: OnceCell<Option<Timestamp>>,
 }
 
 impl<'a> Copies<'a> {
-    pub(super) fn new(state: &'a State, now: Timestamp, backup_start: LogIndex) -> Self {
-        Self { state, now, backup_start, dead_bytes: OnceCell::new(), oldest_dropped_table: OnceCell::new() }
+    pub(super) fn new(
+        state: &'a State,
+        now: Timestamp,
+        backup_start: LogIndex,
+        inspected: &'a ObjectTopics,
+    ) -> Self {
+        Self {
+            state,
+            now,
+            backup_start,
+            inspected,
+            dead_bytes: OnceCell::new(),
+            oldest_dropped_table: OnceCell::new(),
+        }
     }
 
     /// What keeps an erasure in one of the stages after its search.
@@ -79,7 +92,7 @@ impl<'a> Copies<'a> {
     }
 
     fn dead_bytes(&self) -> &DeadBytes<'a> {
-        self.dead_bytes.get_or_init(|| DeadBytes::find(self.state))
+        self.dead_bytes.get_or_init(|| DeadBytes::find(self.state, self.inspected))
     }
 
     fn oldest_death(&self) -> Option<Timestamp> {

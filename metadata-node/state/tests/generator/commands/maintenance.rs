@@ -176,6 +176,11 @@ pub(crate) fn report_erasure(draw: &Draw) -> Option<Command> {
 }
 
 pub(crate) fn advance_erasure(draw: &Draw) -> Option<Command> {
-    let (id, from) = draw.pick(answer::erasures_to_advance(draw.state, draw.now, LogIndex(u64::MAX)))?;
+    let (id, from) = draw.pick(answer::erasures_to_advance(
+        draw.state,
+        draw.now,
+        LogIndex(u64::MAX),
+        &answer::ObjectTopics::new(),
+    ))?;
     Some(Command::AdvanceErasure { id, from })
 }

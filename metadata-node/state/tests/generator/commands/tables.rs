@@ -42,6 +42,7 @@ pub(crate) fn commit(draw: &Draw) -> Option<Command> {
         complete_at: draw.maybe(50, || draw.now),
         schedule: TableSchedule { needs_merge, needs_compaction, ..TableSchedule::default() },
         fault: draw.maybe(20, || draw.one_of(&faults)).filter(|_| plan.level >= level::TABLE_CONDITION),
+        returns_to: draw.maybe(50, || draw.now).filter(|_| restart && plan.level >= level::REPAIR_UNDO),
     }))
 }
 

@@ -100,6 +100,7 @@ impl Fixture {
             complete_at: is_complete.then_some(plan.log_time),
             schedule: TableSchedule::default(),
             fault: None,
+            returns_to: None,
         }
     }
 

@@ -43,11 +43,15 @@ impl Log {
     /// The erasures of `t`, after the leader has advanced them.
     fn erasures(&mut self) -> Vec<ErasureDescription> {
         let now = at(self.writer.cluster.now);
-        for (id, from) in answer::erasures_to_advance(&self.writer.cluster.state, now, ALL) {
+        for (id, from) in
+            answer::erasures_to_advance(&self.writer.cluster.state, now, ALL, &answer::ObjectTopics::new())
+        {
             self.run(Command::AdvanceErasure { id, from });
         }
         let request = ListErasures { topic: topic_ref("t"), number: None };
-        answer::list_erasures(&self.writer.cluster.state, &request, now, ALL).unwrap().erasures
+        answer::list_erasures(&self.writer.cluster.state, &request, now, ALL, &answer::ObjectTopics::new())
+            .unwrap()
+            .erasures
     }
 }
 
@@ -101,7 +105,16 @@ fn the_newest_erasures_count_each_key_and_wait_for_a_worker_that_decodes() {
     };
     let describe = |log: &Log, id: ErasureId| {
         let request = ListErasures { topic: topic_ref("t"), number: Some(id.number) };
-        answer::list_erasures(&log.writer.cluster.state, &request, at(START), ALL).unwrap().erasures.remove(0)
+        answer::list_erasures(
+            &log.writer.cluster.state,
+            &request,
+            at(START),
+            ALL,
+            &answer::ObjectTopics::new(),
+        )
+        .unwrap()
+        .erasures
+        .remove(0)
     };
     let id = start(&mut log, 0);
     log.run(report(id, 0, SEARCHED));

@@ -40,7 +40,12 @@ impl LogSimulation {
 
     /// Does the work of the leader, executes the plan of the previous step, and makes the next one.
     pub(super) fn erase(&mut self) {
-        for (id, from) in answer::erasures_to_advance(&self.cluster.state, self.now(), LogIndex(u64::MAX)) {
+        for (id, from) in answer::erasures_to_advance(
+            &self.cluster.state,
+            self.now(),
+            LogIndex(u64::MAX),
+            &answer::ObjectTopics::new(),
+        ) {
             self.cluster.apply(Command::AdvanceErasure { id, from }).unwrap();
         }
         for page in answer::pages_to_erase(&self.cluster.state, self.now()) {
@@ -95,7 +100,14 @@ impl LogSimulation {
 
     fn has_searched(&self, erasure: &StartedErasure) -> bool {
         let request = ListErasures { topic: topic_ref("t"), number: Some(erasure.number) };
-        let list = answer::list_erasures(&self.cluster.state, &request, self.now(), LogIndex(0)).unwrap();
+        let list = answer::list_erasures(
+            &self.cluster.state,
+            &request,
+            self.now(),
+            LogIndex(0),
+            &answer::ObjectTopics::new(),
+        )
+        .unwrap();
         list.erasures[0].stage > ErasureStage::Table
     }
 }

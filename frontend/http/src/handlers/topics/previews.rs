@@ -1,0 +1,124 @@
+//! The dry runs of the routes that remove the records of a topic.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use carnax_core::error_code::ErrorCode;
+use carnax_core::id::PartitionIndex;
+use carnax_core::problem::Problem;
+use carnax_frontend_base::access::Caller;
+use carnax_frontend_services::Services;
+use carnax_frontend_tables::table::Tables;
+use carnax_rpc::{
+    AlterTopic, DELETION_PROTECTION, DescribeTopic, FetchFrom, TopicConfig, TopicDescription, TopicRef,
+    TrimPartition,
+};
+use http::{HeaderMap, Uri};
+
+use super::{PathTopic, alteration, trimming};
+use crate::body::read_document;
+use crate::dry_run::DryRun;
+use crate::parameters;
+use crate::problem::Failure;
+
+pub(crate) async fn delete(
+    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
+    PathTopic(topic): PathTopic,
+) -> Result<DryRun, Failure> {
+    let described = describe(&services, topic.clone()).await?;
+    let bytes = described.offsets.iter().map(|bounds| bounds.bytes).sum();
+    let rows = table_rows(&tables, &topic).await?.map(|rows| ("rows", rows));
+    let is_protected = described.config.get(DELETION_PROTECTION).is_some_and(|value| value == "true");
+    let note = is_protected
+        .then_some("the deletion would be refused, because the topic has deletion.protection=true");
+    Ok(DryRun::removing([("records", records(&described)), ("bytes", bytes)].into_iter().chain(rows))
+        .with_note(note))
+}
+
+pub(crate) async fn trim(
+    State(services): State<Arc<Services>>,
+    Path((topic, partition)): Path<(String, String)>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<DryRun, Failure> {
+    let TrimPartition { topic, partition, before } = trimming(&topic, &partition, &uri, &headers)?;
+    let described = describe(&services, topic).await?;
+    let bounds = described.offsets.get(partition.0 as usize).ok_or_else(|| {
+        parameters::invalid(&format!("no partition {partition}: the topic has {}", described.partition_count))
+    })?;
+    Ok(DryRun::removing([("records", before.min(bounds.high_watermark).since(bounds.log_start))]))
+}
+
+/// Counts only for the entries that become stricter, so a change that removes nothing has no counts.
+pub(crate) async fn alter(
+    State(services): State<Arc<Services>>,
+    State(tables): State<Arc<Tables>>,
+    PathTopic(topic): PathTopic,
+    caller: Caller,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<DryRun, Failure> {
+    let AlterTopic { topic, config: changes, .. } =
+        alteration(topic, read_document(&services, body, &headers).await?, &caller)?;
+    let described = describe(&services, topic.clone()).await?;
+    let mut entries = described.config.clone();
+    for (name, value) in changes {
+        match value {
+            Some(value) => entries.insert(name, value),
+            None => entries.remove(&name),
+        };
+    }
+    let [old, new] = [&described.config, &entries].map(TopicConfig::from_known_entries);
+
+    let mut counts = Vec::new();
+    let retention = |config: &TopicConfig| config.retention.filter(|_| config.cleanup_delete);
+    if let Some(retention) = stricter(retention(&old), retention(&new)) {
+        let since = FetchFrom::Timestamp(services.clock.wall().saturating_sub(retention));
+        let partitions = (0..described.partition_count).map(PartitionIndex).collect();
+        let kept = services.fetch.positions(&described.name, described.topic_id, partitions, since).await?;
+        let expired =
+            described.offsets.iter().zip(kept).map(|(bounds, kept)| kept.offset.since(bounds.log_start));
+        counts.push(("records", expired.sum()));
+    }
+    let size = |config: &TopicConfig| config.retention_bytes.filter(|_| config.cleanup_delete);
+    if let Some(size) = stricter(size(&old), size(&new)) {
+        counts
+            .push(("bytes", described.offsets.iter().map(|bounds| bounds.bytes.saturating_sub(size)).sum()));
+    }
+    if new.cleanup_compact && !old.cleanup_compact {
+        counts.push(("records_if_keys_repeat", records(&described)));
+    }
+    if stricter(old.table.retention, new.table.retention).is_some() {
+        counts.extend(table_rows(&tables, &topic).await?.map(|rows| ("rows_if_older", rows)));
+    }
+    Ok(DryRun::removing(counts))
+}
+
+/// The new limit, if it is lower. None stands for no limit.
+fn stricter<T: Ord>(old: Option<T>, new: Option<T>) -> Option<T> {
+    new.filter(|new| old.is_none_or(|old| *new < old))
+}
+
+async fn describe(services: &Services, topic: TopicRef) -> Result<TopicDescription, Problem> {
+    services.client.query(DescribeTopic { topic, with_offsets: true }).await
+}
+
+fn records(topic: &TopicDescription) -> u64 {
+    topic.offsets.iter().map(|bounds| bounds.high_watermark.since(bounds.log_start)).sum()
+}
+
+/// None without a table, or if its metadata is lost.
+async fn table_rows(tables: &Tables, topic: &TopicRef) -> Result<Option<u64>, Problem> {
+    let counting = async {
+        let plan = tables.plan(topic).await?;
+        Ok::<_, Problem>(tables.metadata(&plan, plan.table.published).await?.visible_totals().rows)
+    };
+    match counting.await {
+        Err(problem) if matches!(problem.code, ErrorCode::TableNotFound | ErrorCode::DamagedBatch) => {
+            Ok(None)
+        }
+        rows => rows.map(Some),
+    }
+}
