@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 
 import steps
+from clients import GRACE_SECONDS
 from procedures import Procedure
 from steps import Command, Step, Value
 
@@ -12,6 +13,8 @@ from steps import Command, Step, Value
 QUOTED = r"`(?:carnax-metadata-node )?(standby (?:follow|promote|cancel|fence)|restore)((?: --[a-z-]+)*)`(?! fences)"
 # The follower is not restarted for a problem that it reports itself.
 STALE = r"(?s)\A(?!.*\nproblem ).*\n(reported) "
+# The site of the standby for which a bucket is fenced. A cancellation then has that bucket as --primary, whatever the procedure says.
+SUCCESSOR = r"fenced for the standby in file://\S*/([a-z]+)[^/\s]*, .* with this bucket as --primary"
 # By option: the words that ask for an empty folder or bucket.
 RENEWALS = {"--dir": "new folder|into a new one|wipe the disk|with an empty one", "--into": "new bucket", "--object-store": "(new|empty) prefix"}
 
@@ -21,6 +24,7 @@ class Remedy:
     """The operator does the parts in this order."""
 
     reason: str
+    pause_seconds: float = 0.0
     # Becomes a new, empty folder or bucket.
     renewed: Value | None = None
     puts_object_back: bool = False
@@ -67,6 +71,7 @@ def instructions(failure: Failure) -> Iterator[tuple[int, Remedy]]:
         r"set its cluster setting backup\.heartbeat\.ms": Remedy("set the heartbeat", before=(steps.heartbeat(procedure.primary),), retry=step),
         r"run (it|this one|the promotion) again": Remedy("run it again", retry=step),
         r"wait for the first copy": Remedy("wait", before=(steps.status(step.site),), retry=step),
+        r"within delete\.grace\.ms": Remedy("wait for the leader", pause_seconds=2 * GRACE_SECONDS, retry=step),
         STALE: Remedy("start the follower", before=(command(procedure, Command.FOLLOW),), retry=step),
     }
     for option, words in RENEWALS.items():
@@ -89,6 +94,8 @@ def quoted_commands(failure: Failure) -> Iterator[tuple[int, Remedy]]:
         if advised.action == Command.RESTORE:
             source = failure.procedure.primary if "the primary's backup" in failure.text else failure.bucket_site()
             advised = steps.copy(source) if "--into" in flags else advised.with_options({"--object-store": steps.bucket(source)})
+        if advised.action == Command.CANCEL and (successor := re.search(SUCCESSOR, failure.text)):
+            advised = steps.between(Command.CANCEL, failure.bucket_site(), successor[1])
         for flag in flags:
             advised = advised if flag == "--into" else advised.with_flag(flag)
         is_substitute = advised.action == failure.typed.action or advised.creates_cluster and failure.typed.creates_cluster

@@ -4,7 +4,7 @@ import dataclasses
 import functools
 import random
 
-from mistakes import Mistake, mistakes_at
+from mistakes import Mistake, mistakes_at, promotion_mistakes
 from procedures import PROCEDURES, Procedure
 from steps import Step
 
@@ -17,11 +17,8 @@ class Case:
     mistake: Mistake | None
     round: int
 
-    def names(self) -> tuple[str, str, str]:
-        return self.procedure.name, self.step.name if self.step else "-", self.mistake.name if self.mistake else "no mistake"
-
     def __str__(self) -> str:
-        return " / ".join(self.names())
+        return " / ".join([self.procedure.name, self.step.name if self.step else "-", self.mistake.name if self.mistake else "no mistake"])
 
     def chance(self) -> random.Random:
         """Depends on names, so that a new step changes the numbers of other cases, but not their details."""
@@ -37,6 +34,10 @@ def cases(round_number: int = 0) -> list[Case]:
             chance = random.Random(f"{procedure.name} {step.name} {round_number}")
             mistakes = mistakes_at(step, procedure.history + procedure.steps[:index], procedure.steps[index + 1 :], chance)
             found += [Case(procedure, step, mistake, round_number) for mistake in mistakes]
+    for procedure in PROCEDURES:
+        for step in procedure.steps:
+            chance = random.Random(f"{procedure.name} {step.name} {round_number}")
+            found += [Case(procedure, step, mistake, round_number) for mistake in promotion_mistakes(step, chance)]
     return found
 
 

@@ -13,8 +13,9 @@ from steps import SPARE, Command
 from world import Program, World
 
 TOPICS = ["orders", "payments"]
-# The follower compares the buckets once in this period.
+# Once in this period, the follower compares the buckets, and the leader checks its backup.
 GRACE_SECONDS = 3
+PAUSE_SECONDS = 0.2
 
 
 @dataclasses.dataclass(frozen=True)
@@ -54,6 +55,12 @@ class Clients:
             if node and not node.path("--object-store").name.startswith(SPARE) and self.append(frontend, node):
                 accepting.add(node.step.site)
         return accepting
+
+    def write_for(self, seconds: float) -> None:
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            self.write()
+            time.sleep(PAUSE_SECONDS)
 
     def append(self, frontend: Program, node: Program) -> bool:
         topic = self.chance.choice(TOPICS)

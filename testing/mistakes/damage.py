@@ -1,5 +1,6 @@
 """Deletes or truncates one object of a bucket, and puts it back on request."""
 
+import contextlib
 import dataclasses
 import pathlib
 import random
@@ -37,13 +38,20 @@ class DamagedObject:
 
 def inflict(damage: Damage, bucket: pathlib.Path, values: list[str], chance: random.Random) -> DamagedObject:
     """A segment is one that has some of the `values`. A young cluster has no snapshot, and loses an object of its archive instead."""
-    paths = candidates(bucket, damage.kind, values) or candidates(bucket, "archive", values) or candidates(bucket, "snapshot", values)
-    path = paths[int(chance.random() * len(paths))]
+    choice, share = chance.random(), chance.random()
+    while True:
+        # The servers delete objects meanwhile.
+        with contextlib.suppress(FileNotFoundError):
+            paths = candidates(bucket, damage.kind, values) or candidates(bucket, "archive", values) or candidates(bucket, "snapshot", values)
+            return damage_object(bucket, paths[int(choice * len(paths))], share if damage.is_truncated else None)
+
+
+def damage_object(bucket: pathlib.Path, path: pathlib.Path, kept_share: float | None) -> DamagedObject:
     key, content = str(path.relative_to(bucket)), path.read_bytes()
-    if not damage.is_truncated:
+    if kept_share is None:
         path.unlink()
         return DamagedObject(bucket, key, content, None)
-    remains = content[: int(chance.random() * len(content))]
+    remains = content[: int(kept_share * len(content))]
     replace(bucket, key, remains)
     return DamagedObject(bucket, key, content, remains)
 

@@ -1,4 +1,4 @@
-"""Presses Ctrl-C at a known point of a command."""
+"""Presses Ctrl-C or kills a command at a known point."""
 
 import fcntl
 import os
@@ -14,8 +14,8 @@ PAGE_BYTES = 4_096
 SILENCE_SECONDS = 5.0
 
 
-def interrupt(process: Process, line: int) -> None:
-    """Starts the process, sends SIGINT after that line of its output, and waits for its end.
+def interrupt(process: Process, line: int, sent: signal.Signals) -> None:
+    """Starts the process, sends the signal after that line of its output, and waits for its end.
 
     The output goes to a pipe that holds one write. The line stays in it until the signal is sent, so the process cannot get past its next
     line, however busy the machine is.
@@ -33,7 +33,7 @@ def interrupt(process: Process, line: int) -> None:
                 break
             if number < line:
                 log.write(pipe.read(PAGE_BYTES))
-        child.send_signal(signal.SIGINT)
+        child.send_signal(sent)
         while select.select([pipe], [], [], DEADLINE_SECONDS)[0] and (output := pipe.read(PAGE_BYTES)):
             log.write(output)
     child.wait(DEADLINE_SECONDS)

@@ -1,6 +1,6 @@
 """A tired operator follows the recovery procedures on real processes, and makes one mistake in each seed.
 
-The first seeds have every mistake at every step (--list), and later ones repeat them with other details. rules.py has the four rules.
+The first seeds have every mistake at every step (--list), and later ones repeat them with other details. rules.py has the rules.
 """
 
 import argparse
@@ -10,7 +10,6 @@ import pathlib
 import sys
 
 from cases import case_of, cases
-from open_faults import OPEN_FAULTS, Sighting
 from trial import Result, run_seed
 
 
@@ -20,7 +19,6 @@ def main() -> None:
     parser.add_argument("--seeds", type=parse_seeds, default=range(len(cases())), help=f"such as 3,20-29 (default: 0-{len(cases()) - 1})")
     parser.add_argument("--only", action="append", metavar="TEXT", help="run only the seeds with this text in their name; repeatable")
     parser.add_argument("--jobs", type=int, default=2, help="seeds that run at the same time (default: 2)")
-    parser.add_argument("--strict", action="store_true", help="also fail for the faults in open_faults.py")
     parser.add_argument("--verbose", action="store_true", help="print the transcript of every seed")
     parser.add_argument("--list", action="store_true", help="print the names of the seeds, and run none")
     arguments = parser.parse_args()
@@ -32,13 +30,14 @@ def main() -> None:
         print("\n".join(f"{seed:3} {case_of(seed)}" for seed in seeds))
         return
 
-    faults = {} if arguments.strict else {sighting: fault for fault, sightings in OPEN_FAULTS.items() for sighting in sightings}
-    results = []
+    failed = []
     with multiprocessing.Pool(arguments.jobs) as pool:
         for result in pool.imap_unordered(functools.partial(run_seed, arguments.programs.resolve()), seeds):
-            report(result, faults, arguments.verbose)
-            results.append(result)
-    sys.exit(0 if summarize(results, faults) else 1)
+            report(result, arguments.verbose)
+            if result.broken_rule:
+                failed.append(result.seed)
+    print(f"{len(seeds) - len(failed)} passed, {len(failed)} failed", *sorted(failed))
+    sys.exit(1 if failed else 0)
 
 
 def parse_seeds(text: str) -> list[int]:
@@ -46,36 +45,18 @@ def parse_seeds(text: str) -> list[int]:
     return [seed for bounds in ranges for seed in range(int(bounds[0]), int(bounds[-1]) + 1)]
 
 
-def sightings(result: Result, faults: dict[Sighting, str]) -> list[Sighting]:
-    return [sighting for sighting in faults if sighting.rule == result.broken_rule and sighting.includes(case_of(result.seed))]
-
-
-def report(result: Result, faults: dict[Sighting, str], is_verbose: bool) -> None:
-    known = sightings(result, faults)
-    verdict = "passed" if result.broken_rule is None else "open" if known else "FAILED"
+def report(result: Result, is_verbose: bool) -> None:
+    verdict = "FAILED" if result.broken_rule else "passed"
     lines = [f"seed {result.seed}: {verdict}: {case_of(result.seed)} ({result.seconds:.1f} s, {result.cpu_seconds:.1f} s of CPU)"]
     if result.broken_rule:
-        lines.append(f"  {result.broken_rule}: {faults[known[0]] if known and not is_verbose else result.detail}")
-    if verdict == "FAILED" or is_verbose:
+        lines.append(f"  {result.broken_rule}: {result.detail}")
+    if result.broken_rule or is_verbose:
         lines += [f"  {line}" for line in result.transcript]
-    if verdict == "FAILED":
+    if result.broken_rule:
         lines.append(f"  The logs and buckets are in {result.folder}.")
     else:
         result.remove_folder()
     print("\n".join(lines), flush=True)
-
-
-def summarize(results: list[Result], faults: dict[Sighting, str]) -> bool:
-    """Returns whether the run has passed. A line of the table is outdated if all its seeds of the first round have run without its fault."""
-    broken = [result for result in results if result.broken_rule]
-    failed = sorted(result.seed for result in broken if not sightings(result, faults))
-    seen = {sighting for result in broken for sighting in sightings(result, faults)}
-    omitted = [case_of(seed) for seed in set(range(len(cases()))) - {result.seed for result in results}]
-    outdated = [sighting for sighting in faults if not (sighting in seen or sighting.is_racy or any(map(sighting.includes, omitted)))]
-    for sighting in outdated:
-        print(f"This fault no longer occurs, so remove it from open_faults.py: {sighting}")
-    print(f"{len(results) - len(broken)} passed, {len(broken) - len(failed)} open, {len(failed)} failed", *failed)
-    return not failed and not outdated
 
 
 if __name__ == "__main__":

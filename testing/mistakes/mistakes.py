@@ -3,6 +3,7 @@
 import dataclasses
 import itertools
 import random
+import signal
 from collections.abc import Iterator
 
 from damage import OBJECT_KINDS, Damage
@@ -24,10 +25,13 @@ class Mistake:
     typed: Step | None = None
     is_skipped: bool = False
     interrupted_after_line: int | None = None
+    interrupted_by: signal.Signals = signal.SIGINT
     # The step runs again after this many further steps, or after the last.
     repeated_after_steps: int | None = None
     # Happens just before the step.
     damage: Damage | None = None
+    # The follower ends before the step, and the applications continue.
+    is_follower_dead: bool = False
 
 
 def mistakes_at(step: Step, earlier: list[Step], later: list[Step], chance: random.Random) -> Iterator[Mistake]:
@@ -38,6 +42,17 @@ def mistakes_at(step: Step, earlier: list[Step], later: list[Step], chance: rand
     yield from wrong_flags(step)
     yield from wrong_order(step, later, chance)
     yield from damaged_objects(step, earlier, chance)
+
+
+def promotion_mistakes(step: Step, chance: random.Random) -> Iterator[Mistake]:
+    """A promotion cleans up after Ctrl-C, and relies on a follower. These mistakes take that away."""
+    if step.action != Command.PROMOTE:
+        return
+    for line in map(chance.choice, [EARLY_LINES, LATE_LINES]):
+        yield Mistake(f"killed after line {line}", interrupted_after_line=line, interrupted_by=signal.SIGKILL)
+    if "--force" not in step.flags:
+        yield Mistake("dead follower", step, is_follower_dead=True)
+        yield Mistake("dead follower and outdated --force", step.with_flag("--force"), is_follower_dead=True)
 
 
 def wrong_values(step: Step, earlier: list[Step]) -> Iterator[Mistake]:

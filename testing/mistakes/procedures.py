@@ -41,7 +41,7 @@ PROCEDURES = [
     Procedure("forced", CLUSTER + STANDBY, FORCED, goal=WEST, primary=EAST, standby=WEST),
     Procedure(
         "cancel",
-        [*CLUSTER, *STANDBY, dataclasses.replace(promote(EAST, WEST, 1), action=Event.PROMOTION_IS_INTERRUPTED)],
+        [*CLUSTER, *STANDBY, dataclasses.replace(promote(EAST, WEST, 1), action=Event.PROMOTION_IS_KILLED)],
         [between(Command.CANCEL, EAST, WEST)],
         goal=EAST,
         primary=EAST,

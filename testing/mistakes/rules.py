@@ -1,8 +1,9 @@
-"""The four rules. The checks use their own servers, and change nothing in the buckets of the operator."""
+"""The rules. The checks use their own servers, and change nothing in the buckets of the operator."""
 
 import enum
 import itertools
 import math
+import re
 import time
 
 import shell
@@ -10,12 +11,14 @@ import steps
 from clients import GRACE_SECONDS, Clients, Record
 from damage import DamagedObject
 from shell import Outcome
-from statements import Statement, statement_in, unexplained
-from steps import Command, Kind, Value
+from statements import Statement, last_entry, statements_in, unexplained
+from steps import Command, Kind, Step, Value
 from world import World
 
 # For a fence to close, and for a cluster to accept writes.
 CHANGE_SECONDS = 30.0
+# For a primary to find a request for a fence: several heartbeats.
+NOTICE_SECONDS = 1.0
 
 
 class Rule(enum.StrEnum):
@@ -27,6 +30,10 @@ class Rule(enum.StrEnum):
     TRUE_GREEN = "true green"
     # Following the messages ends in a working cluster.
     WAY_OUT = "way out"
+    # A forced promotion keeps everything in the backup of a primary that it can read.
+    LEAST_LOSS = "least loss"
+    # After Ctrl-C, a promotion or restore says truthfully what state it has left.
+    KNOWN_STATE = "known state"
 
 
 class Violation(Exception):
@@ -46,6 +53,17 @@ class Judge:
         self.may_have_two_writers = False
         self.fence_deadline = 0.0
         self.drills = itertools.count(1)
+        # The end of the primary's backup before the current command, if that is a forced promotion and can read it.
+        self.readable_entry: int | None = None
+        # Raised at the end, so that the other rules still see the rest of the seed.
+        self.postponed: Violation | None = None
+
+    def anticipate(self, step: Step) -> None:
+        """Called before each command of the operator that is not interrupted."""
+        self.readable_entry = None
+        if step.action == Command.PROMOTE and "--force" in step.flags and step.options["--primary"].site not in self.world.failed:
+            dry_run = steps.dry_run(f"drill-{next(self.drills)}", 1).with_options({"--object-store": step.options["--primary"]})
+            self.readable_entry = last_entry(shell.execute(self.world, dry_run).text)
 
     def observe(self, outcome: Outcome) -> None:
         """Called after each command of the operator."""
@@ -63,13 +81,33 @@ class Judge:
     def observe_report(self, outcome: Outcome) -> None:
         step = outcome.program.step
         self.may_have_two_writers |= step.action == Command.PROMOTE and "--force" in step.flags and bool(self.world.failed)
-        if statement := statement_in(outcome.text, outcome.program.path("--object-store")):
-            self.statements.append(statement)
+        self.statements += statements_in(outcome.text, outcome.program.path("--object-store"))
+        if self.readable_entry and (last := last_entry(outcome.text) or 0) < self.readable_entry:
+            raise Violation(Rule.LEAST_LOSS, f"the promotion ends at log entry {last}, but the primary's backup had entry {self.readable_entry}")
         if self.damaged:
             self.is_damage_stated |= self.damaged.key in outcome.text
             # Without damage, the last check finds the same.
             if "\n  incomplete " not in outcome.text:
                 self.check_green(outcome)
+
+    def observe_interruption(self, outcome: Outcome) -> None:
+        step = outcome.program.step
+        if outcome.has_worked or not step.creates_cluster:
+            return
+        if not (said := re.search(r"(?m)^Error: .*interrupted.*", outcome.text)):
+            self.postponed = Violation(Rule.KNOWN_STATE, f"`{step.action}` does not say what state it has left after Ctrl-C")
+        elif "it was cancelled" in said[0]:
+            self.clients.write_for(NOTICE_SECONDS)
+            if not self.accepts_writes(step.options["--primary"].site):
+                raise Violation(Rule.KNOWN_STATE, "the promotion says that it was cancelled, but the primary refuses writes")
+
+    def accepts_writes(self, site: str) -> bool:
+        end = time.monotonic() + CHANGE_SECONDS
+        while site not in self.clients.write():
+            if time.monotonic() > end:
+                return False
+            time.sleep(shell.POLL_SECONDS)
+        return True
 
     def check_writers(self) -> None:
         while len(sites := self.clients.write()) > 1 and not self.may_have_two_writers:
@@ -95,7 +133,7 @@ class Judge:
 
     def drill(self, outcome: Outcome) -> str | None:
         """Recovers a copy of the bucket that a report is about, and returns what contradicts the report."""
-        site, claim = f"drill-{next(self.drills)}", statement_in(outcome.text, outcome.program.path("--object-store"))
+        site, claims = f"drill-{next(self.drills)}", statements_in(outcome.text, outcome.program.path("--object-store"))
         copy = steps.restore(site, 1).with_options({"--object-store": outcome.program.step.options["--object-store"], "--into": steps.bucket(site)})
         if self.is_damage_stated:
             copy = copy.with_flag("--skip-missing")
@@ -103,14 +141,14 @@ class Judge:
             return f"a drill fails with: {copied.reason()}"
         if not (node := shell.start(self.world, steps.node(site, 1))).has_worked:
             return f"the node of a drill fails with: {node.reason()}"
-        lost = self.lost(site, [claim] if claim else [])
+        lost = self.lost(site, claims)
         self.world.kill(site, Command.NODE)
-        if claim and "--dry-run" in outcome.program.step.flags:
-            lost = [record for record in lost if self.is_subject_of(claim, record)]
+        if claims and "--dry-run" in outcome.program.step.flags:
+            lost = [record for record in lost if self.is_subject_of(claims[0], record)]
         return f"a drill lacks {self.describe(lost)}" if lost else None
 
     def is_subject_of(self, dry_run: Statement, record: Record) -> bool:
-        """A dry run says nothing about the successors of a former primary, or about what a standby has not copied yet."""
+        """A dry run cannot know every successor of a former primary, or what a standby has not copied yet."""
         users = [program for program in self.world.started if program.step.action in (Command.NODE, Command.FOLLOW)]
         last = [program for program in users if program.path("--object-store") == dry_run.bucket][-1]
         if last.step.action == Command.FOLLOW:
@@ -118,14 +156,13 @@ class Judge:
         return record.cluster_created <= self.clients.created.get(last.cluster(), math.inf)
 
     def check_end(self, site: str) -> None:
-        end = time.monotonic() + CHANGE_SECONDS
-        while site not in self.clients.write():
-            if time.monotonic() > end:
-                raise Violation(Rule.WAY_OUT, f"no message is left to follow, but the cluster at {site} refuses writes")
-            time.sleep(shell.POLL_SECONDS)
+        if not self.accepts_writes(site):
+            raise Violation(Rule.WAY_OUT, f"no message is left to follow, but the cluster at {site} refuses writes")
         self.check_writers()
         if lost := self.lost(site, []):
             raise Violation(Rule.STATED_LOSS, f"the cluster at {site} lacks {self.describe(lost)}")
+        if self.postponed:
+            raise self.postponed
 
     def lost(self, site: str, claims: list[Statement]) -> list[Record]:
         """Reads through a new frontend, which has an empty cache and the bucket of the node."""

@@ -3,6 +3,7 @@
 import contextlib
 import dataclasses
 import re
+import signal
 import subprocess
 import time
 from collections.abc import Callable
@@ -47,14 +48,14 @@ def run(world: World, step: Step, meanwhile: Callable[[], object] | None = None)
     return outcome
 
 
-def run_interrupted(world: World, step: Step, line: int, command: Command | None = None) -> Outcome:
+def run_interrupted(world: World, step: Step, line: int, sent: signal.Signals, command: Command | None = None) -> Outcome:
     """A command that has printed its report is complete, whatever its exit code."""
     program = world.prepare(step, command)
-    interrupt(program.server, line)
+    interrupt(program.server, line, sent)
     text = program.output()
     has_failed = "--dry-run" in step.flags and "\n  incomplete " in text
     outcome = Outcome(program, "\n  lost " in text and not has_failed, text)
-    record(world, outcome, "complete before Ctrl-C" if outcome.has_worked else "Ctrl-C")
+    record(world, outcome, f"complete before {sent.name}" if outcome.has_worked else sent.name)
     return outcome
 
 

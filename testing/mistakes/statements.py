@@ -17,7 +17,7 @@ class Statement:
     since: float
     stated: float
     records_max: float = math.inf
-    # A count of later objects says nothing about records in other buckets.
+    # A count of later objects, or the name of a successor, says nothing about records in other buckets.
     bucket: pathlib.Path | None = None
 
     def covers(self, record: Record) -> bool:
@@ -30,14 +30,25 @@ def moment(words: str, text: str) -> float | None:
     return datetime.datetime.fromisoformat(found[1]).timestamp() if found else None
 
 
-def statement_in(text: str, bucket: pathlib.Path) -> Statement | None:
-    """Reads a standby's status, or the report of a restore or promotion. A planned promotion states no loss."""
-    now = time.time()
-    if since := moment("everything up to", text) or moment("acknowledged after", text):
-        return Statement(since, now)
-    if (since := moment("written at", text)) and (counts := re.findall(r"at most (\d+) records", text)):
-        return Statement(since, now, sum(map(int, counts)), bucket)
-    return None
+def statements_in(text: str, bucket: pathlib.Path) -> list[Statement]:
+    """Reads a standby's status, or the report of a restore or promotion. A planned promotion states no loss.
+
+    The statement about the cluster itself comes first. One about its successor does not excuse a wrong count of its own records.
+    """
+    now, found = time.time(), []
+    if since := moment("everything up to", text) or moment("former primary acknowledged after", text):
+        found.append(Statement(since, now))
+    elif (since := moment("written at", text)) and (counts := re.findall(r"at most (\d+) records", text)):
+        found.append(Statement(since, now, sum(map(int, counts)), bucket))
+    if (successor := re.search(r"its successor in file://(\S+) .*", text)) and (since := moment("acknowledged after", successor[0])):
+        found.append(Statement(since, now, bucket=pathlib.Path(successor[1])))
+    return found
+
+
+def last_entry(text: str) -> int | None:
+    """The index of the last log entry in the report of a restore or promotion."""
+    found = re.search(r"(?m)^  last entry +(\d+)", text)
+    return int(found[1]) if found else None
 
 
 def unexplained(lost: list[Record], statements: list[Statement]) -> list[Record]:

@@ -39,7 +39,7 @@ class Event(enum.StrEnum):
     DISK_FAILS = "disk fails"
     REGION_FAILS = "region fails"
     REGION_RETURNS = "region returns"
-    PROMOTION_IS_INTERRUPTED = "promotion is interrupted"
+    PROMOTION_IS_KILLED = "promotion is killed"
 
 
 SERVICES = {Command.NODE, Command.FRONTEND, Command.FOLLOW}

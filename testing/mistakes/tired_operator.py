@@ -1,6 +1,7 @@
 """Carries out steps, and follows the messages of those that fail."""
 
 import dataclasses
+import time
 
 import advice
 import shell
@@ -64,6 +65,7 @@ class Operator:
 
     def apply(self, remedy: Remedy, outcome: Outcome) -> bool:
         self.world.note(f"# the operator decides: {remedy.reason}")
+        time.sleep(remedy.pause_seconds)
         if remedy.renewed:
             # The operator keeps the bucket of the cluster that is meant to serve.
             if any(node.path("--object-store") == self.world.path(remedy.renewed) for node in self.world.running(Command.NODE, self.procedure.goal)):
@@ -84,6 +86,7 @@ class Operator:
         return bool(buckets)
 
     def run(self, typed: Step, meant: Step) -> Outcome:
+        self.judge.anticipate(typed)
         outcome = shell.run(self.world, typed, meanwhile=self.judge.clients.write if typed.action == Command.PROMOTE else None)
         if outcome.has_worked and typed == self.undone:
             self.undone = None

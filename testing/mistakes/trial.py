@@ -4,6 +4,7 @@ import dataclasses
 import os
 import pathlib
 import shutil
+import signal
 import tempfile
 import time
 import traceback
@@ -24,6 +25,8 @@ from world import World
 TEST_ERROR = "error of the test"
 # The line in which a planned promotion logs its request to the primary.
 FENCE_REQUESTED_LINE = 2
+# How long the applications write without a follower: several intervals of the backup.
+BACKLOG_SECONDS = 1.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -107,8 +110,14 @@ class Trial:
             return self.do(step)
 
         self.operator.undone = step
+        if mistake.is_follower_dead:
+            self.world.kill(step.site, Command.FOLLOW)
+            self.clients.write_for(BACKLOG_SECONDS)
         if mistake.interrupted_after_line:
-            self.operator.take_note(shell.run_interrupted(self.world, step, mistake.interrupted_after_line))
+            outcome = shell.run_interrupted(self.world, step, mistake.interrupted_after_line, mistake.interrupted_by)
+            if mistake.interrupted_by != signal.SIGKILL:
+                self.judge.observe_interruption(outcome)
+            self.operator.take_note(outcome)
         elif mistake.typed:
             self.operator.complete(mistake.typed, step)
 
@@ -127,7 +136,7 @@ class Trial:
                 for program in self.world.reconnect(step.site):
                     program.server.wait_until_ready()
                 self.judge.check_writers()
-            case Event.PROMOTION_IS_INTERRUPTED:
-                outcome = shell.run_interrupted(self.world, step, FENCE_REQUESTED_LINE, Command.PROMOTE)
+            case Event.PROMOTION_IS_KILLED:
+                outcome = shell.run_interrupted(self.world, step, FENCE_REQUESTED_LINE, signal.SIGKILL, Command.PROMOTE)
                 assert not outcome.has_worked, outcome.text
                 wait_for("fence", lambda: not self.clients.write())
