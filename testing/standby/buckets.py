@@ -1,7 +1,9 @@
 """The S3 server of a region. Its cluster has the key of the administrator; other keys work only on this server, and are counted."""
 
+import base64
 import collections
 import contextlib
+import hashlib
 import itertools
 import os
 import pathlib
@@ -11,15 +13,19 @@ import socketserver
 import threading
 import time
 import urllib.parse
+import urllib.request
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 import pyarrow.fs
 import pyarrow.parquet
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 
 from harness.network import Loopback
 from harness.servers import Cluster
-from harness.waiting import wait_for
+from harness.waiting import DEADLINE_SECONDS, wait_for
 
 READING = {"s3:GetObject", "s3:ListBucket"}
 # Otherwise, the S3 client may search the network for a region.
@@ -88,6 +94,34 @@ class Bucket:
             yield
         finally:
             self.host.store.signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def rolled_back(self) -> Iterator[None]:
+        """Undoes all changes to the objects. No program may write at the end."""
+
+        def contents() -> dict[str, bytes]:
+            return {path: self.files.open_input_stream(path, compression=None).read() for path in self.sizes()}
+
+        # A read fails if its object is replaced or deleted meanwhile.
+        before = wait_for("copy of the bucket", contents)
+        yield
+        after = self.sizes()
+        if added := "".join(f"<Object><Key>{path.partition('/')[2]}</Key></Object>" for path in after.keys() - before.keys()):
+            self.change("POST", f"{self.url.split('/')[2]}?delete", f"<Delete>{added}</Delete>".encode())
+        for path, content in before.items():
+            if path not in after or path.endswith(".json"):
+                self.write(path, content)
+
+    def write(self, path: str, content: bytes) -> None:
+        self.change("PUT", path, content)
+
+    def change(self, method: str, path: str, content: bytes = b"") -> None:
+        """PyArrow uploads in parts and deletes single objects, and the server supports neither."""
+        checksum = base64.b64encode(hashlib.md5(content).digest()).decode()
+        request = AWSRequest(method, f"{self.endpoint}/{path}", {"Content-MD5": checksum, "Content-Type": "application/octet-stream"}, content)
+        S3SigV4Auth(Credentials(self.settings["AWS_ACCESS_KEY_ID"], self.secret), "s3", self.settings["AWS_REGION"]).add_auth(request)
+        signed = urllib.request.Request(request.url, content, dict(request.headers), method=method)
+        self.host.store.opener.open(signed, timeout=DEADLINE_SECONDS).close()
 
     def sizes(self) -> dict[str, int]:
         """Of all objects, also outside the prefix."""

@@ -22,7 +22,7 @@ ALWAYS: Allowed = {
         *fields("/v1/cluster", "metadata.leader", "metadata.term", "metadata.applied", "metadata.backup_waiting_seconds"),
         "/v1/cluster/frontends frontends*",
     ],
-    "the former primary reports its fence": fields("/v1/cluster", "healthy", "reasons*", "concerns*"),
+    "the former primary has had a fence and a standby": fields("/v1/cluster", "healthy", "reasons*", "concerns*"),
     "time passes": [
         *fields("/v1/cluster", "metadata.log_time", "notices*"),
         *fields("/v1/queues*", "*oldest_age_ms"),

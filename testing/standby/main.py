@@ -14,7 +14,7 @@ def main() -> None:
     parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/debug")
     parser.add_argument("--only", action="append", choices=PARTS, help="run this part; repeatable")
     parser.add_argument("--seed", type=int, default=1, help="of the workload and the kills")
-    parser.add_argument("--short", action="store_true", help="use one metadata node and few kills, and wait for no erasure")
+    parser.add_argument("--short", action="store_true", help="use one metadata node, few kills and no Java, and wait for no erasure")
     arguments = parser.parse_args()
     for part in arguments.only or PARTS:
         started = time.monotonic()

@@ -1,12 +1,20 @@
-"""Promotes the standby under load, continues the work there, and goes back. Each time, the API must show the same on both sides."""
+"""Promotes the standby under load, continues the work there, and goes back. Each time, the API must show the same on both sides.
 
+Clients follow the first promotion by themselves, while the old cluster keeps running.
+"""
+
+import json
 import pathlib
 import urllib.error
+from collections.abc import Sequence
 
+import clients
 import differences
 import regions
 import view
+from balancer import is_ready
 from buckets import Bucket
+from harness.waiting import wait_for
 from load import Load
 from regions import Regions, Site, Standby
 from workload import Workload
@@ -16,26 +24,66 @@ def audit(site: Site) -> list[object]:
     return list(view.records(site.frontend, view.AUDIT))
 
 
-def move(world: Regions, old: Site, standby: Standby, workload: Workload) -> Site:
-    """Returns the promoted cluster. The fenced one still answers reads, and so shows its final state."""
-    load, new = Load(f"load-{old.bucket.name}", old.frontend), Site(world, standby.own)
+def take_view(site: Site, workload: Workload) -> view.View:
+    """Omits the objects of the clients, which continue to change them in the promoted cluster."""
+    return differences.without(view.take(site.frontend, site.bucket, workload.unlisted), clients.PREFIX)
+
+
+def check_withdrawal(fenced: Site) -> None:
+    records = "/v1/topics/small/partitions/0/records"
+    for method, path, body in [("POST", "/v1/topics/small/records", {"records": [{"value": "after the fence"}]}), ("GET", records, None)]:
+        try:
+            fenced.frontend.call(method, path, body)
+            raise AssertionError(f"the former primary accepts {method} {path}")
+        except urllib.error.HTTPError as error:
+            assert error.code == 503 and json.load(error)["reason"] == "cluster_fenced", error
+    wait_for("withdrawal of the former primary", lambda: not is_ready(fenced.frontend))
+    assert not fenced.frontend.call("GET", "/v1/cluster")["healthy"]
+    fenced.frontend.open("GET", "/metrics").close()
+
+
+def read_and_kill(fenced: Site, workload: Workload) -> tuple[view.View, list[object]]:
+    """Returns the final state and the audit log from the cluster's own nodes, since its backup is under test.
+
+    A fenced cluster refuses reads, and no command opens it after a promotion. So this edits the request in its bucket, and leaves no trace there.
+    """
+    assert fenced.worker is not None
+    fenced.worker.kill()
+    fenced.leave_balancer()
+    bucket = fenced.bucket
+    with bucket.rolled_back():
+        path = f"{bucket.url.removeprefix('s3://')}/cluster/fence.json"
+        request = json.loads(bucket.read(path))
+        request["fence"] = {"number": request["fence"]["number"] + 1, "is_closed": False}
+        bucket.write(path, json.dumps(request).encode())
+        fenced.frontend.wait_until_ready()
+        changes = audit(fenced)
+        final = take_view(fenced, workload)
+        fenced.kill()
+    return final, changes
+
+
+def move(world: Regions, old: Site, standby: Standby, workload: Workload, client_names: Sequence[str] = ()) -> Site:
+    """Returns the promoted cluster."""
+    new = Site(world, standby.own)
+    load = Load(f"load-{old.bucket.name}", old.frontend)
+    moving = clients.Clients(world, old, new, client_names)
     standby.wait_until_current()
     load.wait_for_steps(workload.random.randint(10, 20))
+    moving.wait_for_progress()
     report = standby.promote(new)
-    load.stop()
     assert report["promotion"]["planned"] and report["complete"] and not report["skipped"], report
-    standby.follower.wait()
-    try:
-        old.frontend.call("POST", "/v1/topics/small/records", {"records": [{"value": "after the fence"}]})
-        raise AssertionError("the former primary accepts appends")
-    except urllib.error.HTTPError as error:
-        assert error.code == 503 and b"fenced" in error.read(), error
-    expected, changes = view.take(old.frontend, old.bucket, workload.unlisted), audit(old)
-    old.kill()
-
     with old.bucket.cut_off():
         new.start()
-        differences.require_none(expected, view.take(new.frontend, new.bucket, workload.unlisted))
+    load.stop()
+    standby.follower.wait()
+    moving.wait_for_progress()
+    moving.finish(new)
+    check_withdrawal(old)
+    expected, changes = read_and_kill(old, workload)
+
+    with old.bucket.cut_off():
+        differences.require_none(expected, take_view(new, workload))
         assert changes and audit(new)[: len(changes)] == changes, "the audit log differs"
         steps = load.steps_in(new.frontend, new.bucket)
         assert len(load.acknowledged) <= steps <= load.sent, f"{steps} steps, but {len(load.acknowledged)} were acknowledged"
@@ -57,7 +105,7 @@ def run(programs: pathlib.Path, seed: int, short: bool) -> None:
         east.start_as_primary()
         standby = follow(world, world.east, world.west)
         workload.run(east.cluster)
-        west = move(world, east, standby, workload)
+        west = move(world, east, standby, workload, clients.SHORT if short else list(clients.COMMANDS))
 
         west.start_worker()
         standby = follow(world, world.west, world.east)

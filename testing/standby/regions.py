@@ -8,9 +8,10 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from balancer import Balancer
 from buckets import Bucket
 from harness.network import Loopback
-from harness.servers import KAFKA_PORT, NODE_PORT, Cluster, Server
+from harness.servers import NODE_PORT, Cluster, Server
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
 PROGRAM = "carnax-metadata-node"
@@ -22,8 +23,7 @@ class Regions:
     def __init__(self, programs: pathlib.Path, stack: contextlib.ExitStack, nodes: int, store_options: Sequence[str]) -> None:
         self.programs, self.stack, self.nodes = programs, stack, nodes
         self.east, self.west = (Bucket(name, programs, stack, store_options) for name in ["east", "west"])
-        # Like a DNS name, it moves to the active cluster, so that Kafka clients can continue there.
-        self.kafka_host = Loopback().add("kafka")
+        self.balancer = Balancer(stack)
 
 
 @contextlib.contextmanager
@@ -38,13 +38,14 @@ class Site:
     """A cluster that is not started yet, with one frontend. Its maintenance worker is started separately."""
 
     def __init__(self, regions: Regions, bucket: Bucket, has_clients: bool = True, is_quick: bool = True) -> None:
-        self.bucket = bucket
+        self.bucket, self.balancer = bucket, regions.balancer if has_clients else None
         store = regions.programs / "carnax-s3-test-server"
         self.cluster = cluster = regions.stack.enter_context(Cluster(regions.programs, store, Loopback(), frontends=0, nodes=regions.nodes))
         self.frontend = cluster.add_frontend("frontend", "--roles", "serve", "--mirror-sources", str(cluster.folder))
-        if has_clients:
-            self.frontend.kafka_address = f"{regions.kafka_host}:{KAFKA_PORT}"
         self.frontend.arguments += ["--kafka-listen", self.frontend.kafka_address]
+        if self.balancer:
+            self.frontend.kafka_address = self.balancer.kafka_address
+            self.frontend.arguments += ["--kafka-advertise", self.frontend.kafka_address]
         self.frontend.timeout = REQUEST_SECONDS
         cluster.frontends.append(self.frontend)
         self.worker: Server | None = None
@@ -57,7 +58,10 @@ class Site:
         (self.cluster.folder / "old.properties").write_text("".join(f"{key}={value}\n" for key, value in settings.items() if key != "log_level"))
 
     def start(self) -> None:
+        if balancer := self.balancer:
+            balancer.frontends.append(self.frontend)
         self.cluster.start(store_options=self.bucket.settings)
+        wait_for("health check", lambda: not balancer or self.frontend in balancer.ready)
 
     def start_as_primary(self) -> None:
         self.start()
@@ -79,7 +83,12 @@ class Site:
     def verify(self) -> None:
         self.cluster.carnax("cluster", "verify", "--deep", "--metadata", self.cluster.metadata)
 
+    def leave_balancer(self) -> None:
+        if self.balancer and self.frontend in self.balancer.frontends:
+            self.balancer.frontends.remove(self.frontend)
+
     def kill(self) -> None:
+        self.leave_balancer()
         for server in self.cluster.servers:
             server.kill()
 

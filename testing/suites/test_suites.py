@@ -153,8 +153,13 @@ def test_mirrors(case: str) -> None:
 
 @cases("--short --only planned", long=["--seed 2", "--seed 3 --only planned --only forced"])
 def test_standby(case: str) -> None:
-    """Compares the whole API after the promotion of a standby and the way back; with --long, also kills the follower and promotes by force."""
-    need_modules(*KAFKA_CLIENTS, *QUERY_ENGINES)
+    """Promotes a standby under clients, goes back, and compares the whole API; with --long, also with Java, kills and a forced promotion."""
+    need_modules(*KAFKA_CLIENTS, *QUERY_ENGINES, "botocore")
+    need_programs("node", "npm")
+    if not (ROOT / "sdk/typescript/dist/test/promotion.js").exists():
+        run(".ci/typescript.sh", "build")
+    if "--short" not in case:
+        need_clients("java")
     if "--only" not in case:
         need_programs("helm")
     run("testing/standby/main.py", PROGRAMS, *case.split())
