@@ -28,7 +28,7 @@ trap 'rm -rf "$scratch"' EXIT
 arguments+=(--out-dir "$scratch" --deny warnings)
 
 "$tools/clippy-driver" "${arguments[@]}" --emit metadata
+# `.ci/run rustdoc` and the long tier check the other crates too.
 case " ${arguments[*]} " in
-  *"/src/lib.rs "*) "$tools/rustdoc" "${arguments[@]}" ;;
-  *"/src/main.rs "*) "$tools/rustdoc" "${arguments[@]}" --document-private-items --allow rustdoc::private_intra_doc_links ;;
+  *" sdk/src/lib.rs "* | *" crates/core/src/lib.rs "*) "$tools/rustdoc" "${arguments[@]}" ;;
 esac

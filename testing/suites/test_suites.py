@@ -123,9 +123,10 @@ def test_jobs(case: str) -> None:
     run("testing/jobs/main.py", servers, PROGRAMS / "examples/jobs-application", *case.split())
 
 
-@cases("typescript", long=["rust"])
+@pytest.mark.long
+@cases("typescript", "rust")
 def test_installs(case: str) -> None:
-    """Runs a recipe with the TypeScript client, packed and from a git URL; with --long, also with the Rust SDK."""
+    """Runs a recipe with the TypeScript client, packed and from a git URL, and with the Rust SDK. It needs --long."""
     run("testing/sdks/installs.sh", case)
 
 
@@ -143,7 +144,7 @@ def test_access_over_time(case: str) -> None:
     run("testing/identity/over_time.py", PROGRAMS, *case.split())
 
 
-@cases("--short --only contents --only following --only recorded --only vendors", "--short --only differences --only early", long=[""])
+@cases("--short --only contents --only following --only recorded --only vendors", long=[""])
 def test_mirrors(case: str) -> None:
     """Mirrors a second cluster and recorded responses of Apache Kafka; with --long, also moves applications."""
     need_modules(*KAFKA_CLIENTS, "botocore")
