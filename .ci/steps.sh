@@ -42,6 +42,7 @@ prerequisites() {
     external-tests | suites) echo installation; [[ -n ${CARNAX_BIN_DIR:-} ]] || echo build ;;
     typescript | sdks | jobs | installs | released-programs) echo typescript-build ;;
     kafka | cdc | benchmark) echo kafka-clients ;;
+    standby) echo typescript-build; ! is_long || echo kafka-clients ;;
     serverless) ! is_long || echo typescript-build ;;
     identity | mirrors) ! is_long || echo kafka-clients ;;
   esac

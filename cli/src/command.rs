@@ -233,6 +233,34 @@ mod tests {
         assert!(text.contains("--endpoint"), "{text}");
     }
 
+    /// The commands whose name or summary speaks of removing, but that have no dry run.
+    fn without_dry_run(command: &clap::Command, path: &str) -> Vec<String> {
+        const WORDS: [&str; 11] = [
+            "delet", "remov", "purg", "drop", "eras", "reset", "discard", "cancel", "abort", "skip", "forget",
+        ];
+        if command.has_subcommands() {
+            let of = |own: &clap::Command| without_dry_run(own, format!("{path} {}", own.get_name()).trim());
+            return command.get_subcommands().flat_map(of).collect();
+        }
+        let text = format!("{path} {}", command.get_about().unwrap_or_default()).to_lowercase();
+        let has = |option| command.get_arguments().any(|argument| argument.get_long() == Some(option));
+        let has_dry_run = has("dry-run") && has("yes") || has("execute");
+        Vec::from_iter(
+            (WORDS.iter().any(|word| text.contains(word)) && !has_dry_run).then(|| path.to_owned()),
+        )
+    }
+
+    #[test]
+    fn every_command_that_can_destroy_data_has_a_dry_run_and_asks() {
+        // These remove only what their arguments name, and no record or row.
+        let harmless = [""];
+        assert_eq!(
+            without_dry_run(&Arguments::command(), ""),
+            harmless,
+            "add `Confirmation` to the new command"
+        );
+    }
+
     #[test]
     fn documented_commands_are_current() {
         carnax_tidy::check_commands(Arguments::command());

@@ -387,6 +387,7 @@ impl Frontend {
             router: self.router(),
             settings: self.services.settings.http.clone(),
             metrics: Arc::clone(&self.services.metrics),
+            health: self.services.health.clone(),
             tasks: self.connections.clone(),
             closing: self.closing.clone(),
             abort: self.abort.clone(),

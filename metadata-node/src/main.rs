@@ -185,7 +185,8 @@ async fn restore(arguments: RestoreArguments) -> anyhow::Result<()> {
                 .confirmation
                 .ask(&report, "stop the former cluster permanently, and restore this state?")?;
         }
-        restore(options).await
+        let left = "the former cluster may be fenced already: run it again";
+        until_interrupted(restore(options), (!options.dry_run).then_some(left)).await?
     } else {
         let mut target = None;
         if !options.dry_run {
@@ -196,12 +197,21 @@ async fn restore(arguments: RestoreArguments) -> anyhow::Result<()> {
             anyhow::ensure!(!is_inside, "--into must be outside of --object-store");
             target = Some(CopyTarget { store: carnax_object_store::open(&url, &store_settings).await?, url });
         }
-        Box::pin(carnax_metadata_node::restore_copy(&settings, options, &components, until, target)).await
+        let left =
+            target.is_some().then_some("the cluster is unchanged, and the copy is unfinished: run it again");
+        let copying = carnax_metadata_node::restore_copy(&settings, options, &components, until, target);
+        until_interrupted(Box::pin(copying), left).await?
     };
     let restored = restored.context("restore failed")?;
     arguments.output.print(&restored)?;
     anyhow::ensure!(restored.complete || !restored.dry_run, "the bucket is incomplete");
     Ok(())
+}
+
+/// After Ctrl-C, fails with a description of what is `left` behind.
+async fn until_interrupted<T>(restoring: impl Future<Output = T>, left: Option<&str>) -> anyhow::Result<T> {
+    let ended = cancelled_by_signal()?.run_until_cancelled(restoring).await;
+    ended.with_context(|| format!("restore interrupted: {}", left.unwrap_or("nothing has changed")))
 }
 
 /// For the tests of recovery. Shipped programs are built without the feature `deliberate-bugs`, and ignore the variable.

@@ -10,7 +10,7 @@ use carnax_metadata_node::standby::{
     self, Bucket, FollowSettings, Phase, PromoteSettings, Standby, StandbyError,
 };
 use carnax_metadata_node::{Disk, Restored};
-use carnax_object_store::{ObjectStoreSettings, ObjectStoreUrl};
+use carnax_object_store::{MemoryStore, ObjectStore, ObjectStoreSettings, ObjectStoreUrl};
 use carnax_platform::clock::SystemClock;
 use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::{Network, TcpNetwork};
@@ -181,8 +181,15 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
             output.print(&Box::pin(promote(&buckets, &standby, &settings, dir)).await?)
         }
         Command::Cancel { buckets, force } => {
-            let was_fenced =
-                standby::cancel(&buckets.own.open().await?, &buckets.open_primary().await?, force).await?;
+            let standby = match buckets.own.open().await {
+                // A bucket that is gone has nothing to cancel, like an empty one.
+                Err(error) if force => {
+                    tracing::warn!(error = format!("{error:#}"), "failed to open --object-store");
+                    buckets.own.with_store(Arc::new(MemoryStore::new()))
+                }
+                opened => opened?,
+            };
+            let was_fenced = standby::cancel(&standby, &buckets.open_primary().await?, force).await?;
             let primary =
                 if was_fenced { "accepts writes again from its next heartbeat on" } else { "was not fenced" };
             Ok(writeln!(std::io::stdout(), "cancelled: the primary {primary}")?)
@@ -223,6 +230,10 @@ async fn promote(
 
     let unfinished = "run the promotion again, or `standby cancel`";
     let Some(primary) = primary.filter(|_| !settings.force) else {
+        let status = tokio::time::timeout(CANCEL_TIMEOUT, standby::status(standby)).await;
+        if matches!(status, Ok(Ok(status)) if status.phase == Phase::Promoted) {
+            anyhow::bail!("promotion interrupted, and it is too late to cancel: run the promotion again");
+        }
         anyhow::bail!("promotion interrupted: {unfinished}")
     };
     tracing::info!("interrupted, cancelling the promotion");
@@ -249,9 +260,12 @@ impl OwnBucket {
     async fn open(&self) -> anyhow::Result<Standby> {
         self.log.start(LOG_FILTER)?;
         let settings = ObjectStoreSettings { s3_path_style: self.s3_path_style, s3_hedging: false };
-        let store = carnax_object_store::open(&self.object_store, &settings).await?;
+        Ok(self.with_store(carnax_object_store::open(&self.object_store, &settings).await?))
+    }
+
+    fn with_store(&self, store: Arc<dyn ObjectStore>) -> Standby {
         let bucket = Bucket { store, url: self.object_store.clone() };
-        Ok(Standby { bucket, clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) })
+        Standby { bucket, clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) }
     }
 }
 

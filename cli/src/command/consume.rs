@@ -132,7 +132,7 @@ impl Consume {
         }
         let follows =
             self.follow || (self.from == Some(Start::Latest) && !self.until_end && self.until.is_none());
-        let limits = Limits {
+        let mut limits = Limits {
             remaining: self.max_records.unwrap_or(u64::MAX),
             ends: Some(ends).filter(|_| !follows),
             until: self.until,
@@ -168,7 +168,17 @@ impl Consume {
             builder = builder.partitions(self.partition.iter().copied().map(PartitionIndex));
         }
         let followed = (follows && self.partition.is_empty()).then_some((&client, &topic));
-        Box::pin(read(builder.build().await?, followed, limits, &mut writer)).await
+        let consumer = builder.build().await?;
+        if let (Start::Last(count), Some(ends)) = (start, &mut limits.ends) {
+            // The start was counted from a later end, if the topic has grown.
+            *ends = self.ends(&client.admin().topic_details(&self.topic).await?);
+            for (partition, end) in ends {
+                *end = consumer
+                    .position(*partition)
+                    .map_or(*end, |start| Offset(start.0.saturating_add(count)).min(*end));
+            }
+        }
+        Box::pin(read(consumer, followed, limits, &mut writer)).await
     }
 
     /// The high watermarks of the partitions to read.

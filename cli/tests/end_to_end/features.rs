@@ -177,6 +177,10 @@ fn a_promoted_standby_has_all_records_and_the_old_cluster_accepts_no_more() {
     assert_eq!(new.append("t", "west"), 2);
     assert_eq!(new.values("t"), ["east", "behind", "west"]);
     assert_ne!(old.post("/v1/topics/t/records", &[], &json!({"records": [{"value": "late"}]})).status, 200);
+    for path in ["/v1/topics/t/partitions/0/records", "/v1/topics/t/offsets?at=latest", "/readyz"] {
+        assert_eq!(old.get(path).json()["reason"], "cluster_fenced", "{path}");
+    }
+    assert!(old.carnax("cluster status").contains("fenced"));
 }
 
 #[test]
@@ -185,4 +189,20 @@ fn the_console_and_the_metrics_are_served() {
     frontend.append("t", "counted");
     assert!(frontend.get("/console").body.contains("<title>Carnax"));
     assert!(frontend.get("/metrics").body.contains("carnax_frontend_"));
+}
+
+#[test]
+fn a_dry_run_prints_what_a_command_would_remove_and_keeps_it() {
+    let (_cluster, frontend) = start();
+    frontend.carnax("queue create work --topic t");
+    frontend.append("t", "kept");
+    for (command, counts) in [
+        ("topic delete t --purge", "records: 1"),
+        ("topic alter t --config cleanup.policy=compact", "records if keys repeat: 1"),
+        ("queue purge work", "waiting messages: 1"),
+    ] {
+        let printed = frontend.carnax(&format!("{command} --dry-run --yes"));
+        assert!(printed.contains(counts) && printed.ends_with("dry run: nothing was changed\n"), "{printed}");
+    }
+    assert_eq!(frontend.get("/v1/queues/work").json()["counts"]["waiting"], 1);
 }

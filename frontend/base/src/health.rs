@@ -9,7 +9,8 @@
 //! | nodes answer, but no leader | 503 | closed at once | continue | fail at their deadlines |
 //! | the cluster is fenced | 503 | closed at once | end | fail at once |
 //!
-//! The frontends of a fenced cluster all withdraw, because the promoted standby takes over.
+//! The frontends of a fenced cluster all withdraw, because the promoted standby takes over. Where event streams end, an HTTP
+//! connection is closed after its next response.
 //!
 //! Without a leader, the other frontends probably have none either, and a browser gives up an event stream for good if it
 //! cannot reconnect. If no other frontend works, nothing is gained by a withdrawal: requests are tried as usual.

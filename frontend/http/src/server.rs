@@ -10,12 +10,13 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Evidence;
 use carnax_frontend_base::config::HttpSettings;
+use carnax_frontend_base::health::{Health, Status};
 use carnax_frontend_base::metrics::Metrics;
 use carnax_frontend_services::Peer;
 use carnax_platform::network::{Connection, Listener};
 use carnax_platform::timeout_stream::TimeoutStream;
 use futures::future::BoxFuture;
-use http::{HeaderValue, Request};
+use http::{HeaderValue, Request, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -48,6 +49,7 @@ pub struct Server {
     pub router: Router,
     pub settings: HttpSettings,
     pub metrics: Arc<Metrics>,
+    pub health: Health,
     pub tasks: TaskTracker,
     /// Starts the graceful shutdown: no new connections; idle ones are closed.
     pub closing: CancellationToken,
@@ -94,7 +96,8 @@ impl Server {
     }
 
     async fn connection(&self, connection: Connection, peer: Peer) {
-        let server = Arc::new(self.clone());
+        let closing = self.closing.child_token();
+        let server = Arc::new(Self { closing: closing.clone(), ..self.clone() });
         let certificate = Evidence::of_connection(&connection);
         let service = service_fn(move |mut request: Request<Incoming>| {
             if let Some(certificate) = &certificate {
@@ -111,7 +114,7 @@ impl Server {
         let ended = loop {
             tokio::select! {
                 ended = serving.as_mut() => break ended,
-                () = self.closing.cancelled(), if !shutting_down => {
+                () = closing.cancelled(), if !shutting_down => {
                     shutting_down = true;
                     serving.as_mut().graceful_shutdown();
                 }
@@ -123,6 +126,7 @@ impl Server {
         }
     }
 
+    /// `self.closing` belongs to the connection of the request.
     async fn respond(
         self: Arc<Self>,
         request: Request<Incoming>,
@@ -130,11 +134,19 @@ impl Server {
     ) -> Result<Response, Infallible> {
         let (mut request, unread) = UnreadBody::of(request);
         request.extensions_mut().insert(peer);
-        let response = self.router.clone().oneshot(request).await;
+        let is_http1 = request.version() < Version::HTTP_2;
+        let Ok(mut response) = self.router.clone().oneshot(request).await;
         if let Some(discard) = unread.discard(self.settings.body_timeout) {
             self.tasks.spawn(discard);
         }
-        response
+        // A load balancer moves only new connections to the frontends that are ready.
+        if self.health.get(Status::cut_off).is_some() {
+            self.closing.cancel();
+            if is_http1 {
+                response.headers_mut().insert(http::header::CONNECTION, HeaderValue::from_static("close"));
+            }
+        }
+        Ok(response)
     }
 
     /// Responds to the first request with 503.

@@ -1,7 +1,7 @@
 //! Goal: no route executes a request for a dry run.
 //!
 //! Method: each route other than a read gets `dry_run` in its query and its body. It must refuse it by name, unless the
-//! OpenAPI document gives its body this field. The route table adds the registry and the catalog.
+//! OpenAPI document describes a dry run for it. Each route that can destroy data must have one. The route table adds the registry and the catalog.
 
 use carnax_frontend::routes;
 use serde_json::{Value, json};
@@ -17,6 +17,39 @@ const WITH_DRY_RUN: [&str; 4] = [
     "/v1/cluster/upgrade",
 ];
 
+/// The routes without a dry run that are a `DELETE`, or whose summary speaks of removing. None removes stored data but what its
+/// request names.
+const HARMLESS: &[&str] = &[
+    // Access and configuration, which can be created again.
+    "change_acls",
+    "enable_principal",
+    "revoke_token",
+    "delete_user",
+    "delete_wakeup",
+    "set_fencing_token",
+    "put_mirror",
+    "put_queue",
+    "remove_node",
+    // The work of applications, on the members and messages that they name. The records stay.
+    "leave_group",
+    "cancel_messages",
+    "discard_messages",
+    // It keeps all rows.
+    "rewrite_table",
+    // It brings a topic back.
+    "undelete_topic",
+];
+const WORDS_OF_REMOVAL: [&str; 12] = [
+    "delet", "remov", "purg", "drop", "eras", "reset", "discard", "cancel", "abort", "skip", "forget",
+    "replac",
+];
+
+fn has_query_dry_run(operation: &Value) -> bool {
+    operation["parameters"]
+        .as_array()
+        .is_some_and(|all| all.iter().any(|parameter| parameter["name"] == "dry_run"))
+}
+
 fn is_refusal(response: &Response) -> bool {
     response.status.is_client_error() && String::from_utf8_lossy(&response.body).contains("dry_run")
 }
@@ -30,11 +63,17 @@ async fn every_route_refuses_a_dry_run_that_it_does_not_document() {
     for route in routes().filter(|route| route.method != "get") {
         let (method, (path, body)) = (route.method.to_uppercase(), request(route));
         let separator = if path.contains('?') { '&' } else { '?' };
-        for query in ["dry_run=true", "dry_run", "dryRun=All", "dry%5Frun=1", "dry_run=false&dry-run=true"] {
+        let has_preview = has_query_dry_run(&api["paths"][route.path][route.method])
+            || route.method == "delete" && route.path.starts_with("/registry/subjects/");
+        let queries = ["dry_run=true", "dry_run", "dryRun=All", "dry%5Frun=1", "dry_run=false&dry-run=true"];
+        for query in &queries[usize::from(has_preview)..] {
             let response = frontend.call(&method, &format!("{path}{separator}{query}"), &[], body).await;
             assert!(is_refusal(&response), "{route:?} {query}: {response:?}");
         }
 
+        if has_preview {
+            continue;
+        }
         let content = &api["paths"][route.path][route.method]["requestBody"]["content"];
         let schema = content["application/json"]["schema"]["$ref"].as_str();
         if schema.is_some_and(|schema| api.pointer(&format!("{}/properties/dry_run", &schema[1..])).is_some())
@@ -56,13 +95,115 @@ async fn every_route_refuses_a_dry_run_that_it_does_not_document() {
 }
 
 #[tokio::test]
+async fn every_route_that_can_destroy_data_has_a_dry_run() {
+    let api = start().await.get("/openapi.json").await.json();
+    let mut without = Vec::new();
+    for (path, item) in api["paths"].as_object().unwrap() {
+        for (method, operation) in item.as_object().unwrap().iter().filter(|(method, _)| *method != "get") {
+            let text = format!("{method} {path} {}", operation["summary"]).to_lowercase();
+            if WORDS_OF_REMOVAL.iter().any(|word| text.contains(word))
+                && !has_query_dry_run(operation)
+                && !WITH_DRY_RUN.contains(&&**path)
+            {
+                without.push(operation["operationId"].as_str().unwrap());
+            }
+        }
+    }
+    let mut harmless = HARMLESS.to_vec();
+    harmless.sort_unstable();
+    without.sort_unstable();
+    assert_eq!(without, harmless, "give the new route a dry run, or the reason why it needs none");
+}
+
+#[tokio::test]
+async fn each_form_of_a_dry_run_counts_and_changes_nothing() {
+    let frontend = start().await;
+    frontend.create_topic("gone", 1).await;
+    let gone = frontend.call("DELETE", "/v1/topics/gone", &[], "").await.ok()["topic_id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    frontend
+        .call(
+            "PUT",
+            "/v1/topics/t",
+            &[],
+            r#"{"partitions":1,"config":{"table.mode":"columns","retention.ms":"-1"}}"#,
+        )
+        .await;
+    frontend.call("PUT", "/v1/queues/q", &[], r#"{"topics":["t"]}"#).await;
+    let records = [json!({"value": "old", "timestamp": 1_000}), json!({"value": "a"}), json!({"value": "b"})];
+    frontend.post("/v1/topics/t/records", json!({"records": records})).await.ok();
+    frontend.get("/iceberg/v1/namespaces/topics/tables/t").await.ok();
+    frontend
+        .post("/v1/groups/g/offsets", json!({"offsets": [{"topic": "t", "partition": 0, "offset": 1}]}))
+        .await
+        .ok();
+    frontend.post("/registry/subjects/s/versions", json!({"schema": r#""int""#})).await.ok();
+
+    let none = json!({});
+    let cases = [
+        ("DELETE", "/v1/topics/t".to_owned(), &none, "records", 3),
+        ("DELETE", "/v1/topics/t".to_owned(), &none, "rows", 3),
+        ("PATCH", "/v1/topics/t".to_owned(), &json!({"config": {"retention.ms": null}}), "records", 1),
+        (
+            "PATCH",
+            "/v1/topics/t".to_owned(),
+            &json!({"config": {"table.retention.ms": "1h"}}),
+            "rows_if_older",
+            3,
+        ),
+        ("DELETE", "/v1/topics/t/partitions/0/records?before=2".to_owned(), &none, "records", 2),
+        ("DELETE", format!("/v1/deleted-topics/gone/{gone}"), &none, "deleted_topics", 1),
+        (
+            "PATCH",
+            "/v1/cluster/settings".to_owned(),
+            &json!({"settings": {"topic.undelete.ms": "0s"}}),
+            "deleted_topics",
+            1,
+        ),
+        ("DELETE", "/v1/groups/g".to_owned(), &none, "offsets", 1),
+        ("DELETE", "/v1/queues/q".to_owned(), &none, "waiting_messages", 3),
+        ("POST", "/v1/queues/q/purge".to_owned(), &none, "waiting_messages", 3),
+        ("POST", "/v1/queues/q/reset".to_owned(), &json!({"to": "latest"}), "waiting_messages", 3),
+        ("DELETE", "/v1/tables/t".to_owned(), &none, "rows", 3),
+        ("POST", "/v1/tables/t/rebuild".to_owned(), &none, "rows", 0),
+        ("POST", "/v1/tables/t/skip-damaged".to_owned(), &none, "records", 0),
+        ("DELETE", "/registry/subjects/s".to_owned(), &none, "versions", 1),
+        ("DELETE", "/registry/subjects/s/versions/1".to_owned(), &none, "versions", 1),
+    ];
+    let applied = async || frontend.get("/v1/cluster").await.ok()["metadata"]["applied"].clone();
+    let before = applied().await;
+    for (method, path, body, name, count) in cases {
+        let mut asking = body.clone();
+        asking["dry_run"] = true.into();
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let forms = [
+            (format!("{path}{separator}dry_run=true"), body),
+            (format!("{path}{separator}dry_run=false"), &asking),
+            (format!("/dry-run{path}"), body),
+        ];
+        for (path, body) in forms {
+            let response = frontend.call(method, &path, &[], body.to_string()).await;
+            assert_eq!(response.status, 202, "{method} {path}: {response:?}");
+            assert_eq!(response.json()["removes"][name], count, "{method} {path}: {response:?}");
+        }
+    }
+    assert_eq!(applied().await, before);
+    let trimmed =
+        frontend.call("DELETE", "/v1/topics/t/partitions/0/records?dry_run=false&before=1", &[], "").await;
+    assert_eq!(trimmed.ok()["log_start_offset"], 1);
+}
+
+#[tokio::test]
 async fn a_dry_run_in_any_form_purges_nothing() {
     let frontend = start().await;
     frontend.create_topic("t", 1).await;
     frontend.call("PUT", "/v1/queues/q", &[], r#"{"topics":["t"]}"#).await;
     frontend.append("t", "job").await.unwrap();
     let form = [("content-type", "application/x-www-form-urlencoded")];
-    for body in [r#"{"dry_run": true}"#, "{dry_run:true}", "dry-run=1", r#"{"options":{"dryRun":["All"]}}"#] {
+    for body in [r#"{"dry_run": "true"}"#, "{dry_run:true}", "dry-run=1", r#"{"options":{"dryRun":["All"]}}"#]
+    {
         frontend.call("POST", "/v1/queues/q/purge", &form, body).await.problem("invalid_value");
     }
     for (query, body) in

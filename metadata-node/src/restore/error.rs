@@ -18,7 +18,9 @@ pub enum RestoreError {
     #[error("no cluster in this bucket: cluster/incarnation is missing")]
     NoCluster,
     /// No incarnation has a snapshot or a complete archive.
-    #[error("no backup in this bucket: the cluster ran with --backup off, or has not written a backup yet")]
+    #[error(
+        "no backup in this bucket: the cluster ran with --backup off or has not written a backup yet, or the first objects of the backup are lost"
+    )]
     NoBackup,
     /// All snapshots are damaged, or inconsistent beyond repair.
     #[error("no usable snapshot in this bucket: {}", .0.join("; "))]
@@ -69,7 +71,7 @@ pub enum RestoreError {
     OtherCopy(Timestamp),
     /// A follower may still write to the bucket.
     #[error(
-        "this bucket is a standby: use `carnax-metadata-node standby promote`, or add --into for a drill"
+        "this bucket is a standby: check --object-store, use `carnax-metadata-node standby promote`, or add --into for a drill"
     )]
     Standby,
     /// Another restore is running.

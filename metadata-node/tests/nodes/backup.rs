@@ -11,12 +11,12 @@ use carnax_core::record::{Batch, BatchBuilder, Compression, NewRecord};
 use carnax_core::segment::{PartitionBatches, SegmentWriter};
 use carnax_core::time::Timestamp;
 use carnax_metadata_node::{BackupMode, BackupSettings, RestoreError, RunError};
-use carnax_object_store::{Failure, Fault, FaultRates, ObjectStore, Payload, Verb};
+use carnax_object_store::{Failure, Fault, FaultRates, ObjectStore, Verb};
 use carnax_platform::rpc::CallError;
 use carnax_rpc::{AlterSettings, FetchFrom, PlanFetch, TopicRef};
 
 use crate::cluster::{TIMEOUT, TestCluster};
-use crate::writer::Writer;
+use crate::writer::{OBJECT_BYTES, Writer};
 
 pub(crate) fn frequent_backup() -> BackupSettings {
     BackupSettings { backup: BackupMode::On, backup_interval_ms: 20, ..BackupSettings::off() }
@@ -68,17 +68,24 @@ pub(crate) async fn wait_archived(cluster: &TestCluster, incarnation: Incarnatio
 
 /// Writes the object of the writer's last commit to the bucket, with ten records.
 pub(crate) async fn put_object(cluster: &TestCluster, writer: &Writer) {
+    let on = TopicPartition { topic: writer.topic, partition: PartitionIndex(0) };
+    let key = SegmentKey::appended(Incarnation(1), writer.last_segment()).to_string();
+    cluster.store.inner().put_if_absent(&key, bytes::Bytes::from(object(on)).into()).await.unwrap();
+}
+
+/// A segment with ten records, and the size that a [`Writer`] commits.
+pub(crate) fn object(on: TopicPartition) -> Vec<u8> {
     let mut batch = BatchBuilder::new(10_000);
     for _ in 0..10 {
         let record = NewRecord { timestamp: Timestamp::EPOCH, key: None, value: Some(b"x"), headers: &[] };
         batch.push(&record).unwrap();
     }
-    let on = TopicPartition { topic: writer.topic, partition: PartitionIndex(0) };
     let batches = Batch::parse_all(batch.build(Compression::None)).unwrap();
     let mut segment = SegmentWriter::new();
     segment.push_unit(vec![PartitionBatches { on, batches, encoded_by_frontend: false }]).unwrap();
-    let key = SegmentKey::appended(Incarnation(1), writer.last_segment()).to_string();
-    cluster.store.inner().put_if_absent(&key, Payload::new(segment.seal().chunks)).await.unwrap();
+    let bytes = segment.seal().chunks.concat();
+    assert_eq!(bytes.len() as u64, OBJECT_BYTES);
+    bytes
 }
 
 pub(crate) fn plan() -> PlanFetch {

@@ -15,9 +15,9 @@ use carnax_rpc::{
     ReplaceByPage, ReplaceSlices, ReplacedPart, TopicRef, TrimPartition,
 };
 
-use crate::backup::{frequent_backup, keys, put_object, start, wait_archived};
+use crate::backup::{frequent_backup, keys, object, put_object, start, wait_archived};
 use crate::cluster::{TIMEOUT, TestCluster};
-use crate::writer::Writer;
+use crate::writer::{OBJECT_BYTES, Writer};
 
 const INCARNATION: Incarnation = Incarnation(1);
 const BYTES: ByteRange = ByteRange { start: 8, length: 100 };
@@ -86,7 +86,7 @@ impl FormerCluster {
 
     async fn rewrite(&mut self, position: u64) {
         let key = self.merged_key(position * 10);
-        self.put(key, vec![0; 200]).await;
+        self.put(key, object(self.on)).await;
         let part = ReplacedPart {
             on: self.on,
             base_offset: Offset(position * 10),
@@ -97,7 +97,7 @@ impl FormerCluster {
         };
         let incarnation = INCARNATION;
         let segment = key.segment;
-        let request = ReplaceSlices { incarnation, segment, size: 200, parts: vec![part] };
+        let request = ReplaceSlices { incarnation, segment, size: OBJECT_BYTES, parts: vec![part] };
         assert_eq!(self.cluster.call(request).await.unwrap().replaced, [true]);
         self.merged.push(key);
     }
@@ -105,7 +105,7 @@ impl FormerCluster {
     async fn page_out(&self) {
         let slice = |(base, key): (u64, &SegmentKey)| PlannedSlice {
             segment: *key,
-            segment_size: 200,
+            segment_size: OBJECT_BYTES,
             bytes: BYTES,
             base_offset: Offset(base * 10),
             end_offset: Offset(base * 10 + 10),

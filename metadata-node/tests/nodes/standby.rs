@@ -1,6 +1,7 @@
 //! A standby follows the backup of a cluster into a second bucket, and replaces that cluster.
 
 mod batches;
+mod damage;
 mod following;
 mod promoting;
 

@@ -10,6 +10,9 @@ use carnax_rpc::{
 
 use crate::cluster::TestCluster;
 
+/// The size of a committed segment.
+pub(crate) const OBJECT_BYTES: u64 = 234;
+
 /// A client with a commit session.
 pub(crate) struct Writer {
     session: SessionOpened,
@@ -49,7 +52,7 @@ impl Writer {
             max_timestamp: self.session.log_time,
         };
         let unit = UnitCommit { slices: vec![slice], ..unit };
-        let segments = vec![SegmentCommit { segment, size: 200, units: vec![unit], content: None }];
+        let segments = vec![SegmentCommit { segment, size: OBJECT_BYTES, units: vec![unit], content: None }];
         CommitSegments {
             incarnation: self.session.incarnation,
             session: self.session.session,

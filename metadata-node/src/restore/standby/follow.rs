@@ -47,7 +47,10 @@ pub async fn follow(
     match tokio::join!(following, reporting, http::serve_routes(listener, routes, stop.clone())).0 {
         None => Ok(()),
         Some(StandbyError::Promoted) => {
-            tracing::info!("standby was promoted, stopping");
+            tracing::info!(
+                hint = "for the way back, swap --primary and --object-store",
+                "standby was promoted, stopping"
+            );
             Ok(())
         }
         Some(error) => Err(error),

@@ -169,6 +169,8 @@ impl Follower {
         let source = lineage::vault(&self.route.primary, following);
         let inventory = source.inventory().await?;
         let end = inventory.holdings.end();
+        // Decided first, because catching up may load a snapshot that is newer than this listing.
+        let is_shortened = self.last_of(following.cluster) > Some(end);
         while self.last_of(following.cluster).unwrap_or(LogIndex(0)) < end {
             let since = self.caught_up_at;
             self.lease.note(|document| document.behind_since = Some(since));
@@ -184,7 +186,7 @@ impl Follower {
             Some(mark) => Err(StandbyError::BackupOff(mark.applied)),
             None if has_gap => Err(StandbyError::Stuck(end)),
             None if end == LogIndex(0) => Err(StandbyError::NoBackup),
-            None if self.last_of(following.cluster) > Some(end) => Err(StandbyError::Shortened(end)),
+            None if is_shortened => Err(StandbyError::Shortened(end)),
             None => self.prune(&inventory.holdings).await,
         }
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use carnax_core::id::{Incarnation, PartitionIndex};
 use carnax_core::object_key::SnapshotKey;
 use carnax_core::offset::Offset;
-use carnax_metadata_node::standby::{StandbyError, cancel, status};
+use carnax_metadata_node::standby::{Phase, StandbyError, cancel, status};
 use carnax_metadata_node::{BackupSettings, RestoreError, RestoreOptions, Restored};
-use carnax_object_store::{FaultRates, ObjectStore, Verb};
+use carnax_object_store::{Failure, Fault, FaultRates, ObjectStore, Verb};
 use carnax_rpc::{AlterTopic, DeadObjects, FindDead, ForgetDead, TopicRef, TrimPartition};
 
 use super::{Link, contains, ended, has, region, set, start_all, start_primary, until};
@@ -20,7 +20,7 @@ fn topic() -> TopicRef {
     TopicRef { name: "t".parse().unwrap(), id: None }
 }
 
-async fn check(standby: &mut TestCluster) -> Restored {
+pub(super) async fn check(standby: &mut TestCluster) -> Restored {
     standby.restore_options = RestoreOptions { dry_run: true, ..RestoreOptions::default() };
     let report = standby.restore(0, |_| ()).await.unwrap();
     assert!(report.complete, "{report}");
@@ -127,16 +127,12 @@ async fn a_follower_behind_the_deletions_catches_up_from_a_snapshot_and_keeps_it
     }
     delete_records(&east, 2, 10).await;
 
-    let needed = plan(&east, 0).await.slices[1].segment.to_string();
-    let store = east.store.inner();
-    let (object, _) = store.get(&needed, carnax_object_store::GetRange::WholeUpTo(u64::MAX)).await.unwrap();
-    store.delete_many(std::slice::from_ref(&needed)).await;
+    // The follower reads the primary, but none of its writes succeeds.
+    west.store.script(Verb::PutIfAbsent, std::iter::repeat_n(Fault::fail(Failure::Before), 12));
     let _follower = link.follow();
-    link.wait("the problem", |status| status.problem.as_ref().is_some_and(|text| text.contains(&needed)))
-        .await;
+    link.wait("the problem", |status| status.problem.is_some()).await;
     assert_eq!(check(&mut west).await.last_archived_index, before);
 
-    store.put_if_absent(&needed, object.into()).await.unwrap();
     link.current().await;
     link.promote(&west, |_| ()).await.unwrap();
     start_all(&mut west).await;
@@ -203,13 +199,14 @@ async fn an_idle_primary_stays_current_without_writes_of_the_follower_and_a_dead
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_is_restored_without_some_records_is_followed_and_another_cluster_is_not() {
+async fn a_restored_primary_is_followed_and_another_cluster_is_not() {
     let (mut east, mut west) = (FormerCluster::fill(start_primary(1).await).await, region(1));
     let link = Link::new(&east.cluster, &west);
     let follower = link.follow();
     link.current().await;
     east.delete(east.merged[1]).await;
-    east.cluster.restore_options.skip_missing = true;
+    wait_archived(&east.cluster, Incarnation(1)).await;
+    link.current().await;
     east.restore(|_| ()).await;
     start_all(&mut east.cluster).await;
     link.current().await;
@@ -230,4 +227,10 @@ async fn a_primary_that_is_restored_without_some_records_is_followed_and_another
     assert!(matches!(refused, Err(StandbyError::Exchanged)), "{refused:?}");
     let refused = ended(Link::new(&east.cluster, &other).follow_with(true)).await;
     assert!(matches!(refused, Err(StandbyError::NotEmpty)), "{refused:?}");
+    let same = Link::new(&west, &west);
+    for force in [false, true] {
+        let refused = same.promote(&west, |settings| settings.force = force).await;
+        assert!(matches!(refused, Err(StandbyError::SameBucket)), "{refused:?}");
+    }
+    assert_eq!(status(&link.standby).await.unwrap().phase, Phase::Following);
 }

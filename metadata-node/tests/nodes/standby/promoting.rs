@@ -7,15 +7,15 @@ use carnax_core::id::{Incarnation, SegmentId};
 use carnax_core::object_key::SegmentKey;
 use carnax_core::problem::Reason;
 use carnax_core::time::Timestamp;
-use carnax_metadata_node::RunError;
 use carnax_metadata_node::standby::{self, Phase, StandbyError};
+use carnax_metadata_node::{RestoreError, RunError};
 use carnax_object_store::{Failure, Fault, FaultRates, ObjectStore, Verb};
 use carnax_platform::rpc::CallError;
 use carnax_rpc::OpenSession;
 use carnax_rpc::concern::ListConcerns;
 
 use super::{Link, contains, ended, has, region, set, start_all, start_primary, until};
-use crate::backup::keys;
+use crate::backup::{keys, plan, wait_archived};
 use crate::cluster::{TIMEOUT, TestCluster};
 use crate::flush::{InlineWriter, records};
 
@@ -31,6 +31,15 @@ async fn values(cluster: &TestCluster) -> Vec<(u64, String)> {
 
 fn dense(values: &[&str]) -> Vec<(u64, String)> {
     (0..).zip(values.iter().map(ToString::to_string)).collect()
+}
+
+impl Link {
+    /// Runs a promotion while the primary's bucket fails.
+    async fn primary_fails(&self, east: &TestCluster, west: &TestCluster) {
+        east.store.set_rates(FaultRates { before_per_mille: 1_000, ..FaultRates::default() });
+        self.promote(west, |_| ()).await.unwrap_err();
+        east.store.set_rates(FaultRates::default());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,7 +67,14 @@ async fn a_planned_promotion_and_the_way_back_lose_and_skip_nothing() {
         east.call(ListConcerns {}).await.unwrap().concerns.iter().any(|concern| concern.kind == "fenced")
     );
     start_all(&mut west).await;
-    assert_eq!(values(&west).await, values(&east).await);
+    assert_eq!(values(&west).await, dense(&["uploaded", "not copied yet", "small"]));
+    for node in 0..3 {
+        let read = east.channel(node).call(plan(), TIMEOUT).await;
+        assert!(
+            matches!(&read, Err(CallError::Refused(problem)) if problem.reason() == Some(Reason::ClusterFenced)),
+            "{read:?}"
+        );
+    }
     InlineWriter::open(&west).await.commit(&west, "west", true).await;
 
     let back = Link::new(&west, &east);
@@ -136,6 +152,12 @@ async fn an_interrupted_promotion_can_be_cancelled_or_completed() {
     assert!(matches!(impatient, Err(StandbyError::Timeout(_))), "{impatient:?}");
     start_all(&mut east).await;
     until("the fence", async || is_fenced(&east).await).await;
+    link.primary_fails(&east, &west).await;
+    assert_eq!(
+        standby::status(&link.standby).await.unwrap().phase,
+        Phase::Promoting,
+        "the primary is still fenced"
+    );
     assert!(matches!(second.promote(&other, |_| ()).await, Err(StandbyError::OtherStandby(_))));
     assert!(standby::cancel(&link.standby, &link.primary, false).await.unwrap());
     InlineWriter::open(&east).await.commit(&east, "second", true).await;
@@ -153,4 +175,74 @@ async fn an_interrupted_promotion_can_be_cancelled_or_completed() {
     start_all(&mut west).await;
     InlineWriter::open(&west).await.commit(&west, "third", true).await;
     assert_eq!(values(&west).await, dense(&["first", "second", "third"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forced_promotion_copies_what_the_primary_still_offers_and_writes_nothing_there() {
+    let (mut east, mut west) = (start_primary(1).await, region(1));
+    let link = Link::new(&east, &west);
+    let mut writer = InlineWriter::open(&east).await;
+    writer.commit(&east, "copied", true).await;
+    link.synchronize().await;
+    writer.commit(&east, "after the follower has died", true).await;
+    wait_archived(&east, Incarnation(1)).await;
+    east.stop_node(0).await;
+
+    let writes =
+        || [Verb::PutIfAbsent, Verb::CompareAndSwap, Verb::DeleteMany].map(|verb| east.store.calls(verb));
+    let before = writes();
+    link.promote(&west, |settings| settings.force = true).await.unwrap();
+    assert_eq!(writes(), before);
+    start_all(&mut west).await;
+    assert_eq!(values(&west).await, dense(&["copied", "after the follower has died"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_primary_is_restored_only_after_its_successor_is_given_up() {
+    let (mut east, mut west) = (start_primary(1).await, region(1));
+    let link = Link::new(&east, &west);
+    InlineWriter::open(&east).await.commit(&east, "first", true).await;
+    link.synchronize().await;
+    link.promote(&west, |_| ()).await.unwrap();
+    east.kill_node(0);
+    east.wipe_disk(0);
+
+    east.restore_options.force = true;
+    let refused = east.restore(0, |_| ()).await;
+    assert!(matches!(refused, Err(RestoreError::Fenced(_))), "{refused:?}");
+    west.wipe_disk(0);
+    west.restore(0, |_| ()).await.expect("the promoted bucket has the same fenced backup");
+
+    west.store.set_rates(FaultRates { before_per_mille: 1_000, ..FaultRates::default() });
+    standby::cancel(&link.standby, &link.primary, false).await.unwrap_err();
+    standby::cancel(&link.standby, &link.primary, true).await.unwrap();
+    let report = east.restore(0, |_| ()).await.unwrap();
+    assert!(report.to_string().contains("lacks what its successor in memory://"), "{report}");
+    assert!(report.skipped[0].to.0 > 1_000_000_000, "the successor may have assigned offsets: {report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_state_can_be_promoted_if_the_successor_is_lost_during_the_way_back() {
+    let (mut east, mut west) = (start_primary(1).await, region(1));
+    let link = Link::new(&east, &west);
+    InlineWriter::open(&east).await.commit(&east, "east", true).await;
+    link.synchronize().await;
+    link.promote(&west, |_| ()).await.unwrap();
+    east.kill_node(0);
+    east.wipe_disk(0);
+
+    // The west has no backup yet, so the first copy cannot end.
+    let back = Link::new(&west, &east);
+    let follower = back.follow();
+    back.wait("the first attempt", |status| status.problem.is_some()).await;
+    drop(follower);
+    west.store.set_rates(FaultRates { before_per_mille: 1_000, ..FaultRates::default() });
+    assert!(matches!(back.promote(&east, |_| ()).await, Err(StandbyError::FormerState)));
+    back.promote(&east, |settings| settings.force = true).await.unwrap();
+    start_all(&mut east).await;
+    assert_eq!(values(&east).await, dense(&["east"]));
+    west.store.set_rates(FaultRates::default());
+    start_all(&mut west).await;
+    let refused = ended(Link::new(&east, &west).follow()).await;
+    assert!(matches!(refused, Err(StandbyError::LostTail { .. })), "{refused:?}");
 }

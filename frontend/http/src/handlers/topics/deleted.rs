@@ -157,8 +157,8 @@ pub(crate) async fn preview_purge(
 
 /// The dry run of a change of `topic.undelete.ms`.
 pub(crate) async fn preview_expiry(services: &Services, period: Duration) -> Result<DryRun, Problem> {
-    let now = services.clock.wall();
     let mut topics = all(services, None).await?;
+    let now = super::previews::log_time(services);
     topics.retain(|topic| now.since(topic.deleted) >= period);
     Ok(purging(&topics))
 }

@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
 use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
 use carnax_frontend_tables::table::Tables;
@@ -75,7 +76,7 @@ pub(crate) async fn alter(
     let mut counts = Vec::new();
     let retention = |config: &TopicConfig| config.retention.filter(|_| config.cleanup_delete);
     if let Some(retention) = stricter(retention(&old), retention(&new)) {
-        let since = FetchFrom::Timestamp(services.clock.wall().saturating_sub(retention));
+        let since = FetchFrom::Timestamp(log_time(&services).saturating_sub(retention));
         let partitions = (0..described.partition_count).map(PartitionIndex).collect();
         let kept = services.fetch.positions(&described.name, described.topic_id, partitions, since).await?;
         let expired =
@@ -94,6 +95,11 @@ pub(crate) async fn alter(
         counts.extend(table_rows(&tables, &topic).await?.map(|rows| ("rows_if_older", rows)));
     }
     Ok(DryRun::removing(counts))
+}
+
+/// The clock by which records and deleted topics expire.
+pub(super) fn log_time(services: &Services) -> Timestamp {
+    services.accept.context.log_time().unwrap_or_else(|| services.clock.wall())
 }
 
 /// The new limit, if it is lower. None stands for no limit.

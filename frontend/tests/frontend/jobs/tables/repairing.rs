@@ -4,6 +4,7 @@
 //! Method: [`Connector`] writes the events of Debezium's connector for PostgreSQL.
 
 mod mistakes;
+mod undoing;
 
 use std::time::Duration;
 

@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use super::Connector;
 use crate::frontend::support::DEADLINE;
 
-fn ids(range: Range<u64>) -> Value {
+pub(super) fn ids(range: Range<u64>) -> Value {
     range.map(|id| json!([id])).collect()
 }
 
 impl Connector {
-    async fn with_200_rows() -> Self {
+    pub(super) async fn with_200_rows() -> Self {
         let mut source = Self::start("id:int32").await;
         source.snapshot(&ids(0..200));
         source

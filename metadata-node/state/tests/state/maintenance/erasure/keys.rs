@@ -207,3 +207,26 @@ pub(crate) fn golden_cluster() -> Cluster {
     log.run(erase("t", 1, false));
     log.writer.cluster
 }
+
+#[test]
+fn an_erasure_does_not_wait_for_a_damaged_object_that_never_had_its_topic() {
+    let mut log = Log::shared(13, &[-1]);
+    log.merge(0, START);
+    let Ok(Reply::ErasureStarted(id)) = log.writer.cluster.apply(erase("t", 1, false)) else {
+        panic!("refused")
+    };
+    log.run(report(id, 0, SEARCHED));
+    log.writer.wait(16 * MINUTE);
+    assert_eq!(log.erasures()[0].waits_for, Some(ErasureWait::Rewrite));
+
+    let (state, unknown) = (&log.writer.cluster.state, answer::ObjectTopics::new());
+    assert!(answer::blocking_objects(state, at(START + DAY), &unknown).is_empty(), "workers get their time");
+    let late = at(START + 2 * DAY);
+    let key = answer::blocking_objects(state, late, &unknown).pop_first().unwrap();
+    let advances = |topics: &[_]| {
+        let inspected = [(key, topics.iter().copied().collect())].into();
+        !answer::erasures_to_advance(state, late, ALL, &inspected).is_empty()
+    };
+    let other = carnax_core::id::TopicId::from_bytes([9; 16]);
+    assert_eq!([advances(&[other, id.topic]), advances(&[other]), advances(&[])], [false, true, true]);
+}

@@ -159,3 +159,20 @@ fn a_longer_deadline_does_not_admit_files_that_a_sweep_may_delete() {
     fixture.cluster.apply(alter_settings(&[("commit.deadline.ms", None)])).unwrap();
     assert_eq!(code(fixture.commit(slow)), ErrorCode::StaleSegment);
 }
+
+#[test]
+fn the_next_sweep_keeps_a_version_that_has_returned_to_earlier_files() {
+    let mut fixture = Fixture::new(&[ON]);
+    let marked = fixture.export(&[0, 0]);
+    let returning = |fixture: &Fixture| CommitTable {
+        restart: true,
+        returns_to: Some(at(START)),
+        ..fixture.request(&[0, 0])
+    };
+    fixture.cluster.now += 60 * MINUTE - 1;
+    let returned = fixture.commit(returning(&fixture)).unwrap();
+
+    fixture.cluster.now += 1;
+    assert_eq!(code(fixture.commit(returning(&fixture))), ErrorCode::InvalidValue, "a sweep may have begun");
+    assert_eq!(fixture.job("a").unwrap().sweep.unwrap().keep, [marked, returned]);
+}
