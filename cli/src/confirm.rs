@@ -53,7 +53,6 @@ impl Confirmation {
                 Err(error).context("this dry run needs frontends of version 0.6; nothing was changed")
             }
             Err(error) if self.dry_run || error.code().is_some_and(is_about_the_call) => Err(error.into()),
-            Err(_) if is_change => Ok(true),
             // The frontend has an earlier version, or the command is the remedy for what cannot be read.
             Err(error) => {
                 message(&format!("warning: cannot count what would be removed: {error}"));

@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn every_command_that_can_give_data_up_has_a_dry_run_and_asks() {
-        const KEEP_DATA: [&str; 3] = ["status", "cancel", "fence"];
+        const KEEP_DATA: [&str; 2] = ["status", "fence"];
         let standby = standby_command::Command::command();
         for command in standby.get_subcommands().chain([&RestoreArguments::command()]) {
             let has = |option| command.get_arguments().any(|argument| argument.get_long() == Some(option));

@@ -98,8 +98,13 @@ pub async fn restore_with(
     }
     let cluster = ClusterId::from_parts(clock.wall(), entropy.next_u128());
     let (identity, replaced) = fence::next_incarnation(&**object_store, cluster).await?;
-    if !options.dry_run && identity.is_standby() {
-        return Err(RestoreError::Standby);
+    if identity.is_standby() {
+        if !options.dry_run {
+            return Err(RestoreError::Standby);
+        }
+        tracing::warn!(
+            "this bucket is a standby: the report omits what it has not copied, and only a promotion can use it"
+        );
     }
     let restore = Restore::new(OriginKind::Restore, settings, options, components, identity);
     let (vault, loaded) = load_newest(object_store, &restore.identity, None).await?;

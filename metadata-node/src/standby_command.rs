@@ -92,6 +92,11 @@ pub(crate) enum Command {
         /// Open the fence even if the standby's bucket is lost or unreachable. If it was promoted, both clusters accept writes.
         #[arg(long)]
         force: bool,
+        /// Show whether this would give up a promoted cluster, without changing anything.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Make the former primary refuse reads and writes, after a forced promotion.
     Fence {
@@ -166,10 +171,15 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
         }
         Command::Promote { buckets, dir, settings, dry_run, confirmation, output } => {
             let standby = buckets.own.open().await?;
+            let primary = buckets.open_primary_if_needed(settings.force).await?;
             let PromoteSettings { force, skip_missing, drop_inconsistent, .. } = settings;
             if dry_run || (force || skip_missing || drop_inconsistent) && confirmation.is_needed() {
-                let previewing =
-                    standby::preview_promotion(&settings, &standby, Disk::Directory(dir.clone()));
+                let previewing = standby::preview_promotion(
+                    &settings,
+                    &standby,
+                    primary.as_ref(),
+                    Disk::Directory(dir.clone()),
+                );
                 let report = Box::pin(previewing).await.context("promotion failed")?;
                 if dry_run {
                     output.print(&report)?;
@@ -178,9 +188,9 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
                 }
                 confirmation.ask(&report, "promote the standby with this loss?")?;
             }
-            output.print(&Box::pin(promote(&buckets, &standby, &settings, dir)).await?)
+            output.print(&Box::pin(promote(&standby, primary, &settings, dir)).await?)
         }
-        Command::Cancel { buckets, force } => {
+        Command::Cancel { buckets, force, dry_run, confirmation } => {
             let standby = match buckets.own.open().await {
                 // A bucket that is gone has nothing to cancel, like an empty one.
                 Err(error) if force => {
@@ -189,7 +199,16 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
                 }
                 opened => opened?,
             };
-            let was_fenced = standby::cancel(&standby, &buckets.open_primary().await?, force).await?;
+            let primary = buckets.open_primary().await?;
+            if dry_run || force && confirmation.is_needed() {
+                let preview = standby::preview_cancel(&standby, &primary, force).await?;
+                if dry_run {
+                    return Output::Text.print(&preview);
+                } else if preview.may_give_up_successor {
+                    confirmation.ask(&preview, "is the standby lost for good?")?;
+                }
+            }
+            let was_fenced = standby::cancel(&standby, &primary, force).await?;
             let primary =
                 if was_fenced { "accepts writes again from its next heartbeat on" } else { "was not fenced" };
             Ok(writeln!(std::io::stdout(), "cancelled: the primary {primary}")?)
@@ -206,23 +225,11 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
 
 /// Promotes the standby. Ctrl-C cancels the promotion if that is still possible, because its request would fence the primary later.
 async fn promote(
-    buckets: &Buckets,
     standby: &Standby,
+    primary: Option<Bucket>,
     settings: &PromoteSettings,
     dir: PathBuf,
 ) -> anyhow::Result<Restored> {
-    let primary = match buckets.open_primary().await {
-        Ok(primary) => Some(primary),
-        Err(_) if buckets.primary.is_none() => None,
-        Err(error) if settings.force => {
-            tracing::warn!(
-                error = format!("{error:#}"),
-                "failed to open --primary, promoting without its last changes"
-            );
-            None
-        }
-        Err(error) => return Err(error),
-    };
     let promoting = Box::pin(standby::promote(settings, standby, primary.as_ref(), Disk::Directory(dir)));
     if let Some(promoted) = cancelled_by_signal()?.run_until_cancelled(promoting).await {
         return promoted.context("promotion failed");
@@ -270,6 +277,21 @@ impl OwnBucket {
 }
 
 impl Buckets {
+    /// None without `--primary`, or if a forced promotion cannot open it.
+    async fn open_primary_if_needed(&self, force: bool) -> anyhow::Result<Option<Bucket>> {
+        match self.open_primary().await {
+            Err(_) if self.primary.is_none() => Ok(None),
+            Err(error) if force => {
+                tracing::warn!(
+                    error = format!("{error:#}"),
+                    "failed to open --primary, promoting without its last changes"
+                );
+                Ok(None)
+            }
+            opened => opened.map(Some),
+        }
+    }
+
     async fn open_primary(&self) -> anyhow::Result<Bucket> {
         let url = self.primary.clone().context("--primary is required")?;
         let is_set =

@@ -96,6 +96,9 @@ pub(crate) async fn take(services: &Services, request: Request) -> Result<Reques
         parts.uri = uri.parse().map_err(|error| parameters::invalid(&format!("invalid query: {error}")))?;
     }
     check_query(&parts.method, &parts.uri)?;
+    // This also finds the option behind a wrong separator, and under its name in Kafka.
+    let rest: String = folded(parts.uri.query().unwrap_or_default().as_bytes()).collect();
+    check_text(rest.replace("validateonly", NAME).as_bytes())?;
 
     let (mut bytes, _memory) = crate::body::read_document_bytes(services, body, &parts.headers).await?;
     parts.headers.remove(CONTENT_ENCODING);
@@ -103,6 +106,9 @@ pub(crate) async fn take(services: &Services, request: Request) -> Result<Reques
     if let Ok(mut fields) = serde_json::from_slice::<Map<_, _>>(&bytes)
         && let Some(Value::Bool(value)) = fields.remove("dry_run")
     {
+        // The parser keeps only the last of several values.
+        let is_repeated = String::from_utf8_lossy(&bytes).matches(r#""dry_run""#).count() > 1;
+        refuse_if(!value && is_repeated, "is given twice")?;
         is_asked |= value;
         bytes = Value::Object(fields).to_string().into();
     }

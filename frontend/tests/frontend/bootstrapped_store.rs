@@ -1,10 +1,11 @@
 //! The store of a frontend under test.
 //!
-//! Each frontend reads the bootstrap document once, in the background. That read bypasses the [`FaultStore`], so that it
-//! neither takes a scripted fault nor counts as a read of records. The fake nodes write no such document, so by default it
+//! Each frontend reads the identity of its bucket once, in the background. These reads bypass the [`FaultStore`], so that they
+//! neither take a scripted fault nor count as reads of records. The fake nodes write no bootstrap document, so by default it
 //! has the contents of the incarnation document.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use carnax_core::object_key::{BOOTSTRAP, INCARNATION};
@@ -16,11 +17,18 @@ use futures::TryFutureExt;
 use futures::future::BoxFuture;
 
 #[derive(Debug)]
-pub struct BootstrappedStore(pub Arc<FaultStore<MemoryStore>>);
+pub struct BootstrappedStore(Arc<FaultStore<MemoryStore>>, AtomicBool);
+
+impl BootstrappedStore {
+    pub fn new(store: Arc<FaultStore<MemoryStore>>) -> Self {
+        Self(store, AtomicBool::new(true))
+    }
+}
 
 impl ObjectStore for BootstrappedStore {
     fn get<'a>(&'a self, key: &'a str, range: GetRange) -> StoreFuture<'a, (Bytes, Version)> {
-        if key != BOOTSTRAP {
+        let is_first = key == INCARNATION && self.1.swap(false, Ordering::Relaxed);
+        if key != BOOTSTRAP && !is_first {
             return self.0.get(key, range);
         }
         Box::pin(self.0.inner().get(key, range).or_else(move |_| self.0.inner().get(INCARNATION, range)))

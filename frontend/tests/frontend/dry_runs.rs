@@ -211,6 +211,10 @@ async fn a_dry_run_in_any_form_purges_nothing() {
     {
         frontend.post(&format!("/v1/queues/q/purge{query}"), body).await.problem("invalid_value");
     }
+    let twice = r#"{"dry_run":true,"dry_run":false}"#;
+    for (query, body) in [("?validate_only=true", ""), ("?x=1?dry_run=true", ""), ("", twice)] {
+        frontend.call("DELETE", &format!("/v1/queues/q{query}"), &[], body).await.problem("invalid_value");
+    }
     assert_eq!(frontend.post("/v1/queues/q/receive", json!({})).await.ok()["messages"][0]["value"], "job");
     frontend.post("/v1/queues/q/purge?dry_run=false", json!({"dry_run": false})).await.ok();
 }

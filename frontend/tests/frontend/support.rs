@@ -119,7 +119,7 @@ async fn launch(
         clock: Arc::clone(&clock) as Arc<_>,
         entropy: Arc::new(SystemEntropy),
         network: Arc::new(TcpNetwork),
-        object_store: Arc::new(BootstrappedStore(Arc::clone(&store))),
+        object_store: Arc::new(BootstrappedStore::new(Arc::clone(&store))),
         queues,
     };
     let (listening, address) = oneshot::channel();

@@ -45,9 +45,9 @@ use carnax_platform::entropy::Entropy;
 pub use document::{Phase, Status, status};
 pub use error::StandbyError;
 pub use follow::follow;
-pub use preview::{FollowPreview, preview_following, preview_promotion};
+pub use preview::{CancelPreview, FollowPreview, preview_following, preview_promotion};
 pub use promote::promote;
-pub use request::{cancel, fence};
+pub use request::{cancel, fence, preview_cancel};
 pub use settings::{FollowSettings, PromoteSettings};
 
 /// The bucket of a standby, and the environment of its commands.

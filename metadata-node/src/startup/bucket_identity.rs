@@ -129,6 +129,15 @@ impl BucketIdentity {
         }
         descent
     }
+
+    /// Whether this cluster is `ancestor`, or has replaced it by restores alone, and thus in the same bucket.
+    pub(crate) fn continues(&self, ancestor: ClusterId) -> bool {
+        let is_restored = |former: &Former| {
+            self.descent_from(*former).iter().all(|origin| origin.kind == OriginKind::Restore)
+        };
+        self.cluster == ancestor
+            || self.former.iter().any(|former| former.cluster == ancestor && is_restored(former))
+    }
 }
 
 #[cfg(test)]

@@ -121,7 +121,8 @@ async fn a_combined_call_repeats_an_inline_slice_only_for_released_frontends() {
     let started = Instant::now();
     loop {
         let mut commit = writer.next_commit();
-        commit.segments[0].content = Some(vec![7; 200].into());
+        commit.segments[0].content =
+            Some(vec![7; usize::try_from(crate::writer::OBJECT_BYTES).unwrap()].into());
         let SegmentOutcome::Refused(problem) = &writer.committed(&cluster, commit).await.outcomes[0] else {
             break;
         };

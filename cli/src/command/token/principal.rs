@@ -94,7 +94,7 @@ async fn warn_about_transactions(admin: &Admin) {
         let left = transaction.timeout_ms.saturating_sub(transaction.open_ms.unwrap_or(0)) / 1_000;
         message(&format!(
             "warning: transactional id {id} has an open transaction. If it is this principal's, readers wait for another {left} s, \
-             unless you run `carnax transaction abort`"
+             unless you run `carnax transaction abort {id}`"
         ));
     }
     if open.len() > TRANSACTIONS_MAX {

@@ -97,6 +97,18 @@ impl Tables {
         })
     }
 
+    /// Checks the step `Undo` without taking it.
+    ///
+    /// # Errors
+    /// As [`repair`](Self::repair).
+    pub fn check_undo<'a>(&'a self, topic: &'a TopicRef) -> BoxFuture<'a, Result<(), Problem>> {
+        Box::pin(async move {
+            let plan = Box::pin(self.prepare_step(topic, RepairStep::Undo, end_of_wait(None))).await?;
+            let stored = self.metadata(&plan, plan.table.version).await?;
+            Box::pin(self.before_removal(&plan, &stored)).await.map(drop)
+        })
+    }
+
     /// Checks the table, and returns its first plan.
     async fn prepare_step(&self, topic: &TopicRef, step: RepairStep, end: Instant) -> Result<Plan, Problem> {
         self.client.check_level(level::TABLE_CONDITION, "repairing a table").await?;

@@ -46,7 +46,7 @@ pub fn worker(frontend: &Frontend) -> Worker {
         clock: Arc::new(SystemClock::new()),
         entropy: Arc::new(SystemEntropy),
         network: Arc::new(TcpNetwork),
-        object_store: Arc::new(BootstrappedStore(Arc::clone(&frontend.store))),
+        object_store: Arc::new(BootstrappedStore::new(Arc::clone(&frontend.store))),
         queues: Arc::new(MemoryQueues::default()),
     };
     let embedded = Embedded::new(&settings, components, "worker").unwrap();

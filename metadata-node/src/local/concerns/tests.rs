@@ -88,7 +88,7 @@ fn each_kind_of_work_is_named_once_it_is_overdue() {
     let silent = status(&json!({"node": 2, "address": "b:1", "role": "voter", "last_heard_millis": 6_000}));
     kinds.extend(Concern::of_status(&silent, ALLOWED).into_iter().map(|concern| concern.kind));
     let others: Vec<_> = Kind::ALL.iter().filter(|kind| !kinds.contains(kind.as_str())).collect();
-    assert_eq!(others, [&Kind::Snapshot, &Kind::OldFrontend, &Kind::Fenced]);
+    assert_eq!(others, [&Kind::Snapshot, &Kind::Standby, &Kind::OldFrontend, &Kind::Fenced]);
 }
 
 #[test]

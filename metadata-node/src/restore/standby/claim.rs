@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carnax_core::cluster_document::FORMAT_VERSION;
+use carnax_core::cluster_document::{FORMAT_VERSION, Former};
 use carnax_object_store::{ConditionalWriteError, check_conditional_writes};
 use carnax_rpc::standby::HEARTBEAT;
 use tokio::time::Instant;
@@ -46,6 +46,12 @@ pub(super) async fn claim(
     };
     let own = fence::identity(&*standby.bucket.store).await?;
     lineage::check_distinct(&identity, own.as_ref())?;
+    // The primary has followed this bucket since its promotion, so this is not the follower of that time.
+    let has_changed_roles = found.as_ref().zip(own.as_ref()).is_some_and(|((document, _), own)| {
+        let is_later = |former: &&Former| former.incarnation > document.following.incarnation;
+        own.former.iter().filter(is_later).any(|former| identity.former.contains(former))
+    });
+    let had_this_url = had_this_url && !has_changed_roles;
     match own {
         Some(own) if identity.former.contains(&own.current()) => {
             check_former_primary(standby, primary, &identity, &own, settings.discard_tail).await?;
@@ -106,11 +112,15 @@ async fn take_over(
     Lease::take(standby, &follow).await
 }
 
+pub(super) async fn is_empty(bucket: &Bucket) -> Result<bool, StandbyError> {
+    // An interrupted check of conditional writes leaves its objects behind.
+    let page = bucket.store.list("", "", 100).await?;
+    Ok(page.objects.iter().all(|object| object.key.starts_with("conditional-write-check/")))
+}
+
 async fn check_empty(standby: &Standby) -> Result<(), StandbyError> {
     let store = &*standby.bucket.store;
-    // An interrupted check of conditional writes leaves its objects behind.
-    let page = store.list("", "", 100).await?;
-    if page.objects.iter().any(|object| !object.key.starts_with("conditional-write-check/")) {
+    if !is_empty(&standby.bucket).await? {
         // Another follower may have started at the same time.
         let is_taken = Document::read(store).await?.is_some_and(|(found, _)| found.promotion().is_none());
         return Err(if is_taken { StandbyError::Replaced } else { StandbyError::NotEmpty });

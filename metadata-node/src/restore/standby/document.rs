@@ -119,7 +119,18 @@ pub struct Status {
 /// The bucket cannot be read, or has no standby.
 pub async fn status(standby: &Standby) -> Result<Status, StandbyError> {
     let (document, _) = Document::read(&*standby.bucket.store).await?.ok_or(StandbyError::NoStandby)?;
-    Ok(document.status(standby.clock.wall()))
+    let mut status = document.status(standby.clock.wall());
+    if status.complete
+        && status.phase == Phase::Following
+        && super::lineage::of_standby(&standby.bucket).await?.is_none()
+    {
+        status.complete = false;
+        status.problem = Some(
+            "this bucket has lost cluster/incarnation: start `standby follow` again, which writes it"
+                .to_owned(),
+        );
+    }
+    Ok(status)
 }
 
 impl Document {

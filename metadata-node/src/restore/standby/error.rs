@@ -95,6 +95,11 @@ pub enum StandbyError {
          follow`. If the primary is lost, add --force, which loses everything that the primary has acknowledged"
     )]
     FormerState,
+    #[error(
+        "--primary does not offer the cluster of this standby, which follows {0}. Nothing was changed. Check --primary, or omit it \
+         to promote without the last changes"
+    )]
+    OtherPrimary(String),
     #[error("a planned promotion needs --primary; without the primary, use --force")]
     NeedsPrimary,
     #[error(

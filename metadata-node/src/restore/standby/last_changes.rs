@@ -7,7 +7,7 @@ use carnax_platform::log_repeated;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::advance::Route;
-use super::document::Stage;
+use super::document::{Document, Stage};
 use super::error::StandbyError;
 use super::follower::{Follower, Position};
 use super::lease::Lease;
@@ -15,6 +15,7 @@ use super::lineage;
 use super::request::close_fence;
 use super::settings::{FollowSettings, PromoteSettings};
 use super::sweep::copy_needed;
+use super::{Bucket, Standby};
 use crate::restore::Named;
 
 /// The primary refuses writes while the promotion waits.
@@ -74,6 +75,31 @@ pub(super) async fn follow_while_readable(
     };
     tracing::warn!(error = failure, "failed to copy the last changes from --primary, promoting without them");
     Ok((follower.lease, None))
+}
+
+/// Fails unless `primary` has the cluster that the standby follows. For a forced promotion, the URL that it follows may be gone, but
+/// a mistyped one would lose what the real primary still has.
+pub(super) async fn check_primary(
+    standby: &Standby,
+    primary: &Bucket,
+    document: &Document,
+    force: bool,
+) -> Result<(), StandbyError> {
+    if force && document.primary == primary.url.to_string() {
+        return Ok(());
+    }
+    let checking = async {
+        let identity = lineage::of_primary(primary).await?;
+        lineage::check_distinct(&identity, lineage::of_standby(&standby.bucket).await?.as_ref())?;
+        lineage::check_descent(&identity, document.following)
+    };
+    if !force {
+        return checking.await;
+    }
+    match timeout(REACH_TIMEOUT, checking).await {
+        Ok(checked @ (Ok(()) | Err(StandbyError::SameBucket))) => checked,
+        _ => Err(StandbyError::OtherPrimary(document.primary.clone())),
+    }
 }
 
 fn follower(route: &Route, lease: Lease) -> Box<Follower> {

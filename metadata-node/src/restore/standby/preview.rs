@@ -1,4 +1,4 @@
-//! The dry runs of a follower and of a promotion. They only read.
+//! The dry runs of a follower, a promotion and a cancellation. They only read.
 
 use std::fmt;
 
@@ -6,9 +6,11 @@ use carnax_core::id::ClusterId;
 use carnax_metadata_state::State;
 use serde::Serialize;
 
+use super::claim::is_empty;
 use super::compare::compare;
 use super::document::Document;
 use super::error::StandbyError;
+use super::last_changes::check_primary;
 use super::lineage::{self, Remains};
 use super::promote::{RestoreParts, check_state, has_backup, moment};
 use super::settings::PromoteSettings;
@@ -27,17 +29,33 @@ pub struct FollowPreview {
     pub bytes: u64,
 }
 
+/// What a cancellation would do.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub struct CancelPreview {
+    /// Whether the primary has a fence to open.
+    pub is_fenced: bool,
+    /// Whether the standby cannot be read, and so may have been promoted.
+    pub may_give_up_successor: bool,
+}
+
 /// Compares a bucket with the primary that it is to follow.
 ///
 /// # Errors
 /// The bucket has a cluster from which the primary does not descend, or a bucket cannot be read.
 pub async fn preview_following(standby: &Standby, primary: &Bucket) -> Result<FollowPreview, StandbyError> {
     let (bucket, identity) = (&standby.bucket, lineage::of_primary(primary).await?);
-    let Some(own) = fence::identity(&*bucket.store).await? else { return Ok(FollowPreview::default()) };
+    let document = Document::read(&*bucket.store).await?;
+    let Some(own) = fence::identity(&*bucket.store).await? else {
+        let is_usable = document.is_some() || is_empty(bucket).await?;
+        return if is_usable { Ok(FollowPreview::default()) } else { Err(StandbyError::NotEmpty) };
+    };
     lineage::check_distinct(&identity, Some(&own))?;
+    if !own.is_standby() && own.current() == identity.current() {
+        lineage::check_not_exchanged(&identity)?;
+    }
     lineage::check_descent(&identity, own.current())?;
 
-    let remains = match Document::read(&*bucket.store).await? {
+    let remains = match document {
         _ if own.current() == identity.current() => None,
         Some((document, _)) if document.promotion().is_none() => Remains::of_standby(&document),
         _ => Some(Remains::of_former_primary(bucket, own.current()).await?),
@@ -53,10 +71,11 @@ pub async fn preview_following(standby: &Standby, primary: &Bucket) -> Result<Fo
 /// Returns the report of a promotion of the state that the standby has now.
 ///
 /// # Errors
-/// As [`promote`](super::promote), as far as they concern the standby's bucket.
+/// As [`promote`](super::promote), as far as they can be known beforehand.
 pub async fn preview_promotion(
     settings: &PromoteSettings,
     standby: &Standby,
+    primary: Option<&Bucket>,
     disk: Disk,
 ) -> Result<Restored, StandbyError> {
     let Standby { bucket, clock, entropy } = standby;
@@ -70,6 +89,12 @@ pub async fn preview_promotion(
     }
     check_state(&document, has_backup(bucket, identity).await?, settings.force)?;
     let planned = document.promotion().map_or(!settings.force, |promotion| promotion.fence.is_some());
+    if let Some(primary) = primary.filter(|_| document.promotion().is_none()) {
+        check_primary(standby, primary, &document, settings.force).await?;
+    }
+    if planned && document.promotion().is_none() && !document.heartbeat {
+        return Err(StandbyError::NoHeartbeat);
+    }
 
     let cluster = ClusterId::from_parts(clock.wall(), entropy.next_u128());
     let (next, _) = fence::next_incarnation(&*bucket.store, cluster).await?;
@@ -93,6 +118,25 @@ impl fmt::Display for FollowPreview {
                 writeln!(f, "  lost         of the cluster in this bucket, with --discard-tail: {lost}")?
             }
             None => writeln!(f, "  lost         nothing")?,
+        }
+        write!(f, "dry run: nothing was changed")
+    }
+}
+
+impl fmt::Display for CancelPreview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fence = if self.is_fenced {
+            "and open the fence of the primary"
+        } else {
+            "if there is one; the primary is not fenced"
+        };
+        writeln!(f, "would abandon the promotion, {fence}")?;
+        if self.may_give_up_successor {
+            writeln!(
+                f,
+                "  lost         all that the standby has acknowledged, if it was promoted; its bucket cannot be read. If it still \
+                 runs, both clusters accept writes"
+            )?;
         }
         write!(f, "dry run: nothing was changed")
     }

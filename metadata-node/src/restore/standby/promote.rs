@@ -23,7 +23,7 @@ use super::advance::Route;
 use super::document::{Document, Progress, Promotion, Stage};
 use super::error::StandbyError;
 use super::follower::Position;
-use super::last_changes::{follow_to_fence, follow_while_readable};
+use super::last_changes::{check_primary, follow_to_fence, follow_while_readable};
 use super::lease::Lease;
 use super::settings::PromoteSettings;
 use super::sweep::delete_unused;
@@ -52,6 +52,12 @@ pub async fn promote(
 ) -> Result<Restored, StandbyError> {
     let Standby { bucket, clock, entropy } = standby;
     let store = &*bucket.store;
+    if let Some(primary) = primary.filter(|_| settings.force)
+        && let Some((document, _)) =
+            Document::read(store).await?.filter(|(found, _)| found.promotion().is_none())
+    {
+        check_primary(standby, primary, &document, true).await?;
+    }
     let (mut lease, was_following) = take(settings, standby, primary.is_some(), &disk).await?;
     let decided = lease.document().promotion();
     let planned = decided.map_or(!settings.force, |promotion| promotion.fence.is_some());

@@ -11,6 +11,7 @@ use carnax_rpc::standby::FENCE;
 use super::document::{Document, Stage};
 use super::error::StandbyError;
 use super::lease::Lease;
+use super::preview::CancelPreview;
 use super::{Bucket, Standby, lineage};
 use crate::restore::fence::{requested_fence, swap};
 use crate::startup::bucket_identity::{BucketId, BucketIdentity};
@@ -30,12 +31,8 @@ struct LastRequest {
 /// # Errors
 /// `TooLate` after the point of no return.
 pub async fn cancel(standby: &Standby, primary: &Bucket, force: bool) -> Result<bool, StandbyError> {
-    let own = match lineage::of_standby(&standby.bucket).await {
-        Err(_) if force => None,
-        own => own?,
-    };
     // Read first: a promotion that takes the standby later writes a new request, which this swap cannot replace.
-    let last = LastRequest::read(standby, own.as_ref(), primary).await?;
+    let last = cancellable_request(standby, primary, force).await?;
 
     let was_promoting = AtomicBool::new(false);
     let follow = |document: &mut Document| {
@@ -44,12 +41,6 @@ pub async fn cancel(standby: &Standby, primary: &Bucket, force: bool) -> Result<
         document.stage = Stage::Following;
         promotion.map_or(Ok(()), |_| Err(StandbyError::TooLate))
     };
-    // After a promotion, the bucket has an incarnation of its own, even if it has lost the document of the standby.
-    if own.is_some_and(|own| {
-        !own.is_standby() && own.former.iter().any(|former| former.cluster == last.cluster)
-    }) {
-        return Err(StandbyError::TooLate);
-    }
     let is_forced = match Lease::take(standby, &follow).await {
         Ok(lease) => match lease.release().await {
             Ok(()) | Err(StandbyError::Replaced) => false,
@@ -81,6 +72,45 @@ pub async fn cancel(standby: &Standby, primary: &Bucket, force: bool) -> Result<
     Ok(was_closed)
 }
 
+/// Describes what [`cancel`] would do.
+///
+/// # Errors
+/// As that function.
+pub async fn preview_cancel(
+    standby: &Standby,
+    primary: &Bucket,
+    force: bool,
+) -> Result<CancelPreview, StandbyError> {
+    let is_fenced = cancellable_request(standby, primary, force).await?.fence.is_closed;
+    let is_blind = match Document::read(&*standby.bucket.store).await {
+        Ok(Some((document, _))) => document.promotion().map_or(Ok(false), |_| Err(StandbyError::TooLate))?,
+        _ if force => true,
+        read => return Err(read.err().unwrap_or(StandbyError::NoStandby)),
+    };
+    Ok(CancelPreview { is_fenced, may_give_up_successor: is_fenced && is_blind })
+}
+
+async fn cancellable_request(
+    standby: &Standby,
+    primary: &Bucket,
+    force: bool,
+) -> Result<LastRequest, StandbyError> {
+    let own = match lineage::of_standby(&standby.bucket).await {
+        Err(_) if force => None,
+        own => own?,
+    };
+    let last = LastRequest::read(standby, own.as_ref(), primary).await?;
+    let Some(own) = own.filter(|own| !own.is_standby()) else { return Ok(last) };
+    // After a promotion, the bucket has an incarnation of its own, even if it has lost the document of the standby.
+    if own.former.iter().any(|former| former.cluster == last.cluster) {
+        return Err(StandbyError::TooLate);
+    }
+    if force && !last.fence.is_closed && lineage::of_primary(primary).await?.former.contains(&own.current()) {
+        return Err(StandbyError::Exchanged);
+    }
+    Ok(last)
+}
+
 /// Asks the former primary of a promoted standby to refuse reads and writes from its next heartbeat on.
 ///
 /// # Errors
@@ -89,15 +119,18 @@ pub async fn fence(standby: &Standby, primary: &Bucket) -> Result<(), StandbyErr
     let (document, _) = Document::read(&*standby.bucket.store).await?.ok_or(StandbyError::NoStandby)?;
     document.promotion().ok_or(StandbyError::NotPromoted)?;
     let identity = lineage::of_primary(primary).await?;
-    lineage::check_distinct(&identity, lineage::of_standby(&standby.bucket).await?.as_ref())?;
-    let (own, found) = (document.following.cluster, identity.cluster);
-    if own != found {
-        return Err(StandbyError::OtherCluster { own, found });
+    let own = lineage::of_standby(&standby.bucket).await?;
+    lineage::check_distinct(&identity, own.as_ref())?;
+    let (followed, found) = (document.following.cluster, identity.cluster);
+    // Version 0.5 has not recorded whether a cluster came from a restore or from the way back.
+    let is_successor = own.is_some_and(|own| found != followed && identity.former.contains(&own.current()));
+    if !identity.continues(followed) || is_successor {
+        return Err(StandbyError::OtherCluster { own: followed, found });
     }
-    if requested_fence(&*primary.store, own).await?.0.is_some_and(|request| request.fence.is_closed) {
+    if requested_fence(&*primary.store, found).await?.0.is_some_and(|request| request.fence.is_closed) {
         return Ok(());
     }
-    close_fence(standby, primary, own).await?;
+    close_fence(standby, primary, found).await?;
     if document.heartbeat { Ok(()) } else { Err(StandbyError::NoHeartbeat) }
 }
 

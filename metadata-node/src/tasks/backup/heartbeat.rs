@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carnax_core::cluster_document::FORMAT_VERSION;
 use carnax_core::id::{ClusterId, LogIndex};
+use carnax_core::object_key::INCARNATION;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::restore::copy::heartbeat_period;
 use carnax_metadata_state::{Command, Fence};
@@ -17,9 +18,9 @@ use carnax_rpc::standby::{FENCE, HEARTBEAT, STANDBY_REPORT, StandbyReport};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{Backup, Progress, WriteError};
+use super::{Backup, Progress, Vault, WriteError};
 use crate::startup::bootstrap::read_document;
-use crate::startup::bucket_identity::BucketId;
+use crate::startup::bucket_identity::{BucketId, BucketIdentity};
 
 /// The time between two reads of the standby's report, unless `health.overdue.ms` is short.
 const REPORT_PERIOD: Duration = Duration::from_secs(30);
@@ -95,11 +96,20 @@ impl Backup {
             return;
         }
         self.last_report = Some(Instant::now());
-        match read_document::<ReportDocument>(&*self.vault.store, STANDBY_REPORT).await {
-            Ok(found) => {
-                let own = found.filter(|found| found.cluster == self.vault.cluster);
-                self.handle.findings().standby = own.map(|found| found.report);
+        let Vault { store, cluster, .. } = &self.vault;
+        let reading = async {
+            match read_document::<ReportDocument>(&**store, STANDBY_REPORT).await? {
+                // A follower that has stopped at a restore still counts.
+                Some(found) if found.cluster != *cluster => {
+                    let identity = read_document::<BucketIdentity>(&**store, INCARNATION).await;
+                    identity
+                        .map(|identity| identity.filter(|own| own.continues(found.cluster)).map(|_| found))
+                }
+                own => Ok(own),
             }
+        };
+        match reading.await {
+            Ok(own) => self.handle.findings().standby = own.map(|found| found.report),
             Err(error) => log_repeated!(warn, %error, "failed to read the report of the standby, retrying"),
         }
     }

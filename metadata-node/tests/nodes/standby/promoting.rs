@@ -207,6 +207,10 @@ async fn a_fenced_primary_is_restored_only_after_its_successor_is_given_up() {
     east.kill_node(0);
     east.wipe_disk(0);
 
+    let exchanged = Link::new(&west, &east);
+    let refused = standby::cancel(&exchanged.standby, &exchanged.primary, true).await;
+    assert!(matches!(refused, Err(StandbyError::Exchanged)), "{refused:?}");
+
     east.restore_options.force = true;
     let refused = east.restore(0, |_| ()).await;
     assert!(matches!(refused, Err(RestoreError::Fenced(_))), "{refused:?}");
@@ -215,6 +219,8 @@ async fn a_fenced_primary_is_restored_only_after_its_successor_is_given_up() {
 
     west.store.set_rates(FaultRates { before_per_mille: 1_000, ..FaultRates::default() });
     standby::cancel(&link.standby, &link.primary, false).await.unwrap_err();
+    let preview = standby::preview_cancel(&link.standby, &link.primary, true).await.unwrap();
+    assert!(preview.may_give_up_successor, "{preview}");
     standby::cancel(&link.standby, &link.primary, true).await.unwrap();
     let report = east.restore(0, |_| ()).await.unwrap();
     assert!(report.to_string().contains("lacks what its successor in memory://"), "{report}");
@@ -245,4 +251,25 @@ async fn the_old_state_can_be_promoted_if_the_successor_is_lost_during_the_way_b
     start_all(&mut west).await;
     let refused = ended(Link::new(&east, &west).follow()).await;
     assert!(matches!(refused, Err(StandbyError::LostTail { .. })), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forced_promotion_refuses_a_mistyped_primary_and_can_fence_a_restored_one() {
+    let (mut east, west) = (start_primary(1).await, region(1));
+    let link = Link::new(&east, &west);
+    link.synchronize().await;
+    let refused = Link::new(&region(1), &west).promote(&west, |settings| settings.force = true).await;
+    assert!(matches!(refused, Err(StandbyError::OtherPrimary(_))), "{refused:?}");
+    assert_eq!(standby::status(&link.standby).await.unwrap().phase, Phase::Following);
+
+    east.store.set_rates(FaultRates { before_per_mille: 1_000, ..FaultRates::default() });
+    east.kill_node(0);
+    east.wipe_disk(0);
+    link.promote(&west, |settings| settings.force = true).await.unwrap();
+    east.store.set_rates(FaultRates::default());
+    east.restore_options.force = true;
+    east.restore(0, |_| ()).await.unwrap();
+    start_all(&mut east).await;
+    standby::fence(&link.standby, &link.primary).await.unwrap();
+    until("the fence", async || is_fenced(&east).await).await;
 }

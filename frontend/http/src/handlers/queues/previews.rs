@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_log::queue::named;
+use carnax_frontend_log::queue::single::Messages;
 use carnax_frontend_services::Services;
 use carnax_rpc::{DescribeQueue, QueueStart};
 use http::{HeaderMap, Uri};
@@ -15,6 +16,7 @@ use super::details::{MessageCounts, QueueDetails};
 use super::{ResetQueueRequest, position, queue_name};
 use crate::body::{read_document, read_document_bytes};
 use crate::dry_run::{self, DryRun};
+use crate::parameters;
 use crate::problem::Failure;
 
 pub(crate) async fn delete(
@@ -34,6 +36,7 @@ pub(crate) async fn purge(
     body: Body,
 ) -> Result<DryRun, Failure> {
     dry_run::check_no_options(&uri, &read_document_bytes(&services, body, &headers).await?.0)?;
+    check_topics(&services, &queue, &caller).await?;
     Ok(removing_all(&counts(&services, &queue, &caller).await?))
 }
 
@@ -45,12 +48,18 @@ pub(crate) async fn reset(
     body: Body,
 ) -> Result<DryRun, Failure> {
     let ResetQueueRequest { to } = read_document(&services, body, &headers).await?;
+    check_topics(&services, &queue, &caller).await?;
     let (to, counts) = (position("to", &to)?, counts(&services, &queue, &caller).await?);
     Ok(match to {
         QueueStart::Latest => removing_all(&counts),
         QueueStart::Earliest => DryRun::removing([("leases", counts.leased), ("dead_messages", counts.dead)])
             .with_note(Some("all records of its topics are delivered again, also those of finished and cancelled messages")),
     })
+}
+
+async fn check_topics(services: &Services, queue: &str, caller: &Caller) -> Result<(), Problem> {
+    let queue = parameters::group(queue)?;
+    Messages { queues: &services.queues, queue: &queue, caller }.describe_own().await.map(drop)
 }
 
 async fn counts(services: &Services, queue: &str, caller: &Caller) -> Result<MessageCounts, Problem> {

@@ -90,6 +90,9 @@ pub(crate) async fn preview(
     body: Body,
 ) -> Result<DryRun, Failure> {
     let step = read_document::<TableRepairRequest>(&services, body, &headers).await?.step()?;
+    if step == RepairStep::Undo {
+        tables.check_undo(&topic).await?;
+    }
     let RepairStep::Finish { allows_empty, max_removed } = step else {
         tables.plan(&topic).await?;
         return Ok(DryRun::removing([]));

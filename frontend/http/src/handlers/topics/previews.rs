@@ -6,14 +6,15 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::PartitionIndex;
+use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_services::Services;
 use carnax_frontend_tables::table::Tables;
 use carnax_rpc::{
-    AlterTopic, DELETION_PROTECTION, DescribeTopic, FetchFrom, TopicConfig, TopicDescription, TopicRef,
-    TrimPartition,
+    AlterTopic, DELETION_PROTECTION, DescribeTopic, FetchFrom, PartitionOffsets, TopicConfig,
+    TopicDescription, TopicRef, TrimPartition,
 };
 use http::{HeaderMap, Uri};
 
@@ -79,8 +80,10 @@ pub(crate) async fn alter(
         let since = FetchFrom::Timestamp(log_time(&services).saturating_sub(retention));
         let partitions = (0..described.partition_count).map(PartitionIndex).collect();
         let kept = services.fetch.positions(&described.name, described.topic_id, partitions, since).await?;
-        let expired =
-            described.offsets.iter().zip(kept).map(|(bounds, kept)| kept.offset.since(bounds.log_start));
+        // The search stops at an open transaction, although the records behind it expire too.
+        let expired = ends(&described).zip(kept).map(|((bounds, end), kept)| {
+            if kept.offset < bounds.high_watermark { kept.offset } else { end }.since(bounds.log_start)
+        });
         counts.push(("records", expired.sum()));
     }
     let size = |config: &TopicConfig| config.retention_bytes.filter(|_| config.cleanup_delete);
@@ -112,7 +115,14 @@ async fn describe(services: &Services, topic: TopicRef) -> Result<TopicDescripti
 }
 
 fn records(topic: &TopicDescription) -> u64 {
-    topic.offsets.iter().map(|bounds| bounds.high_watermark.since(bounds.log_start)).sum()
+    ends(topic).map(|(bounds, end)| end.since(bounds.log_start)).sum()
+}
+
+/// The partitions with their ends, which are beyond the high watermark while a transaction is open.
+fn ends(topic: &TopicDescription) -> impl Iterator<Item = (&PartitionOffsets, Offset)> {
+    let partitions = topic.offsets.iter().enumerate();
+    partitions
+        .map(|(index, bounds)| (bounds, topic.ends.get(index).copied().unwrap_or(bounds.high_watermark)))
 }
 
 /// None without a table, or if its metadata is lost.

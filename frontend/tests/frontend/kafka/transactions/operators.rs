@@ -45,6 +45,8 @@ async fn an_operator_finds_and_aborts_the_transaction_that_readers_wait_for() {
     add_group(&mut producer, "g").await;
     frontend.append("a", "behind").await.unwrap();
     assert_eq!(bounds(&frontend).await, json!([1, 3]));
+    let deletion = frontend.call("DELETE", "/dry-run/v1/topics/a", &[], "").await.json();
+    assert_eq!(deletion["removes"]["records"], 3, "a dry run counts the records behind the transaction");
     assert_eq!(frontend.get("/v1/cluster").await.ok()["notices"], Value::Null);
 
     frontend.metadata.advance(Duration::from_secs(90));

@@ -29,6 +29,7 @@ impl Connector {
     async fn expect_no_undo(&mut self, reason: &str) {
         let problem = self.undo().await.problem("conflict");
         assert!(problem["detail"].as_str().unwrap().contains(reason), "{problem}");
+        self.frontend.post("/dry-run/v1/tables/t/repair", json!({"step": "undo"})).await.problem("conflict");
     }
 }
 
