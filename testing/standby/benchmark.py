@@ -85,6 +85,8 @@ def measure_age(programs: pathlib.Path, per_second: float, seconds: int) -> None
                 ages[now] = follower.metric("carnax_standby_age_seconds", must_exist=True)
 
         primary.start_worker()
+        # One comparison in these few seconds would count as many.
+        wait_for("first comparison", lambda: standby.status().get("compared"))
         for bucket in [standby.primary, standby.own]:
             bucket.take_requests()
         time.sleep(IDLE_SECONDS)
