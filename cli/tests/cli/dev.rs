@@ -197,7 +197,7 @@ mod external {
             .expect("script starts");
         terminal.stdin.take().expect("piped").write_all(b"n\n").expect("answer is written");
         let output = terminal.wait_with_output().expect("program ends");
-        let question = "delete topic kept with 0 records (0 B)? [y/N]";
+        let question = "  removes  nothing\r\ndelete topic kept? [y/N]";
         assert!(text(&output.stdout).contains(question), "{}", text(&output.stdout));
         assert_eq!(output.status.code(), Some(1));
         assert!(server.run(&["topic", "list"]).contains("kept"));
