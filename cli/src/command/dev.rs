@@ -11,7 +11,7 @@ use carnax_platform::telemetry::LogSettings;
 use clap::Args;
 
 use crate::embedded::{Embedded, FrontendOptions, Storage};
-use crate::interrupt::interrupted;
+use crate::interrupt::Interrupts;
 use crate::object_store::S3Options;
 use crate::options::DEFAULT_ENDPOINT;
 use crate::output::message;
@@ -106,6 +106,8 @@ impl Dev {
         let url = format!("{scheme}://{}", reachable(embedded.address()));
         let kafka =
             embedded.kafka_address().map(|address| advertised.unwrap_or(reachable(address).to_string()));
+        // A script may stop the server as soon as it has read the endpoint.
+        let mut interrupts = Interrupts::new()?;
         print_endpoint(&url);
         if self.log.json {
             let kafka = kafka.map(tracing::field::display);
@@ -120,7 +122,7 @@ impl Dev {
         }
         tokio::select! {
             error = embedded.failure() => return Err(error),
-            signal = interrupted() => signal?,
+            () = interrupts.next() => {}
         }
         if self.log.json {
             tracing::info!("stopping after the accepted requests");
