@@ -19,7 +19,7 @@ pub enum BucketRole {
     /// The servers of its cluster write to it.
     #[default]
     Primary,
-    /// Only a follower or a promotion writes to it.
+    /// The bucket is a copy of a primary. Only a follower or a promotion writes to it.
     Standby,
 }
 

@@ -45,9 +45,9 @@ struct Match {
 struct Owner {
     cluster: ClusterId,
     incarnation: Incarnation,
-    /// Only in the identity, from version 0.6 on.
+    /// The role of the bucket. Only the identity has it, from version 0.6 on.
     role: Option<BucketRole>,
-    /// Only in the bootstrap document.
+    /// The disk of the first node, or the mark of a standby. Only the bootstrap document has it.
     #[serde(default)]
     disk: String,
 }

@@ -345,7 +345,7 @@ pub(crate) async fn alter_settings(
     Ok(Json(response(&services, altered).await))
 }
 
-/// Only a shorter time to undelete topics removes anything.
+/// The dry run of a change of settings. Only a shorter time to undelete topics removes anything.
 pub(crate) async fn preview_settings(
     State(services): State<Arc<Services>>,
     headers: HeaderMap,
