@@ -7,9 +7,9 @@ import http.client
 import json
 import pathlib
 import statistics
-import subprocess
 import time
 
+from harness.machines import compile_library
 from harness.network import Loopback
 from harness.servers import Cluster, Server
 
@@ -28,8 +28,7 @@ int fdatasync(int file) { write(syncs, "", 1); usleep(MICROSECONDS); return sysc
 
 def start(cluster: Cluster, sync_ms: float) -> None:
     library = cluster.folder / "slow-disk.so"
-    options = ["-shared", "-fPIC", f"-DMICROSECONDS={round(sync_ms * 1_000)}"]
-    subprocess.run(["cc", *options, "-x", "c", "-o", library, "-"], input=SLOW_DISK, text=True, check=True)
+    compile_library(SLOW_DISK, library, f"-DMICROSECONDS={round(sync_ms * 1_000)}")
     for node in cluster.nodes:
         node.settings |= {"LD_PRELOAD": str(library), "SYNCS": str(cluster.folder / f"{node.name}.syncs")}
     for frontend in cluster.frontends:

@@ -4,15 +4,14 @@ import argparse
 import concurrent.futures
 import os
 import pathlib
-import subprocess
 import sys
 import time
 
+from harness.machines import compile_library
 from harness.network import Loopback
 from harness.process import Process
 from harness.servers import Cluster, Server
 
-SPINNERS_PER_CORE = 2
 # Each fsync takes up to 100 ms, and one in a hundred 3 s.
 SLOW_DISK = """
 #include <stdlib.h>
@@ -39,18 +38,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=pathlib.Path, help="folder of the servers and carnax-s3-test-server")
     parser.add_argument("--seconds", type=float, default=600, help="[default: 600]")
+    parser.add_argument("--spinners", type=int, default=2, help="busy processes per core; 0 if the machine is busy already [default: 2]")
     arguments = parser.parse_args()
     programs = arguments.programs.resolve()
     with Cluster(programs, programs / "carnax-s3-test-server", Loopback()) as cluster, concurrent.futures.ThreadPoolExecutor(8) as pool:
         library = cluster.folder / "slow-disk.so"
-        subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-o", library, "-"], input=SLOW_DISK, text=True, check=True)
+        compile_library(SLOW_DISK, library)
         for node in cluster.nodes:
             node.settings["LD_PRELOAD"] = str(library)
         cluster.start()
         cluster.carnax("topic", "create", "jobs", "--config", "append.durability=quorum")
         cluster.frontends[0].call("PUT", "/v1/queues/jobs", {"topics": ["jobs"]})
         term = cluster.leader().metric("carnax_metadata_term", must_exist=True)
-        for number in range(SPINNERS_PER_CORE * (os.cpu_count() or 1)):
+        for number in range(arguments.spinners * (os.cpu_count() or 1)):
             cluster.clients.append(spinner := Process(f"spinner-{number}", pathlib.Path(sys.executable), cluster.folder))
             spinner.arguments = ["-c", "while True: pass"]
             spinner.start()

@@ -67,6 +67,11 @@ class Namespaces:
             for receiver, sender in [(host, other), (other, host)]:
                 self.run(receiver, f"nft add rule ip cut input ip saddr {self.addresses[sender]} drop")
 
+    def block(self, host: str, port: int, sources: list[str], refuses: bool) -> None:
+        """Drops or refuses new and open connections to a port. The host can still connect to the sources."""
+        addresses = ", ".join(self.addresses[source] for source in sources)
+        self.run(host, f"nft add rule ip cut input ip saddr {{ {addresses} }} tcp dport {port} {'reject with tcp reset' if refuses else 'drop'}")
+
     def heal(self) -> None:
         for host in self.holders:
             self.run(host, "nft flush chain ip cut input")

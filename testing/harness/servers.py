@@ -172,6 +172,15 @@ class Cluster:
             server.wait_until_ready()
         wait_for("healthy cluster", lambda: self.frontends[0].call("GET", "/v1/cluster")["healthy"])
 
+    def wait_for_voters(self) -> list[Any]:
+        """Waits until all nodes vote, and returns their entries in the status."""
+
+        def voters() -> list[Any] | None:
+            nodes = [node for node in self.leader().call("GET", "/v1/cluster")["nodes"] if node["role"] == "voter"]
+            return nodes if len(nodes) == len(self.nodes) else None
+
+        return wait_for("votes of all nodes", voters)
+
     def leader(self) -> Server:
         return wait_for("leader", lambda: next((node for node in self.nodes if node.metric("carnax_metadata_leading")), None))
 

@@ -8,7 +8,7 @@ DEADLINE_SECONDS = 150.0
 Result = TypeVar("Result")
 
 
-def wait_for(what: str, condition: Callable[[], Result | None], seconds: float = DEADLINE_SECONDS) -> Result:
+def wait_for(what: str, condition: Callable[[], Result | None], seconds: float = DEADLINE_SECONDS, pause_seconds: float = 0.1) -> Result:
     """Returns the first result that is true. A server that cannot be reached counts as false."""
     end, last = time.monotonic() + seconds, ""
     while time.monotonic() < end:
@@ -17,5 +17,5 @@ def wait_for(what: str, condition: Callable[[], Result | None], seconds: float =
                 return result
         except OSError as error:
             last = f" ({error})"
-        time.sleep(0.1)
+        time.sleep(pause_seconds)
     raise AssertionError(f"{what}: not within {seconds:.0f} s{last}")

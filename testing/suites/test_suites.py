@@ -19,7 +19,9 @@ MEASUREMENTS = {
     "batches": "testing/acceptance/benchmark/batches.py {programs} --producers 20 --rounds 1",
     "group-commit": "testing/faults/group_commit.py {programs} --seconds 1",
     "lambda": "testing/serverless/benchmark.py {programs} {programs} --cold-starts 3 --follows 1 --producers 1",
+    "lost-leader": "testing/faults/lost_leader.py {programs} --rounds 1",
     "mirror": "testing/mirrors/benchmark.py {programs} --megabytes 5",
+    "paused-frontend": "testing/faults/paused_frontend.py {programs} --kill-after 15",
     "read-back": "testing/faults/read_back.py {programs} --topics 200 --seconds 5 --snapshot-log-bytes 10000",
     "scale": "{programs}/carnax-scale minutes=1 kib_per_second=10240 partitions=100 producers=10",
     "secured": "testing/acceptance/benchmark/secured.py {programs} --seconds 5 --rate 100",
@@ -226,6 +228,12 @@ def test_mistakes(case: str) -> None:
     run("testing/mistakes/main.py", PROGRAMS, *case.split(), seconds=7200)
 
 
+def test_failed_disk() -> None:
+    """Fails all syncs of the leader, which must exit while appends and jobs continue."""
+    need_programs("cc")
+    run("testing/faults/lasting.py", PROGRAMS, "--short", "--only", "disk of the leader fails")
+
+
 def test_program_checks() -> None:
     """Tests which programs and images a deployment selects or refuses."""
     need_programs("helm", "objdump")
@@ -307,6 +315,17 @@ def test_outages() -> None:
     need_modules(*KAFKA_CLIENTS)
     need_namespaces()
     run("testing/faults/outages.py", PROGRAMS)
+
+
+@pytest.mark.long
+@pytest.mark.alone
+@cases("disk", "syncs", "cut", "clock")
+def test_lasting_faults(case: str) -> None:
+    """Expects progress while a broken or slow disk, a one-way cut or a wrong clock stays. It needs --long."""
+    need_programs("cc")
+    if case == "cut":
+        need_namespaces()
+    run("testing/faults/lasting.py", PROGRAMS, "--only", case)
 
 
 @pytest.mark.long
