@@ -7,6 +7,7 @@ mod guarantees;
 mod kafka;
 mod leases;
 mod offsets;
+pub(crate) mod progress;
 mod service;
 mod tables;
 #[cfg(test)]
@@ -98,6 +99,8 @@ pub(crate) enum Promise {
     Limits,
     /// Each change has an attempt in the audit log, and no outcome that contradicts its response.
     Audit,
+    /// A connected majority keeps working and answers an operator truthfully, however long the other faults last.
+    Progress,
 }
 
 impl fmt::Display for Breach {
@@ -134,6 +137,7 @@ impl fmt::Display for Breach {
             Promise::DeletedTopics => "deleted topics",
             Promise::Limits => "limits",
             Promise::Audit => "audit",
+            Promise::Progress => "progress",
         };
         write!(f, "{promise}: {}", self.evidence)
     }
@@ -144,9 +148,12 @@ pub(crate) fn check(history: &History) -> Vec<Breach> {
     let mut breaches = Vec::new();
     check_dense_offsets(history, &mut breaches);
     check_duplicate_values(history, &mut breaches);
-    check_acknowledged_values(history, &mut breaches);
+    // A stalled cluster may not serve the final reads.
+    if history.progress.faults_start.is_none() || !history.final_records.is_empty() {
+        check_acknowledged_values(history, &mut breaches);
+        check_fetched_values(history, &mut breaches);
+    }
     check_rejected_values(history, &mut breaches);
-    check_fetched_values(history, &mut breaches);
     check_reads_after_appends(history, &mut breaches);
     check_high_watermarks(history, &mut breaches);
     guarantees::check_acknowledged_without_offsets(history, &mut breaches);
@@ -173,6 +180,7 @@ pub(crate) fn check(history: &History) -> Vec<Breach> {
     tables::check(history, &mut breaches);
     combined::check(history, &mut breaches);
     audit::check(history, &mut breaches);
+    progress::check(&history.progress, &mut breaches);
     breaches.sort_by_key(|breach| breach.promise);
     breaches
 }

@@ -139,10 +139,8 @@ async fn log_start(client: &Client, topic: CleanupTopic) -> Result<u64, RequestE
 async fn create_topics(seed: u64, scenario: &Scenario) -> HostResult {
     set_up(seed).await?;
     let client = client(&FRONTENDS, seed)?;
-    for (topic, name) in CLEANUP_TOPICS {
-        let config = scenario.topic_config(topic);
-        let config: Vec<(&str, &str)> = config.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        create_topic(&client, name, 1, &config).await;
+    for (topic, _) in CLEANUP_TOPICS {
+        create(&client, topic, scenario).await;
     }
     let mut settings = Vec::new();
     if scenario.has_small_merges {
@@ -160,6 +158,12 @@ async fn create_topics(seed: u64, scenario: &Scenario) -> HostResult {
         retry(async || client.admin().alter_settings(&settings).await).await;
     }
     Ok(())
+}
+
+pub(crate) async fn create(client: &Client, topic: CleanupTopic, scenario: &Scenario) {
+    let config = scenario.topic_config(topic);
+    let config: Vec<(&str, &str)> = config.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    create_topic(client, name(topic), 1, &config).await;
 }
 
 async fn change_timestamp_type(client: &Client, random: &mut SplitMix, recorder: &Recorder) {
@@ -186,7 +190,7 @@ fn draw_records(topic: CleanupTopic, random: &mut SplitMix) -> Vec<KeyedRecord> 
     (0..=random.below(2)).map(|_| draw(random)).collect()
 }
 
-async fn append(
+pub(crate) async fn append(
     client: &Client,
     topic: CleanupTopic,
     records: Vec<KeyedRecord>,
@@ -207,7 +211,11 @@ async fn append(
     })
 }
 
-async fn fetch(client: &Client, topic: CleanupTopic, from: u64) -> Result<CleanupFetch, RequestError> {
+pub(crate) async fn fetch(
+    client: &Client,
+    topic: CleanupTopic,
+    from: u64,
+) -> Result<CleanupFetch, RequestError> {
     let started = now();
     let result = client.raw().fetch(name(topic), &FetchRequest::new(PARTITION, Offset(from))).await;
     let mut timestamps = Vec::new();

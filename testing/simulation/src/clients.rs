@@ -73,6 +73,22 @@ impl Connector for SimulatedConnector {
 
 /// A client of some frontends. It retries only requests without side effects, so that no append is stored twice.
 pub(crate) fn client(frontends: &[&str], seed: u64) -> Result<Client, carnax::BuildError> {
+    builder(frontends, seed)
+        .request_timeout(Duration::from_secs(12))
+        .operation_timeout(Duration::from_secs(15))
+        .build()
+}
+
+/// As [`client`], for a cluster that may be slow.
+pub(crate) fn client_with_timeout(
+    frontend: &str,
+    seed: u64,
+    timeout: Duration,
+) -> Result<Client, carnax::BuildError> {
+    builder(&[frontend], seed).request_timeout(timeout).operation_timeout(timeout).build()
+}
+
+fn builder(frontends: &[&str], seed: u64) -> carnax::client::ClientBuilder {
     let entropy = Arc::new(SeededEntropy::new(seed));
     admin_token()
         .map_or_else(Client::builder, |token| Client::builder().token(token))
@@ -80,9 +96,6 @@ pub(crate) fn client(frontends: &[&str], seed: u64) -> Result<Client, carnax::Bu
         .connector(SimulatedConnector)
         .random(move || entropy.next_u64())
         .wall_clock(|| Timestamp::EPOCH.saturating_add(now()))
-        .request_timeout(Duration::from_secs(12))
-        .operation_timeout(Duration::from_secs(15))
-        .build()
 }
 
 /// A client of each frontend.
@@ -163,7 +176,7 @@ pub(crate) async fn write_slowly(seed: u64, recorder: Recorder) -> HostResult {
 }
 
 /// Appends to the input once. Returns whether the append was acknowledged.
-async fn append(
+pub(crate) async fn append(
     client: &Client,
     partition: Partition,
     values: Vec<Value>,
@@ -172,7 +185,8 @@ async fn append(
 ) -> Result<bool, RecordRefused> {
     let response =
         client.raw().append(INPUT, PartitionIndex(partition), encode_padded(&values, padding)?).await;
-    let is_acknowledged = response.is_ok();
+    let is_acknowledged =
+        response.as_ref().inspect_err(|error| tracing::debug!(%error, now = ?now(), "append failed")).is_ok();
     recorder.lock().appends.push(Append {
         parts: [(partition, values)].into(),
         outcome: append_outcome(partition, response),
@@ -262,7 +276,7 @@ fn append_outcome(partition: Partition, response: Result<AppendResponse, Request
 }
 
 /// The partition of the result is the index in the topic.
-async fn fetch(
+pub(crate) async fn fetch(
     client: &Client,
     topic: &str,
     partition: u32,

@@ -3,6 +3,7 @@
 pub(crate) mod combined;
 mod kafka;
 pub(crate) mod pipeline;
+pub(crate) mod progress;
 pub(crate) mod tables;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ pub(crate) use self::kafka::{
     BatchOutcome, ClassicCommit, ClassicRead, Generation, KafkaBatch, KafkaHistory, OffsetCommit, OffsetRead,
 };
 use self::pipeline::PipelineHistory;
+use self::progress::ProgressHistory;
 use self::tables::TableHistory;
 use crate::world::now;
 
@@ -307,6 +309,7 @@ pub(crate) struct History {
     pub(crate) pipeline: PipelineHistory,
     pub(crate) tables: TableHistory,
     pub(crate) combined: CombinedHistory,
+    pub(crate) progress: ProgressHistory,
     /// Event streams of the input.
     pub(crate) streams: Vec<Subscription>,
     /// Whether a majority of the nodes and one frontend were healthy all the time.

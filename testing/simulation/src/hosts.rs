@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::bucket::RemoteStore;
 use crate::damage;
 use crate::scenario::combined::WideRounds;
-use crate::scenario::{BACKUP_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT, NODES, Scenario};
+use crate::scenario::{BACKUP_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT, Scenario};
 use crate::sqs::host::RemoteQueues;
 use crate::world::resets::ServerNetwork;
 use crate::world::{SeededEntropy, SimulatedClock, admin_token};
@@ -34,6 +34,7 @@ pub(crate) type HostResult = Result<(), Box<dyn std::error::Error>>;
 #[derive(Debug, Clone)]
 pub(crate) struct NodeHost {
     pub(crate) name: &'static str,
+    voters: &'static [&'static str],
     disk: Arc<Mutex<MemoryNodeDisk>>,
     pub(crate) clock: SimulatedClock,
     entropy: Arc<SeededEntropy>,
@@ -55,6 +56,7 @@ impl NodeHost {
         }
         Self {
             name,
+            voters: scenario.voters(),
             disk: Arc::default(),
             clock: SimulatedClock::default(),
             entropy: Arc::new(SeededEntropy::new(seed)),
@@ -83,7 +85,7 @@ impl NodeHost {
         let settings = carnax_metadata_node::Settings {
             node_listen: format!("{}:7001", self.name),
             http_listen: format!("{}:7101", self.name),
-            bootstrap: node_addresses(),
+            bootstrap: node_addresses(self.voters),
             backup: self.backup.clone(),
             feature_level_max: self.is_old.load(Ordering::Relaxed).then_some(FeatureLevel::V0_3.0),
             tls: plaintext(),
@@ -116,6 +118,8 @@ impl NodeHost {
 #[derive(Debug, Clone)]
 pub(crate) struct FrontendHost {
     name: &'static str,
+    voters: &'static [&'static str],
+    pub(crate) clock: SimulatedClock,
     linger: Duration,
     inline_bytes_per_second: Option<u64>,
     entropy: Arc<SeededEntropy>,
@@ -142,6 +146,8 @@ impl FrontendHost {
         }
         Self {
             name,
+            voters: scenario.voters(),
+            clock: SimulatedClock::default(),
             linger: scenario.linger,
             inline_bytes_per_second: scenario.inline.map(|limits| limits.bytes_per_second),
             entropy: Arc::new(SeededEntropy::new(seed)),
@@ -154,13 +160,13 @@ impl FrontendHost {
             has_tables: scenario.tables.is_some(),
             has_mirror: scenario.combined.is_some_and(|features| features.has_mirror),
             has_audit: scenario.combined.is_some_and(|features| features.has_audit),
-            is_hurried: scenario.pipeline.is_some(),
+            is_hurried: scenario.pipeline.is_some() || scenario.progress.is_some(),
         }
     }
 
     /// Runs the frontend until the host crashes.
     pub(crate) async fn run(self) -> HostResult {
-        let mut settings = carnax_frontend::Settings::new(node_addresses(), unused_url()?);
+        let mut settings = carnax_frontend::Settings::new(node_addresses(self.voters), unused_url()?);
         settings.listen = format!("{}:8080", self.name);
         let kafka_address = self.has_kafka.then(|| format!("{}:9092", self.name));
         settings.kafka.kafka_listen.clone_from(&kafka_address);
@@ -197,7 +203,7 @@ impl FrontendHost {
             }
         }
         let components = carnax_frontend::Components {
-            clock: Arc::new(SimulatedClock::default()),
+            clock: Arc::new(self.clock),
             entropy: self.entropy as Arc<dyn Entropy>,
             network: Arc::new(ServerNetwork(self.name)),
             object_store: Arc::new(RemoteStore::new()?),
@@ -212,8 +218,8 @@ pub(crate) fn plaintext() -> ClusterTlsSettings {
     ClusterTlsSettings { plaintext_between_machines: true, ..ClusterTlsSettings::default() }
 }
 
-fn node_addresses() -> Vec<String> {
-    NODES.iter().map(|name| format!("{name}:7001")).collect()
+fn node_addresses(nodes: &[&str]) -> Vec<String> {
+    nodes.iter().map(|name| format!("{name}:7001")).collect()
 }
 
 /// The settings require a URL, but the object store is passed as a component.

@@ -70,6 +70,10 @@ impl Call {
         Ok(Self { method: "PUT", ..Self::post(path, body)? })
     }
 
+    pub(crate) fn patch(path: String, body: &impl Serialize) -> Result<Self, serde_json::Error> {
+        Ok(Self { method: "PATCH", ..Self::post(path, body)? })
+    }
+
     pub(crate) fn header(mut self, name: &str, value: impl std::fmt::Display) -> Self {
         self.headers.push_str(&format!("{name}: {value}\r\n"));
         self

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! Seeds with transactions and a queue, or with tables, have other clients, which the module `pipeline` shows. The
-//! module `combined` mixes them with share groups, tokens, quotas and a recreated topic.
+//! module `combined` mixes them with share groups, tokens, quotas and a recreated topic. The module `progress` has the
+//! clients of seeds whose faults never end.
 //!
 //! Clients record what they send and receive, and the checker uses only these records. The same seed gives the same
 //! history, byte for byte: no real clock and no real random numbers are used. `aws-sdk-s3`, disks and the kernel are
@@ -33,6 +34,7 @@ mod observer;
 mod pipeline;
 mod process;
 mod producers;
+mod progress;
 mod random;
 mod restore;
 mod run;

@@ -14,7 +14,7 @@ use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
 use carnax_rpc::{DescribeTopic, FetchFrom, ListManifests, ListPages, PlanFetch, TopicRef};
 
 use crate::bucket::RemoteStore;
-use crate::history::{Fetch, LastReference, Recorder};
+use crate::history::{Fetch, LastReference, Partition, Recorder};
 use crate::hosts::HostResult;
 use crate::scenario::{INPUT, NODES};
 use crate::world::{
@@ -55,22 +55,26 @@ pub(crate) async fn watch_ends(recorder: Recorder) -> HostResult {
         let started = now();
         let Ok(described) = channel.call(describe_input(), RPC_TIMEOUT).await else { continue };
         for (partition, offsets) in (0..).zip(&described.offsets) {
-            let end = offsets.high_watermark.0;
-            recorder.lock().fetches.push(Fetch {
-                partition,
-                from: end,
-                started,
-                ended: now(),
-                high_watermark: end,
-                next_offset: end,
-                records: Vec::new(),
-            });
+            recorder.lock().fetches.push(end_as_fetch(partition, offsets.high_watermark.0, started));
         }
     }
     Ok(())
 }
 
-fn describe_input() -> DescribeTopic {
+/// A fetch without records that returns now.
+pub(crate) fn end_as_fetch(partition: Partition, end: u64, started: Duration) -> Fetch {
+    Fetch {
+        partition,
+        from: end,
+        started,
+        ended: now(),
+        high_watermark: end,
+        next_offset: end,
+        records: Vec::new(),
+    }
+}
+
+pub(crate) fn describe_input() -> DescribeTopic {
     DescribeTopic {
         topic: TopicRef { name: INPUT.parse().expect("a valid name"), id: None },
         with_offsets: true,

@@ -2,6 +2,7 @@
 
 mod clients;
 mod faults;
+mod lasting;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,8 +24,9 @@ use crate::hosts::{FrontendHost, NodeHost};
 use crate::process::{Process, Program};
 use crate::scenario::combined::{Limit, UNFINISHED_TOTAL_MAX};
 use crate::scenario::pipeline::EXPIRY_DELAY;
+use crate::scenario::progress::Progress;
 use crate::scenario::{FRONTENDS, NODES, RECOVERY_TIMEOUT, Scenario};
-use crate::world::{self, SeededEntropy, SplitMix};
+use crate::world::{self, SeededEntropy, SimulatedClock, SplitMix};
 
 #[derive(Debug)]
 pub struct Verdict {
@@ -40,6 +42,8 @@ pub struct Verdict {
 const INVARIANT_INTERVAL: u64 = if cfg!(debug_assertions) { 20 } else { 1 };
 /// Combined seeds have larger states.
 const COMBINED_INVARIANT_INTERVAL: u64 = if cfg!(debug_assertions) { 20 } else { 5 };
+/// Seeds with lasting faults have simple states, and must be cheap.
+const PROGRESS_INVARIANT_INTERVAL: u64 = 50;
 /// The maximum number of reported breaches per promise.
 const BREACHES_MAX: usize = 5;
 /// After a restore, frontends keep the former incarnation for this time.
@@ -88,11 +92,18 @@ pub fn run(seed: u64, bug: Option<Bug>) -> anyhow::Result<Verdict> {
     invariant::keep_states(scenario.combined.is_some_and(|features| features.has_copies));
     Threshold::ExpiryDelayMillis.lower(EXPIRY_DELAY.as_millis().try_into()?);
     scenario.tiny_limits.iter().for_each(|(threshold, to)| threshold.lower(*to));
-    invariant::watch(scenario.combined.map_or(INVARIANT_INTERVAL, |_| COMBINED_INVARIANT_INTERVAL));
+    invariant::watch(match (&scenario.progress, scenario.combined) {
+        (Some(_), _) => PROGRESS_INVARIANT_INTERVAL,
+        (None, Some(_)) => COMBINED_INVARIANT_INTERVAL,
+        (None, None) => INVARIANT_INTERVAL,
+    });
     let seeded = carnax_metadata_raft::seed_elections(Arc::new(SeededEntropy::new(seed)));
     seeded.map_err(|_| anyhow::anyhow!("a simulation was run in this process before"))?;
     let mut simulation = Simulation::new(&scenario, frontend_bug);
-    let result = simulation.run();
+    let result = match &scenario.progress {
+        Some(plan) => simulation.run_progress(plan),
+        None => simulation.run(),
+    };
     simulation.recorder.lock().events.insert("simulated seconds", simulation.sim.elapsed().as_secs());
     let history = simulation.recorder.lock().clone();
     tracing::trace!(elapsed = ?simulation.sim.elapsed(), ?history, "simulation ended");
@@ -111,6 +122,8 @@ struct Simulation<'a> {
     /// The servers that are paused at some time. The others run directly on their hosts, which is faster.
     processes: BTreeMap<&'static str, Process>,
     nodes: Vec<NodeHost>,
+    /// Of all servers.
+    clocks: BTreeMap<&'static str, SimulatedClock>,
     objects: Objects,
     recorder: Recorder,
     /// The earliest time of the next clock leap.
@@ -158,9 +171,10 @@ impl Simulation<'_> {
             async move { Ok(bucket::run(objects).await?) }
         });
         let nodes: Vec<NodeHost> = (1..)
-            .zip(NODES)
+            .zip(scenario.progress.as_ref().map_or_else(|| NODES.to_vec(), Progress::nodes))
             .map(|(number, name)| NodeHost::new(name, seed.wrapping_add(number), scenario))
             .collect();
+        let mut clocks: BTreeMap<_, _> = nodes.iter().map(|node| (node.name, node.clock.clone())).collect();
         let mut processes = BTreeMap::new();
         let mut seeds = SplitMix(seed ^ 0x9_0ce5);
         let mut add_server = |name: &'static str, program: Program| {
@@ -175,14 +189,18 @@ impl Simulation<'_> {
         }
         for name in FRONTENDS {
             let frontend = FrontendHost::new(name, scenario, bug);
+            clocks.insert(name, frontend.clock.clone());
             add_server(name, Box::new(move || Box::pin(frontend.clone().run())));
         }
-        clients::add(&mut sim, scenario, &nodes, bucket, &recorder);
+        if scenario.progress.is_none() {
+            clients::add(&mut sim, scenario, &nodes, bucket, &recorder);
+        }
         Self {
             scenario: scenario.clone(),
             sim,
             processes,
             nodes,
+            clocks,
             objects,
             recorder,
             next_leap: Duration::ZERO,
@@ -217,13 +235,22 @@ impl Simulation<'_> {
                     self.inject(fault, now, &mut pending);
                 }
             }
-            if self.sim.step()? {
+            if self.step()? {
                 return Ok(());
             }
-            for process in self.processes.values_mut() {
-                process.step(now, self.scenario.tick)?;
-            }
         }
+    }
+
+    /// Runs all servers and clients for one tick. Returns whether the clients have finished.
+    fn step(&mut self) -> turmoil::Result<bool> {
+        let now = self.sim.elapsed();
+        if self.sim.step()? {
+            return Ok(true);
+        }
+        for process in self.processes.values_mut() {
+            process.step(now, self.scenario.tick)?;
+        }
+        Ok(false)
     }
 
     /// Crashes all metadata nodes and deletes their disks at the planned time, if the archive contains the topics.
@@ -312,5 +339,5 @@ fn summarize(history: &History) -> String {
     let digest = crc32c::crc32c(format!("{history:?}").as_bytes());
     let waits = checker::longest_waits(history).into_iter();
     let waits: String = waits.map(|wait| format!("; {} waited {:.1?}", wait.client, wait.duration)).collect();
-    format!("{counts}; digest {digest:08x}{waits}")
+    format!("{counts}; digest {digest:08x}{waits}{}", checker::progress::timeline(&history.progress))
 }

@@ -10,6 +10,7 @@ mod feature;
 mod operations;
 mod outage;
 pub(crate) mod pipeline;
+pub(crate) mod progress;
 pub(crate) mod tables;
 
 use std::fmt;
@@ -29,6 +30,7 @@ pub use feature::Feature;
 pub(crate) use operations::Operations;
 use outage::Outage;
 use pipeline::Pipeline;
+use progress::Progress;
 use tables::Tables;
 
 /// The longest duration of the faults, also used for all small seeds.
@@ -199,6 +201,8 @@ pub(crate) struct Scenario {
     pub(crate) tables: Option<Tables>,
     /// Selects from the clients of the pipeline and of tables, and adds others.
     pub(crate) combined: Option<Combined>,
+    /// Replaces all other faults and clients.
+    pub(crate) progress: Option<Progress>,
     /// The lowered budgets and limits of the state.
     pub(crate) tiny_limits: Vec<(Threshold, u64)>,
 }
@@ -287,11 +291,15 @@ impl Scenario {
             pipeline: None,
             tables: None,
             combined: None,
+            progress: None,
             tiny_limits: Vec::new(),
         }
     }
 
     pub(crate) fn draw(seed: u64) -> Self {
+        if let Some(scenario) = Self::draw_progress(seed) {
+            return scenario;
+        }
         if let Some(scenario) = Self::draw_pipeline(seed) {
             return scenario.draw_combined().unwrap_or_else(|| scenario.draw_tables());
         }
@@ -460,7 +468,10 @@ impl Scenario {
 
 impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "seed {}: {self:?}", self.seed)
+        match &self.progress {
+            Some(plan) => write!(f, "seed {}: {plan}", self.seed),
+            None => write!(f, "seed {}: {self:?}", self.seed),
+        }
     }
 }
 

@@ -60,7 +60,13 @@ fn check_retries(history: &History, positions: &Positions, breaches: &mut Vec<Br
     }
     for mut batches in senders.into_values() {
         batches.sort_by_key(|batch| batch.number);
-        // A restored cluster has forgotten all producers. It knows one again when it has stored a batch of it.
+        for batch in &batches {
+            let stored = batch.values.iter().filter_map(|value| positions.get(value));
+            for found in stored.filter(|found| found.len() > 1) {
+                add(format!("a value of a Kafka producer is stored at {found:?}: {batch:?}"));
+            }
+        }
+        // A restored cluster accepts any sequence of a producer once, so a batch can overtake another one.
         if let Some(restore) = &history.restore {
             let resumed =
                 batches.iter().filter(|batch| batch.started > restore.lost_at && batch.is_acknowledged());
@@ -73,9 +79,9 @@ fn check_retries(history: &History, positions: &Positions, breaches: &mut Vec<Br
                 add(format!("a batch of a Kafka producer was refused for its sequence: {batch:?}"));
             }
             for found in batch.values.iter().filter_map(|value| positions.get(value)) {
-                if found.len() > 1 {
-                    add(format!("a value of a Kafka producer is stored at {found:?}: {batch:?}"));
-                } else if let Some(before) = last.replace(found[0]).filter(|before| *before > found[0]) {
+                if found.len() == 1
+                    && let Some(before) = last.replace(found[0]).filter(|before| *before > found[0])
+                {
                     add(format!("a batch of a Kafka producer is stored before {before:?}: {batch:?}"));
                 }
             }

@@ -2,6 +2,7 @@
 
 mod kafka;
 mod leases;
+mod progress;
 mod tables;
 mod transactions;
 

@@ -158,7 +158,7 @@ impl Simulation<'_> {
     }
 
     /// Returns whether this has changed anything.
-    fn set_paused(&mut self, host: &str, is_paused: bool) -> bool {
+    pub(super) fn set_paused(&mut self, host: &str, is_paused: bool) -> bool {
         self.processes.get_mut(host).is_some_and(|process| process.set_paused(is_paused))
     }
 

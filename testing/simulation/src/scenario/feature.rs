@@ -75,12 +75,17 @@ pub enum Feature {
     Copies,
     /// The same with settings for wide merge rounds, whose sources may be damaged
     WideRounds,
+    /// Faults of a minority that never end, with bounds on waits and elections; all seeds from 22,000,000 to 22,999,999
+    Progress,
 }
 
 impl Feature {
     /// Whether a seed has the feature.
     pub fn is_in(self, seed: u64) -> bool {
         let scenario = Scenario::draw(seed);
+        if scenario.progress.is_some() {
+            return self == Self::Progress;
+        }
         if let Some(features) = scenario.combined {
             let mut cleanups = scenario.tables.iter().flat_map(|tables| [tables.latest, tables.events]);
             return match self {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use carnax_object_store::FaultRates;
 
 use super::operations::{Operations, PlannedFault, seconds};
+use super::progress::LastingFault;
 use super::{FRONTENDS, Fault, KAFKA_CONSUMERS, NODES, OUTAGE_SEEDS, Pacing, STARTUP, Scenario};
 use crate::world::SplitMix;
 
@@ -122,7 +123,9 @@ impl Scenario {
 
     /// Whether one of these servers is paused at some time.
     pub(crate) fn pauses_any(&self, servers: &[&str]) -> bool {
-        self.plans(|fault| matches!(fault, Fault::Pause { host, .. } if servers.contains(&host)))
+        let mut lasting = self.progress.iter().flat_map(|plan| &plan.faults);
+        lasting.any(|fault| matches!(fault, LastingFault::Paused(host) if servers.contains(host)))
+            || self.plans(|fault| matches!(fault, Fault::Pause { host, .. } if servers.contains(&host)))
     }
 
     pub(super) fn plans(&self, is_wanted: impl Fn(Fault) -> bool) -> bool {

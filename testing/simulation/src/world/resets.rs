@@ -1,9 +1,10 @@
-//! Reset and refused connections between servers. turmoil only loses messages.
+//! Reset, refused and dropped connections between servers. turmoil only loses messages.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use carnax_platform::network::{Connection, Listener, Network};
@@ -16,20 +17,40 @@ use super::SimulatedNetwork;
 /// By the host that connects and the host that accepts. There is one simulation per process.
 static LINKS: Mutex<BTreeMap<(String, String), Link>> = Mutex::new(BTreeMap::new());
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Link {
     /// The number of faults that refuse new connections.
     refusals: u32,
     /// Cancelled to reset the open connections.
     reset: CancellationToken,
+    /// Whether new connections get no response.
+    drops_handshakes: bool,
+    /// Whether the open connections lose all bytes.
+    drops_bytes: Arc<AtomicBool>,
 }
 
 /// Resets all connections between two hosts, and refuses new ones in one direction until [`accept`].
 pub(crate) fn refuse(from: &str, to: &str) {
+    refuse_connections(from, to);
+    std::mem::take(&mut link(&mut links(), to, from).reset).cancel();
+}
+
+/// Resets and refuses only the connections that `from` opens.
+pub(crate) fn refuse_connections(from: &str, to: &str) {
     let mut links = links();
     link(&mut links, from, to).refusals += 1;
     std::mem::take(&mut link(&mut links, from, to).reset).cancel();
-    std::mem::take(&mut link(&mut links, to, from).reset).cancel();
+}
+
+/// Permanently drops all packets of the connections that `from` opens or has opened.
+pub(crate) fn drop_connections(from: &str, to: &str) {
+    drop_handshakes(from, to);
+    link(&mut links(), from, to).drops_bytes.store(true, Ordering::Relaxed);
+}
+
+/// Permanently leaves new connections without a response.
+pub(crate) fn drop_handshakes(from: &str, to: &str) {
+    link(&mut links(), from, to).drops_handshakes = true;
 }
 
 pub(crate) fn accept(from: &str, to: &str) {
@@ -52,11 +73,18 @@ impl Network for ServerNetwork {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move {
             let to = address.split(':').next().unwrap_or_default();
-            let reset = match link(&mut links(), self.0, to) {
-                Link { refusals: 0, reset } => Box::pin(reset.clone().cancelled_owned()),
-                _ => return Err(io::ErrorKind::ConnectionRefused.into()),
-            };
-            Ok(Connection::new(Resettable { inner: SimulatedNetwork.connect(address).await?, reset }))
+            let Link { refusals, reset, drops_handshakes, drops_bytes } =
+                link(&mut links(), self.0, to).clone();
+            if drops_handshakes {
+                return std::future::pending().await;
+            }
+            if refusals > 0 {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+
+            let reset = Box::pin(reset.cancelled_owned());
+            let inner = SimulatedNetwork.connect(address).await?;
+            Ok(Connection::new(Resettable { inner, reset, drops_bytes }))
         })
     }
 
@@ -69,6 +97,23 @@ impl Network for ServerNetwork {
 struct Resettable {
     inner: Connection,
     reset: Pin<Box<WaitForCancellationFutureOwned>>,
+    drops_bytes: Arc<AtomicBool>,
+}
+
+impl Resettable {
+    fn drops_bytes(&self) -> bool {
+        self.drops_bytes.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Resettable {
+    fn drop(&mut self) {
+        if self.drops_bytes() {
+            // The peer must not learn that the connection was closed.
+            let unused = Connection::new(tokio::io::duplex(1).0);
+            std::mem::forget(std::mem::replace(&mut self.inner, unused));
+        }
+    }
 }
 
 impl AsyncRead for Resettable {
@@ -80,12 +125,18 @@ impl AsyncRead for Resettable {
         if self.reset.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
+        if self.drops_bytes() {
+            return Poll::Pending;
+        }
         Pin::new(&mut self.inner).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Resettable {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if self.drops_bytes() {
+            return Poll::Ready(Ok(bytes.len()));
+        }
         Pin::new(&mut self.inner).poll_write(cx, bytes)
     }
 
@@ -94,6 +145,9 @@ impl AsyncWrite for Resettable {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.drops_bytes() {
+            return Poll::Ready(Ok(()));
+        }
         Pin::new(&mut self.inner).poll_shutdown(cx)
     }
 }

@@ -48,14 +48,15 @@ fn lost_repeated_and_reordered_batches_are_detected() {
 }
 
 #[test]
-fn a_restore_excuses_only_the_batches_around_it() {
+fn a_restore_excuses_only_the_order_of_the_batches_around_it() {
     let broken = |values: &[Value]| {
         broken_promises(produced(), |history| {
             restore(history, 8);
             store(history, values);
         })
     };
-    assert_eq!(broken(&[0, 1, 2, 1]), []);
+    assert_eq!(broken(&[0, 9, 2, 1]), []);
+    assert_eq!(broken(&[0, 1, 2, 1]), [Retries]);
     assert_eq!(broken(&[0, 1, 2, 0]), [Retries]);
     assert_eq!(broken(&[9, 1, 2]), [Durable]);
 }

@@ -1,0 +1,98 @@
+//! Injects the faults that never end.
+
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+
+use super::Simulation;
+use crate::progress::Step;
+use crate::scenario::progress::{LastingFault, LinkFault, Progress, SPARE};
+use crate::world::resets;
+
+/// Longer than any seed.
+const HANGING_SYNC: Duration = Duration::from_secs(24 * 60 * 60);
+
+impl Simulation<'_> {
+    /// Runs until the clients have finished, and takes the steps that they request.
+    pub(super) fn run_progress(&mut self, plan: &Progress) -> turmoil::Result {
+        let (steps, mut requested) = mpsc::channel(1);
+        let clients = crate::progress::run(self.scenario.clone(), plan.clone(), steps, self.recorder.clone());
+        self.sim.client("clients", clients);
+        let has_spare = plan.nodes().contains(&SPARE);
+        if has_spare {
+            self.kill(SPARE);
+        }
+
+        while !self.step()? {
+            match requested.try_recv() {
+                Ok(Step::StartSpare) if has_spare => self.restart(SPARE),
+                Ok(Step::ReplaceNodes) => {
+                    for node in self.nodes.clone() {
+                        node.upgrade();
+                        self.restart(node.name);
+                    }
+                }
+                Ok(Step::StartFaults) => {
+                    self.nodes.iter().for_each(|node| node.disk().raft.set_fsync_delay(plan.sync));
+                    plan.faults.iter().for_each(|fault| self.inject_lasting(plan, fault));
+                }
+                Ok(Step::StartSpare) | Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn inject_lasting(&mut self, plan: &Progress, fault: &LastingFault) {
+        tracing::info!(?fault, now = ?self.sim.elapsed(), "fault");
+        self.recorder.count("lasting faults");
+        match *fault {
+            LastingFault::Links(host, fault, ref others) => self.break_links(host, fault, others),
+            LastingFault::Killed(host) => {
+                self.break_links(host, LinkFault::InboundRefused, &plan.servers_except(host));
+                self.kill(host);
+            }
+            LastingFault::PoweredOff(host) => {
+                self.break_links(host, LinkFault::Cut, &plan.servers_except(host));
+                self.kill(host);
+            }
+            LastingFault::Paused(host) => {
+                self.set_paused(host, true);
+            }
+            LastingFault::Restarted(host) => self.restart(host),
+            LastingFault::SlowDisk(host, sync) => self.set_sync(host, sync),
+            LastingFault::HangingDisk(host) => self.set_sync(host, HANGING_SYNC),
+            LastingFault::WrongClock(host, seconds) => self.clocks[host].set_skew(seconds * 1_000),
+        }
+    }
+
+    fn set_sync(&self, host: &str, sync: Duration) {
+        for node in self.nodes.iter().filter(|node| node.name == host) {
+            node.disk().raft.set_fsync_delay(sync);
+        }
+    }
+
+    fn break_links(&self, host: &str, fault: LinkFault, others: &[&str]) {
+        for &other in others {
+            match fault {
+                LinkFault::InboundDropped => resets::drop_connections(other, host),
+                LinkFault::InboundRefused => resets::refuse_connections(other, host),
+                LinkFault::OutboundDropped => resets::drop_connections(host, other),
+                LinkFault::OutboundRefused => resets::refuse_connections(host, other),
+                LinkFault::ReceivesNoPackets => self.lose_packets(other, host),
+                LinkFault::SendsNoPackets => self.lose_packets(host, other),
+                LinkFault::Cut => {
+                    self.lose_packets(host, other);
+                    self.lose_packets(other, host);
+                }
+                LinkFault::Latency(latency) => self.sim.set_link_latency(host, other, latency),
+            }
+        }
+    }
+
+    /// A partition of turmoil alone refuses new connections in one direction, and accepts them in the other.
+    fn lose_packets(&self, from: &str, to: &str) {
+        self.sim.partition_oneway(from, to);
+        resets::drop_handshakes(from, to);
+        resets::drop_handshakes(to, from);
+    }
+}

@@ -1,0 +1,288 @@
+//! Seeds whose faults never end. A majority of the voters and the first frontend stay connected, so the cluster must
+//! make progress.
+
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use carnax_object_store::FaultRates;
+
+use super::operations::{Operations, seconds};
+use super::{FRONTENDS, InlineLimits, LOG_ENTRIES_KEPT, NODES, Scenario};
+use crate::history::Retention;
+use crate::world::SplitMix;
+
+/// All these seeds check progress, and a tenth of the later ones.
+const PROGRESS_SEEDS: Range<u64> = 22_000_000..23_000_000;
+const VOTERS: [&str; 5] = ["node-1", "node-2", "node-3", "node-4", "node-5"];
+/// A healthy learner, which the operator makes a voter.
+pub(crate) const SPARE: &str = "spare";
+/// Only its clock can be wrong.
+pub(crate) const HEALTHY_FRONTEND: &str = FRONTENDS[0];
+pub(crate) const OTHER_FRONTEND: &str = FRONTENDS[1];
+/// `lease.ms` of the queue.
+pub(crate) const LEASE: Duration = Duration::from_secs(3);
+
+/// The longest wait without slow parts. A node needs half of it to give up a hanging disk.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+/// The syncs in a row for a failed election, a successful one, the first entry of the term, and a request.
+const SYNCS_PER_RECOVERY: u32 = 12;
+/// A slow leader may stay. Each request then waits for it several times.
+const DELAYS_PER_REQUEST: u32 = 4;
+const CLOCK_ERRORS_SECONDS: [i64; 4] = [50, -50, 30 * 86_400, -30 * 86_400];
+const COMMANDS_PER_SEED: usize = 4;
+/// The clients end a seed long before.
+const DURATION_MAX: Duration = Duration::from_secs(3_600);
+
+type Host = &'static str;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Progress {
+    pub(crate) voters: &'static [Host],
+    /// The leader when the faults begin.
+    pub(crate) leader: Host,
+    /// A minority of the voters.
+    pub(crate) faulty: Vec<Host>,
+    pub(crate) faults: Vec<LastingFault>,
+    /// The duration of a sync on all nodes, from the start of the faults.
+    pub(crate) sync: Duration,
+    pub(crate) commands: Vec<Command>,
+    /// Whether the operator starts before the cluster has recovered. A command can then hide a stall.
+    pub(crate) has_early_commands: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum LastingFault {
+    /// A fault of the links between a host and some others.
+    Links(Host, LinkFault, Vec<Host>),
+    /// The process ends, and its machine refuses connections.
+    Killed(Host),
+    /// The machine does not respond.
+    PoweredOff(Host),
+    Paused(Host),
+    /// The process restarts once, which requires an election if it leads.
+    Restarted(Host),
+    SlowDisk(Host, Duration),
+    HangingDisk(Host),
+    /// The error of the wall clock in seconds.
+    WrongClock(Host, i64),
+}
+
+/// Inbound and outbound refer to who opens a connection, as in a firewall. The opposite connections work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LinkFault {
+    InboundDropped,
+    InboundRefused,
+    OutboundDropped,
+    OutboundRefused,
+    ReceivesNoPackets,
+    SendsNoPackets,
+    Cut,
+    Latency(Duration),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Command {
+    Status,
+    Checksums,
+    Maintenance,
+    Usage,
+    Settings,
+    CreateTopic,
+    DeleteTopic,
+    Upgrade,
+    TransferLeader(Option<Host>),
+    AddNode,
+    RemoveNode(Host),
+}
+
+impl Scenario {
+    /// The nodes of the bootstrap list.
+    pub(crate) fn voters(&self) -> &'static [Host] {
+        self.progress.as_ref().map_or(&NODES, |plan| plan.voters)
+    }
+
+    pub(super) fn draw_progress(seed: u64) -> Option<Self> {
+        let random = &mut SplitMix(seed ^ 0x0920_9e56);
+        if seed < PROGRESS_SEEDS.start || (seed >= PROGRESS_SEEDS.end && !random.chance(100)) {
+            return None;
+        }
+
+        let progress = Progress::draw(random);
+        // Older feature levels do not tolerate wrong clocks.
+        let has_upgrade = progress.commands.contains(&Command::Upgrade)
+            && !progress.faults.iter().any(|fault| matches!(fault, LastingFault::WrongClock(..)));
+        let inline = InlineLimits { bytes: 2_000, offsets: 200, bytes_per_second: 20_000 };
+        let mut base = Self::draw_base(seed);
+        base.log.entries_kept = pick(random, &LOG_ENTRIES_KEPT);
+        Some(Self {
+            faults_end: DURATION_MAX,
+            tick: Duration::from_millis(10),
+            latency_max_ms: base.latency_max_ms.min(20),
+            store_faults: FaultRates::default(),
+            has_clock_steps: false,
+            has_maintenance: true,
+            merge_delay_max: Duration::ZERO,
+            disks_lost_at: None,
+            retention: Retention::Age(Duration::from_secs(3)),
+            operations: Operations { has_upgrade, ..Operations::default() },
+            inline: random.chance(400).then_some(inline),
+            progress: Some(progress),
+            ..base
+        })
+    }
+}
+
+impl Progress {
+    /// The voters, and the spare node if the operator needs it.
+    pub(crate) fn nodes(&self) -> Vec<Host> {
+        let spare = self.commands.contains(&Command::AddNode).then_some(SPARE);
+        self.voters.iter().copied().chain(spare).collect()
+    }
+
+    pub(crate) fn servers_except(&self, host: Host) -> Vec<Host> {
+        self.nodes().into_iter().chain(FRONTENDS).filter(|other| *other != host).collect()
+    }
+
+    /// The longest time without an append or without a read.
+    pub(crate) fn wait_max(&self) -> Duration {
+        let delays = self.faults.iter().map(|fault| match fault {
+            LastingFault::SlowDisk(_, sync) => *sync,
+            LastingFault::Links(_, LinkFault::Latency(latency), _) => 2 * *latency,
+            _ => Duration::ZERO,
+        });
+        WAIT_MAX + SYNCS_PER_RECOVERY * self.sync + DELAYS_PER_REQUEST * delays.max().unwrap_or_default()
+    }
+
+    /// The number of terms that may begin during the faults. Each faulty node may win once, votes may be split, and a
+    /// transfer may have to be undone. With slow syncs, rounds fail until the timeouts have grown.
+    pub(crate) fn terms_max(&self) -> u64 {
+        let transfers = self.commands.iter().filter(|it| matches!(it, Command::TransferLeader(_))).count();
+        let terms = (2 + self.faulty.len() + 3 * transfers) as u64;
+        if self.sync.is_zero() { terms } else { 2 * terms }
+    }
+
+    fn draw(random: &mut SplitMix) -> Self {
+        let voters = &VOTERS[..pick(random, &[3, 5])];
+        let order = shuffled(random, voters.to_vec());
+        let faulty = order[..if random.chance(800) { voters.len() / 2 } else { 1 }].to_vec();
+        let has_slow_syncs = random.chance(120);
+        let leader = if has_slow_syncs || random.chance(700) { faulty[0] } else { pick(random, voters) };
+        let mut plan = Self {
+            voters,
+            leader,
+            commands: draw_commands(random, voters, &faulty),
+            has_early_commands: random.chance(250),
+            sync: if has_slow_syncs { Duration::from_secs(1 + random.below(5)) } else { Duration::ZERO },
+            faulty,
+            faults: Vec::new(),
+        };
+
+        if has_slow_syncs {
+            let restart = random.chance(300).then_some(LastingFault::Restarted(leader));
+            plan.faults.push(restart.unwrap_or_else(|| draw_stop(random, leader)));
+            plan.faults.extend(plan.faulty.get(1).map(|node| draw_stop(random, node)));
+        } else if plan.faulty.len() == 2 && random.chance(150) {
+            // The first node has no quorum, but reaches a voter that the majority needs.
+            plan.faults.push(LastingFault::Links(order[0], LinkFault::Cut, order[3..].to_vec()));
+            plan.faults.push(draw_stop(random, order[1]));
+        } else {
+            plan.faults = plan.faulty.iter().map(|node| plan.draw_node_fault(random, node)).collect();
+        }
+
+        if random.chance(150) {
+            let links = LastingFault::Links(OTHER_FRONTEND, LinkFault::Cut, some_of(random, plan.nodes()));
+            plan.faults.push(if random.chance(600) { links } else { draw_stop(random, OTHER_FRONTEND) });
+        }
+        for host in plan.faulty.iter().copied().chain(FRONTENDS) {
+            let is_wrong = |it: &LastingFault| matches!(it, LastingFault::WrongClock(of, _) if *of == host);
+            if random.chance(120) && !plan.faults.iter().any(is_wrong) {
+                plan.faults.push(LastingFault::WrongClock(host, pick(random, &CLOCK_ERRORS_SECONDS)));
+            }
+        }
+        plan
+    }
+
+    fn draw_node_fault(&self, random: &mut SplitMix, node: Host) -> LastingFault {
+        let all = self.servers_except(node);
+        let inbound = pick(random, &[LinkFault::InboundDropped, LinkFault::InboundRefused]);
+        match random.below(20) {
+            0..2 => LastingFault::Links(node, inbound, all),
+            2..4 => LastingFault::Links(node, inbound, FRONTENDS.to_vec()),
+            4..11 => {
+                let outbound = pick(random, &[LinkFault::OutboundDropped, LinkFault::OutboundRefused]);
+                let packets = pick(random, &[LinkFault::ReceivesNoPackets, LinkFault::SendsNoPackets]);
+                let others = match random.below(4) {
+                    0 => all,
+                    1 => all.into_iter().filter(|other| !FRONTENDS.contains(other)).collect(),
+                    _ => some_of(random, all),
+                };
+                LastingFault::Links(node, pick(random, &[inbound, outbound, packets, LinkFault::Cut]), others)
+            }
+            11 => {
+                let latency = random.between(Duration::from_millis(100), Duration::from_millis(1_500));
+                LastingFault::Links(node, LinkFault::Latency(latency), all)
+            }
+            12..15 => draw_stop(random, node),
+            15 => LastingFault::SlowDisk(node, seconds(random, 1, 5)),
+            16..18 => LastingFault::HangingDisk(node),
+            _ => LastingFault::WrongClock(node, pick(random, &CLOCK_ERRORS_SECONDS)),
+        }
+    }
+}
+
+impl fmt::Display for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { voters, leader, faults, sync, commands, .. } = self;
+        let early = if self.has_early_commands { "early " } else { "" };
+        let lists = format!("faults {faults:?}, {early}commands {commands:?}").replace('"', "");
+        write!(f, "{} voters, leader {leader}, syncs of {sync:?}, {lists}", voters.len())
+    }
+}
+
+fn draw_stop(random: &mut SplitMix, host: Host) -> LastingFault {
+    pick(random, &[LastingFault::Killed, LastingFault::PoweredOff, LastingFault::Paused])(host)
+}
+
+fn draw_commands(random: &mut SplitMix, voters: &[Host], faulty: &[Host]) -> Vec<Command> {
+    let can_spare_healthy_voter = 2 * faulty.len() < voters.len() - 1;
+    let all = vec![
+        Command::Status,
+        Command::Checksums,
+        Command::Maintenance,
+        Command::Usage,
+        Command::Settings,
+        Command::CreateTopic,
+        Command::DeleteTopic,
+        Command::Upgrade,
+        Command::TransferLeader(None),
+        Command::TransferLeader(Some(pick(random, voters))),
+        Command::TransferLeader(Some(pick(random, faulty))),
+        Command::AddNode,
+        Command::RemoveNode(pick(random, if can_spare_healthy_voter { voters } else { faulty })),
+    ];
+    let mut commands = shuffled(random, all);
+    commands.truncate(COMMANDS_PER_SEED);
+    // After a removal, the leader would promote the spare node without a command.
+    commands.sort_by_key(|command| *command != Command::AddNode);
+    commands
+}
+
+fn pick<T: Copy>(random: &mut SplitMix, items: &[T]) -> T {
+    items[random.index(items.len())]
+}
+
+fn shuffled<T>(random: &mut SplitMix, mut items: Vec<T>) -> Vec<T> {
+    for last in 1..items.len() {
+        items.swap(last, random.index(last + 1));
+    }
+    items
+}
+
+/// At least one of the hosts.
+fn some_of(random: &mut SplitMix, hosts: Vec<Host>) -> Vec<Host> {
+    let mut hosts = shuffled(random, hosts);
+    hosts.truncate(1 + random.index(hosts.len()));
+    hosts.sort_unstable();
+    hosts
+}
