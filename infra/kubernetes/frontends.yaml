@@ -113,9 +113,17 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: http, scheme: HTTP }
             periodSeconds: 5
+          startupProbe:
+            httpGet: { path: /healthz, port: http, scheme: HTTP }
+            periodSeconds: 2
+            failureThreshold: 150
+          # Kafka clients stay with a frontend that hangs until it is killed. It would not react to SIGTERM.
           livenessProbe:
             httpGet: { path: /healthz, port: http, scheme: HTTP }
-            failureThreshold: 6
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 3
+            terminationGracePeriodSeconds: 1
           lifecycle:
             # New connections arrive until all machines have learned that this frontend stops.
             preStop: { exec: { command: [sleep, "5"] } }

@@ -115,9 +115,12 @@ spec:
           readinessProbe:
             httpGet: { path: "/readyz?voter", port: http, scheme: HTTP }
             periodSeconds: 5
+          # The port answers while the node loads its state.
           livenessProbe:
             httpGet: { path: /healthz, port: http, scheme: HTTP }
+            timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 10
           volumeMounts:
             - { name: data, mountPath: /var/lib/carnax }
   volumeClaimTemplates:

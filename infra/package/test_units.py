@@ -8,8 +8,10 @@ import unittest
 from pathlib import Path
 
 PACKAGE = Path(__file__).resolve().parent
-UNITS = {path.name: dict(re.findall(r"^(\w+)=(.*)$", path.read_text(), re.MULTILINE)) for path in PACKAGE.glob("systemd/*.service")}
-OWN_SETTINGS = {"Description", "EnvironmentFile", "ExecStart", "Restart", "RestartSec", "TimeoutStopSec"}
+SETTING = re.compile(r"^(\w+)=(.*)$", re.MULTILINE)
+UNITS = {path.name: dict(SETTING.findall(path.read_text())) for path in PACKAGE.glob("systemd/*.service")}
+WATCHDOG_SETTINGS = ["Environment", "NotifyAccess", "WatchdogSignal", "WatchdogSec"]
+OWN_SETTINGS = {"Description", "EnvironmentFile", "ExecStart", "Restart", "RestartSec", "TimeoutStopSec", *WATCHDOG_SETTINGS}
 
 
 class Units(unittest.TestCase):
@@ -23,6 +25,12 @@ class Units(unittest.TestCase):
         shared = {name: {key: value for key, value in unit.items() if key not in OWN_SETTINGS} for name, unit in UNITS.items()}
         for name, settings in shared.items():
             self.assertEqual(settings, shared["carnax-metadata-node.service"], name)
+
+    def test_servers_start_their_own_watchdog_here_and_on_aws(self) -> None:
+        for name, millis in [("carnax-frontend.service", 15_000), ("carnax-metadata-node.service", 60_000)]:
+            [on_aws] = PACKAGE.parent.glob(f"modules/*/templates/{name}")
+            for unit in [UNITS[name], dict(SETTING.findall(on_aws.read_text()))]:
+                self.assertEqual([unit.get(key) for key in WATCHDOG_SETTINGS], [f"CARNAX_WATCHDOG_MS={millis}", "main", "SIGKILL", None])
 
     def test_each_service_has_a_settings_file_that_upgrades_keep(self) -> None:
         installed = sorted(f"/etc/carnax/{path.name}" for path in PACKAGE.glob("systemd/*.env"))

@@ -18,6 +18,7 @@ use carnax_platform::entropy::SystemEntropy;
 use carnax_platform::network::{Network, TcpNetwork};
 use carnax_platform::telemetry::LogSettings;
 use carnax_platform::tls::{ClusterTls, ClusterTlsSettings, Part};
+use carnax_platform::watchdog::WatchdogSettings;
 use carnax_sqs::SqsQueues;
 use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
@@ -58,6 +59,10 @@ struct Arguments {
     #[command(next_help_heading = "Logs")]
     #[command(flatten)]
     log: LogSettings,
+
+    #[command(next_help_heading = "Supervision")]
+    #[command(flatten)]
+    watchdog: WatchdogSettings,
 }
 
 /// Create a new cluster from the snapshots and the log archive in the bucket.
@@ -132,6 +137,7 @@ async fn main() -> anyhow::Result<()> {
     }
     let arguments: Arguments = carnax_platform::arguments::parse();
     let _telemetry = arguments.log.start_with_spans(SERVICE, LOG_FILTER)?;
+    arguments.watchdog.start();
     carnax_platform::open_files::allow_connections(carnax_platform::rpc::CONNECTIONS_MAX as u64);
     let mut settings = arguments.settings;
     settings.log.snapshot_bytes = arguments.snapshot_log_bytes.unwrap_or(settings.log.snapshot_bytes);

@@ -243,6 +243,12 @@ def stop_servers_under_load(cluster):
     cluster.wait_until_healthy()
 
 
+def pause_frontend(machine):
+    """The watchdog of systemd restarts it."""
+    machine.run("systemctl", "kill", "--signal=STOP", "carnax-frontend")
+    wait_for("restart of a paused frontend", lambda: machine.ask("systemctl", "show", "--value", "--property=NRestarts", "carnax-frontend") == "1")
+
+
 def remove_package(machine):
     """The servers stop, and the data stays."""
     machine.run("dpkg", "--purge", "carnax")
@@ -266,6 +272,7 @@ def main():
             cluster.wait_until_healthy()
             run(*cluster.carnax("doctor"))
             stop_servers_under_load(cluster)
+            pause_frontend(cluster.machines["frontend-1"])
             remove_package(cluster.machines["node-3"])
         except BaseException:
             cluster.save_journals()

@@ -24,3 +24,4 @@ pub mod telemetry;
 pub mod terminal;
 pub mod timeout_stream;
 pub mod tls;
+pub mod watchdog;

@@ -16,6 +16,7 @@ use carnax_platform::network::is_loopback;
 use carnax_platform::quantity;
 use carnax_platform::telemetry::LogSettings;
 use carnax_platform::tls::{ClusterTlsSettings, IncompleteTls, TlsError, TlsFiles};
+use carnax_platform::watchdog::WatchdogSettings;
 use clap::{Args, Command, FromArgMatches, Parser, ValueEnum};
 
 use crate::deliberate_bugs::DeliberateBugs;
@@ -53,6 +54,10 @@ pub struct Options {
     #[command(next_help_heading = "Logs")]
     #[command(flatten)]
     pub log: LogSettings,
+    /// The settings for the watchdog of systemd.
+    #[command(next_help_heading = "Supervision")]
+    #[command(flatten)]
+    pub watchdog: WatchdogSettings,
 }
 
 /// A role of a frontend.

@@ -13,9 +13,10 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let Options { mut settings, ingest, log } = carnax_platform::arguments::parse();
+    let Options { mut settings, ingest, log, watchdog } = carnax_platform::arguments::parse();
     settings.ingest = ingest;
     let _telemetry = log.start_with_spans("carnax-frontend", "info")?;
+    watchdog.start();
     settings.fit_server();
     carnax_platform::open_files::allow_connections(settings.http.connections_max as u64);
     let store_settings = ObjectStoreSettings { s3_path_style: settings.s3_path_style, s3_hedging: true };

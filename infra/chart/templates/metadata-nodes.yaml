@@ -73,9 +73,12 @@ spec:
           readinessProbe:
             httpGet: { path: "/readyz?voter", port: http, scheme: {{ $scheme }} }
             periodSeconds: 5
+          # The port answers while the node loads its state.
           livenessProbe:
             httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
+            timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 10
           volumeMounts:
             - { name: data, mountPath: /var/lib/carnax }
             {{- include "carnax.volumeMounts" $pod | indent 12 }}

@@ -120,9 +120,12 @@ spec:
           readinessProbe:
             httpGet: { path: "/readyz?voter", port: http, scheme: HTTPS }
             periodSeconds: 5
+          # The port answers while the node loads its state.
           livenessProbe:
             httpGet: { path: /healthz, port: http, scheme: HTTPS }
+            timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 10
           volumeMounts:
             - { name: data, mountPath: /var/lib/carnax }
             - { name: cluster, mountPath: /etc/carnax/cluster, readOnly: true }
