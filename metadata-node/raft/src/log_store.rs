@@ -24,8 +24,10 @@ mod group_commit;
 mod log;
 mod memory;
 mod record;
+mod recovery;
 mod rewrite;
 mod size;
+mod tail;
 #[cfg(test)]
 mod tests;
 

@@ -154,10 +154,16 @@ async fn survives(case: Case) -> bool {
     let dir = cluster.nodes[damaged].dir.path().to_owned();
     let mut writer = Writer::open(&cluster, "t").await;
 
-    // An interrupted write is not damage. The log continues in a second file after it.
+    // A write without its first sectors is not damage. The log continues in a second file after it.
     cluster.stop_node(damaged).await;
     wait_until_closed(&dir).await;
-    OpenOptions::new().append(true).open(&paths(&dir, Files::NewestLog)[0]).unwrap().write_all(&[0]).unwrap();
+    let torn = [[0; 1_024], [7; 1_024]].concat();
+    OpenOptions::new()
+        .append(true)
+        .open(&paths(&dir, Files::NewestLog)[0])
+        .unwrap()
+        .write_all(&torn)
+        .unwrap();
     cluster.start_node(damaged);
     let acknowledged = commit(&mut writer, &cluster, 3).await;
     assert!(serves(&mut cluster, damaged, damaged, acknowledged, case).await, "{case:?}");

@@ -14,7 +14,7 @@ use openraft::entry::RaftEntry as _;
 use openraft::storage::{IOFlushed, LogState};
 use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::chunked_wal::ChunkedWal;
-use raft_log::{RaftLog, RaftLogRecord, RaftWalTypes};
+use raft_log::{RaftLog, RaftWalTypes};
 use tokio::sync::oneshot;
 
 use super::end::AcknowledgedEnd;
@@ -22,6 +22,7 @@ use super::entries::half_open;
 use super::flushes::{Flushes, Listener, PendingWrite};
 use super::group_commit::GroupCommit;
 use super::record::{WalLogId, WalPayload, WalTypes, WalVote, payload_bytes};
+use super::recovery;
 use super::rewrite::rewrite_newest;
 use crate::types::{LogId, REPLACE_DISK, RaftEntry, Types, Vote, invalid_data};
 
@@ -91,8 +92,8 @@ pub(crate) struct LogFiles {
 }
 
 impl DiskLog {
-    /// Opens the log in a directory and creates it if necessary. An incomplete write at its end, which was never
-    /// acknowledged, is removed. The contents of the opened log are durable. Purging frees disk space in units of files
+    /// Opens the log in a directory and creates it if necessary. A torn write at its end is moved to a
+    /// separate file. The contents of the opened log are durable. Purging frees disk space in units of files
     /// of `file_bytes`. Blocks; takes about three seconds per million entries.
     pub(crate) fn open(directory: &Path, file_bytes: usize, flushes: Flushes) -> Result<Self, OpenLogError> {
         let refused = |reason| OpenLogError::Refused { directory: directory.to_owned(), reason };
@@ -108,11 +109,18 @@ impl DiskLog {
         let failed = |reason| explain(directory, reason);
         let lock = Wal::acquire_lock(&config.wal).map_err(failed)?;
         let files = Wal::load_chunk_ids(&config.wal, &lock).map_err(failed)?;
-        AcknowledgedEnd::check::<RaftLogRecord<WalTypes>>(&config.wal, &files).map_err(failed)?;
+        recovery::recover(&config.wal, &files).map_err(failed)?;
         // This node will report the contents of the log to its peers, so a power failure must not remove them.
         rewrite_newest(directory).map_err(refused)?;
         drop(lock);
-        let log = RaftLog::<WalTypes>::open(Arc::new(config)).map_err(failed)?;
+        let config = Arc::new(config);
+        let log = RaftLog::<WalTypes>::open(Arc::clone(&config)).map_err(|reason| match failed(reason) {
+            // The operator needs the file and the position.
+            error @ OpenLogError::Damaged { .. } => {
+                recovery::check_closed(&config.wal, &files).err().map_or(error, failed)
+            }
+            error => error,
+        })?;
         check_start(&log).map_err(failed)?;
         fsync_all(directory).map_err(refused)?;
         let end = AcknowledgedEnd::create(directory, log.stat().open_chunk.global_end).map_err(refused)?;
@@ -284,6 +292,18 @@ impl DiskLog {
     }
 
     pub(super) async fn purge(&self, upto: LogId) -> io::Result<()> {
-        self.flush(|log| log.purge(WalLogId::from(&upto)).map(drop)).await
+        self.flush(|log| log.purge(WalLogId::from(&upto)).map(drop)).await?;
+        let (directory, start) = {
+            let log = self.lock();
+            let stat = log.stat();
+            (
+                PathBuf::from(&log.config().wal.dir),
+                stat.closed_chunks.first().unwrap_or(&stat.open_chunk).global_start,
+            )
+        };
+        if let Err(error) = recovery::remove_copies(&directory, start) {
+            tracing::warn!(%error, "failed to remove the copy of a torn write, retrying at the next purge");
+        }
+        Ok(())
     }
 }

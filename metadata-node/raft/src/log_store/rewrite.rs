@@ -56,7 +56,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-fn files(directory: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
+pub(super) fn files(directory: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();

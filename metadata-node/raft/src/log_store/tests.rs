@@ -6,6 +6,7 @@
 mod disk;
 mod group_commit;
 mod memory;
+mod torn;
 
 use std::io;
 

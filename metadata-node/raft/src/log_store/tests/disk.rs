@@ -63,29 +63,6 @@ impl Written {
         append(&mut log, entries(count..count + 3, BYTES)).await.unwrap().await.unwrap().unwrap();
         Ok(count)
     }
-
-    /// The positions at which a write may be torn: sectors, pages, and the ends of the acknowledged and the written
-    /// data.
-    fn tears(&self) -> Vec<u64> {
-        let mut tears: Vec<u64> = (self.acknowledged..=self.end).filter(|at| at % 512 == 0).collect();
-        tears.extend([self.acknowledged, self.acknowledged + 1, self.end - 1, self.end]);
-        tears
-    }
-}
-
-#[tokio::test]
-async fn a_torn_write_is_removed_wherever_it_ends() {
-    let written = written().await;
-    for tear in written.tears() {
-        let cut = written.after(|file| file.set_len(tear).unwrap()).await.unwrap();
-        assert_eq!(cut == 20, tear == written.end, "torn at {tear}");
-        // The new length was written, but not the data.
-        let zeros = |file: &File| {
-            file.set_len(tear).unwrap();
-            file.set_len(written.end).unwrap();
-        };
-        intact_or_refused(written.after(zeros).await);
-    }
 }
 
 #[tokio::test]
@@ -99,35 +76,6 @@ async fn a_log_is_refused_wherever_its_last_acknowledged_record_is_cut_or_change
         let flipped = written.after(|file| file.write_all_at(&changed, at).unwrap()).await;
         for opened in [flipped, written.after(|file| file.set_len(at).unwrap()).await] {
             assert!(matches!(opened, Err(OpenLogError::Damaged { .. })), "at {at}: {opened:?}");
-        }
-    }
-}
-
-/// An incomplete record with data after it may have been acknowledged, so the log may refuse to open, with instructions
-/// for the operator.
-fn intact_or_refused(opened: Result<u64, OpenLogError>) {
-    match opened {
-        Ok(count) => assert!(count <= 20),
-        Err(error @ OpenLogError::Damaged { .. }) => {
-            assert!(error.to_string().contains("joins again"), "{error}");
-        }
-        Err(other) => panic!("{other:?}"),
-    }
-}
-
-#[tokio::test]
-async fn missing_pages_never_remove_or_invent_acknowledged_entries() {
-    let written = written().await;
-    for page in [512, 4_096] {
-        let first = written.acknowledged / page;
-        for number in first..=written.end / page {
-            let start = (number * page).max(written.acknowledged);
-            let end = ((number + 1) * page).min(written.end);
-            let lose = |file: &File| {
-                let zeros = vec![0; usize::try_from(end.saturating_sub(start)).unwrap()];
-                file.write_all_at(&zeros, start).unwrap();
-            };
-            intact_or_refused(written.after(lose).await);
         }
     }
 }
