@@ -13,6 +13,7 @@ mod erasure;
 mod fence;
 mod group;
 mod inline;
+mod kafka_batch;
 mod key_erasure;
 mod limit_share;
 mod message_group;

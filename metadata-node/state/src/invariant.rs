@@ -224,6 +224,7 @@ fn names_and_ids_match(state: &State) -> bool {
             None => topics.by_name.get(&topic.name) == Some(id),
         })
         && topics.by_id.keys().all(|id| !topics.former.contains_key(id))
+        && topics.ended.len() == topics.deleted.len() + topics.former.len()
         && topics.former.len() == topics.former_order.len()
         && topics.former_order.iter().all(|id| topics.former.contains_key(id))
 }

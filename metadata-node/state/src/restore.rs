@@ -192,9 +192,7 @@ pub fn open_records(state: &State) -> u64 {
 /// bootstrapped, `stale_incarnation` if the incarnation is not higher than before. Then the state is unchanged.
 pub fn begin(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem> {
     let (node, at) = replace_cluster(state, new)?;
-    state.forget_transactions(at);
-    state.work_off_backlog(at, Budget::UNLIMITED);
-    state.kafka_producers.cluster_restored(at.level);
+    interrupt_producers(state, at);
     let queues = state.groups.queues.restored(&state.topics, state.log_time);
     state.groups = Groups { queues, ..without_members(&state.groups, state.log_time) };
     state.mirrors.cluster_restored(state.log_time);
@@ -221,6 +219,29 @@ pub fn take_over(state: &mut State, new: &NewCluster) -> Result<NodeId, Problem>
     registered.0 = registered.0.saturating_add(new.incarnation.0 - former.0);
     forget_servers(state, at);
     Ok(node)
+}
+
+/// Ends transactional Kafka producers, and lets idempotent ones resume after the lost tail.
+fn interrupt_producers(state: &mut State, at: Moment) {
+    let ids = state.kafka_producers.producers().map(|(id, _)| id);
+    let transactional: Vec<_> = ids.filter(|id| state.transactions.of_producer(*id).is_some()).collect();
+    state.forget_transactions(at);
+    state.work_off_backlog(at, Budget::UNLIMITED);
+    if at.level < FeatureLevel::SEQUENCES_FOLLOW_NAMES {
+        return state.kafka_producers.cluster_restored(at.level);
+    }
+
+    // Their last batches may just have been aborted.
+    for id in transactional {
+        state.kafka_producers.remove(id);
+    }
+    state.kafka_producers.keep_after_restore();
+    let topics: BTreeSet<_> = state.kafka_producers.by_topic().iter().map(|(topic, _)| *topic).collect();
+    for id in topics {
+        if let Some(topic) = state.topics.get_mut(id) {
+            topic.note_restore(at.time);
+        }
+    }
 }
 
 fn replace_cluster(state: &mut State, new: &NewCluster) -> Result<(NodeId, Moment), Problem> {

@@ -43,6 +43,7 @@
 //! | … and `principals` after `access_tokens` | 13 |
 //! | `last_kafka_producer` | 8 |
 //! | `last_kafka_producer_at_deletion` | 11 |
+//! | `last_kafka_producer_at_rename`; `interruption` in `topic` | 15 |
 //! | `kafka_producers`, `kafka_batches` | 8 |
 //! | `inline`, `inline_window` | 10 |
 //! | `transactions`, `transaction_parts`, `open_ranges`, `pending_offsets`, `aborted_offsets` | 12 |

@@ -61,6 +61,10 @@ impl Apply for command::RaiseLevel<'_> {
         if from < FeatureLevel::FIRST_BATCHES {
             state.kafka_producers.note_deletion(to);
         }
+        if from < FeatureLevel::SEQUENCES_FOLLOW_NAMES && to >= FeatureLevel::SEQUENCES_FOLLOW_NAMES {
+            // Any topic that was deleted so far may have returned under another name.
+            state.kafka_producers.last_id_at_rename = state.kafka_producers.last_id_at_deletion();
+        }
         if from < FeatureLevel::ERASURE && to >= FeatureLevel::ERASURE {
             state.begin_erasure(at);
             // An upgraded cluster behaves as before, until its operator changes these.

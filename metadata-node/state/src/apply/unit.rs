@@ -3,8 +3,8 @@
 //! The order of the checks determines the answer to a unit with several errors, so it is part of the contract:
 //!
 //! 1. transactional id and producer epoch: fencing takes precedence over everything else
-//! 2. duplicate: a retry gets its first answer even if its topic was deleted; a request that is too old to decide this
-//!    is refused
+//! 2. duplicate: a retry gets its first answer even if its topic was deleted (for Kafka, see `kafka_batch.rs`); a request
+//!    that is too old to decide this is refused
 //! 3. topic, routing, shape, bytes, mirror and `read.only`; the partition is in the open transaction
 //! 4. once key: a repeat gets the first answer; sequence gap; room for the unit and its stored reply
 //! 5. conditions
@@ -174,7 +174,7 @@ impl State {
     /// Checks 1 and 2: returns the first answer if the unit was accepted before.
     fn recall(&self, unit: &UnitCommit, kafka: Option<Batch<'_>>) -> Result<Option<UnitOutcome>, Problem> {
         if let Some(batch) = kafka {
-            return self.kafka_producers.recall(batch);
+            return self.recall_batch(batch);
         }
         match (&unit.producer, &unit.idempotency) {
             (Some(stamp), _) => self.producers.recall(stamp),
@@ -229,13 +229,8 @@ impl State {
     /// Check 4: the sequence, and room for the unit and its stored reply.
     fn check_sequence(&self, at: Moment, unit: &UnitCommit, kafka: Option<Batch<'_>>) -> Result<(), Problem> {
         let settings = &self.settings.typed;
-        if let Some(batch @ Batch { stamp, slice, .. }) = kafka {
-            let topic = self.topics.of_unit(slice.topic)?;
-            let continues =
-                topic.namesakes.iter().any(|other| self.kafka_producers.continues(stamp, slice, *other));
-            if !continues && !self.may_follow_loss(stamp, slice) {
-                self.kafka_producers.check_sequence(batch, topic.created, at.level, settings)?;
-            }
+        if let Some(batch) = kafka {
+            self.check_batch(at.level, batch)?;
             return self.check_slice_room(at, unit);
         }
         let freed = match (&unit.producer, &unit.idempotency) {

@@ -129,6 +129,8 @@ impl FeatureLevel {
     /// New messages, retries and scheduled jobs take turns.
     pub(crate) const QUEUE_TURNS: Self = Self::V0_5;
 
+    /// The sequences of Kafka producers survive a restore, and follow the name of a topic through deletions.
+    pub(crate) const SEQUENCES_FOLLOW_NAMES: Self = Self::V0_6;
     /// Urgent jobs have a reserve in the limit of unfinished messages, and do not wait for an overdue schedule.
     pub(crate) const PRIORITY_RESERVE: Self = Self::V0_6;
 }

@@ -3,6 +3,7 @@
 //! Design: `docs/dev/design/topics.md`.
 
 mod deletion;
+mod interruption;
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ use carnax_core::topic::{
 use carnax_rpc::{AlterTopic, CreateTopic, PartitionOffsets, TopicConfig, TopicDescription, TopicRef};
 use imbl::{OrdMap, OrdSet, Vector};
 
-pub(crate) use self::deletion::Deletion;
+pub(crate) use self::deletion::{Deletion, NAMESAKES_MAX};
+pub(crate) use self::interruption::Interruption;
 use crate::deliberate_bugs::{self, DeliberateBug, Threshold};
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::Partition;
@@ -43,6 +45,7 @@ pub(crate) struct Topic {
     pub(crate) closed_before: Option<Timestamp>,
     /// The deleted topics with its name when it was undeleted. Kafka producers continue the sequences that they had there.
     pub(crate) namesakes: Vec<TopicId>,
+    pub(crate) interruption: Option<Arc<Interruption>>,
 }
 
 /// A partition with its id and its topic.
@@ -64,6 +67,8 @@ pub(crate) struct Topics {
     pub(crate) former: OrdMap<TopicId, TopicName>,
     /// The ids of purged topics, oldest first.
     pub(crate) former_order: Vector<TopicId>,
+    /// The topics in `deleted` and `former`, by name.
+    pub(crate) ended: OrdSet<(TopicName, TopicId)>,
     /// Number of partitions of all topics.
     pub(crate) partition_count: u64,
     /// The part of it in deleted topics.
@@ -201,6 +206,7 @@ impl Topics {
             deletion: None,
             closed_before: None,
             namesakes: Vec::new(),
+            interruption: None,
             partitions: (0..*partitions).map(|_| Arc::default()).collect(),
         };
         let description = TopicDescription { newly_created: true, ..topic.describe(id) };
@@ -280,6 +286,7 @@ impl Topics {
         self.quorum_count = self.quorum_count.saturating_add(topic.quorum_count());
         if let Some(deletion) = topic.deletion {
             self.deleted.insert((deletion.time, id));
+            self.ended.insert((topic.name.clone(), id));
             self.deleted_partitions = self.deleted_partitions.saturating_add(topic.partitions.len() as u64);
         } else {
             self.by_name.insert(topic.name.clone(), id);
@@ -289,12 +296,14 @@ impl Topics {
 
     /// Stores the name of a deleted topic.
     pub(crate) fn remember(&mut self, id: TopicId, name: TopicName) {
+        self.ended.insert((name.clone(), id));
         self.former.insert(id, name);
         self.former_order.push_back(id);
         if self.former_order.len() > Threshold::FormerTopics.of(FORMER_MAX)
             && let Some(oldest) = self.former_order.pop_front()
+            && let Some(name) = self.former.remove(&oldest)
         {
-            self.former.remove(&oldest);
+            self.ended.remove(&(name, oldest));
         }
     }
 

@@ -15,13 +15,13 @@
 //! producer is accepted with any sequence, so an idle client notices nothing.
 //!
 //! The first batch of a known producer in a partition has the sequence 0. Otherwise, a later batch could be stored before
-//! it, and the first one would be a gap. Only producers that are older than the last deletion of a topic may begin with
-//! any sequence in a newer topic: they may continue the sequence of the deleted one.
+//! it, and the first one would be a gap. `apply/kafka_batch.rs` has the exceptions, after deletions and restores.
 //!
 //! In a full table, a new producer takes the place of the oldest one without batches, which is unknown from then on.
 //!
 //! Design: `docs/dev/design/kafka-producers.md`.
 
+mod batch;
 pub(crate) mod ids;
 mod partitions;
 mod sequences;
@@ -39,6 +39,7 @@ use carnax_rpc::{
 };
 use imbl::{OrdMap, OrdSet};
 
+pub(crate) use batch::Batch;
 pub(crate) use ids::is_foreign;
 use partitions::{PartitionKey, Partitions};
 use sequences::{Position, SEQUENCES};
@@ -53,7 +54,7 @@ use crate::producer::remembered::full;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KafkaProducer {
-    /// Log time at which it got its id; the earliest time for a producer that was unknown when it sent a batch.
+    /// Log time at which it got its id; the earliest time for a producer that may have sent unknown batches.
     pub(crate) opened: Timestamp,
     /// Log time of its last accepted batch.
     pub(crate) last_seen: Timestamp,
@@ -65,14 +66,6 @@ impl KafkaProducer {
     pub(crate) fn new(opened: Timestamp, last_seen: Timestamp) -> Self {
         Self { opened, last_seen, partitions: 0 }
     }
-}
-
-/// A batch with the earlier ones of its producer in its partition, which all checks share.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Batch<'a> {
-    pub(crate) stamp: &'a BatchStamp,
-    pub(crate) slice: &'a UnitSlice,
-    pub(crate) known: Option<&'a Sequences>,
 }
 
 #[derive(Debug, Clone)]
@@ -91,6 +84,8 @@ pub(crate) struct KafkaProducers {
     last_id: KafkaProducerId,
     /// The highest id that was assigned before a topic was last deleted; 0 before level 11.
     last_id_at_deletion: KafkaProducerId,
+    /// The highest id that was assigned before a topic was last undeleted under another name; 0 before level 15.
+    pub(crate) last_id_at_rename: KafkaProducerId,
 }
 
 impl Default for KafkaProducers {
@@ -104,6 +99,7 @@ impl Default for KafkaProducers {
             watch: OrdSet::new(),
             last_id: KafkaProducerId(0),
             last_id_at_deletion: KafkaProducerId(0),
+            last_id_at_rename: KafkaProducerId(0),
         }
     }
 }
@@ -127,6 +123,22 @@ impl KafkaProducers {
 
     pub(crate) fn look_up<'a>(&'a self, stamp: &'a BatchStamp, slice: &'a UnitSlice) -> Batch<'a> {
         Batch { stamp, slice, known: self.partitions.get(key(stamp, slice)) }
+    }
+
+    /// A batch with the earlier ones of its producer in the same partition of another topic.
+    pub(crate) fn in_topic<'a>(&'a self, batch: Batch<'a>, topic: TopicId) -> Batch<'a> {
+        let on = TopicPartition { topic, partition: batch.slice.partition };
+        Batch { known: self.partitions.get((batch.stamp.producer, on)), ..batch }
+    }
+
+    /// When a producer got its id; none if an expiry or a restore may have removed batches of it.
+    pub(crate) fn opened(&self, id: KafkaProducerId) -> Option<Timestamp> {
+        self.by_id.get(&id).map(|producer| producer.opened).filter(|opened| *opened > Timestamp::MIN)
+    }
+
+    /// Whether a producer may have existed when `last` was the highest id; false for 0.
+    pub(crate) fn may_precede(&self, id: KafkaProducerId, last: KafkaProducerId) -> bool {
+        last.0 > 0 && (id <= last || self.opened(id).is_none())
     }
 
     /// Whether a batch follows the last one of its producer in the same partition of another topic.
@@ -226,33 +238,6 @@ impl KafkaProducers {
         Ok(Some(UnitOutcome::Duplicate { slices, append_time }))
     }
 
-    /// Checks the sequence of a batch that was not accepted before, and that there is room for it. The texts are part of
-    /// stored replies: see `apply/unit.rs`.
-    pub(crate) fn check_sequence(
-        &self,
-        batch: Batch<'_>,
-        topic_created: Timestamp,
-        level: FeatureLevel,
-        settings: &ClusterSettings,
-    ) -> Result<(), Problem> {
-        let Batch { stamp, known, .. } = batch;
-        let sequence = stamp.sequence.unsigned_abs();
-        let expected = match known {
-            Some(known) if known.epoch == stamp.epoch => known.next(),
-            Some(_) => 0,
-            None if self.has_sent_nothing(stamp.producer, topic_created, level) => 0,
-            None => sequence,
-        };
-        if sequence != expected && !deliberate_bugs::makes(DeliberateBug::AcceptBatchGaps) {
-            let detail = format_args!("producer {} has a gap in its batches", stamp.producer);
-            return Err(Problem::new(ErrorCode::SequenceGap, detail).with(|facts| {
-                facts.expected = Some(expected.to_string());
-                facts.actual = Some(sequence.to_string());
-            }));
-        }
-        self.check_room(batch, level, settings)
-    }
-
     /// The offset of the last batch of a producer in a partition, if it has the same epoch.
     pub(crate) fn last_offset(&self, stamp: &BatchStamp, slice: &UnitSlice) -> Option<Offset> {
         let known = self.partitions.get(key(stamp, slice)).filter(|known| known.epoch == stamp.epoch)?;
@@ -280,12 +265,15 @@ impl KafkaProducers {
     }
 
     /// Whether a producer without batches in a partition of a topic has certainly stored none there, nor in a deleted topic
-    /// of the same name.
-    fn has_sent_nothing(&self, id: KafkaProducerId, topic_created: Timestamp, level: FeatureLevel) -> bool {
-        // Before its expiry, a producer that was unknown may have sent batches to any partition.
-        let known = self.by_id.get(&id).filter(|producer| producer.opened > Timestamp::MIN);
+    /// of the same name. The rule below level 15.
+    pub(crate) fn has_sent_nothing(
+        &self,
+        id: KafkaProducerId,
+        topic_created: Timestamp,
+        level: FeatureLevel,
+    ) -> bool {
         let is_newer_than_deletions = level >= FeatureLevel::FIRST_BATCHES && id > self.last_id_at_deletion;
-        known.is_some_and(|producer| is_newer_than_deletions || producer.opened > topic_created)
+        self.opened(id).is_some_and(|opened| is_newer_than_deletions || opened > topic_created)
     }
 
     /// Stores an accepted batch.
@@ -315,7 +303,7 @@ impl KafkaProducers {
             records: slice.records,
             base_offset: base_offset.0,
         };
-        // Only mirrors leave gaps.
+        // Only mirrors, restores and undeletions leave gaps.
         let follows = |known: &Sequences| {
             known.next() == batch.first || deliberate_bugs::makes(DeliberateBug::AcceptBatchGaps)
         };
@@ -369,7 +357,17 @@ impl KafkaProducers {
         self.watch.get_min().is_some_and(|(seen, _)| now.since(*seen) >= window)
     }
 
-    /// Removes all producers after a restore. The lost tail would look like gaps.
+    /// Keeps the batches after a restore. The lost tail may have had further ones, in any partition.
+    pub(crate) fn keep_after_restore(&mut self) {
+        let reopen = |(id, known): (KafkaProducerId, KafkaProducer)| {
+            (id, KafkaProducer { opened: Timestamp::MIN, ..known })
+        };
+        self.by_id = self.producers().map(reopen).collect();
+        // The new prefix may be lower than the former one.
+        [self.last_id, self.last_id_at_deletion, self.last_id_at_rename] = [KafkaProducerId(0); 3];
+    }
+
+    /// Removes all producers, when ids start again or after a restore below level 15.
     pub(crate) fn cluster_restored(&mut self, level: FeatureLevel) {
         // The new prefix may be lower than the former one.
         let last_id =

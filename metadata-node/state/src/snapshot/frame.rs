@@ -40,7 +40,7 @@ use crate::group::TopicChange;
 use crate::log::append_time::KeptAppendTime;
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
-use crate::log::topic::Deletion;
+use crate::log::topic::{Deletion, Interruption};
 use crate::queue::Bookmark;
 use crate::registry::RegistryHead;
 
@@ -99,6 +99,8 @@ pub(super) enum Frame {
     LastKafkaProducer(KafkaProducerId),
     /// The highest id that was assigned before a topic was last deleted.
     LastKafkaProducerAtDeletion(KafkaProducerId),
+    /// The highest id that was assigned before a topic was last undeleted under another name.
+    LastKafkaProducerAtRename(KafkaProducerId),
     KafkaProducers(Vec<KafkaProducerRow>),
     KafkaBatches(Vec<KafkaBatchesRow>),
     Inline(Vec<InlineRow>),
@@ -199,6 +201,8 @@ pub(super) struct TopicHead {
     pub(super) closed_before: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) namesakes: Vec<TopicId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) interruption: Option<Interruption>,
 }
 
 /// Log start, end, the first slices.

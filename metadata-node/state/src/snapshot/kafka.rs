@@ -35,6 +35,11 @@ pub(super) fn add_last_id_at_deletion(state: &mut State, id: KafkaProducerId) ->
     require(id <= last_id, "a Kafka producer id that was never assigned")
 }
 
+pub(super) fn add_last_id_at_rename(state: &mut State, id: KafkaProducerId) -> Checked {
+    state.kafka_producers.last_id_at_rename = id;
+    require(id <= state.kafka_producers.last_id(), "a Kafka producer id that was never assigned")
+}
+
 pub(super) fn add_producer(state: &mut State, row: KafkaProducerRow) -> Checked {
     let (id, opened, last_seen) = row;
     let window = state.settings.typed.kafka_producer_window;

@@ -285,6 +285,7 @@ impl StateReader {
                 Ok(())
             }
             Frame::LastKafkaProducerAtDeletion(id) => kafka::add_last_id_at_deletion(&mut self.state, id),
+            Frame::LastKafkaProducerAtRename(id) => kafka::add_last_id_at_rename(&mut self.state, id),
             Frame::KafkaProducers(rows) => self.add_rows(rows, kafka::add_producer),
             Frame::KafkaBatches(rows) => self.add_rows(rows, kafka::add_batches),
             Frame::Inline(rows) => self.add_rows(rows, inline::add),
@@ -429,6 +430,7 @@ impl StateReader {
             deletion,
             closed_before,
             namesakes: head.namesakes,
+            interruption: head.interruption.map(Arc::new),
             partitions: imbl::Vector::new(),
         };
         self.topic = Some((id, topic, partitions));

@@ -166,6 +166,7 @@ fn write_topic(id: TopicId, topic: &Topic, frames: &mut Frames<'_>) -> io::Resul
         deletion: topic.deletion,
         closed_before: topic.closed_before,
         namesakes: topic.namesakes.clone(),
+        interruption: topic.interruption.as_deref().cloned(),
     }))?;
     let mut rows = PartitionRows::default();
     for partition in &topic.partitions {
@@ -222,6 +223,9 @@ fn write_kafka_producers(producers: &KafkaProducers, frames: &mut Frames<'_>) ->
     }
     if producers.last_id_at_deletion().0 > 0 {
         frames.put(&Frame::LastKafkaProducerAtDeletion(producers.last_id_at_deletion()))?;
+    }
+    if producers.last_id_at_rename.0 > 0 {
+        frames.put(&Frame::LastKafkaProducerAtRename(producers.last_id_at_rename))?;
     }
     frames.put_rows(kafka::producer_rows(producers), Frame::KafkaProducers)?;
     frames.put_rows(kafka::batch_rows(producers), Frame::KafkaBatches)

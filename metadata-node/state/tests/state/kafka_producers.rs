@@ -15,6 +15,7 @@ use carnax_rpc::{
 use crate::support::{Cluster, code, read_snapshot, slice, snapshot_bytes, topic_id, topic_ref, unit};
 use crate::writer::{Writer, offsets};
 
+mod interruptions;
 mod model;
 
 const HOUR: i64 = 60 * 60 * 1_000;
@@ -40,12 +41,16 @@ impl Writer {
 
     /// Appends a batch to partition 0 of topic 1. Returns the name of the outcome with its offset.
     fn send(&mut self, producer: KafkaProducerId, epoch: i16, sequence: i32, records: u32) -> String {
-        match self.append(batch(producer, (topic_id(1), 0), epoch, sequence, records)) {
-            UnitOutcome::Accepted { slices, .. } => format!("accepted {}", offsets(&slices)[0]),
-            UnitOutcome::Duplicate { slices, .. } if slices.is_empty() => "duplicate".to_owned(),
-            UnitOutcome::Duplicate { slices, .. } => format!("duplicate {}", offsets(&slices)[0]),
-            UnitOutcome::Refused(problem) => problem.code.to_string(),
-        }
+        describe(self.append(batch(producer, (topic_id(1), 0), epoch, sequence, records)))
+    }
+}
+
+fn describe(outcome: UnitOutcome) -> String {
+    match outcome {
+        UnitOutcome::Accepted { slices, .. } => format!("accepted {}", offsets(&slices)[0]),
+        UnitOutcome::Duplicate { slices, .. } if slices.is_empty() => "duplicate".to_owned(),
+        UnitOutcome::Duplicate { slices, .. } => format!("duplicate {}", offsets(&slices)[0]),
+        UnitOutcome::Refused(problem) => problem.code.to_string(),
     }
 }
 

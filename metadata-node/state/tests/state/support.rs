@@ -143,7 +143,13 @@ impl Cluster {
         number: u64,
         segments: Vec<SegmentCommit>,
     ) -> Result<Arc<SegmentsCommitted>, Problem> {
-        match self.apply(commit(session, number, segments))? {
+        let (incarnation, number) = (self.incarnation(), CommitNumber(number));
+        match self.apply(Command::CommitSegments(CommitSegments {
+            incarnation,
+            session,
+            number,
+            segments,
+        }))? {
             Reply::SegmentsCommitted(reply) => Ok(reply),
             other => panic!("{other:?}"),
         }

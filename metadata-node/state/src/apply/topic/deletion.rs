@@ -66,7 +66,10 @@ impl Apply for UndeleteTopic {
             if let Some((table, _)) = state.tables.of(topic) {
                 state.tables.by_topic.insert(new_name.clone(), table);
             }
-            state.topics.undelete(*id, new_name);
+            state.topics.undelete(*id, new_name, at);
+            if at.level >= FeatureLevel::SEQUENCES_FOLLOW_NAMES && new_name != name {
+                state.kafka_producers.last_id_at_rename = state.kafka_producers.last_id();
+            }
             state.groups.queues.topic_undeleted(&state.topics, at, *id, new_name);
             state.groups.queues.remove_bookmarks(*id, name);
             state.topic_changed(*id, new_name);

@@ -13,12 +13,14 @@ use carnax_core::topic::TopicName;
 use serde::{Deserialize, Serialize};
 
 use super::{Topic, Topics};
+use crate::feature_level::FeatureLevel;
+use crate::log::segment::Moment;
 
 /// For how long after a deletion a frontend may still put the id that it has cached for the name into a segment.
 const CACHED_MAX: Duration = Duration::from_secs(60);
 /// An undeletion looks for up to [`NAMESAKES_MAX`] namesakes among this many of the last deleted topics.
 const SEARCHED_MAX: usize = 10_000;
-const NAMESAKES_MAX: usize = 8;
+pub(crate) const NAMESAKES_MAX: usize = 8;
 
 /// The names of the fields are part of the snapshot format.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -40,6 +42,17 @@ impl Topics {
         })
     }
 
+    /// The deleted and purged topics with a name, from the highest id down.
+    pub(crate) fn ended_with_name(&self, name: &TopicName) -> impl Iterator<Item = TopicId> {
+        let [first, last] = [0, u8::MAX].map(|byte| (name.clone(), TopicId::from_bytes([byte; 16])));
+        self.ended.range(first..=last).rev().map(|(_, id)| *id)
+    }
+
+    /// The last other topics that had the name of a live one. An id can occur twice.
+    pub(crate) fn namesakes(&self, topic: &Topic) -> impl Iterator<Item = TopicId> {
+        self.ended_with_name(&topic.name).take(NAMESAKES_MAX).chain(topic.namesakes.iter().copied())
+    }
+
     /// The oldest deleted topic, if its period is over.
     pub(crate) fn expired(&self, period: Duration, now: Timestamp) -> Option<TopicId> {
         self.deleted.get_min().filter(|(time, _)| now.since(*time) >= period).map(|(_, id)| *id)
@@ -51,7 +64,7 @@ impl Topics {
     }
 
     /// The name must be free.
-    pub(crate) fn undelete(&mut self, id: TopicId, name: &TopicName) {
+    pub(crate) fn undelete(&mut self, id: TopicId, name: &TopicName, at: Moment) {
         let mut topic = Arc::unwrap_or_clone(self.take(id));
         if topic.name != *name {
             topic.closed_before = topic.deletion.map(|deletion| deletion.time.saturating_add(CACHED_MAX));
@@ -59,6 +72,9 @@ impl Topics {
         let recent = self.deleted.iter().rev().take(SEARCHED_MAX).map(|(_, other)| *other);
         topic.namesakes =
             recent.filter(|other| self.by_id[other].name == *name).take(NAMESAKES_MAX).collect();
+        if at.level >= FeatureLevel::SEQUENCES_FOLLOW_NAMES {
+            topic.note_undeletion(at.time);
+        }
         self.insert(id, Topic { name: name.clone(), deletion: None, ..topic });
     }
 
@@ -80,6 +96,7 @@ impl Topics {
         let partitions = u64::from(topic.partition_count());
         if let Some(deletion) = topic.deletion {
             self.deleted.remove(&(deletion.time, id));
+            self.ended.remove(&(topic.name.clone(), id));
             self.deleted_partitions = self.deleted_partitions.saturating_sub(partitions);
         } else {
             self.by_name.remove(&topic.name);

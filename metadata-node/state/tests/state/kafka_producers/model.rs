@@ -12,8 +12,8 @@ use carnax_rpc::UnitOutcome;
 use proptest::prelude::*;
 
 use super::{HOUR, batch};
-use crate::support::{delete, read_snapshot, snapshot_bytes, topic_id};
-use crate::writer::{Writer, offsets};
+use crate::support::{delete, read_snapshot, snapshot_bytes, topic_id, undelete};
+use crate::writer::{Writer, at, offsets};
 
 const PRODUCERS: usize = 2;
 const PARTITIONS: u32 = 2;
@@ -30,8 +30,10 @@ enum Step {
     RaiseEpoch { producer: usize, partition: u32 },
     /// Idle clients are forgotten.
     Expire,
-    /// The topic is deleted and created again while the clients are idle.
-    Recreate,
+    /// The topic is deleted and created again after all batches are delivered. They may restart at sequence 0.
+    Recreate { restarts: bool },
+    /// The previous topic gets its name back after all batches are delivered.
+    Replace { restarts: bool },
     /// The node is restored from a snapshot.
     Restart,
 }
@@ -40,19 +42,20 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let producer = || 0..PRODUCERS;
     let partition = || 0..PARTITIONS;
     let step = prop_oneof![
-        10 => (producer(), partition(), 1..4_u32)
-            .prop_map(|(producer, partition, records)| Step::Send { producer, partition, records }),
-        14 => (producer(), partition(), prop_oneof![3 => Just(0), 1 => 0..5_usize], prop::bool::weighted(0.3))
-            .prop_map(|(producer, partition, index, is_lost)| {
-                Step::Deliver { producer, partition, index, is_lost }
-            }),
-        2 => (0..100_usize).prop_map(|index| Step::Replay { index }),
-        1 => (producer(), partition())
-            .prop_map(|(producer, partition)| Step::RaiseEpoch { producer, partition }),
-        1 => Just(Step::Expire),
-        1 => Just(Step::Recreate),
-        1 => Just(Step::Restart),
-    ];
+            10 => (producer(), partition(), 1..4_u32)
+                .prop_map(|(producer, partition, records)| Step::Send { producer, partition, records }),
+            14 => (producer(), partition(), prop_oneof![3 => Just(0), 1 => 0..5_usize], prop::bool::weighted(0.3))
+                .prop_map(|(producer, partition, index, is_lost)| {
+                    Step::Deliver { producer, partition, index, is_lost }
+                }),
+            2 => (0..100_usize).prop_map(|index| Step::Replay { index }),
+            1 => (producer(), partition())
+                .prop_map(|(producer, partition)| Step::RaiseEpoch { producer, partition }),
+            1 => Just(Step::Expire),
+            2 => any::<bool>().prop_map(|restarts| Step::Recreate { restarts }),
+    2 => any::<bool>().prop_map(|restarts| Step::Replace { restarts }),
+            1 => Just(Step::Restart),
+        ];
     prop::collection::vec(step, 1..80)
 }
 
@@ -81,6 +84,8 @@ struct Sender {
 struct Simulation {
     writer: Writer,
     topic: u128,
+    /// The topic that had the name before, until it is purged.
+    previous: Option<u128>,
     ids: Vec<KafkaProducerId>,
     senders: BTreeMap<(usize, u32), Sender>,
     /// All requests since the clients were last idle for long.
@@ -103,6 +108,7 @@ impl Simulation {
         Self {
             writer,
             topic: 1,
+            previous: None,
             ids,
             senders: keys.map(|key| (key, Sender::default())).collect(),
             sent: Vec::new(),
@@ -140,23 +146,38 @@ impl Simulation {
             Step::Expire if self.is_idle() => {
                 self.writer.wait(25 * HOUR);
                 self.writer.renew_session();
+                self.previous = None;
                 self.forget_sequences();
             }
-            Step::Recreate if self.is_idle() => {
-                self.writer.cluster.apply(delete("t")).unwrap();
-                self.writer.wait(1);
-                self.topic += 1;
+            Step::Recreate { restarts } => {
+                self.leave_topic(u128::from(self.writer.cluster.index), restarts);
                 self.writer.cluster.create("t", self.topic, PARTITIONS);
-                self.stored.clear();
-                self.senders.values_mut().for_each(|sender| sender.acknowledged.clear());
-                self.forget_sequences();
+            }
+            Step::Replace { restarts } => {
+                self.leave_topic(self.previous.unwrap_or(self.topic), restarts);
+                self.writer.cluster.apply(undelete("t", topic_id(self.topic), "t")).unwrap();
             }
             Step::Restart => {
                 let state = &mut self.writer.cluster.state;
                 *state = read_snapshot(&snapshot_bytes(state)).unwrap();
             }
-            Step::Expire | Step::Recreate => {}
+            Step::Expire => {}
         }
+    }
+
+    fn leave_topic(&mut self, next: u128, restarts: bool) {
+        self.finish();
+        self.writer.cluster.apply(delete("t")).unwrap();
+        self.writer.wait(1);
+        self.previous = Some(std::mem::replace(&mut self.topic, next));
+        self.stored.clear();
+        for sender in self.senders.values_mut() {
+            sender.acknowledged.clear();
+            if restarts {
+                sender.next = 0;
+            }
+        }
+        self.forget_sequences();
     }
 
     fn forget_sequences(&mut self) {
@@ -188,7 +209,8 @@ impl Simulation {
     /// Appends a batch; returns whether the client may consider it stored.
     fn append(&mut self, request: Request) -> bool {
         let Request { producer, partition, epoch, sequence, records, payload } = request;
-        let unit = batch(producer, (topic_id(self.topic), partition), epoch, sequence, records);
+        let mut unit = batch(producer, (topic_id(self.topic), partition), epoch, sequence, records);
+        unit.slices[0].max_timestamp = at(payload.cast_signed());
         let stored = self.stored.entry(partition).or_default();
         match self.writer.append(unit) {
             UnitOutcome::Accepted { slices, .. } => {

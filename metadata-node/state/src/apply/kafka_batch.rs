@@ -1,0 +1,127 @@
+//! Decides the sequence of a Kafka batch whose predecessor may not be in its topic.
+//!
+//! Clients number their batches by the name of a topic, and the state stores sequences by its id. The two disagree when a name
+//! passes to another topic, and when a restore loses batches. A batch that may be new is then stored, never acknowledged as
+//! a duplicate.
+//!
+//! Design: `docs/dev/design/kafka-producers.md`.
+
+use carnax_core::id::TopicId;
+use carnax_core::problem::Problem;
+use carnax_rpc::{AppendedSlice, UnitOutcome};
+
+use super::State;
+use crate::feature_level::FeatureLevel;
+use crate::log::topic::{Interruption, NAMESAKES_MAX, Topic};
+use crate::producer::kafka::Batch;
+
+impl State {
+    /// Refuses a batch of an earlier epoch; returns the first answer to one that its topic has stored.
+    pub(super) fn recall_batch(&self, batch: Batch<'_>) -> Result<Option<UnitOutcome>, Problem> {
+        let first = self.kafka_producers.recall(batch)?;
+        if self.feature_level() < Some(FeatureLevel::SEQUENCES_FOLLOW_NAMES) {
+            return Ok(first);
+        }
+        Ok(first.filter(|first| self.is_retry(batch, first)))
+    }
+
+    /// Checks the sequence of a batch that is no duplicate, and that there is room for it.
+    pub(super) fn check_batch(&self, level: FeatureLevel, batch: Batch<'_>) -> Result<(), Problem> {
+        let (producers, settings) = (&self.kafka_producers, &self.settings.typed);
+        let Batch { stamp, slice, .. } = batch;
+        let topic = self.topics.of_unit(slice.topic)?;
+
+        // An undeletion below level 15 has left only the namesakes.
+        let continues = topic.interruption.is_none()
+            && topic.namesakes.iter().any(|other| producers.continues(stamp, slice, *other));
+        if continues || self.may_follow_loss(stamp, slice) {
+            return Ok(());
+        }
+
+        let may_jump = if level < FeatureLevel::SEQUENCES_FOLLOW_NAMES {
+            batch.known.is_none() && !producers.has_sent_nothing(stamp.producer, topic.created, level)
+        } else if batch.known.is_none() {
+            self.may_begin(topic, batch)
+        } else {
+            interruption_before(topic, batch).is_some_and(|cause| self.may_resume(topic, cause, batch))
+        };
+        if !may_jump {
+            batch.check_sequence()?;
+        }
+        producers.check_room(batch, level, settings)
+    }
+
+    /// Whether a batch with stored sequence numbers is the stored one. The producer may have restarted at 0 in a namesake.
+    fn is_retry(&self, batch: Batch<'_>, first: &UnitOutcome) -> bool {
+        // A frontend may still use the id of a deleted topic for a batch that is meant for its successor.
+        let Some(topic) = self.topics.live(batch.slice.topic) else { return false };
+        let Some(interruption) = interruption_before(topic, batch) else { return true };
+        if interruption.is_undeletion && self.may_have_moved(topic, batch) {
+            return false;
+        }
+        // Only the last batches can still be in flight, and only these have an offset.
+        let UnitOutcome::Duplicate { slices, .. } = first else { return false };
+        slices.first().is_some_and(|stored| may_contain(topic, stored, batch))
+    }
+
+    /// Whether a batch for an undeleted topic may belong to a sequence in another topic.
+    fn may_have_moved(&self, topic: &Topic, batch: Batch<'_>) -> bool {
+        let was_renamed = topic.closed_before.is_some();
+        was_renamed
+            || self.topics.namesakes(topic).any(|other| {
+                let is_newer = other > batch.slice.topic;
+                let there = self.kafka_producers.in_topic(batch, other);
+                there.is_recent_or_next() || (is_newer && (there.known.is_some() || self.is_purged(other)))
+            })
+    }
+
+    /// Whether the first batch of a producer in a partition may have any sequence.
+    fn may_begin(&self, topic: &Topic, batch: Batch<'_>) -> bool {
+        let producers = &self.kafka_producers;
+        let Some(opened) = producers.opened(batch.stamp.producer) else { return true };
+        let has_batches = |other| producers.in_topic(batch, other).known.is_some();
+        let named = topic.interruption.as_ref().map_or(topic.created, |interruption| interruption.time);
+        self.topics.namesakes(topic).any(has_batches)
+            || (opened <= named && self.has_unknown_namesakes(topic, batch))
+    }
+
+    /// Whether a batch may be the first one of its producer after an interruption.
+    fn may_resume(&self, topic: &Topic, interruption: &Interruption, batch: Batch<'_>) -> bool {
+        let producers = &self.kafka_producers;
+        batch.stamp.sequence == 0
+            || batch.is_recent_or_next()
+            || (interruption.includes_restore && producers.opened(batch.stamp.producer).is_none())
+            || self.topics.namesakes(topic).any(|other| producers.in_topic(batch, other).is_recent_or_next())
+            || self.has_unknown_namesakes(topic, batch)
+    }
+
+    /// Whether a producer may have written to a topic of this name whose sequences cannot be looked up.
+    fn has_unknown_namesakes(&self, topic: &Topic, batch: Batch<'_>) -> bool {
+        let (producers, id) = (&self.kafka_producers, batch.stamp.producer);
+        let is_unknown = |(index, other): (usize, TopicId)| index >= NAMESAKES_MAX || self.is_purged(other);
+        producers.may_precede(id, producers.last_id_at_rename)
+            || ((producers.opened(id).is_none() || id <= producers.last_id_at_deletion())
+                && self.topics.ended_with_name(&topic.name).enumerate().any(is_unknown))
+    }
+
+    fn is_purged(&self, topic: TopicId) -> bool {
+        self.topics.get(topic).is_none()
+    }
+}
+
+/// The interruption between a batch and the last stored one of its producer.
+fn interruption_before<'a>(topic: &'a Topic, batch: Batch<'_>) -> Option<&'a Interruption> {
+    let interruption = topic.interruption.as_deref()?;
+    let end = interruption.ends.get(batch.slice.partition.0 as usize)?;
+    (batch.known?.batches.last()?.base_offset < *end).then_some(interruption)
+}
+
+/// A retry has the timestamps of the stored batch, so a batch with a later one is new.
+fn may_contain(topic: &Topic, stored: &AppendedSlice, batch: Batch<'_>) -> bool {
+    let Ok(partition) = topic.partition(stored.partition) else { return false };
+    let newest = match partition.pages.first_ending_after(stored.base_offset) {
+        Some(page) => Some(page.max_timestamp),
+        None => partition.slices.some_from(stored.base_offset, 1).first().map(|slice| slice.max_timestamp),
+    };
+    newest.is_some_and(|newest| batch.slice.max_timestamp <= newest)
+}

@@ -1,0 +1,43 @@
+//! Compares a batch with the stored sequences of its producer.
+
+use carnax_core::error_code::ErrorCode;
+use carnax_core::problem::Problem;
+use carnax_rpc::{BatchStamp, UnitSlice};
+
+use super::sequences::{Position, Sequences};
+use crate::deliberate_bugs::{self, DeliberateBug};
+
+/// A batch with the earlier ones of its producer in its partition, which all checks share.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Batch<'a> {
+    pub(crate) stamp: &'a BatchStamp,
+    pub(crate) slice: &'a UnitSlice,
+    pub(crate) known: Option<&'a Sequences>,
+}
+
+impl Batch<'_> {
+    /// Checks that the batch is the next one, or begins with 0. The texts are part of stored replies: see `apply/unit.rs`.
+    pub(crate) fn check_sequence(&self) -> Result<(), Problem> {
+        let sequence = self.stamp.sequence.unsigned_abs();
+        let expected = self.same_epoch().map_or(0, Sequences::next);
+        if sequence == expected || deliberate_bugs::makes(DeliberateBug::AcceptBatchGaps) {
+            return Ok(());
+        }
+        let detail = format_args!("producer {} has a gap in its batches", self.stamp.producer);
+        Err(Problem::new(ErrorCode::SequenceGap, detail).with(|facts| {
+            facts.expected = Some(expected.to_string());
+            facts.actual = Some(sequence.to_string());
+        }))
+    }
+
+    /// Whether it has the sequence numbers of one of the last batches, or follows them.
+    pub(crate) fn is_recent_or_next(&self) -> bool {
+        let first = self.stamp.sequence.unsigned_abs();
+        let position = self.same_epoch().map(|known| known.position(first, self.slice.records));
+        matches!(position, Some(Position::Next | Position::Stored(_)))
+    }
+
+    fn same_epoch(&self) -> Option<&Sequences> {
+        self.known.filter(|known| known.epoch == self.stamp.epoch)
+    }
+}
