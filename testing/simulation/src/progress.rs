@@ -33,7 +33,7 @@ use crate::scenario::{GRACE, INPUT, RECOVERY_TIMEOUT, Scenario};
 use crate::world::{SplitMix, now};
 
 /// Some effects of a fault need time: connections time out, and a node gives up its disk.
-const FAULTS_DURATION_MIN: Duration = Duration::from_secs(25);
+const FAULTS_DURATION_MIN: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const REQUESTS: [Activity; 2] = [Activity::Append, Activity::Read];
 

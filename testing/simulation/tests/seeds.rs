@@ -157,6 +157,19 @@ const WIDE_EVENTS: [&str; 6] = [
     "damaged sources",
 ];
 
+/// Connections to the leader are dropped, while its own connections work.
+const UNREACHABLE_LEADER: u64 = 22_000_073;
+/// One of five voters is dead, and the leader reaches only one other.
+const LEADER_WITHOUT_QUORUM: u64 = 22_000_012;
+const LASTING_FAULTS: [u64; 6] = [
+    22_000_047, // Connections to the leader are refused.
+    22_000_030, // Only the frontends cannot reach the leader.
+    22_000_007, // The leader is cut off from a follower and a frontend.
+    22_000_591, // An election with syncs of 1 s.
+    22_000_284, // An election with syncs of 5 s.
+    22_000_235, // The disk of the leader hangs, and a node is added.
+];
+
 /// A deliberate bug, which the checker must find.
 struct Bug {
     name: &'static str,
@@ -355,6 +368,17 @@ fn slow_tables_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
 #[ignore = "slow"]
 fn slow_combined_seeds_keep_all_promises_contain_all_events_and_repeat_byte_for_byte() {
     run_selected(&COMBINED, &[REPEATED_COMBINED], &COMBINED_EVENTS);
+}
+
+#[test]
+fn the_majority_progresses_beside_a_leader_that_is_unreachable_or_has_no_quorum() {
+    run_selected(&[UNREACHABLE_LEADER, LEADER_WITHOUT_QUORUM], &[], &["lasting faults", "commands done"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_seeds_with_lasting_faults_progress_and_repeat_byte_for_byte() {
+    run_selected(&LASTING_FAULTS, &[UNREACHABLE_LEADER], &["lasting faults", "commands done"]);
 }
 
 /// Runs seeds once or twice. Each event must occur in one of them.
