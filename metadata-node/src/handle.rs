@@ -19,6 +19,7 @@ mod producers;
 mod queues;
 mod scrape;
 mod tables;
+mod time;
 mod tokens;
 mod topics;
 mod transactions;
@@ -32,12 +33,9 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::{ClusterId, Incarnation};
 use carnax_core::problem::Problem;
-use carnax_core::time::Timestamp;
 use carnax_metadata_raft::{RaftNode, ReadBacks, StateView};
 use carnax_metadata_state::answer::ObjectTopics;
-use carnax_metadata_state::{
-    Command, CommandRequest, FeatureLevel, Reply, State, check_fence, check_open, is_time_known,
-};
+use carnax_metadata_state::{Command, CommandRequest, FeatureLevel, Reply, State, check_fence, check_open};
 use carnax_object_store::ObjectStore;
 use carnax_platform::entropy::Entropy;
 use carnax_rpc::Call;
@@ -81,6 +79,8 @@ struct Inner {
     archived: AtomicU64,
     /// Without an archive: the term in which the bucket records that this leader deletes objects all the same.
     off_term: AtomicU64,
+    /// The last term in which this node has led, and had applied all earlier entries.
+    informed_term: AtomicU64,
     /// The entry before which this node has deleted the backup.
     backup_start: AtomicU64,
     backup_read_backs: ReadBacks,
@@ -105,6 +105,8 @@ pub(crate) struct HandleParts {
     pub(crate) sessions: GroupSessions,
     pub(crate) frontends: Frontends,
     pub(crate) stamper: Stamper,
+    /// The intended number of voters, on the node that has created the cluster.
+    pub(crate) bootstrap_voters: Option<u32>,
     pub(crate) cluster: ClusterId,
     pub(crate) incarnation: Incarnation,
     /// Whether the log is archived in the bucket.
@@ -138,6 +140,7 @@ impl Handle {
             read_activity: ReadActivity::default(),
             archived: AtomicU64::default(),
             off_term: AtomicU64::default(),
+            informed_term: AtomicU64::default(),
             backup_start: AtomicU64::default(),
             backup_read_backs: ReadBacks::default(),
             job_scan: JobScan::default(),
@@ -194,26 +197,18 @@ impl Handle {
         self.0.parts.incarnation
     }
 
-    fn wall_clock(&self) -> Timestamp {
-        self.0.parts.stamper.wall()
-    }
-
-    /// The log time of the next entry, while this node leads.
-    pub(crate) fn log_time(&self) -> Timestamp {
-        self.0.parts.stamper.stamp().max(self.raft().state().state.log_time())
-    }
-
     /// Proposes a command and waits for the reply of the state machine.
     ///
     /// Dropping the future does not withdraw the command.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, Problem> {
         self.counted(self.disk_space().check())?;
+        if needs_time(&command) {
+            self.counted(Box::pin(self.check_time()).await)?;
+        }
         // A follower may not know the latest state. It only has to return the leader's address.
         if self.raft().leadership().leads {
-            let state = &self.raft().state().state;
-            self.counted(check_time(&command, state.log_time()))?;
             // Refused retries would only fill the log.
-            self.counted(check_fence(state, &command))?;
+            self.counted(check_fence(&self.raft().state().state, &command))?;
         }
         let timer = self.metrics().commit.start_timer();
         let proposed = self.raft().propose(command, DEADLINE).await;
@@ -297,9 +292,9 @@ impl Handle {
     }
 }
 
-fn check_time(command: &Command, log_time: Timestamp) -> Result<(), Problem> {
-    // These commands store their time.
-    let needs_time = matches!(
+/// Whether a command stores its time.
+fn needs_time(command: &Command) -> bool {
+    matches!(
         command,
         Command::OpenSession(_)
             | Command::CommitSegments(_)
@@ -308,11 +303,7 @@ fn check_time(command: &Command, log_time: Timestamp) -> Result<(), Problem> {
             | Command::CreateToken(_)
             | Command::ChangeMirror(_)
             | Command::OpenKafkaProducer(_)
-    );
-    if needs_time && !is_time_known(log_time) {
-        return Err(Problem::new(ErrorCode::Unavailable, NO_TIME));
-    }
-    Ok(())
+    )
 }
 
 fn stale_incarnation(own: Incarnation) -> Problem {

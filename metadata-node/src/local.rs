@@ -1,6 +1,7 @@
 //! What a node knows outside the Raft state. It is lost at a restart.
 
 pub(crate) mod concerns;
+pub(crate) mod deletion_pause;
 pub(crate) mod disk_space;
 pub(crate) mod frontends;
 pub(crate) mod group_sessions;

@@ -103,6 +103,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::concern::ListConcerns => list_concerns,
         rpc::concern::DescribeNodeHealth => describe_node_health,
         rpc::concern::ReportAuditDelay => report_audit_delay,
+        rpc::concern::ReportClockOffset => report_clock_offset,
         rpc::AddNode => add_node,
         rpc::RemoveNode => remove_node,
         rpc::TransferLeadership => transfer_leadership,

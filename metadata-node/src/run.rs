@@ -33,11 +33,11 @@ use crate::startup::join::NewNode;
 use crate::tasks::address_reporter::AddressReporter;
 use crate::tasks::backup::{self, Backup, BackupOff, Vault};
 use crate::tasks::disk_monitor::DiskMonitor;
-use crate::tasks::duties::Duties;
+use crate::tasks::duties::{Duties, voters_wanted};
 use crate::tasks::flush::Flush;
 use crate::tasks::incarnation_check::IncarnationCheck;
 use crate::tasks::{
-    announce, concerns, due_jobs, erasures, expire_leases, expire_members, page_in, queue_losses,
+    announce, clocks, concerns, due_jobs, erasures, expire_leases, expire_members, page_in, queue_losses,
     queue_wakeups, retention, transactions, usage_reporter,
 };
 use crate::tls;
@@ -203,7 +203,8 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
         entropy: Arc::clone(&components.entropy),
         sessions: GroupSessions::new(Arc::clone(&components.clock)),
         frontends: Frontends::new(Arc::clone(&components.clock)),
-        stamper: stamper.clone(),
+        stamper,
+        bootstrap_voters: identity.bootstrap.as_ref().map(voters_wanted),
         cluster,
         incarnation,
         is_archived: settings.backup.is_on(),
@@ -221,8 +222,6 @@ async fn start(settings: &Settings, components: &Components, advertised: &str) -
     Ok(Node {
         duties: Duties {
             handle: handle.clone(),
-            stamper,
-            clock: Arc::clone(&components.clock),
             bootstrap: identity.bootstrap,
             disk,
             advertised: advertised.to_owned(),
@@ -328,6 +327,7 @@ async fn serve(node: Node, listener: Box<dyn Listener>, shutdown: CancellationTo
     // Measure before the first proposal, in case the disk is already full.
     node.disk_monitor.measure().await;
     tasks.spawn(node.disk_monitor.run(stop.clone()));
+    tasks.spawn(clocks::run(handle.clone(), stop.clone()));
     tasks.spawn(node.duties.run(stop.clone()));
     tasks.spawn(node.address_reporter.run(stop.clone()));
     tasks.spawn(expire_members::run(handle.clone(), stop.clone()));

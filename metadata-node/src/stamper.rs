@@ -2,69 +2,60 @@
 //!
 //! Design: `docs/dev/design/log-time.md`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use carnax_core::time::Timestamp;
 use carnax_platform::clock::Clock;
 
-use crate::local::log_clock::{LogClock, Reading};
+use crate::local::log_clock::{LogClock, OwnClocks};
 
-/// Owns the log clock while this node leads. Clones share it.
+/// Owns the log clock of this node. Clones share it.
 #[derive(Debug, Clone)]
 pub(crate) struct Stamper {
     clock: Arc<dyn Clock>,
-    leading: Arc<Mutex<Option<Leading>>>,
+    shared: Arc<Mutex<Shared>>,
 }
 
 #[derive(Debug)]
-struct Leading {
+struct Shared {
     log_clock: LogClock,
-    peers: Vec<Timestamp>,
-    voters: usize,
+    /// The log time of the state when it was last noted.
+    applied: Timestamp,
 }
 
 impl Stamper {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, leading: Arc::default() }
+        let log_clock = LogClock::start(Timestamp::EPOCH, clock.monotonic());
+        Self { clock, shared: Arc::new(Mutex::new(Shared { log_clock, applied: Timestamp::EPOCH })) }
     }
 
-    /// Starts the log clock at the end of the log, or updates the clocks of the other voters if it already runs.
-    pub(crate) fn lead(&self, log_time: Timestamp, peers: Vec<Timestamp>, voters: usize) {
-        let mut leading = self.leading.lock().unwrap_or_else(PoisonError::into_inner);
-        match leading.as_mut() {
-            Some(leading) => {
-                leading.peers = peers;
-                leading.voters = voters;
-            }
-            None => {
-                let log_clock = LogClock::start(log_time, self.clock.monotonic());
-                *leading = Some(Leading { log_clock, peers, voters });
-            }
+    /// Continues from the log time of the state, if another leader has stamped it.
+    pub(crate) fn note_applied(&self, applied: Timestamp, leads: bool) {
+        let mut shared = self.lock();
+        let own = self.own_clocks();
+        if applied > shared.applied && (!leads || applied > shared.log_clock.stamp(own)) {
+            shared.log_clock = LogClock::start(applied, own.monotonic);
         }
+        shared.applied = shared.applied.max(applied);
     }
 
-    /// Stops the log clock.
-    pub(crate) fn follow(&self) {
-        *self.leading.lock().unwrap_or_else(PoisonError::into_inner) = None;
-    }
-
-    /// The wall clock of this node.
-    pub(crate) fn wall(&self) -> Timestamp {
-        self.clock.wall()
-    }
-
-    /// The log time of the next entry. Between winning an election and [`lead`](Self::lead), it is the epoch: the state
-    /// machine then keeps its own log time.
+    /// The log time of the next entry. If it is too early, the state machine keeps its own log time.
     pub(crate) fn stamp(&self) -> Timestamp {
-        let mut leading = self.leading.lock().unwrap_or_else(PoisonError::into_inner);
-        leading.as_mut().map_or(Timestamp::EPOCH, |leading| {
-            let Leading { log_clock, peers, voters } = leading;
-            log_clock.stamp(Reading {
-                wall: self.clock.wall(),
-                monotonic: self.clock.monotonic(),
-                peers,
-                voters: *voters,
-            })
-        })
+        self.with(LogClock::stamp)
+    }
+
+    /// Uses the log clock under its lock.
+    pub(crate) fn with<T>(&self, use_clock: impl FnOnce(&mut LogClock, OwnClocks) -> T) -> T {
+        let mut shared = self.lock();
+        use_clock(&mut shared.log_clock, self.own_clocks())
+    }
+
+    /// The wall clock is read first, so a pause of the process between the two never puts log time ahead.
+    pub(crate) fn own_clocks(&self) -> OwnClocks {
+        OwnClocks { wall: self.clock.wall(), monotonic: self.clock.monotonic() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod address_reporter;
 pub(crate) mod announce;
 pub(crate) mod backup;
+pub(crate) mod clocks;
 pub(crate) mod concerns;
 pub(crate) mod disk_monitor;
 pub(crate) mod due_jobs;

@@ -1,8 +1,10 @@
 //! What keeps a cluster from being healthy. `docs/operate/monitoring.md` explains each kind.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use carnax_core::id::LogIndex;
+use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::standby::StandbyReport;
@@ -43,6 +45,7 @@ kinds! {
     Slices = "slices",
     OldFrontend = "old_frontend",
     Fenced = "fenced",
+    Clock = "clock",
     Audit = "audit",
     Flush = "flush",
     Merge = "merge",
@@ -196,6 +199,9 @@ pub struct DescribeNodeHealth {}
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeHealth {
     pub applied: LogIndex,
+    /// The wall clock of the node. `None` up to version 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wall: Option<Timestamp>,
     pub concerns: Vec<Concern>,
 }
 
@@ -211,10 +217,49 @@ pub struct ReportAuditDelay {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditDelayReported {}
 
+/// The difference of a wrong clock from the time of the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockOffset {
+    /// Negative if the clock is behind.
+    pub ahead_ms: i64,
+}
+
+impl ClockOffset {
+    /// A clock counts as right up to this difference.
+    pub const TOLERANCE: Duration = Duration::from_secs(10);
+
+    /// The offset of a clock, if it is wrong. The caller reads its own time before and after a call, and gets the other one in
+    /// the reply. Only the gap between the ranges counts, so a slow call or a pause can hide an offset, but never cause one.
+    pub fn between(clock: RangeInclusive<Timestamp>, cluster: RangeInclusive<Timestamp>) -> Option<Self> {
+        let ((first, last), (from, to)) = (clock.into_inner(), cluster.into_inner());
+        let ahead_ms = if first.since(to) > Self::TOLERANCE {
+            first.millis().saturating_sub(to.millis())
+        } else if from.since(last) > Self::TOLERANCE {
+            last.millis().saturating_sub(from.millis())
+        } else {
+            return None;
+        };
+        Some(Self { ahead_ms })
+    }
+}
+
+/// Tells the leader that the clock of a frontend is wrong, which counts for
+/// [`ANNOUNCE_EXPIRY`](carnax_core::limits::ANNOUNCE_EXPIRY). Nodes up to version 0.5 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportClockOffset {
+    pub frontend: String,
+    pub offset: ClockOffset,
+}
+
+/// The reply to [`ReportClockOffset`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockOffsetReported {}
+
 calls! {
     made by Frontends:
     ListConcerns => ConcernList;
     ReportAuditDelay => AuditDelayReported;
+    ReportClockOffset => ClockOffsetReported;
 }
 
 calls! {

@@ -1,5 +1,6 @@
 //! What frontends report to the metadata leader, which keeps it in memory only.
 
+use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{Callers, RankedFrontends, StreamCall};
@@ -47,6 +48,9 @@ pub struct FrontendReported {
     /// Whether another frontend can take over the clients; `None` while a new leader may not have heard all frontends.
     pub others_work: Option<bool>,
     pub brokers: Option<RankedFrontends>,
+    /// The time by the majority of the voters, if it is known; never after log time. `None` up to version 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<Timestamp>,
 }
 
 /// Reports each change of the list of brokers, for as long as the node leads. If the caller closes the stream or its

@@ -72,6 +72,10 @@ settings! {
     "commit.deadline.ms" => commit_deadline: Duration = limits::COMMIT_DEADLINE, level 4, 1_000..=limits::COMMIT_DEADLINE.as_secs() * 1_000;
     "compact.interval.ms" => compact_interval: Duration = limits::COMPACT_INTERVAL, level 5, 1_000..=366 * DAY;
     "delete.grace.ms" => delete_grace: Duration = limits::DELETE_GRACE, level 5, 1_000..=366 * DAY;
+    /// A log time, or 0.
+    "delete.paused.at.ms" => delete_paused_at: u64 = 0, level 15, 0..=i64::MAX.unsigned_abs();
+    /// A log time, or 0.
+    "delete.paused.until.ms" => delete_paused_until: u64 = 0, level 15, 0..=i64::MAX.unsigned_abs();
     "erase.delay.ms" => erase_delay: Duration = hours(24), level 13, 1_000..=366 * DAY;
     "group.initial.delay.ms" => group_initial_delay: Duration = limits::CLASSIC_INITIAL_DELAY, level 8, 0..=60_000;
     "group.offsets.retention.ms" => group_retention: Duration = hours(7 * 24), level 2, 1_000..=3_660 * DAY;

@@ -38,6 +38,9 @@ pub struct TablePlan {
     /// No record of the backlog became readable later. `None` without a backlog, and from nodes up to version 0.4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backlog_until: Option<Timestamp>,
+    /// Rows that expire after this time stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletions_paused_at: Option<Timestamp>,
 }
 
 /// A table and its backlog.

@@ -8,12 +8,15 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::{Problem, Reason};
+use carnax_core::time::Timestamp;
 use carnax_frontend_base::config::{CallSettings, Role};
 use carnax_frontend_base::deliberate_bugs::DeliberateBug;
 use carnax_frontend_base::health::{NodesOutage, ObservedStore, Status};
 use carnax_frontend_base::metadata_client::is_node_error;
 use carnax_frontend_services::Services;
+use carnax_platform::log_repeated;
 use carnax_platform::rpc::CallError;
+use carnax_rpc::concern::{ClockOffset, ReportClockOffset};
 use carnax_rpc::{DescribeCluster, FrontendHealth, ReportFrontend};
 use futures::StreamExt;
 use tokio::time::{sleep, timeout};
@@ -35,7 +38,14 @@ pub(crate) struct Monitor {
 impl Monitor {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        tokio::join!(self.watch_nodes(), self.watch_store(), self.watch_bucket());
+        tokio::join!(self.watch_nodes(), self.watch_store(), self.watch_bucket(), self.watch_relay());
+    }
+
+    async fn watch_relay(&self) {
+        loop {
+            sleep(REPORT_INTERVAL).await;
+            self.services.client.check_relay().await;
+        }
     }
 
     /// Reports a wrong bucket before the first write does, and notices when it has become the right one.
@@ -102,9 +112,13 @@ impl Monitor {
     /// Sends a report until it is answered. Returns whether another frontend works, if that is known.
     async fn report(&self, report: ReportFrontend) -> Option<bool> {
         loop {
+            let sent = self.services.clock.wall();
             match self.services.client.report_frontend(report.clone()).await {
                 Ok(reported) => {
                     self.set_fenced(None);
+                    if let Some(time) = reported.time {
+                        Box::pin(self.check_clock(sent, time)).await;
+                    }
                     return reported.others_work;
                 }
                 Err(problem) if problem.reason() == Some(Reason::ClusterFenced) => {
@@ -115,6 +129,22 @@ impl Monitor {
                 // A refusal does not say that this frontend is the last one.
                 Err(_) => return Some(true),
             }
+        }
+    }
+
+    /// Tells the leader if the wall clock differs from the `time` in its reply. The next report repeats a lost call.
+    async fn check_clock(&self, sent: Timestamp, time: Timestamp) {
+        let Services { accept, client, clock, settings, .. } = &*self.services;
+        accept.context.log_clock.catch_up(time, &**clock);
+        if let Some(offset) = ClockOffset::between(sent..=clock.wall(), time..=time) {
+            log_repeated!(warn, ahead_ms = offset.ahead_ms, "clock differs from the time of the cluster");
+            // Many frontends listen on the same wildcard address.
+            let name = &accept.context.name;
+            let advertised = settings.kafka.kafka_advertise.as_ref();
+            let frontend =
+                advertised.map_or_else(|| name.clone(), |broker| format!("{name} (broker {broker})"));
+            let report = ReportClockOffset { frontend, offset };
+            let _ = timeout(REPORT_INTERVAL, client.idempotent_command(report)).await;
         }
     }
 

@@ -8,14 +8,15 @@ use carnax_metadata_raft::ReadBacks;
 use carnax_metadata_state::answer::{self, Pending, Work};
 use carnax_metadata_state::restore::copy::heartbeat_period;
 use carnax_rpc::concern::{
-    AuditDelayReported, Concern, ConcernList, DescribeNodeHealth, Kind, ListConcerns, NodeHealth,
-    ReportAuditDelay,
+    AuditDelayReported, ClockOffsetReported, Concern, ConcernList, DescribeNodeHealth, Kind, ListConcerns,
+    NodeHealth, ReportAuditDelay, ReportClockOffset,
 };
 use carnax_rpc::standby::StandbyReport;
 
 use super::Handle;
 use super::jobs::WORKER_SCAN_AGE_MAX;
-use crate::local::concerns::{Findings, SnapshotFailures, of_standby, overdue, pending_copies};
+use crate::local::concerns::{Findings, SnapshotFailures, of_log_time, of_standby, overdue, pending_copies};
+use crate::local::deletion_pause::DeletionPause;
 
 impl Handle {
     pub(crate) async fn list_concerns(&self, _: ListConcerns) -> Result<ConcernList, Problem> {
@@ -26,7 +27,11 @@ impl Handle {
     pub(crate) async fn describe_node_health(&self, _: DescribeNodeHealth) -> Result<NodeHealth, Problem> {
         let concerns =
             Concern::of_disk(&self.cluster_status()).into_iter().chain(self.own_concerns()).collect();
-        Ok(NodeHealth { applied: self.raft().state().applied, concerns })
+        Ok(NodeHealth {
+            applied: self.raft().state().applied,
+            wall: Some(self.stamper().own_clocks().wall),
+            concerns,
+        })
     }
 
     pub(crate) async fn report_audit_delay(
@@ -37,6 +42,15 @@ impl Handle {
         let now = self.log_time();
         self.findings().note_audit_delay(report, now);
         Ok(AuditDelayReported {})
+    }
+
+    pub(crate) async fn report_clock_offset(
+        &self,
+        report: ReportClockOffset,
+    ) -> Result<ClockOffsetReported, Problem> {
+        self.counted(self.live_term())?;
+        self.findings().frontend_clocks.note(&report, self.stamper().own_clocks().monotonic);
+        Ok(ClockOffsetReported {})
     }
 
     /// The concerns of the cluster, while this node leads. Those about overdue work and followers are from the last check.
@@ -61,12 +75,28 @@ impl Handle {
             let remedy = "use the promoted cluster, or run `carnax-metadata-node standby cancel`";
             concerns.push(Concern::new(Kind::Fenced, problem.to_owned(), remedy));
         }
+        concerns.extend(self.clock_concerns());
         let standby = self.standby_report();
         concerns
             .extend(standby.and_then(|report| of_standby(&report, self.log_time(), self.overdue_after())));
         let (term, checked) = &self.findings().checked;
         concerns.extend(checked.iter().filter(|_| *term == status.term).cloned());
         concerns
+    }
+
+    /// The clocks of the nodes are part of the periodic check instead.
+    fn clock_concerns(&self) -> Vec<Concern> {
+        let (pause, now) = (DeletionPause::of(&self.raft().state().state), self.log_time());
+        let mut concerns = Vec::from_iter(pause.describe(now).filter(|_| pause.is_suspect(now)));
+        concerns.extend(self.stamper().with(|clock, _| clock.ahead()).and_then(of_log_time));
+        concerns.extend(self.findings().frontend_clocks.concerns(self.stamper().own_clocks().monotonic));
+        concerns
+    }
+
+    /// A pause of deletions that is no concern.
+    pub(super) fn pause_notice(&self) -> Option<String> {
+        let (pause, now) = (DeletionPause::of(&self.raft().state().state), self.log_time());
+        Some(pause.describe(now).filter(|_| !pause.is_suspect(now))?.sentence(true, true))
     }
 
     /// Without heartbeats, the leader reads no reports.

@@ -54,7 +54,8 @@ impl Handle {
             );
             broker.leaving = true;
         }
-        self.counted(self.0.parts.frontends.report(term, report))
+        let reported = self.counted(self.0.parts.frontends.report(term, report))?;
+        Ok(FrontendReported { time: self.agreed_time(), ..reported })
     }
 
     /// Reports changes of the brokers until this leadership ends or `shutdown` is cancelled.
@@ -89,7 +90,8 @@ impl Handle {
         request: ExchangeNotices,
     ) -> Result<FrontendNotices, Problem> {
         self.counted(self.live_term())?;
-        let notices = self.counted(self.0.parts.frontends.exchange_notices(request.notices))?;
+        let mut notices = self.counted(self.0.parts.frontends.exchange_notices(request.notices))?;
+        notices.extend(self.pause_notice());
         Ok(FrontendNotices { notices })
     }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::name::GroupName;
 use carnax_core::problem::{Problem, Reason};
-use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_rpc::{
     COMBINED_CALLS_MAX, ChangeMessages, ChangedMessages, CombinedCalls, DeadLettersTaken, DeclareQueue,
@@ -290,11 +289,5 @@ impl Handle {
     fn describe_changed(&self, queue: GroupName) -> Result<QueueDescription, Problem> {
         let request = DescribeQueue { queue, with_details: true };
         answer::describe_queue(&self.raft().state().state, &request, self.log_time())
-    }
-
-    /// A follower's log time does not advance without new entries, so it counts expired leases by its own clock.
-    pub(super) fn estimated_log_time(&self) -> Timestamp {
-        let log_time = self.log_time();
-        if self.raft().leadership().leads { log_time } else { log_time.max(self.wall_clock()) }
     }
 }

@@ -23,7 +23,7 @@ impl Handle {
 
     pub(crate) async fn list_tables(&self, request: ListTables) -> Result<TablePage, Problem> {
         let view = self.linearizable().await?;
-        self.counted(answer::list_tables(&view.state, &request, self.wall_clock().max(view.state.log_time())))
+        self.counted(answer::list_tables(&view.state, &request, self.estimated_log_time()))
     }
 
     /// The job may come from an outdated state: an export starts with its own plan, and a sweep stays safe.

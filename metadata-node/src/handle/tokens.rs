@@ -13,8 +13,10 @@ impl Handle {
         if !request.checks_acls {
             self.check_frontend(FeatureLevel::V0_3)?;
         }
+        // If log time stays behind, an operator must still be able to sign in.
+        let _ = Box::pin(self.wait_for_time()).await;
         // The state's log time does not advance without new entries, but tokens expire all the same.
         let found = answer::find_token(&view.state, &request);
-        Ok(TokenFound { log_time: found.log_time.max(self.wall_clock()), ..found })
+        Ok(TokenFound { log_time: self.estimated_log_time(), ..found })
     }
 }

@@ -1,4 +1,4 @@
-//! Transactions for operators. Ages are counted from the clock, because log time stands still without new entries.
+//! Transactions for operators.
 
 use carnax_core::problem::Problem;
 use carnax_metadata_state::answer;
@@ -12,11 +12,7 @@ impl Handle {
         request: ListTransactions,
     ) -> Result<TransactionPage, Problem> {
         let view = self.linearizable().await?;
-        self.counted(answer::list_transactions(
-            &view.state,
-            &request,
-            self.wall_clock().max(view.state.log_time()),
-        ))
+        self.counted(answer::list_transactions(&view.state, &request, self.estimated_log_time()))
     }
 
     pub(crate) async fn describe_transaction(
@@ -24,10 +20,6 @@ impl Handle {
         request: DescribeTransaction,
     ) -> Result<TransactionDescription, Problem> {
         let view = self.linearizable().await?;
-        self.counted(answer::describe_transaction(
-            &view.state,
-            &request,
-            self.wall_clock().max(view.state.log_time()),
-        ))
+        self.counted(answer::describe_transaction(&view.state, &request, self.estimated_log_time()))
     }
 }

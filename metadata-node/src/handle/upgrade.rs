@@ -59,13 +59,13 @@ impl Handle {
     fn lacking(&self, to: FeatureLevel) -> Vec<String> {
         let status = self.raft().status();
         let peers = self.raft().peer_clocks();
-        let now = self.wall_clock();
+        let now = self.stamper().own_clocks().monotonic;
         let level = |member: &Member| {
             if member.node == status.node {
                 return Some(self.level_max());
             }
             let peer = peers.get(&member.node)?;
-            (now.since(peer.heard_at) <= HEARD_MAX).then_some(peer.level_max)
+            (now.saturating_sub(peer.heard_at) <= HEARD_MAX).then_some(peer.level_max)
         };
         let lacks = |member: &Member| {
             let node = format!("node {} at {}", member.node, member.address);

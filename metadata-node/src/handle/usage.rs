@@ -12,7 +12,7 @@ impl Handle {
     /// Describes the usage. Only the leader answers, and it adds its own requests that are not reported yet.
     pub(crate) async fn describe_usage(&self, request: DescribeUsage) -> Result<UsageDescription, Problem> {
         let view = self.linearizable_at_leader().await?;
-        let usage = answer::describe_usage(&view.state, &request, self.wall_clock());
+        let usage = answer::describe_usage(&view.state, &request, self.log_time());
         let mut usage = self.counted(usage)?;
         if request.month == UsageMonth::This {
             usage.requests = usage.requests.plus(self.store_usage().unreported(&view.state));

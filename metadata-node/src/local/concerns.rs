@@ -8,6 +8,7 @@
 //!
 //! Design: `docs/dev/design/concerns.md`.
 
+mod clocks;
 #[cfg(test)]
 mod tests;
 mod watch;
@@ -27,8 +28,9 @@ use carnax_rpc::mirror::{Fence, MirrorStatus, TopicStatus};
 use carnax_rpc::standby::{STANDBY_REPORT, StandbyReport};
 use carnax_rpc::{ClusterStatus, NodeStatus};
 
+pub(crate) use self::clocks::{FrontendClocks, of_clock, of_log_time};
 pub(crate) use self::watch::Watch;
-pub(crate) use self::wording::overdue;
+pub(crate) use self::wording::{duration, overdue};
 
 /// A frontend that cannot store its audit records reports this at each attempt.
 const AUDIT_REPORT_EXPIRY: Duration = Duration::from_secs(60);
@@ -42,6 +44,7 @@ pub(crate) struct Findings {
     pub(crate) failing_wakeups: Vec<(TopicId, WakeupName)>,
     /// The last report of a follower that this leader has read.
     pub(crate) standby: Option<StandbyReport>,
+    pub(crate) frontend_clocks: FrontendClocks,
     /// By frontend: when it has last reported, and since when its records wait.
     audit_delays: BTreeMap<String, (Timestamp, Timestamp)>,
 }

@@ -1,94 +1,197 @@
 //! Log time: the timestamps that the leader assigns to commands.
 //!
-//! Log time determines when sessions, producers and segments expire, so a single wrong clock must not change it:
+//! It advances with the monotonic clock. Wall clocks only correct it, and only as far as a majority of the voters agrees:
 //!
-//! - it never decreases, even if the wall clock is set back or the leader changes;
-//! - it follows the leader's wall clock, but is at most [`AHEAD_MAX`] ahead of the time that the leader's *monotonic*
-//!   clock has counted since it began to lead;
-//! - it may jump further, as far as the wall clocks of a majority of voters have advanced, for example when a cluster
-//!   resumes after a week. It must not stay behind either: records would expire too early.
+//! ```text
+//!   steps forward ─▶ │ no correction │ ◀─ runs slower
+//!                 earliest         latest
+//! ```
 //!
-//! A cluster that is still forming needs the majority of its future voters ([`voters_for_time`]). After its creation,
-//! and directly after a restore, it has a single node, whose clock cannot be compared with others. An error would be
-//! permanent because log time never decreases, and every new record would expire immediately.
+//! A majority of the clocks has reached `earliest`, and a majority has not passed `latest`. Each majority contains a right
+//! clock, so no correction leads away from the right time. If all clocks of an odd number are known, both are the median.
 //!
 //! Pure: clocks are passed as arguments.
 //!
 //! Design: `docs/dev/design/log-time.md`.
 
-use std::cmp::Reverse;
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::is_time_known;
+use carnax_rpc::concern::ClockOffset;
 
-/// How far log time may be ahead of the leader's monotonic clock without a majority.
-pub(crate) const AHEAD_MAX: Duration = limits::CLOCK_AHEAD_MAX;
+/// A difference must last this long before log time follows it.
+pub(crate) const CONFIRMATION: Duration = Duration::from_secs(3);
+/// A step up to this size needs no confirmation.
+const SMALL_STEP: Duration = Duration::from_secs(1);
+/// The clock of a peer seems late by the latency of its message. Up to this much, it counts as equal to our own.
+const LATENCY: Duration = Duration::from_millis(250);
+/// The error from rounding, and from reading two clocks one after the other.
+const PRECISION: Duration = Duration::from_millis(10);
+/// While log time is ahead, it loses one part in this many.
+const SLOWDOWN: u32 = 10;
 
-/// Stamps commands while this node leads.
+/// The log time of one node. Followers count it too, because the last entry can be hours old at an election.
 #[derive(Debug, Clone)]
 pub(crate) struct LogClock {
-    anchor: Timestamp,
-    anchored_at: Duration,
+    /// The log time since 1970 at `counted_at`. Milliseconds would lose a fraction at each comparison.
+    counted: Duration,
+    counted_at: Duration,
     last: Timestamp,
+    /// Whether it has agreed with a majority since its start. Before that, it is expected to be behind.
+    is_set: bool,
+    behind: Difference,
+    ahead: Difference,
+    /// This node's clocks at the last comparison, unless that lacked a majority.
+    compared: Option<OwnClocks>,
 }
 
-/// The clocks at the time of a stamp.
+/// The clocks of this node.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reading<'a> {
-    /// The leader's wall clock.
+pub(crate) struct OwnClocks {
     pub(crate) wall: Timestamp,
-    /// The leader's monotonic clock.
     pub(crate) monotonic: Duration,
-    /// The current wall clocks of the other voters, as far as they are known.
-    pub(crate) peers: &'a [Timestamp],
-    /// The number of voters of which a majority must agree, including the leader.
+}
+
+/// The wall clocks of the voters.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Votes<'a> {
+    /// Those that are known, including this node's if it votes.
+    pub(crate) clocks: &'a [Timestamp],
+    /// The number of which a majority must agree.
     pub(crate) voters: usize,
 }
 
+/// A difference from the majority in one direction.
+#[derive(Debug, Clone, Copy, Default)]
+struct Difference {
+    current: Duration,
+    /// The part that has lasted for [`CONFIRMATION`].
+    confirmed: Duration,
+    /// The start of the next confirmation, and the smallest difference since then.
+    pending: Option<(Duration, Duration)>,
+}
+
 impl LogClock {
-    /// Starts at the log time of the last applied command.
+    /// Starts at the log time of an entry.
     pub(crate) fn start(last: Timestamp, monotonic: Duration) -> Self {
-        Self { anchor: last, anchored_at: monotonic, last }
+        Self {
+            counted: last.since(Timestamp::EPOCH),
+            counted_at: monotonic,
+            last,
+            is_set: false,
+            behind: Difference::default(),
+            ahead: Difference::default(),
+            compared: None,
+        }
     }
 
-    /// The time of the next command.
-    pub(crate) fn stamp(&mut self, reading: Reading<'_>) -> Timestamp {
-        let counted = self.anchor.saturating_add(reading.monotonic.saturating_sub(self.anchored_at));
-        let mut time = reading.wall;
-        if time > counted.saturating_add(AHEAD_MAX) {
-            if !self.majority_agrees(reading) {
-                time = self.reached_by_majority(reading).map_or(counted, |reached| reached.max(counted));
-            }
-            self.anchor = time;
-            self.anchored_at = reading.monotonic;
-        }
+    /// The time of the next command. Never decreases.
+    pub(crate) fn stamp(&mut self, own: OwnClocks) -> Timestamp {
+        let counted = self.count(own.monotonic);
+        // Rounding must not make an append seem older than its request.
+        let time = if distance(own.wall, counted) <= PRECISION { own.wall } else { counted };
         self.last = self.last.max(time);
         self.last
     }
 
-    /// Whether the clocks of a majority, including the leader, are at most [`AHEAD_MAX`] behind the leader's wall
-    /// clock. The first log time of a cluster must not be late either: records stored before its correction would
-    /// expire at the correction.
-    fn majority_agrees(&self, reading: Reading<'_>) -> bool {
-        let earliest = reading.wall.saturating_sub(AHEAD_MAX);
-        let latest = (!is_time_known(self.last)).then(|| reading.wall.saturating_add(AHEAD_MAX));
-        let agrees = |peer: &&Timestamp| **peer >= earliest && latest.is_none_or(|latest| **peer <= latest);
-        1 + reading.peers.iter().filter(agrees).count() > reading.voters / 2
+    /// Corrects log time by the clocks of the voters. A step that `may_step` refuses stays [due](Self::due_step).
+    pub(crate) fn compare(
+        &mut self,
+        own: OwnClocks,
+        votes: Votes<'_>,
+        may_step: impl FnOnce(Duration) -> bool,
+    ) {
+        let counted = self.count(own.monotonic);
+        // The first time must not be too early either: records would expire at its correction.
+        let bounds = votes.bounds(own.wall).filter(|(earliest, latest)| {
+            is_time_known(counted) || latest.since(*earliest) <= limits::CLOCK_AHEAD_MAX
+        });
+        self.compared = bounds.map(|_| own);
+        let (earliest, latest) = bounds.unwrap_or((counted, counted));
+        self.ahead.update(counted.since(latest).saturating_sub(PRECISION / 2), own.monotonic);
+        self.behind.update(earliest.since(counted), own.monotonic);
+        if !self.is_set || self.behind.current <= SMALL_STEP {
+            self.behind.confirmed = self.behind.current;
+        }
+
+        let step = self.behind.confirmed;
+        if !step.is_zero() && may_step(step) {
+            self.counted = counted.saturating_add(step).since(Timestamp::EPOCH);
+            self.behind = Difference { current: self.behind.current - step, ..Difference::default() };
+        }
+        self.is_set |=
+            bounds.is_some() && self.behind.current.is_zero() && latest.since(earliest) <= SMALL_STEP;
     }
 
-    /// The time that the clocks of a majority have reached, if they are known and the cluster has a log time.
-    fn reached_by_majority(&self, reading: Reading<'_>) -> Option<Timestamp> {
-        let mut clocks: Vec<Timestamp> = reading.peers.to_vec();
-        clocks.push(reading.wall);
-        clocks.sort_unstable_by_key(|clock| Reverse(*clock));
-        clocks.get(reading.voters / 2).copied().filter(|_| is_time_known(self.last))
+    /// The step that the last comparison was not allowed to make.
+    pub(crate) fn due_step(&self) -> Option<Duration> {
+        Some(self.behind.confirmed).filter(|step| !step.is_zero())
+    }
+
+    /// Whether log time may be about to make a large step, so that a time that is stored now would be wrong.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.behind.current > ClockOffset::TOLERANCE
+    }
+
+    /// Whether the last comparison has found log time right, and the wall clock has not jumped since.
+    pub(crate) fn is_current(&self, own: OwnClocks) -> bool {
+        let expected =
+            |then: OwnClocks| then.wall.saturating_add(own.monotonic.saturating_sub(then.monotonic));
+        self.is_set
+            && !self.is_behind()
+            && self.compared.is_some_and(|then| distance(own.wall, expected(then)) <= SMALL_STEP)
+    }
+
+    /// How far log time is ahead of the majority; `None` without one, and while a large difference is not confirmed.
+    pub(crate) fn ahead(&self) -> Option<Duration> {
+        let is_confirmed = self.ahead.current <= self.ahead.confirmed + ClockOffset::TOLERANCE;
+        (self.compared.is_some() && is_confirmed && !self.is_behind()).then_some(self.ahead.confirmed)
+    }
+
+    fn count(&mut self, monotonic: Duration) -> Timestamp {
+        let elapsed = monotonic.saturating_sub(self.counted_at);
+        let lost = (elapsed / SLOWDOWN).min(self.ahead.confirmed);
+        self.ahead.confirmed -= lost;
+        self.counted += elapsed - lost;
+        self.counted_at += elapsed;
+        Timestamp::EPOCH.saturating_add(self.counted)
     }
 }
 
-/// The number of voters of which a majority must agree before log time jumps, for a cluster with `voters` of `wanted`
-/// voters. Once the cluster was complete, only the current voters count, because it may have been made smaller.
+impl Votes<'_> {
+    /// The time that a majority has reached, and the time that a majority has not passed.
+    fn bounds(self, own: Timestamp) -> Option<(Timestamp, Timestamp)> {
+        let without_latency =
+            |clock: &Timestamp| if own.since(*clock) <= LATENCY { own.max(*clock) } else { *clock };
+        let mut clocks: Vec<Timestamp> = self.clocks.iter().map(without_latency).collect();
+        clocks.sort_unstable();
+        let minority = self.voters / 2;
+        Some((*clocks.iter().nth_back(minority)?, *clocks.get(minority)?))
+    }
+}
+
+impl Difference {
+    fn update(&mut self, current: Duration, now: Duration) {
+        let (since, least) = self.pending.unwrap_or((now, current));
+        let least = least.min(current);
+        let (confirmed, pending) = if now.saturating_sub(since) >= CONFIRMATION {
+            (least, (now, current))
+        } else {
+            (self.confirmed.min(current), (since, least))
+        };
+        *self = Self { current, confirmed, pending: (!current.is_zero()).then_some(pending) };
+    }
+}
+
+/// The number of voters of which a majority must agree, for a cluster with `voters` of `wanted` voters.
+///
+/// A new or restored cluster begins with a single node, whose error would be permanent. Once the cluster was complete, only the
+/// current voters count, because it may have been made smaller.
 pub(crate) fn voters_for_time(was_complete: bool, wanted: u32, voters: usize) -> usize {
     if was_complete {
         return voters;
@@ -96,111 +199,6 @@ pub(crate) fn voters_for_time(was_complete: bool, wanted: u32, voters: usize) ->
     voters.max(usize::try_from(wanted).unwrap_or(usize::MAX))
 }
 
-/// The distance of the leader's wall clock from the median of the voters' clocks; none unless a majority of the clocks
-/// is known.
-///
-/// With an even number of clocks, the nearer of the two medians counts. Otherwise two nodes with different clocks would
-/// take leadership from each other in turn.
-pub(crate) fn offset_from_median(reading: Reading<'_>) -> Option<Duration> {
-    let mut clocks: Vec<Timestamp> = reading.peers.to_vec();
-    clocks.push(reading.wall);
-    if clocks.len() <= reading.voters / 2 {
-        return None;
-    }
-    clocks.sort_unstable();
-    let distance = |other: Timestamp| reading.wall.since(other).max(other.since(reading.wall));
-    let lower = clocks[(clocks.len() - 1) / 2];
-    let upper = clocks[clocks.len() / 2];
-    Some(distance(lower).min(distance(upper)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const fn at(seconds: i64) -> Timestamp {
-        Timestamp::from_millis(seconds * 1_000)
-    }
-
-    fn reading(wall: i64, monotonic: u64, peers: &[Timestamp]) -> Reading<'_> {
-        Reading { wall: at(wall), monotonic: Duration::from_secs(monotonic), peers, voters: 3 }
-    }
-
-    #[test]
-    fn log_time_follows_the_wall_clock_and_never_goes_back() {
-        let mut clock = LogClock::start(at(1_000), Duration::from_secs(5));
-        assert_eq!(clock.stamp(reading(1_001, 6, &[])), at(1_001));
-        assert_eq!(clock.stamp(reading(900, 7, &[])), at(1_001));
-        assert_eq!(clock.stamp(reading(1_003, 8, &[])), at(1_003));
-        assert_eq!(
-            clock.stamp(reading(1_060, 9, &[])),
-            at(1_060),
-            "within a minute, the leader's clock is sufficient"
-        );
-    }
-
-    #[test]
-    fn a_jump_needs_a_majority() {
-        let mut clock = LogClock::start(at(1_000), Duration::ZERO);
-        assert_eq!(
-            clock.stamp(reading(9_000, 10, &[at(1_010), at(1_010)])),
-            at(1_010),
-            "the leader alone jumped"
-        );
-        assert_eq!(clock.stamp(reading(9_001, 11, &[])), at(1_011), "the clocks of the peers are unknown");
-        assert_eq!(clock.stamp(reading(9_002, 12, &[at(8_990)])), at(9_002), "two of three clocks agree");
-        assert_eq!(
-            clock.stamp(reading(9_003, 13, &[at(1_013), at(1_013)])),
-            at(9_003),
-            "log time continues from the new time"
-        );
-        assert_eq!(clock.stamp(reading(99_000, 14, &[at(1_014), at(1_014)])), at(9_004));
-        let mut alone = LogClock::start(at(1_000), Duration::ZERO);
-        assert_eq!(alone.stamp(Reading { voters: 1, ..reading(700_000, 1, &[]) }), at(700_000));
-    }
-
-    #[test]
-    fn a_leader_with_a_wrong_clock_does_not_keep_log_time_behind_after_an_outage() {
-        let today = 1_795_000_000;
-        let mut clock = LogClock::start(at(today - 7_200), Duration::ZERO);
-        let peers = [at(today), at(today + 1)];
-        assert_eq!(clock.stamp(reading(today + 2_592_000, 1, &peers)), at(today + 1));
-        assert_eq!(clock.stamp(reading(today + 2_592_001, 2, &[])), at(today + 2));
-        assert_eq!(clock.stamp(reading(today + 4, 4, &peers)), at(today + 4));
-    }
-
-    #[test]
-    fn a_restored_cluster_of_one_node_does_not_trust_its_clock() {
-        let voters = voters_for_time(false, 3, 1);
-        let mut clock = LogClock::start(at(1_000), Duration::ZERO);
-        assert_eq!(clock.stamp(Reading { voters, ..reading(2_600_000, 10, &[]) }), at(1_010));
-        // A second node has joined, and its clock agrees.
-        assert_eq!(
-            clock.stamp(Reading { voters, ..reading(2_600_001, 11, &[at(2_600_001)]) }),
-            at(2_600_001)
-        );
-        assert_eq!(voters_for_time(true, 3, 1), 1, "the cluster was made smaller");
-    }
-
-    #[test]
-    fn a_new_cluster_has_no_time_until_a_majority_agrees() {
-        let voters = voters_for_time(false, 3, 1);
-        let today = 1_795_000_000;
-        let mut clock = LogClock::start(Timestamp::EPOCH, Duration::ZERO);
-        assert!(!is_time_known(clock.stamp(Reading { voters, ..reading(today, 1, &[]) })));
-        let others = [at(today), at(today)];
-        let late = Reading { voters, ..reading(today - 3_600, 2, &others) };
-        assert!(!is_time_known(clock.stamp(late)), "the leader is an hour behind");
-        assert!(is_time_known(clock.stamp(Reading { voters, ..reading(today, 3, &[at(today)]) })));
-    }
-
-    #[test]
-    fn only_a_leader_that_differs_from_the_median_is_off() {
-        let off =
-            |wall, peers: &[Timestamp]| offset_from_median(reading(wall, 0, peers)).map(|off| off.as_secs());
-        assert_eq!(off(1_000, &[at(1_001), at(5_000)]), Some(1));
-        assert_eq!(off(5_000, &[at(1_001), at(1_000)]), Some(3_999));
-        assert_eq!(off(5_000, &[at(1_000)]), Some(0), "two different clocks: neither is known to be wrong");
-        assert_eq!(off(5_000, &[]), None, "one of three is no majority");
-    }
+pub(crate) fn distance(one: Timestamp, other: Timestamp) -> Duration {
+    one.since(other).max(other.since(one))
 }

@@ -9,14 +9,14 @@ use std::time::Duration;
 use carnax_core::id::NodeId;
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{Channel, ChannelSettings};
-use carnax_rpc::ClusterStatus;
-use carnax_rpc::concern::{DescribeNodeHealth, NodeHealth};
+use carnax_rpc::concern::{ClockOffset, DescribeNodeHealth, NodeHealth};
+use carnax_rpc::{ClusterStatus, NodeStatus};
 use futures::future::join_all;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
-use crate::local::concerns::{Watch, pending_replication};
+use crate::local::concerns::{Watch, of_clock, pending_replication};
 
 /// The time between two checks, unless `health.overdue.ms` is shorter.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -63,10 +63,20 @@ pub(crate) async fn run(handle: Handle, network: Arc<dyn Network>, shutdown: Can
 impl Checks {
     async fn check(&mut self, handle: &Handle, network: &Arc<dyn Network>) {
         let status = handle.cluster_status();
+        let before = handle.agreed_time();
+        let own_wall = handle.stamper().own_clocks().wall;
         let followers = self.ask_followers(&status, network).await;
+        let after = handle.agreed_time();
+        let wrong_clocks = status.nodes.iter().filter_map(|NodeStatus { node, address, .. }| {
+            let wall = if status.answered_by == Some(*node) { own_wall } else { followers.get(node)?.wall? };
+            let offset = ClockOffset::between(wall..=wall, before?..=after?)?;
+            Some(of_clock(&format!("metadata node {node} at {address}"), offset))
+        });
+        let mut concerns: Vec<_> = wrong_clocks.collect();
+
         let mut pending = handle.pending_work().await;
         pending.extend(pending_replication(&status, &followers));
-        let mut concerns: Vec<_> = followers.into_values().flat_map(|health| health.concerns).collect();
+        concerns.extend(followers.into_values().flat_map(|health| health.concerns));
         concerns.extend(self.watch.check(pending, handle.log_time(), handle.overdue_after()));
         handle.findings().checked = (self.term, concerns);
     }

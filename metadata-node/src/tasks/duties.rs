@@ -1,45 +1,33 @@
-//! Periodic tasks of the leader: it finishes the bootstrap, promotes learners, removes lost nodes, expires frontend
-//! sessions, and gives up leadership if its clock is wrong. Each task is repeated until it succeeds, so the next leader
-//! completes what a failed one has begun.
+//! Periodic tasks of the leader: it finishes the bootstrap, promotes learners, removes lost nodes, and expires frontend
+//! sessions. Each task is repeated until it succeeds, so the next leader completes what a failed one has begun.
 //!
 //! Design: `docs/dev/design/membership.md`.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use carnax_core::access::scram::ScramKeys;
 use carnax_core::access::{Grant, Token};
 use carnax_core::error_code::ErrorCode;
-use carnax_core::limits;
 use carnax_core::problem::Problem;
 use carnax_core::quota::Quotas;
-use carnax_core::time::Timestamp;
 use carnax_metadata_raft::RaftStatus;
 use carnax_metadata_state::{Command, FeatureLevel, answer, due, is_time_known};
-use carnax_platform::clock::Clock;
 use carnax_platform::log_repeated;
 use carnax_rpc::{AddNode, AlterSettings, ClusterSettings, CreateToken, FindToken};
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
 use crate::handle::membership::{self, lost_member, next_voter, replaced_by};
-use crate::local::log_clock::{Reading, offset_from_median, voters_for_time};
-use crate::metrics;
-use crate::stamper::Stamper;
 use crate::startup::bootstrap::BootstrapDocument;
 
 const PERIOD: Duration = Duration::from_millis(500);
 /// How long a learner may take to catch up before the leader tries the next one.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The clock of a peer is ignored if the peer was not heard for this long.
-const CLOCK_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The periodic tasks of one node.
 pub(crate) struct Duties {
     pub(crate) handle: Handle,
-    pub(crate) stamper: Stamper,
-    pub(crate) clock: Arc<dyn Clock>,
     /// The data for the bootstrap command; present only on the node that created the cluster.
     pub(crate) bootstrap: Option<BootstrapDocument>,
     pub(crate) disk: u128,
@@ -58,12 +46,8 @@ impl Duties {
         let mut leadership = self.handle.raft().watch_leadership();
         loop {
             let leads = leadership.borrow_and_update().leads;
-            if leads {
-                if let Err(problem) = self.lead().await {
-                    log_repeated!(info, %problem, "leader task failed, retrying");
-                }
-            } else {
-                self.stamper.follow();
+            if leads && let Err(problem) = self.lead().await {
+                log_repeated!(info, %problem, "leader task failed, retrying");
             }
             tokio::select! {
                 () = shutdown.cancelled() => return,
@@ -74,21 +58,11 @@ impl Duties {
     }
 
     async fn lead(&self) -> Result<(), Problem> {
+        // The first entries of a leader must have the time.
+        self.handle.compare_clocks_as_leader().await?;
         let view = self.handle.raft().state();
         let status = self.handle.raft().status();
-        let voters = status.members.iter().filter(|member| member.voter).count();
-        let peers = self.peer_clocks(&status);
         let recorded = answer::status(&view.state);
-        // The state machine does not have the number before the bootstrap is finished.
-        let wanted = match &self.bootstrap {
-            Some(document) if recorded.cluster.is_none() => voters_wanted(document),
-            _ => recorded.voters_wanted,
-        };
-        let clock_voters = voters_for_time(recorded.appends_open, wanted, voters);
-        self.stamper.lead(view.state.log_time(), peers.clone(), clock_voters);
-        if self.clock_is_off(&peers, voters) && voters > 1 {
-            return self.handle.raft().transfer_leadership(None, PROMOTION_TIMEOUT).await.map(drop);
-        }
         self.finish_bootstrap().await?;
         if let Err(problem) = self.set_topic_default().await {
             log_repeated!(info, %problem, "failed to set the default durability of topics, retrying");
@@ -121,7 +95,7 @@ impl Duties {
     /// Removes expired and deleted state in steps, for at most one period.
     async fn clean_up(&self) -> Result<(), Problem> {
         let started = tokio::time::Instant::now();
-        let mut is_due = due(&self.handle.raft().state().state, self.stamper.stamp());
+        let mut is_due = due(&self.handle.raft().state().state, self.handle.log_time());
         while is_due && started.elapsed() < PERIOD {
             self.handle.propose(Command::ExpireSessions).await?;
             // What has expired since that entry waits for the next period.
@@ -230,33 +204,6 @@ impl Duties {
         };
         self.handle.add_node(request).await.map(drop)
     }
-
-    /// The current wall clocks of the other voters, estimated from their last messages: slightly late, never early.
-    fn peer_clocks(&self, status: &RaftStatus) -> Vec<Timestamp> {
-        let clocks = self.handle.raft().peer_clocks();
-        let now = self.clock.wall();
-        let others = status.members.iter().filter(|member| member.voter && member.node != status.node);
-        let heard = others.filter_map(|member| clocks.get(&member.node));
-        heard
-            .filter(|clock| now.since(clock.heard_at) <= CLOCK_AGE_MAX)
-            .map(|clock| Timestamp::from_millis(clock.heard_at.millis().saturating_add(clock.ahead_millis)))
-            .collect()
-    }
-
-    fn clock_is_off(&self, peers: &[Timestamp], voters: usize) -> bool {
-        let reading = Reading { wall: self.clock.wall(), monotonic: self.clock.monotonic(), peers, voters };
-        let offset = offset_from_median(reading).unwrap_or_default();
-        self.handle.metrics().clock_offset.set(metrics::millis(offset));
-        let is_off = offset > limits::CLOCK_AHEAD_MAX;
-        if is_off {
-            log_repeated!(
-                error,
-                offset_seconds = offset.as_secs(),
-                "clock of this node differs from the majority, giving up leadership: synchronize the clock"
-            );
-        }
-        is_off
-    }
 }
 
 fn admin_request(token: &Token, only_without_admin: bool) -> CreateToken {
@@ -272,6 +219,6 @@ fn admin_request(token: &Token, only_without_admin: bool) -> CreateToken {
     }
 }
 
-fn voters_wanted(document: &BootstrapDocument) -> u32 {
+pub(crate) fn voters_wanted(document: &BootstrapDocument) -> u32 {
     u32::try_from(document.voters.len().max(1)).unwrap_or(u32::MAX)
 }

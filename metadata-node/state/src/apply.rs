@@ -63,16 +63,16 @@ pub fn due(state: &State, now: Timestamp) -> bool {
     let settings = &state.settings.typed;
     (is_time_known(now) && !is_time_known(state.log_time))
         || !state.backlog.is_empty()
-        || state.topics.expired(settings.undelete_period, now).is_some()
+        || state.topics.expired(settings.undelete_period, state.deletion_time(now)).is_some()
         || state.groups.queues.needs_sweep()
-        || state.groups.queues.expired_removal(now).is_some()
+        || state.groups.queues.expired_removal(state.deletion_time(now)).is_some()
         || state.sessions.due(now)
         || state.erasure.is_cut_due(settings.erase_delay, now)
         || state.producers.due(settings.producer_window, now)
         || state.has_expired_keys(now)
         || state.kafka_producers.due(settings.kafka_producer_window, now)
         || state.transactions.due(settings.transactional_id_window, now)
-        || state.groups.due(now, settings.group_retention)
+        || state.groups.due(state.deletion_time(now), settings.group_retention)
 }
 
 impl State {

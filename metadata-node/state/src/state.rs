@@ -123,6 +123,23 @@ impl State {
         self.log_time
     }
 
+    /// The time by which stored data expires: `now`, unless deletions are paused.
+    pub fn deletion_time(&self, now: Timestamp) -> Timestamp {
+        self.deletions_paused_at().map_or(now, |paused| paused.min(now))
+    }
+
+    /// The setting `delete.paused.at.ms`.
+    pub fn deletions_paused_at(&self) -> Option<Timestamp> {
+        let millis = self.settings.typed.delete_paused_at;
+        (millis > 0).then(|| Timestamp::from_millis(millis.cast_signed()))
+    }
+
+    /// The setting `delete.paused.until.ms`, on which only the leader acts.
+    pub fn deletions_paused_until(&self) -> Option<Timestamp> {
+        let millis = self.settings.typed.delete_paused_until;
+        (millis > 0).then(|| Timestamp::from_millis(millis.cast_signed()))
+    }
+
     /// The level at which entries are proposed; none before the cluster is bootstrapped.
     pub fn feature_level(&self) -> Option<FeatureLevel> {
         self.cluster.as_ref().map(|cluster| cluster.level)

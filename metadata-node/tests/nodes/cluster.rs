@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -94,15 +94,16 @@ pub(crate) struct Paused {
 }
 
 /// The system clock with an adjustable offset.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct AdjustableClock {
     system: SystemClock,
     ahead_seconds: AtomicU64,
+    wall_error_ms: AtomicI64,
 }
 
 impl Clock for AdjustableClock {
     fn wall(&self) -> Timestamp {
-        self.system.wall()
+        Timestamp::from_millis(self.system.wall().millis() + self.wall_error_ms.load(Ordering::Relaxed))
     }
 
     fn monotonic(&self) -> Duration {
@@ -121,7 +122,7 @@ impl TestCluster {
             tls: ClusterTlsSettings::default(),
             http: Arc::default(),
             dir: tempfile::tempdir().unwrap(),
-            clock: Arc::new(AdjustableClock { system: SystemClock::new(), ahead_seconds: AtomicU64::new(0) }),
+            clock: Arc::default(),
             memory: None,
             running: None,
         };
@@ -238,6 +239,11 @@ impl TestCluster {
     /// Advances the monotonic clock of a node, as if its machine had been suspended.
     pub(crate) fn advance_clock(&self, node: usize, by: Duration) {
         self.nodes[node].clock.ahead_seconds.fetch_add(by.as_secs(), Ordering::Relaxed);
+    }
+
+    /// Sets the wall clock of a node ahead of the right time, or behind it.
+    pub(crate) fn set_clock_error(&self, node: usize, millis: i64) {
+        self.nodes[node].clock.wall_error_ms.store(millis, Ordering::Relaxed);
     }
 
     /// Empties the folder of a stopped node.

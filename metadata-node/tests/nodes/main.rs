@@ -8,6 +8,7 @@
 mod backup;
 mod checksums;
 mod classic_groups;
+mod clocks;
 mod cluster;
 mod damaged_disks;
 mod disks;

@@ -37,6 +37,17 @@ impl LogClock {
         *reading = Some(Reading { incarnation, log_time, monotonic, wall, last_estimate });
     }
 
+    /// Follows a step of log time, which an idle frontend would otherwise learn only after it has stamped a record.
+    pub fn catch_up(&self, log_time: Timestamp, clock: &dyn Clock) {
+        let (monotonic, wall) = (clock.monotonic(), clock.wall());
+        if let Some(reading) = self.lock().as_mut()
+            && log_time.since(reading.log_time)
+                > monotonic.saturating_sub(reading.monotonic) + CLOCK_TOLERANCE
+        {
+            *reading = Reading { log_time, monotonic, wall, ..*reading };
+        }
+    }
+
     pub(crate) fn is_known(&self) -> bool {
         self.lock().is_some()
     }
@@ -122,6 +133,8 @@ mod tests {
         }
         log_clock.update(Incarnation(1), Timestamp::from_millis(1_000_000), &Clocks(8, 100));
         assert_eq!(seconds(Clocks(8, 100)), Some(1_002), "log time stands still");
+        log_clock.catch_up(Timestamp::from_millis(5_000_000), &Clocks(8, 100));
+        assert_eq!(seconds(Clocks(9, 101)), Some(5_001));
     }
 
     #[test]

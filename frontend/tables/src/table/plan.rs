@@ -143,7 +143,8 @@ impl Plan {
 
     /// Rows with an earlier timestamp are beyond `table.retention.ms`. No new file contains them.
     pub(super) fn expired_before_ms(&self) -> i64 {
-        self.config.retention.map_or(i64::MIN, |retention| self.log_time.saturating_sub(retention).millis())
+        let now = self.deletions_paused_at.map_or(self.log_time, |paused| paused.min(self.log_time));
+        self.config.retention.map_or(i64::MIN, |retention| now.saturating_sub(retention).millis())
     }
 
     /// The offsets that are in the log and not yet exported.

@@ -48,10 +48,10 @@ pub(super) struct Envelope<T> {
 /// latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerClock {
-    /// How far the peer's wall clock is ahead of ours, in milliseconds; negative if it is behind.
-    pub ahead_millis: i64,
-    /// Our wall clock when the message arrived.
-    pub heard_at: Timestamp,
+    /// The peer's wall clock when it sent the message.
+    pub wall: Timestamp,
+    /// Our monotonic clock when the message arrived.
+    pub heard_at: Duration,
     /// The highest feature level that the peer supports.
     pub level_max: FeatureLevel,
     /// The disk of the peer, if it has reported it.
@@ -159,10 +159,9 @@ impl Envelopes {
                 envelope.from, self.node
             ));
         }
-        let heard_at = self.clock.wall();
-        let ahead_millis = envelope.wall.millis().saturating_sub(heard_at.millis());
+        let heard_at = self.clock.monotonic();
         let level_max = envelope.level_max.unwrap_or(FeatureLevel::UNRECORDED);
-        let clock = PeerClock { ahead_millis, heard_at, level_max, disk: envelope.disk };
+        let clock = PeerClock { wall: envelope.wall, heard_at, level_max, disk: envelope.disk };
         let at = self.clock.monotonic();
         let mut peers = self.peers();
         let led_at = peers.get(&envelope.from).and_then(|before| before.led_at);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use carnax_rpc::concern::{ClockOffset, ReportClockOffset};
 use serde_json::json;
 
 use super::watch::LISTED_MAX;
@@ -88,7 +89,23 @@ fn each_kind_of_work_is_named_once_it_is_overdue() {
     let silent = status(&json!({"node": 2, "address": "b:1", "role": "voter", "last_heard_millis": 6_000}));
     kinds.extend(Concern::of_status(&silent, ALLOWED).into_iter().map(|concern| concern.kind));
     let others: Vec<_> = Kind::ALL.iter().filter(|kind| !kinds.contains(kind.as_str())).collect();
-    assert_eq!(others, [&Kind::Snapshot, &Kind::Standby, &Kind::OldFrontend, &Kind::Fenced]);
+    assert_eq!(others, [&Kind::Snapshot, &Kind::Standby, &Kind::OldFrontend, &Kind::Fenced, &Kind::Clock]);
+}
+
+#[test]
+fn a_wrong_clock_is_named_and_a_slow_call_is_not() {
+    for answered in [0, 300, 600] {
+        assert_eq!(ClockOffset::between(at(0)..=at(600), at(answered)..=at(answered)), None);
+        assert_eq!(ClockOffset::between(at(answered)..=at(answered), at(0)..=at(600)), None);
+    }
+    let mut clocks = FrontendClocks::default();
+    for (seconds, expected) in [(50, "50 s ahead of"), (-30 * 86_400, "30 days behind")] {
+        let offset = ClockOffset::between(at(seconds)..=at(seconds + 1), at(0)..=at(0)).unwrap();
+        clocks.note(&ReportClockOffset { frontend: "a:1".to_owned(), offset }, Duration::ZERO);
+        let problems: Vec<_> = clocks.concerns(Duration::ZERO).map(|concern| concern.problem).collect();
+        assert_eq!(problems, [format!("the clock of frontend a:1 is {expected} the time of the cluster")]);
+    }
+    assert_eq!(clocks.concerns(limits::ANNOUNCE_EXPIRY).count(), 0);
 }
 
 #[test]
@@ -141,8 +158,9 @@ fn of_many_concerns_those_with_the_longest_waits_are_listed() {
 fn a_follower_that_answers_lags_by_what_it_has_and_not_by_what_it_once_acknowledged() {
     let lag = |matched: u64, heard: u64, applied: Option<u64>| {
         let node = json!({"node": 2, "address": "b:1", "role": "voter", "matched": matched, "last_heard_millis": heard});
-        let health = applied
-            .map(|applied| (NodeId(2), NodeHealth { applied: LogIndex(applied), concerns: Vec::new() }));
+        let health = applied.map(|applied| {
+            (NodeId(2), NodeHealth { applied: LogIndex(applied), wall: None, concerns: Vec::new() })
+        });
         pending_replication(&status(&node), &BTreeMap::from_iter(health))
             .pop()
             .and_then(|pending| pending.progress)

@@ -64,7 +64,7 @@ fn wording(work: Work) -> (Kind, &'static str, &'static str) {
 }
 
 /// In the largest unit of which it has at least two.
-fn duration(duration: Duration) -> String {
+pub(crate) fn duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     match seconds {
         0..120 => format!("{seconds} s"),

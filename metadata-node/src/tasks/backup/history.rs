@@ -112,7 +112,9 @@ impl Backup {
 
     /// The earliest time that a restore must be able to reach.
     fn horizon(&self) -> Timestamp {
-        self.handle.log_time().saturating_sub(delete_grace(&self.handle.raft().state().state))
+        let now = self.handle.log_time();
+        let state = &self.handle.raft().state().state;
+        state.deletion_time(now).saturating_sub(delete_grace(state))
     }
 }
 

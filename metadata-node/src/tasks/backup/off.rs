@@ -72,7 +72,8 @@ impl BackupOff {
     fn due_cut(&self) -> Option<LogCut> {
         self.handle.raft().leading_term()?;
         let state = &self.handle.raft().state().state;
-        let is_over = |cut: &LogCut| self.handle.log_time().since(cut.time) >= delete_grace(state);
+        let is_over =
+            |cut: &LogCut| state.deletion_time(self.handle.log_time()).since(cut.time) >= delete_grace(state);
         state.log_cut().filter(|cut| self.handle.backup_start() < cut.index).filter(is_over)
     }
 

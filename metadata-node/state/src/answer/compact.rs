@@ -96,7 +96,7 @@ pub(super) fn compaction_candidate(
         known.mark = None;
     }
     let (due_since, until) = range_to_compact(state, PartitionRef { on, topic, partition }, &known, now)?;
-    let removable = known.removable_tombstones(partition, config.delete_retention, now);
+    let removable = known.removable_tombstones(partition, config.delete_retention, state.deletion_time(now));
     let tombstones_until = removable.map_or(Offset::ZERO, |(until, _)| until);
     Some(CompactionCandidate { on, due_since, known, tombstones_until, until })
 }
@@ -119,7 +119,7 @@ fn range_to_compact(
     let slices = &partition.slices;
     // This applies even if everything below the mark was trimmed: the round sets the next mark.
     let removable = known
-        .removable_tombstones(partition, config.delete_retention, now)
+        .removable_tombstones(partition, config.delete_retention, state.deletion_time(now))
         .filter(|_| has_clean_slices(partition, known));
     let all_new = slices.bytes_from(known.clean_until);
     if all_new == 0 && removable.is_none() {

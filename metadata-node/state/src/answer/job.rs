@@ -149,11 +149,16 @@ pub fn pending_erasure(state: &State) -> Option<Timestamp> {
     rewrite.into_iter().chain(next_deletion(state)).min()
 }
 
-/// When the grace period of the first dead object ends.
+/// When the grace period of the first dead object ends, unless a pause of deletions keeps it.
 pub(super) fn next_deletion(state: &State) -> Option<Timestamp> {
     let segment = state.segments.dead().get_min().map(|(_, dead)| dead.died);
     let page = state.dead_pages.iter().next().map(|(_, dead)| dead.died);
-    segment.into_iter().chain(page).min().map(|died| deletable_from(state, died))
+    segment
+        .into_iter()
+        .chain(page)
+        .min()
+        .map(|died| deletable_from(state, died))
+        .filter(|due| state.deletion_time(*due) == *due)
 }
 
 /// Dead objects that no reader can still need and whose death is archived, in order of death.
@@ -164,7 +169,7 @@ pub(super) fn deletable(
 ) -> impl Iterator<Item = (&(LogIndex, SegmentNumber), &DeadSegment)> {
     let dead = state.segments.dead().iter();
     dead.take_while(move |((died_at, _), dead)| {
-        *died_at <= archived && deletable_from(state, dead.died) <= now
+        *died_at <= archived && deletable_from(state, dead.died) <= state.deletion_time(now)
     })
 }
 
@@ -175,7 +180,7 @@ pub(super) fn deletable_pages(
     archived: LogIndex,
 ) -> impl Iterator<Item = (&(LogIndex, PageId), &page::DeadPage)> {
     state.dead_pages.iter().take_while(move |((died_at, _), dead)| {
-        *died_at <= archived && deletable_from(state, dead.died) <= now
+        *died_at <= archived && deletable_from(state, dead.died) <= state.deletion_time(now)
     })
 }
 

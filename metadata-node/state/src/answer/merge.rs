@@ -313,7 +313,7 @@ fn part(state: &State, run: &Run<'_>) -> MergePart {
 /// Partitions whose log start retention would move, at most `limit`.
 pub fn due_retention(state: &State, now: Timestamp, limit: usize) -> Vec<TopicPartition> {
     let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
-    let at = Moment { index: state.applied, time: now, level };
+    let at = Moment { index: state.applied, time: state.deletion_time(now), level };
     let due = state.topics.partition_refs().filter(|partition| {
         let holds = || state.groups.queues.holds(&state.topics, at, partition.on);
         partition.topic.deletion.is_none()

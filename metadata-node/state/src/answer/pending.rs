@@ -228,16 +228,23 @@ fn jobs(state: &State, due: &DueWork, now: Timestamp) -> impl Iterator<Item = Pe
 
 fn deletions(state: &State, now: Timestamp, backup_start: LogIndex) -> Vec<Pending> {
     let settings = &state.settings.typed;
+    let is_allowed = |due: Timestamp| state.deletion_time(due) == due;
     let objects = [
         (Work::Rewrite, DeadBytes::find(state, &ObjectTopics::new()).next()),
-        (Work::DeadObjects, next_dead_object(state)),
+        (Work::DeadObjects, next_dead_object(state).filter(|object| is_allowed(object.due))),
     ];
     let objects = objects.into_iter().filter_map(|(work, object)| {
         object.map(|object| Pending::new(work).since(object.due).because(format!("object {}", object.key)))
     });
     let logged = state.erasure.logged_since.map(|since| since.saturating_add(settings.erase_delay));
-    let cut = state.erasure.cut.filter(|cut| backup_start < cut.index);
-    let expired = state.topics.expired(settings.undelete_period, now).and_then(|id| state.topics.get(id));
+    let cut = state
+        .erasure
+        .cut
+        .filter(|cut| backup_start < cut.index && is_allowed(deletable_from(state, cut.time)));
+    let expired = state
+        .topics
+        .expired(settings.undelete_period, state.deletion_time(now))
+        .and_then(|id| state.topics.get(id));
     objects
         .chain(logged.map(|due| Pending::new(Work::LogCut).since(due)))
         .chain(cut.map(|cut| Pending::new(Work::BackupCut).since(deletable_from(state, cut.time))))

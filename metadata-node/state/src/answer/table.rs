@@ -67,6 +67,7 @@ pub fn plan_table(state: &State, request: &PlanTable, now: Timestamp) -> Result<
         schedule: table.schedule,
         level: state.cluster()?.level.0,
         backlog_until: backlog_until(state, table, topic, now),
+        deletions_paused_at: state.deletions_paused_at(),
     })
 }
 
@@ -172,7 +173,9 @@ impl DueTables {
 fn export_due_since(state: &State, table: &Table, now: Timestamp) -> Option<Timestamp> {
     let topic = state.topics.live(table.topic?)?;
     let expiry = table.schedule.expires_from.zip(topic.typed.table.retention);
-    let expiry = expiry.map(|(from, retention)| from.saturating_add(retention)).filter(|at| *at < now);
+    let expiry = expiry
+        .map(|(from, retention)| from.saturating_add(retention))
+        .filter(|at| *at < state.deletion_time(now));
     let expiry = expiry.or_else(|| purge_due_since(state, table, topic, now));
     if topic.typed.table.mode == TableMode::Off {
         return expiry.or_else(|| erasure_due_since(state, table, topic, now));
@@ -219,7 +222,7 @@ fn due_sweep(
     let is_archived = mark.index <= archived;
     let before =
         if deliberate_bugs::makes(DeliberateBug::SweepYoungFiles) { mark.time } else { table.closed_before };
-    (since <= now && is_archived)
+    (since <= state.deletion_time(now) && is_archived)
         .then(|| (since, TableSweep { mark: mark.index, before, keep: mark.versions.clone() }))
 }
 

@@ -60,7 +60,8 @@ impl State {
         self.release_slices(at, budget);
         self.follow_topics(at, budget);
         self.groups.queues.marks.expire(at.time);
-        self.groups.queues.expire_removal(at.time);
+        let deletion_time = self.deletion_time(at.time);
+        self.groups.queues.expire_removal(deletion_time);
         self.groups.queues.sweep(&self.topics, at, budget.left());
         self.count_shares(None);
     }

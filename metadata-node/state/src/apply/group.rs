@@ -44,7 +44,8 @@ impl Apply for command::ExpireReleases<'_> {
 
 impl Apply for CommitOffsets {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        let retention = state.settings.typed.group_retention;
+        let paused = at.time.since(state.deletion_time(at.time));
+        let retention = state.settings.typed.group_retention.saturating_add(paused);
         state.groups.commit(&state.topics, at, retention, self).map(Reply::OffsetsCommitted)
     }
 }

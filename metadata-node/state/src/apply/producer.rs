@@ -20,7 +20,8 @@ impl Apply for OpenSession {
 impl Apply for command::ExpireSessions {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         state.segments.forget_old(at.time, state.settings.typed.commit_deadline);
-        state.groups.expire(at.time, state.settings.typed.group_retention, Budget::of(at.level));
+        let deletion_time = state.deletion_time(at.time);
+        state.groups.expire(deletion_time, state.settings.typed.group_retention, Budget::of(at.level));
         Ok(Reply::SessionsExpired { count: state.sessions.expire(at) })
     }
 }

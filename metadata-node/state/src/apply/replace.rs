@@ -78,9 +78,10 @@ impl Apply for command::Retain<'_> {
             let Some(topic) = state.topics.live(on.topic) else { continue };
             let Ok(partition) = topic.partition(on.partition) else { continue };
             let known = PartitionRef { on: *on, topic, partition };
-            let holds = || state.groups.queues.holds(&state.topics, at, *on);
+            let expiry = Moment { time: state.deletion_time(at.time), ..at };
+            let holds = || state.groups.queues.holds(&state.topics, expiry, *on);
             let start =
-                retention::log_start(known, &state.segments, &state.tables, holds, at, &mut slices_left);
+                retention::log_start(known, &state.segments, &state.tables, holds, expiry, &mut slices_left);
             let Some(start) = start else { continue };
             moved += 1;
             positions += state.groups.queues.readers(&topic.name);

@@ -9,7 +9,7 @@ pub fn work_of_entries(state: &State) -> [(&'static str, bool); 10] {
     [
         ("release slices", !state.backlog.slices.is_empty()),
         ("follow topics", !state.backlog.topics.is_empty()),
-        ("purge topics", state.topics.expired(settings.undelete_period, now).is_some()),
+        ("purge topics", state.topics.expired(settings.undelete_period, state.deletion_time(now)).is_some()),
         ("reconfigure runs", sweeps().any(|sweep| sweep.cursor.is_some())),
         ("remove stale runs", sweeps().any(|sweep| !sweep.stale.is_empty())),
         ("expire marks", queues.marks.blocks.iter().any(|(_, block)| block.latest() <= now)),
@@ -24,6 +24,9 @@ pub fn work_of_entries(state: &State) -> [(&'static str, bool); 10] {
 pub fn work_of_expiry(state: &State) -> [(&'static str, bool); 2] {
     [
         ("expire sessions", state.sessions.due(state.log_time)),
-        ("expire groups", state.groups.due(state.log_time, state.settings.typed.group_retention)),
+        (
+            "expire groups",
+            state.groups.due(state.deletion_time(state.log_time), state.settings.typed.group_retention),
+        ),
     ]
 }

@@ -28,7 +28,7 @@ impl Accept {
         if !unit.has_delivery_times {
             return Ok(());
         }
-        let now = self.context.log_time().unwrap_or_else(|| self.context.clock.wall());
+        let now = self.context.now().await?;
         let blocks = with_records(|budget| blocks(unit, now, budget))?;
         match Box::pin(self.context.client.check_level(level::SCHEDULING, "a delivery time")).await {
             // Past times are marked too, because only the leader's clock decides.

@@ -27,9 +27,9 @@ pub(super) fn first_lasting(
         return Offset::ZERO;
     }
     let grace = state.settings.typed.delete_grace;
-    let by_age = config
-        .retention
-        .map(|retention| first_unexpired(state, partition, retention, now.saturating_add(grace)));
+    let by_age = config.retention.map(|retention| {
+        first_unexpired(state, partition, retention, state.deletion_time(now).saturating_add(grace))
+    });
     let by_bytes = config.retention_bytes.map(|kept| {
         // The same number of bytes is expected to arrive as in the last period of this length.
         let recent = partition.slices.first_reaching(now.saturating_sub(grace));

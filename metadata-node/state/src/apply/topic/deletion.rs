@@ -92,7 +92,8 @@ impl Apply for PurgeTopic {
 impl State {
     /// Purges deleted topics whose period is over.
     pub(in crate::apply) fn purge_expired_topics(&mut self, at: Moment, mut budget: Budget) {
-        while let Some(id) = self.topics.expired(self.settings.typed.undelete_period, at.time)
+        while let Some(id) =
+            self.topics.expired(self.settings.typed.undelete_period, self.deletion_time(at.time))
             && budget.spend(PURGE_ROWS + self.topics.get(id).map_or(0, |topic| topic.partitions.len()))
         {
             self.purge_topic(id, at);

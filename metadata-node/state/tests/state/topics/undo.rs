@@ -1,10 +1,10 @@
 //! A deleted topic is invisible, and can be brought back until it is purged.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{KafkaProducerId, TopicId};
+use carnax_core::id::{KafkaProducerId, LogIndex, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::problem::Reason;
 use carnax_metadata_state::{Command, FeatureLevel, answer, due};
-use carnax_rpc::{AUDIT_TOPIC, DELETION_PROTECTION, FetchFrom, ListDeletedTopics, ListTopics};
+use carnax_rpc::{AUDIT_TOPIC, DELETION_PROTECTION, FetchFrom, FindDead, ListDeletedTopics, ListTopics};
 
 use crate::kafka_producers::batch;
 use crate::support::{Cluster, code, create, delete, purge, reason, topic_id, undelete};
@@ -47,6 +47,31 @@ fn a_deleted_topic_is_invisible_and_returns_unchanged() {
     assert_eq!(cluster.plan("t", 0, FetchFrom::Earliest).unwrap().slices.len(), 1);
     assert_eq!(writer.duplicate(stamped("p", 0, 0, records(id, &[0]))).0, [0]);
     assert_eq!(writer.accepted(stamped("p", 0, 1, records(id, &[0]))).0, [1]);
+}
+
+#[test]
+fn a_pause_keeps_records_deleted_topics_and_dead_objects() {
+    let (mut writer, _) = deleted(&[]);
+    let [live, purged] = [("live", 7), ("purged", 8)].map(|(name, id)| writer.cluster.create(name, id, 1));
+    writer.accepted(records(live, &[0]));
+    writer.accepted(records(purged, &[0]));
+    writer.cluster.delete_and_purge("purged");
+    let paused_at = writer.cluster.now.to_string();
+    for setting in [Some(paused_at.as_str()), None] {
+        writer.alter_settings(&[("delete.paused.at.ms", setting)]).unwrap();
+        writer.wait(30 * DAY);
+        let cluster = &mut writer.cluster;
+        let now = at(cluster.now);
+        let is_due = !answer::due_retention(&cluster.state, now, 9).is_empty();
+        let partitions = vec![TopicPartition { topic: live, partition: PartitionIndex(0) }];
+        cluster.apply_all(vec![Command::Retain { partitions }, Command::ExpireSessions]);
+        let dead =
+            answer::find_dead(&cluster.state, &FindDead { limit: 9 }, now, LogIndex(u64::MAX)).unwrap();
+        let is_trimmed = cluster.plan("live", 0, FetchFrom::Earliest).unwrap().slices.is_empty();
+        let deleted = [is_due, is_trimmed, listed(cluster).is_empty(), !dead.objects.is_empty()];
+        assert_eq!(deleted, [setting.is_none(); 4]);
+        assert!(!due(&cluster.state, now), "the leader would propose entries without end");
+    }
 }
 
 #[test]

@@ -1,0 +1,57 @@
+//! The concerns about wrong clocks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use carnax_core::limits;
+use carnax_rpc::concern::{ClockOffset, Concern, Kind, ReportClockOffset};
+
+use super::watch::LISTED_MAX;
+use super::wording::duration;
+
+/// The frontends whose clocks are off, by name, with the monotonic time of their last report.
+#[derive(Debug, Default)]
+pub(crate) struct FrontendClocks(BTreeMap<String, (Duration, ClockOffset)>);
+
+impl FrontendClocks {
+    /// Beyond the limit of frontends, further ones are ignored.
+    pub(crate) fn note(&mut self, report: &ReportClockOffset, now: Duration) {
+        let frontend: String = report.frontend.chars().take(limits::ADDRESS_BYTES_MAX).collect();
+        self.0.retain(|name, (at, _)| *name != frontend && now < *at + limits::ANNOUNCE_EXPIRY);
+        if self.0.len() < limits::FRONTENDS_MAX {
+            self.0.insert(frontend, (now, report.offset));
+        }
+    }
+
+    pub(crate) fn concerns(&self, now: Duration) -> impl Iterator<Item = Concern> {
+        let recent = self.0.iter().filter(move |(_, (at, _))| now < *at + limits::ANNOUNCE_EXPIRY);
+        recent.take(LISTED_MAX).map(|(name, (_, offset))| of_clock(&format!("frontend {name}"), *offset))
+    }
+}
+
+pub(crate) fn of_clock(server: &str, ClockOffset { ahead_ms }: ClockOffset) -> Concern {
+    let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    let amount = rounded(Duration::from_millis(ahead_ms.unsigned_abs()));
+    let problem = format!("the clock of {server} is {amount} {direction} the time of the cluster");
+    Concern::new(Kind::Clock, problem, "synchronize the clocks")
+}
+
+/// The concern about a log time that is ahead of the majority of the voters.
+pub(crate) fn of_log_time(ahead: Duration) -> Option<Concern> {
+    (ahead > ClockOffset::TOLERANCE).then(|| {
+        let problem = format!(
+            "log time is {} ahead of the clocks of the metadata nodes, and runs slower",
+            rounded(ahead)
+        );
+        Concern::new(
+            Kind::Clock,
+            problem,
+            "correct the clocks, or if they are right, see docs/operate/clocks.md",
+        )
+    })
+}
+
+/// A measured offset is slightly too small, and 30 days should not appear as 29.
+fn rounded(offset: Duration) -> String {
+    duration(offset + (offset / 100).min(Duration::from_secs(30 * 60)))
+}

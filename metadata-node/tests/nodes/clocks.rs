@@ -1,0 +1,104 @@
+//! One wrong clock deletes nothing. Among three nodes it is only named, and a single node pauses its deletions.
+
+use std::time::{Duration, Instant};
+
+use carnax_platform::clock::{Clock, SystemClock};
+use carnax_rpc::concern::ListConcerns;
+use carnax_rpc::{
+    AlterSettings, DeleteTopic, DescribeTopic, ExchangeNotices, FindDead, FindToken, ListDeletedTopics,
+    OpenSession, TopicRef,
+};
+
+use crate::cluster::{TIMEOUT, TestCluster};
+use crate::writer::Writer;
+
+const DAY: i64 = 86_400_000;
+
+fn topic(name: &str) -> TopicRef {
+    TopicRef { name: name.parse().unwrap(), id: None }
+}
+
+async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let started = Instant::now();
+    while !holds().await {
+        assert!(started.elapsed() < TIMEOUT, "timeout while waiting for {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+async fn clock_concerns(cluster: &TestCluster) -> String {
+    let concerns = cluster.call(ListConcerns {}).await.unwrap().concerns.into_iter();
+    concerns.filter(|concern| concern.kind == "clock").map(|concern| concern.problem).collect()
+}
+
+/// By how many days the next entry is ahead of the right time.
+async fn days_ahead(cluster: &TestCluster) -> i64 {
+    let session = cluster.call(OpenSession { frontend: "test".to_owned() }).await.unwrap();
+    (session.log_time.millis() - SystemClock::new().wall().millis() + DAY / 2).div_euclid(DAY)
+}
+
+/// Whether the records and the deleted topic exist.
+async fn kept(cluster: &TestCluster) -> [bool; 2] {
+    let described = cluster.call(DescribeTopic { topic: topic("t"), with_offsets: true }).await.unwrap();
+    let deleted = cluster.call(ListDeletedTopics { name: None, after: None, limit: 9 }).await.unwrap();
+    [described.offsets[0].log_start.0 == 0, !deleted.topics.is_empty()]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_follows_a_jump_and_deletes_nothing_until_the_operator_confirms_it() {
+    let mut cluster = TestCluster::start(1).await;
+    Writer::open(&cluster, "t").await.commit(&cluster).await;
+    Writer::open(&cluster, "deleted").await.commit(&cluster).await;
+    cluster.call(DeleteTopic { topic: topic("deleted") }).await.unwrap();
+
+    cluster.set_clock_error(0, 30 * DAY);
+    assert_eq!(days_ahead(&cluster).await, 30, "the first request after a sleep has the new time");
+    assert!(clock_concerns(&cluster).await.contains("deletions are paused"));
+
+    cluster.stop_node(0).await;
+    cluster.set_clock_error(0, 0);
+    cluster.start_node(0);
+    until("the concern", async || clock_concerns(&cluster).await.contains("log time is 30 days ahead")).await;
+    assert_eq!(kept(&cluster).await, [true; 2]);
+    assert_eq!(cluster.call(FindDead { limit: 9 }).await.unwrap().dead, 0);
+
+    cluster.set_clock_error(0, 30 * DAY);
+    let entries = [("delete.paused.until.ms".to_owned(), Some("0".to_owned()))].into();
+    cluster.call(AlterSettings { entries }).await.unwrap();
+    until("the deletions", async || kept(&cluster).await == [false; 2]).await;
+    until("health", async || clock_concerns(&cluster).await.is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_is_healthy_after_a_weekend() {
+    let mut cluster = TestCluster::start(1).await;
+    assert_eq!(days_ahead(&cluster).await, 0);
+    cluster.stop_node(0).await;
+    cluster.set_clock_error(0, 3 * DAY);
+    cluster.start_node(0);
+    assert_eq!(days_ahead(&cluster).await, 3);
+    assert_eq!(clock_concerns(&cluster).await, "");
+    let notices = cluster.call(ExchangeNotices { notices: Vec::new() }).await.unwrap().notices;
+    assert!(notices[0].starts_with("deletions are paused"), "{notices:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_clock_among_three_is_named_and_expires_no_token() {
+    let cluster = TestCluster::start(3).await;
+    let leader = cluster.leader().await;
+    for node in [leader, (leader + 1) % 3] {
+        cluster.set_clock_error(node, 30 * DAY);
+        let expected = format!("{} is 30 days ahead", cluster.addresses()[node]);
+        until("the concern", async || clock_concerns(&cluster).await.contains(&expected)).await;
+        until("an answer", async || {
+            let Ok(found) = cluster.channel(node).call(FindToken::new(None), TIMEOUT).await else {
+                return false;
+            };
+            assert!(found.log_time.millis() < SystemClock::new().wall().millis() + DAY);
+            true
+        })
+        .await;
+        cluster.set_clock_error(node, 0);
+        until("health", async || clock_concerns(&cluster).await.is_empty()).await;
+    }
+}
