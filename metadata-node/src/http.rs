@@ -123,12 +123,23 @@ async fn accept(listener: &mut Box<dyn Listener>, permits: &Arc<Semaphore>) -> i
 
 fn router(joined: Joined) -> Router {
     Router::new()
-        .route("/healthz", get(|| async { Json(serde_json::json!({"alive": true})) }))
+        .route("/healthz", get(alive))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
         .route("/v1/cluster", get(cluster))
         .fallback(|| async { problem(&Problem::new(ErrorCode::RouteNotFound, "no such path on this port")) })
         .with_state(joined)
+}
+
+/// Fails only if a restart can help, so not for the lack of a quorum.
+async fn alive(State(joined): State<Joined>) -> Response {
+    match joined.get().and_then(|handle| handle.raft().failure()) {
+        Some(reason) => {
+            let body = Json(serde_json::json!({"alive": false, "reason": reason}));
+            (StatusCode::SERVICE_UNAVAILABLE, body).into_response()
+        }
+        None => Json(serde_json::json!({"alive": true})).into_response(),
+    }
 }
 
 /// With `?voter`, the node must also have a vote: a disruption budget must not count learners.

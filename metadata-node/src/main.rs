@@ -5,6 +5,7 @@ mod standby_command;
 
 use std::io::Write;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use carnax_metadata_node::{
@@ -32,6 +33,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const RESTORE: &str = "restore";
 const STANDBY: &str = "standby";
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 const SERVICE: &str = "carnax-metadata-node";
 /// openraft logs every failed message. The node reports changes of the cluster and fatal errors itself.
 const LOG_FILTER: &str = "info,openraft=off";
@@ -117,8 +119,15 @@ impl Output {
     }
 }
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
+fn main() -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Runtime::new().context("failed to start the runtime")?;
+    let result = runtime.block_on(Box::pin(run()));
+    // A thread that waits for a hanging disk must not keep the process alive.
+    runtime.shutdown_timeout(EXIT_TIMEOUT);
+    result
+}
+
+async fn run() -> anyhow::Result<()> {
     if carnax_rpc::DELIBERATE_BUGS {
         make_deliberate_bug()?;
     }

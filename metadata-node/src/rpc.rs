@@ -77,6 +77,7 @@ pub(crate) fn router(handle: &Handle, shutdown: &CancellationToken) -> Router {
         rpc::SyncClassicGroup => sync_classic_group,
         rpc::HeartbeatClassicGroup => heartbeat_classic_group,
         rpc::ReportFrontend => report_frontend,
+        rpc::DescribeProgress => describe_progress,
         rpc::ListFrontends => list_frontends,
         rpc::ExchangeNotices => exchange_notices,
         rpc::TakeJob => take_job,

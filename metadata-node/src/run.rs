@@ -44,6 +44,8 @@ use crate::tls;
 
 /// How long calls in progress may take when the node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long tasks and calls may take after Raft has failed.
+const FAILED_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a leader that stops waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -378,18 +380,29 @@ async fn serve(node: Node, listener: Box<dyn Listener>, shutdown: CancellationTo
     }
     stop.cancel();
     tasks.close();
-    tasks.wait().await;
-    if tokio::time::timeout(DRAIN_TIMEOUT, &mut server).await.is_err() {
-        tracing::warn!(timeout = ?DRAIN_TIMEOUT, "aborted calls in progress");
+    let has_failed = matches!(result, Err(RunError::Fatal(_)));
+    if has_failed {
+        // Tasks may be waiting for the disk that has failed.
+        let _ = tokio::time::timeout(FAILED_STOP_TIMEOUT, tasks.wait()).await;
+    } else {
+        tasks.wait().await;
+    }
+    let timeout = if has_failed { FAILED_STOP_TIMEOUT } else { DRAIN_TIMEOUT };
+    if tokio::time::timeout(timeout, &mut server).await.is_err() {
+        tracing::warn!(?timeout, "aborted calls in progress");
         server.abort();
     }
-    raft.shutdown().await;
+    // Closing the log waits for its fsync, and would block a thread for as long as the disk hangs.
+    if !has_failed || raft.status().oldest_fsync.is_none() {
+        raft.shutdown().await;
+    }
     result
 }
 
 /// All calls that a node answers.
 fn router(handle: &Handle, stop: &CancellationToken) -> rpc::Router {
-    crate::rpc::router(handle, stop).merge(handle.raft().router(stop))
+    let raft = handle.raft().clone();
+    crate::rpc::router(handle, stop).merge(raft.router(stop)).with_relay(move |leader| raft.relay_to(leader))
 }
 
 /// Resolves when a task finds in the bucket that this cluster is outdated, as after a restore.

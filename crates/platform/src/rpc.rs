@@ -10,6 +10,8 @@
 //! ```text
 //! path      /carnax.v1/<name of the call>
 //! header    carnax-level: the highest feature level that the caller supports; absent up to version 0.4
+//!           carnax-relay: the address of the server to which the receiver should pass the call on
+//!           carnax-relayed: present if a node has passed the call on
 //! message   gRPC frame: compressed flag (1 byte, 0) │ length (4 bytes, big-endian) │ MessagePack with named fields
 //! error     grpc-status + grpc-status-details-bin: the Problem as MessagePack
 //! ```
@@ -34,6 +36,8 @@ pub use server::{Incoming, RequestStream, Router, serve, serve_within};
 /// The highest feature level that this build supports. It is sent with each call.
 pub const LEVEL: u32 = 15;
 const LEVEL_HEADER: &str = "carnax-level";
+const RELAY_HEADER: &str = "carnax-relay";
+const RELAYED_HEADER: &str = "carnax-relayed";
 
 /// The gRPC service name, the first part of all paths.
 const SERVICE: &str = "carnax.v1";

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use carnax_core::id::LogIndex;
+use carnax_core::id::{LogIndex, NodeId};
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +37,9 @@ kinds! {
     NoLeader = "no_leader",
     Voters = "voters",
     DiskFull = "disk_full",
+    SlowDisk = "slow_disk",
     NodeUnreachable = "node_unreachable",
+    Network = "network",
     ReplicationLag = "replication_lag",
     Snapshot = "snapshot",
     Backup = "backup",
@@ -203,6 +205,9 @@ pub struct NodeHealth {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wall: Option<Timestamp>,
     pub concerns: Vec<Concern>,
+    /// The voters to which the node cannot open a connection.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreached: Vec<NodeId>,
 }
 
 /// Tells the leader for how long a frontend has failed to store its audit records. Nodes up to version 0.4 lack the call.

@@ -1,5 +1,7 @@
 //! What frontends report to the metadata leader, which keeps it in memory only.
 
+use std::time::Duration;
+
 use carnax_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -71,7 +73,26 @@ impl StreamCall for WatchBrokers {
     type Item = BrokersChanged;
 }
 
+/// Asks a node whether a command is worth waiting for. Nodes up to version 0.5 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescribeProgress {}
+
+/// The reply to [`DescribeProgress`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeProgress {
+    /// Whether the node leads, and a majority has just answered it.
+    pub leads: bool,
+    /// Whether its entries wait long for their Raft commit all the same, as with slow disks.
+    pub is_slow: bool,
+}
+
+impl NodeProgress {
+    /// How much longer than its timeout a command waits for a slow leader: three times the longest fsync that a node survives.
+    pub const SLOW_WAIT_MAX: Duration = Duration::from_secs(30);
+}
+
 calls! {
     made by Frontends:
     ReportFrontend => FrontendReported;
+    DescribeProgress => NodeProgress;
 }

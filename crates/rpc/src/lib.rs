@@ -106,7 +106,8 @@ pub use self::erasure::{
 };
 pub use self::fetch::{FetchPlans, PlanFetches};
 pub use self::frontend::{
-    BrokerState, BrokersChanged, FrontendHealth, FrontendReported, ReportFrontend, WatchBrokers,
+    BrokerState, BrokersChanged, DescribeProgress, FrontendHealth, FrontendReported, NodeProgress,
+    ReportFrontend, WatchBrokers,
 };
 pub use self::group::{CommitOffsets, DescribePatterns, JoinClassicGroup, JoinGroup, MemberPatterns};
 pub use self::merge::{MergePlan, PlanMerge};

@@ -12,10 +12,11 @@ pub mod feed;
 mod level;
 mod refusal;
 mod released;
+mod routing;
 pub mod schemas;
 pub mod topics;
+mod waiting;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,19 +25,18 @@ use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::problem::Problem;
 use carnax_core::time::Backoff;
 use carnax_platform::network::Network;
-use carnax_platform::rpc::{AnyReply, CallError, Channel, ChannelSettings, EncodedCall};
-use carnax_rpc::{Call, DescribeCluster};
+use carnax_platform::rpc::{AnyReply, CallError, Channel, EncodedCall};
+use carnax_rpc::{Call, DescribeCluster, NodeProgress};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, Stream};
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub use self::refusal::{described, is_at_limit};
+use self::routing::Nodes;
+use self::waiting::Survey;
 use crate::config::CallSettings;
 use crate::health::{Health, Status};
 
-/// Maximum number of nodes that are not configured but were reported by other nodes.
-const DISCOVERED_MAX: usize = 64;
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_millis(500) };
 
 #[derive(Debug, Clone)]
@@ -52,26 +52,12 @@ pub enum CommandError {
 /// Calls metadata nodes. Shared by all parts of a frontend.
 #[derive(Debug)]
 pub struct MetadataClient {
-    network: Arc<dyn Network>,
     settings: CallSettings,
     health: Health,
     nodes: Mutex<Nodes>,
+    survey: Mutex<Survey>,
     /// The highest feature level that a check of names has seen.
     level_seen: AtomicU32,
-}
-
-#[derive(Debug)]
-struct Nodes {
-    configured: Vec<Channel>,
-    /// Nodes that are not configured, by address.
-    discovered: BTreeMap<String, Channel>,
-    /// Index of the configured node for queries, and for commands if the leader is unknown.
-    current: watch::Sender<usize>,
-    leader: Option<Channel>,
-    /// The node that has answered the last command.
-    responsive: Option<Channel>,
-    /// When a node last lacked the call for segment commits in columns.
-    lacked_columns: Option<Instant>,
 }
 
 impl MetadataClient {
@@ -91,30 +77,26 @@ impl MetadataClient {
                 "no metadata nodes configured",
             ));
         }
-        let connect = |address: &String| channel(&network, address);
-        let configured = addresses.iter().map(connect).collect::<Result<_, _>>()?;
-        let current = watch::Sender::new(0);
-        let nodes = Nodes {
-            configured,
-            discovered: BTreeMap::new(),
-            current,
-            leader: None,
-            responsive: None,
-            lacked_columns: None,
-        };
-        Ok(Self { network, settings, health, nodes: Mutex::new(nodes), level_seen: AtomicU32::new(0) })
+        let nodes = Mutex::new(Nodes::new(network, addresses)?);
+        Ok(Self { settings, health, nodes, survey: Mutex::default(), level_seen: AtomicU32::new(0) })
     }
 
     /// Makes later calls use new connections.
     pub fn reconnect(&self) {
-        let mut nodes = self.nodes();
-        for node in &mut nodes.configured {
-            *node = channel(&self.network, node.address()).expect("the address was valid before");
+        self.nodes().reconnect();
+    }
+
+    /// Whether calls for the node at this address go through another one, because it leads and does not answer this frontend.
+    pub fn relays_to(&self, address: &str) -> bool {
+        self.nodes().relay_to(address).is_some()
+    }
+
+    /// If commands go through another node, tries whether the leader is reachable again.
+    pub async fn check_relay(&self) {
+        let Some(leader) = self.nodes().relay_target() else { return };
+        if leader.call(DescribeCluster {}, self.settings.try_timeout).await.is_ok() {
+            self.nodes().end_relay(leader);
         }
-        nodes.discovered.clear();
-        nodes.responsive = None;
-        let leader = nodes.leader.take();
-        nodes.leader = leader.and_then(|leader| self.channel_to(&mut nodes, leader.address()));
     }
 
     /// The time for a call, including its retries.
@@ -210,7 +192,9 @@ impl MetadataClient {
         {
             return Err(CallError::NotSent { address, reason });
         }
-        self.learn(index, &node, node.call_encoded(command, end.duration_since(Instant::now())).await)
+        let timeout = end.duration_since(Instant::now());
+        let reply = node.call_encoded(command, timeout + NodeProgress::SLOW_WAIT_MAX);
+        self.learn(index, &node, self.wait_for_only_attempt(&node, command.name(), timeout, reply).await)
     }
 
     /// Sends an idempotent command, with retries until the deadline. It is also retried after an attempt without a
@@ -280,7 +264,11 @@ impl MetadataClient {
     }
 
     async fn try_encoded(&self, command: &EncodedCall, timeout: Duration) -> Result<AnyReply, CallError> {
-        self.try_at_leader(move |node| async move { node.call_encoded(command, timeout).await }).await
+        self.try_at_leader(move |node| async move {
+            let reply = node.call_encoded(command, timeout + NodeProgress::SLOW_WAIT_MAX);
+            self.wait_for_attempt(&node, command.name(), timeout, reply).await
+        })
+        .await
     }
 
     /// As [`try_command`](Self::try_command), for any exchange with the node.
@@ -295,15 +283,7 @@ impl MetadataClient {
     /// Learns from the result of a call at the [`command_node`](Self::command_node) where to send the next one.
     fn learn<T>(&self, index: usize, node: &Channel, result: Result<T, CallError>) -> Result<T, CallError> {
         let result = result.map_err(describe_refusal);
-        self.nodes().responsive = matches!(result, Ok(_) | Err(CallError::Refused(_))).then(|| node.clone());
-        match &result {
-            Err(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {
-                self.update_leader(problem.facts.leader_address.as_deref(), node.address(), index);
-            }
-            Err(CallError::Refused(problem)) if is_final(problem) => {}
-            Err(_) => self.update_leader(None, node.address(), index),
-            Ok(_) => {}
-        }
+        self.nodes().learn(index, node, result.as_ref().err());
         result
     }
 
@@ -312,7 +292,8 @@ impl MetadataClient {
     /// # Errors
     /// See [`CallError`].
     pub async fn query_node<C: Call>(&self, address: &str, query: C) -> Result<C::Reply, CallError> {
-        let node = self.channel_to(&mut self.nodes(), address);
+        let relay = self.nodes().relay_to(address);
+        let node = relay.or_else(|| self.nodes().channel_to(address));
         let Some(node) = node else {
             let reason = "invalid address".to_owned();
             return Err(CallError::NotSent { address: address.to_owned(), reason });
@@ -359,55 +340,12 @@ impl MetadataClient {
         self.nodes().switch_from(index);
     }
 
-    /// Sets the leader after a call to `failed` failed. `address` is the leader that the failed node reported, if any.
-    fn update_leader(&self, address: Option<&str>, failed: &str, index: usize) {
-        let mut nodes = self.nodes();
-        let leader = nodes.leader.as_ref().map(Channel::address);
-        // Another call has already found a new leader.
-        if leader.is_some_and(|leader| leader != failed) {
-            return;
-        }
-        nodes.leader = address
-            .filter(|address| *address != failed)
-            .and_then(|address| self.channel_to(&mut nodes, address));
-        if nodes.leader.is_none() {
-            nodes.switch_from(index);
-            // The former leader may be the next node.
-            if let Some(failed) = nodes.configured.iter().position(|node| node.address() == failed) {
-                nodes.switch_from(failed);
-            }
-        }
-    }
-
-    fn channel_to(&self, nodes: &mut Nodes, address: &str) -> Option<Channel> {
-        if let Some(node) = nodes.configured.iter().find(|node| node.address() == address) {
-            return Some(node.clone());
-        }
-        if let Some(node) = nodes.discovered.get(address) {
-            return Some(node.clone());
-        }
-        let node = channel(&self.network, address).ok()?;
-        if nodes.discovered.len() >= DISCOVERED_MAX {
-            nodes.discovered.clear();
-        }
-        nodes.discovered.insert(address.to_owned(), node.clone());
-        Some(node)
-    }
-
     fn try_timeout(&self, end: Instant) -> Duration {
         end.duration_since(Instant::now()).min(self.settings.try_timeout)
     }
 
     fn nodes(&self) -> MutexGuard<'_, Nodes> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Nodes {
-    fn switch_from(&self, index: usize) {
-        if *self.current.borrow() == index {
-            self.current.send_replace((index + 1) % self.configured.len());
-        }
     }
 }
 
@@ -483,10 +421,6 @@ pub fn is_node_error(code: ErrorCode) -> bool {
             | ErrorCode::OutcomeUnknown
             | ErrorCode::TooManyRequests
     )
-}
-
-fn channel(network: &Arc<dyn Network>, address: &str) -> std::io::Result<Channel> {
-    Channel::new(Arc::clone(network), address, &ChannelSettings::default())
 }
 
 pub fn no_quorum(call: &str, error: &CallError) -> Problem {

@@ -39,6 +39,7 @@ mod status;
 mod storage;
 mod tasks;
 mod types;
+mod waits;
 
 pub use applied_log::ArchiveProgress;
 pub use log_store::{MemoryDisk, OpenLogError};

@@ -16,7 +16,7 @@ use carnax_core::problem::Problem;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::ClientWriteResponse;
-use openraft::{ChangeMembers, Precondition, RaftMetrics};
+use openraft::{ChangeMembers, Instant as _, Precondition, RaftMetrics};
 use tokio::sync::Semaphore;
 
 use crate::problems::{no_leader, not_leader};
@@ -119,18 +119,22 @@ pub(crate) async fn remove(
     apply(raft, lock, change, is_removed, deadline).await
 }
 
-/// Transfers leadership to `to`, or to the voter with the longest log.
+/// Transfers leadership to `to`, or to the answering voter with the longest log.
 pub(crate) async fn transfer(raft: &Raft, to: Option<NodeId>, deadline: Duration) -> Result<NodeId, Problem> {
-    let (this, target) = {
+    let (this, term, target) = {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.current_leader != Some(metrics.id) {
             return Err(raft.as_leader().err().map_or_else(no_leader, |forward| not_leader(&forward)));
         }
         let voters = metrics.membership_config.voter_ids();
-        let best = voters.filter(|id| *id != metrics.id).max_by_key(|id| matched(&metrics, *id));
+        // In an idle cluster, a voter that has failed still has the whole log.
+        let timeout = Duration::from_millis(raft.config().election_timeout_min);
+        let heard = |id: &u64| Some(metrics.heartbeat.as_ref()?.get(id)?.as_ref()?.elapsed());
+        let fitness = |id: &u64| (heard(id).is_some_and(|ago| ago < timeout), matched(&metrics, *id));
+        let best = voters.filter(|id| *id != metrics.id).max_by_key(fitness);
         let votes = |id: &u64| metrics.membership_config.voter_ids().any(|voter| voter == *id);
-        (metrics.id, to.map_or(best, |to| Some(to.0).filter(votes)))
+        (metrics.id, metrics.current_term, to.map_or(best, |to| Some(to.0).filter(votes)))
     };
     let Some(target) = target else {
         return Err(Problem::new(ErrorCode::NodeNotFound, "no such voter"));
@@ -142,11 +146,22 @@ pub(crate) async fn transfer(raft: &Raft, to: Option<NodeId>, deadline: Duration
         .transfer_leader(target)
         .await
         .map_err(|fatal| Problem::new(ErrorCode::Unavailable, fatal))?;
-    let is_transferred = |metrics: &RaftMetrics<Types>| metrics.current_leader == Some(target);
-    let waited = raft.wait(Some(deadline)).metrics(is_transferred, "leadership transfer").await;
-    waited.map(|_| NodeId(target)).map_err(|_| {
-        Problem::new(ErrorCode::Unavailable, format!("node {target} did not take over within {deadline:?}"))
-    })
+    let is_decided =
+        |metrics: &RaftMetrics<Types>| metrics.current_term > term && metrics.current_leader.is_some();
+    let waited = raft.wait(Some(deadline)).metrics(is_decided, "leadership transfer").await;
+    match waited.ok().and_then(|metrics| metrics.current_leader) {
+        Some(leader) if leader == target || (to.is_none() && leader != this) => Ok(NodeId(leader)),
+        // Not retryable: a repetition would only stop writes again.
+        Some(leader) => {
+            let detail =
+                format!("node {target} was not elected, and node {leader} leads: see the cluster status");
+            Err(Problem::new(ErrorCode::Conflict, detail))
+        }
+        None => Err(Problem::new(
+            ErrorCode::Unavailable,
+            format!("node {target} did not take over within {deadline:?}"),
+        )),
+    }
 }
 
 fn current(raft: &Raft) -> StoredMembership {

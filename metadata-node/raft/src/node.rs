@@ -1,5 +1,7 @@
 //! A node of the replicated log.
 
+mod health;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,7 +91,7 @@ impl RaftNode {
         let Opened { log, store, machine, watches, files } =
             storage::open(components.storage, settings.clone(), flushes.clone()).await?;
         let envelopes = Envelopes::new(&settings, components.clock).with_skips(watches.skips.clone());
-        let connections = Connections::new(envelopes.clone(), components.network, settings.election_max);
+        let connections = Connections::new(envelopes.clone(), components.network, &settings, flushes.clone());
         let log_size = log.size();
         let raft = Raft::new(settings.node.0, config, connections.clone(), log, machine);
         let raft = Box::pin(raft).await.map_err(|error| OpenError::Raft(error.to_string()))?;
@@ -106,6 +108,7 @@ impl RaftNode {
         let observer = Observer {
             raft: raft.clone(),
             envelopes: envelopes.clone(),
+            detector: connections.detector.clone(),
             flushes: flushes.clone(),
             leadership: leadership.subscribe(),
             started: Instant::now(),
@@ -138,10 +141,8 @@ impl RaftNode {
             watches: watches.clone(),
         };
         let until_stopped = |work: BoxFuture<'static, ()>| stop.clone().run_until_cancelled_owned(work);
-        tasks.spawn(until_stopped(Box::pin(tasks::heartbeats(raft.clone(), settings.heartbeat))));
         tasks.spawn(until_stopped(Box::pin(monitor::run(observer, connections.clone()))));
-        let takeover = takeover::run(raft.clone(), connections.clone(), settings.heartbeat);
-        tasks.spawn(until_stopped(Box::pin(takeover)));
+        tasks.spawn(until_stopped(Box::pin(takeover::run(raft.clone(), connections.clone()))));
         tasks.spawn(tasks::vital("proposer", propose, fatal.clone()));
         tasks.spawn(tasks::vital("reader", read, fatal.clone()));
         tasks.spawn(until_stopped(Box::pin(erasure.run())));
@@ -194,7 +195,7 @@ impl RaftNode {
     /// The calls of its peers, for the server of this node. When `stop` is cancelled, the streams of the leader end,
     /// which otherwise stay open as long as it leads.
     pub fn router(&self, stop: &CancellationToken) -> Router {
-        router(&self.0.raft, &self.0.connections, &self.0.store, &self.0.observer.flushes, stop)
+        router(&self.0.raft, &self.0.connections, &self.0.store, stop)
     }
 
     /// Creates a cluster with this node as its only member. Idempotent.
@@ -211,7 +212,8 @@ impl RaftNode {
         }
     }
 
-    /// Proposes a command and waits until it is applied. If the future is dropped, the command may still be applied.
+    /// Proposes a command and waits until it is applied. If the future is dropped, the command may still be applied. A
+    /// [slow](Self::progress) log extends the deadline.
     ///
     /// # Errors
     /// Without side effects: `too_many_requests`, `not_leader`, `no_quorum` (also just after an election),
@@ -384,10 +386,11 @@ impl RaftNode {
         membership::finish(&self.0.raft, &self.0.change_lock, deadline).await
     }
 
-    /// Transfers leadership to `to`, or to the voter with the longest log, and returns the new leader.
+    /// Transfers leadership to `to`, or to the answering voter with the longest log, and returns the new leader.
     ///
     /// # Errors
-    /// `not_leader`, `no_quorum`, `node_not_found`, `unavailable` (the transfer took too long, but may still succeed).
+    /// `not_leader`, `no_quorum`, `node_not_found`, `conflict` (another node was elected), `unavailable` (the transfer took
+    /// too long, but may still succeed).
     pub async fn transfer_leadership(
         &self,
         to: Option<NodeId>,

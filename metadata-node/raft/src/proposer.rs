@@ -22,11 +22,14 @@ use carnax_core::limits::COMMAND_BYTES_MAX;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::{Command, Entry, FeatureLevel, Outcome, check_level};
+use carnax_rpc::NodeProgress;
+use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 pub use self::queue::Applied;
@@ -34,7 +37,9 @@ use self::queue::{Caller, Claim, Proposal, estimated_bytes};
 use crate::problems::{not_leader, stopped};
 use crate::settings::StampEntry;
 use crate::state_machine::{Raft, StateView};
+use crate::status::has_fresh_quorum;
 use crate::types::{EncodedEntry, Types};
+use crate::waits::{SLOW, Waits};
 
 /// The maximum number of waiting commands.
 const QUEUE_MAX: usize = 4_096;
@@ -75,6 +80,9 @@ impl Stamper {
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Proposal>,
     room: Arc<tokio::sync::Semaphore>,
+    raft: Raft,
+    /// The entries in flight.
+    commits: Waits,
 }
 
 impl Proposer {
@@ -86,7 +94,14 @@ impl Proposer {
     ) -> (Self, impl Future<Output = ()> + Send) {
         let (sender, receiver) = mpsc::channel(QUEUE_MAX);
         let room = Arc::new(tokio::sync::Semaphore::new(QUEUE_BYTES_MAX));
-        (Self { queue: sender, room }, serve(raft, stamp, receiver, stop))
+        let commits = Waits::default();
+        let proposer = Self { queue: sender, room, raft: raft.clone(), commits: commits.clone() };
+        (proposer, serve(raft, stamp, receiver, commits, stop))
+    }
+
+    pub(crate) fn progress(&self) -> NodeProgress {
+        let leads = has_fresh_quorum(&self.raft);
+        NodeProgress { leads, is_slow: leads && self.commits.latency() >= SLOW }
     }
 
     /// Proposes a command and waits until it is applied.
@@ -94,14 +109,22 @@ impl Proposer {
         let overloaded = || Problem::new(ErrorCode::TooManyRequests, "too many waiting commands");
         let bytes = u32::try_from(estimated_bytes(&command)).map_err(|_| overloaded())?;
         let room = Arc::clone(&self.room).try_acquire_many_owned(bytes).map_err(|_| overloaded())?;
-        let (reply, applied) = oneshot::channel();
+        let (reply, mut applied) = oneshot::channel();
         let claim = Claim::new();
         let proposal = Proposal::new(command, reply, claim.clone(), room);
         self.queue.try_send(proposal).map_err(|refused| match refused {
             mpsc::error::TrySendError::Full(_) => overloaded(),
             mpsc::error::TrySendError::Closed(_) => stopped(),
         })?;
-        match tokio::time::timeout(deadline, applied).await {
+
+        // If the log is slow but has its quorum, a retry would only wait as long again.
+        let latest = Instant::now() + deadline + NodeProgress::SLOW_WAIT_MAX;
+        let mut outcome = timeout(deadline, &mut applied).await;
+        while outcome.is_err() && self.progress().is_slow && Instant::now() < latest {
+            outcome = timeout(SLOW, &mut applied).await;
+        }
+
+        match outcome {
             Ok(Ok(result)) => result,
             // The proposer has stopped. A command that it had already taken may be in the log.
             Ok(Err(_)) if claim.withdraw() => Err(stopped()),
@@ -115,7 +138,13 @@ impl Proposer {
     }
 }
 
-async fn serve(raft: Raft, stamp: Stamper, mut queue: mpsc::Receiver<Proposal>, stop: CancellationToken) {
+async fn serve(
+    raft: Raft,
+    stamp: Stamper,
+    mut queue: mpsc::Receiver<Proposal>,
+    commits: Waits,
+    stop: CancellationToken,
+) {
     let mut in_flight = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -128,7 +157,8 @@ async fn serve(raft: Raft, stamp: Stamper, mut queue: mpsc::Receiver<Proposal>, 
                 tokio::task::yield_now().await;
                 let group = collect(first, &mut queue);
                 if !group.is_empty() {
-                    in_flight.push(commit(&raft, stamp.stamp(), group));
+                    let wait = commits.begin();
+                    in_flight.push(commit(&raft, stamp.stamp(), group).map(|()| drop(wait)));
                 }
             }
         }

@@ -110,8 +110,18 @@ async fn read_index(raft: &Raft, connections: &Connections) -> Result<LogIndex, 
             (Some(NodeId(leader)), peer.address.clone())
         }
     };
-    let Some(leader) = leader else { return leader_read_index(raft, connections).await.map(LogIndex) };
-    connections.read_index(leader, &address, REQUEST_TIMEOUT).await.map_err(|error| match error {
+    let Some(leader) = leader else { return leader_read_index(raft).await.map(LogIndex) };
+    let mut server = raft.server_metrics();
+    let replaced = async {
+        while server.borrow_watched().current_leader == Some(leader.0) && server.changed().await.is_ok() {}
+    };
+    let answer = tokio::select! {
+        biased;
+        answer = connections.read_index(leader, &address, REQUEST_TIMEOUT) => answer,
+        // Requests to a paused leader must not keep the next reads from its successor.
+        () = replaced => return Err(no_leader()),
+    };
+    answer.map_err(|error| match error {
         CallError::Refused(problem) => problem,
         // A read has no side effects, so it does not matter whether the leader has received it.
         unanswered @ (CallError::NotSent { .. } | CallError::NoAnswer { .. }) => {

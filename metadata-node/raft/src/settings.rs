@@ -32,8 +32,7 @@ pub struct RaftSettings {
     pub node: NodeId,
     /// The interval between heartbeats of the leader.
     pub heartbeat: Duration,
-    /// The minimum election timeout; at least four heartbeats. Replies to heartbeats and votes may take three quarters of
-    /// it.
+    /// The minimum election timeout; at least four heartbeats. Replies to heartbeats and pre-votes may take as long.
     pub election_min: Duration,
     /// The maximum election timeout.
     pub election_max: Duration,
@@ -77,13 +76,16 @@ impl RaftSettings {
         usize::try_from(self.log_bytes_kept / LOG_FILES_KEPT).unwrap_or(usize::MAX).max(1)
     }
 
+    /// The time for a reply that needs an fsync, which may wait behind another one. Keep-alive probes find a broken connection
+    /// sooner.
+    pub(crate) fn write_timeout(&self) -> Duration {
+        self.fsync_age_max * 2
+    }
+
     pub(crate) fn config(&self, storage: &Storage) -> Result<Config, openraft::ConfigError> {
         Config {
             cluster_name: self.cluster.to_string(),
-            // openraft also uses this interval as the timeout of a heartbeat. So it is as long as openraft allows, and
-            // `tasks::heartbeats` sends the heartbeats instead.
-            heartbeat_interval: millis(self.election_min).saturating_sub(1),
-            enable_heartbeat: false,
+            heartbeat_interval: millis(self.heartbeat),
             election_timeout_min: millis(self.election_min),
             election_timeout_max: millis(self.election_max),
             enable_pre_vote: Some(true),
@@ -98,8 +100,7 @@ impl RaftSettings {
             // A follower that starts from an older copy of its folder receives the lost entries again. Otherwise the leader
             // would never go back to them. A simulated disk is no copy: there, openraft's assertion finds lost writes.
             allow_log_reversion: Some(matches!(storage, Storage::Directory(_))),
-            // After a restart, a leader does not know the logs of its followers or what it has committed, so it needs
-            // an election.
+            // A restarted leader would start an election without a pre-vote, and so depose its successor.
             enable_leader_restore: Some(false),
             ..Config::default()
         }

@@ -296,8 +296,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
-        // openraft can apply later entries while the installation is still queued. Readers must never see the state go
-        // back, so the node stops. It has these entries in its log.
+        // Readers must never see the state go back, whatever openraft does. The node stops, and has these entries in its log.
         if meta.last_log_id < self.applied {
             let (end, applied) = (index_of(meta.last_log_id), index_of(self.applied));
             return Err(invalid_data(format!(

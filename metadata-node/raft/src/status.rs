@@ -10,7 +10,7 @@ use openraft::{Instant, RaftMetrics, ServerState};
 use tokio::sync::watch;
 
 use crate::log_store::Flushes;
-use crate::network::Envelopes;
+use crate::network::{Detector, Envelopes};
 use crate::state_machine::Raft;
 use crate::types::{LogId, Types};
 
@@ -59,6 +59,9 @@ pub enum NoLeader {
         .0.as_secs()
     )]
     Silent(Duration),
+    /// The messages of the leader arrive, but it answers no request of this node.
+    #[error("no answer from the leader for {} s: this node cannot connect to it, or it has no quorum", .0.as_secs())]
+    Unanswered(Duration),
     /// This node leads, but cannot commit entries.
     #[error("this node leads, but most voters have not answered for {} s", SILENCE_MAX.as_secs())]
     NoMajority,
@@ -125,6 +128,16 @@ pub(crate) fn leadership(metrics: &RaftMetrics<Types>) -> Leadership {
     }
 }
 
+/// Whether this node leads, and a majority has answered it within an election timeout.
+pub(crate) fn has_fresh_quorum(raft: &Raft) -> bool {
+    let timeout = Duration::from_millis(raft.config().election_timeout_max);
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let is_alone = || metrics.membership_config.voter_ids().eq([metrics.id]);
+    metrics.state == ServerState::Leader
+        && (metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < timeout) || is_alone())
+}
+
 /// The current leadership, with the time since when this node has led.
 pub(crate) fn leadership_after(before: &Leadership, metrics: &RaftMetrics<Types>) -> Leadership {
     let mut now = leadership(metrics);
@@ -140,6 +153,7 @@ pub(crate) fn leadership_after(before: &Leadership, metrics: &RaftMetrics<Types>
 pub(crate) struct Observer {
     pub(crate) raft: Raft,
     pub(crate) envelopes: Envelopes,
+    pub(crate) detector: Detector,
     pub(crate) flushes: Flushes,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) started: tokio::time::Instant,
@@ -152,7 +166,8 @@ impl Observer {
         let metrics = metrics.borrow_watched();
         let acknowledged = metrics.heartbeat.iter().flatten();
         let observed = Observed {
-            oldest_fsync: self.flushes.oldest(),
+            oldest_fsync: self.flushes.stalled_for(),
+            unanswered_for: self.detector.unanswered_for(),
             leaders_heard: self.envelopes.leaders_heard(),
             followers_heard: acknowledged
                 .filter_map(|(node, sent)| Some((NodeId(*node), sent.as_ref()?.elapsed())))
@@ -169,6 +184,8 @@ impl Observer {
 struct Observed {
     /// The age of the oldest pending fsync.
     oldest_fsync: Option<Duration>,
+    /// For how long the requests of this node to the leader have failed.
+    unanswered_for: Option<Duration>,
     /// The time since the last messages of leaders.
     leaders_heard: BTreeMap<NodeId, Duration>,
     /// On a leader, the age of the last request that each node has acknowledged. Other messages do not count: a node
@@ -219,7 +236,10 @@ fn live_leader(
     if !leadership.leads {
         let last = observed.leaders_heard.get(&leader).copied();
         return match last {
-            Some(ago) if ago <= SILENCE_MAX => Ok(leader),
+            Some(ago) if ago <= SILENCE_MAX => match observed.unanswered_for {
+                Some(time) if time > SILENCE_MAX => Err(NoLeader::Unanswered(time)),
+                _ => Ok(leader),
+            },
             _ => Err(NoLeader::Silent(last.unwrap_or(observed.uptime))),
         };
     }
@@ -276,6 +296,7 @@ mod tests {
             |heard: &[(u64, Duration)]| heard.iter().map(|(node, ago)| (NodeId(*node), *ago)).collect();
         Observed {
             oldest_fsync: None,
+            unanswered_for: None,
             leaders_heard: by_node(leaders),
             followers_heard: by_node(followers),
             leads_for,
@@ -306,6 +327,8 @@ mod tests {
             Err(NoLeader::Silent(LONG_AGO * 2)),
             "Raft knows the leader from the stored vote"
         );
+        let unanswered = Observed { unanswered_for: Some(LONG_AGO), ..observed(&[(2, RECENT)], &[], None) };
+        assert_eq!(live_leader_of(Some(2), &[&[1, 2, 3]], &unanswered), Err(NoLeader::Unanswered(LONG_AGO)));
         assert_eq!(live_leader_of(None, &[&[1, 2, 3]], &observed(&[], &[], None)), Err(NoLeader::Unknown));
     }
 

@@ -1,4 +1,4 @@
-//! Background tasks of a node: heartbeats, snapshots after a certain amount of log, and monitoring of leadership and disk.
+//! Background tasks of a node: snapshots after a certain amount of log, and monitoring of leadership and disk.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -21,13 +21,6 @@ use crate::types::Types;
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(1);
 /// How long a leader whose disk hangs tries to transfer leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Sends a heartbeat at each `interval` while this node leads.
-pub(crate) async fn heartbeats(raft: Raft, interval: Duration) {
-    while raft.trigger().heartbeat().await.is_ok() {
-        tokio::time::sleep(interval).await;
-    }
-}
 
 /// Requests a snapshot each time one is due.
 pub(crate) async fn snapshots(raft: Raft, mut due: watch::Receiver<bool>) {
@@ -131,9 +124,11 @@ pub(crate) async fn watch_disk(
 ) {
     loop {
         tokio::time::sleep(age_max / 4).await;
-        let Some(age) = flushes.oldest().filter(|age| *age > age_max) else { continue };
-        tracing::error!(?age, "fsync hangs, giving up leadership");
-        if let Err(problem) = membership::transfer(&raft, None, TRANSFER_TIMEOUT).await {
+        let Some(age) = flushes.stalled_for().filter(|age| *age > age_max) else { continue };
+        tracing::error!(?age, "fsync hangs, stopping the node");
+        if raft.as_leader().is_ok()
+            && let Err(problem) = membership::transfer(&raft, None, TRANSFER_TIMEOUT).await
+        {
             tracing::warn!(%problem, "failed to transfer leadership");
         }
         fatal.send_replace(Some(format!("an fsync has not ended for {age:?}")));

@@ -9,8 +9,8 @@ use carnax_core::problem::Problem;
 use carnax_metadata_raft::Member;
 use carnax_metadata_state::{FeatureLevel, answer, is_time_known};
 use carnax_rpc::{
-    AddNode, CheckpointState, ClusterStatus, MembershipChanged, NodeRole, NodeStatus, RemoveNode,
-    StateCheckpoint, StateChecksum, TransferLeadership,
+    AddNode, CheckpointState, ClusterStatus, DescribeProgress, MembershipChanged, NodeProgress, NodeRole,
+    NodeStatus, RemoveNode, StateCheckpoint, StateChecksum, TransferLeadership,
 };
 use prometheus::IntGauge;
 
@@ -31,6 +31,10 @@ impl Handle {
         request: TransferLeadership,
     ) -> Result<MembershipChanged, Problem> {
         self.counted(membership::transfer(self, request.to).await)
+    }
+
+    pub(crate) async fn describe_progress(&self, _: DescribeProgress) -> Result<NodeProgress, Problem> {
+        Ok(self.raft().progress())
     }
 
     /// Lets every node compute the checksum of its state at the same log entry.
@@ -106,7 +110,7 @@ impl Handle {
 
     /// The reasons why this node is not ready; empty if it is.
     pub(crate) fn why_not_ready(&self) -> Vec<String> {
-        let mut reasons = Vec::new();
+        let mut reasons = Vec::from_iter(self.raft().failure());
         let state = answer::status(&self.raft().state().state);
         let status = self.raft().status();
         if let Err(no_leader) = status.live_leader {

@@ -18,6 +18,9 @@ use super::jobs::WORKER_SCAN_AGE_MAX;
 use crate::local::concerns::{Findings, SnapshotFailures, of_log_time, of_standby, overdue, pending_copies};
 use crate::local::deletion_pause::DeletionPause;
 
+/// Half of the time for which the leader waits for the health of a node.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
 impl Handle {
     pub(crate) async fn list_concerns(&self, _: ListConcerns) -> Result<ConcernList, Problem> {
         self.counted(self.live_term())?;
@@ -27,10 +30,12 @@ impl Handle {
     pub(crate) async fn describe_node_health(&self, _: DescribeNodeHealth) -> Result<NodeHealth, Problem> {
         let concerns =
             Concern::of_disk(&self.cluster_status()).into_iter().chain(self.own_concerns()).collect();
+        let unreached = self.raft().unreached_voters(PROBE_TIMEOUT).await;
         Ok(NodeHealth {
             applied: self.raft().state().applied,
             wall: Some(self.stamper().own_clocks().wall),
             concerns,
+            unreached,
         })
     }
 
@@ -147,6 +152,13 @@ impl Handle {
         let log_cut = (erasing >= self.overdue_after()).then(|| overdue(log_cut, erasing));
         let (on_disk, in_backup) = (self.raft().unreadable_snapshot(), self.backup_read_backs().failure());
         let snapshots = SnapshotFailures { on_disk, in_backup };
-        snapshots.concerns(node).chain(log_cut).collect()
+        let slow_disk = self.raft().slow_fsync().map(|wait| {
+            let problem = format!(
+                "disk of metadata node {node} is slow: a write waits {} ms for its sync",
+                wait.as_millis()
+            );
+            Concern::new(Kind::SlowDisk, problem, "check the load and the limits of its volume")
+        });
+        snapshots.concerns(node).chain(slow_disk).chain(log_cut).collect()
     }
 }

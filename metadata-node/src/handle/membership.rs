@@ -63,27 +63,35 @@ pub(crate) async fn remove(handle: &Handle, node: NodeId) -> Result<MembershipCh
 /// Waits for new messages from a majority of the future voters. Without them, a change can be neither completed nor undone,
 /// and the cluster stops.
 async fn check_majority(handle: &Handle, will_vote: impl Fn(&Member) -> bool) -> Result<(), Problem> {
+    let Some(silent) = silent_unless_most_answer(handle, will_vote).await? else { return Ok(()) };
+    let detail = format!(
+        "this change would leave the cluster without a majority: no answer from {silent}; start or remove \
+         unreachable nodes first"
+    );
+    Err(Problem::new(ErrorCode::Conflict, detail))
+}
+
+/// Waits for new messages from most of the selected members. If they do not arrive, returns the names of the silent ones.
+async fn silent_unless_most_answer(
+    handle: &Handle,
+    is_selected: impl Fn(&Member) -> bool,
+) -> Result<Option<String>, Problem> {
     let started = Instant::now();
     loop {
         check_leads(handle)?;
         let waited = started.elapsed();
-        let mut voters = handle.raft().status().members;
-        voters.retain(|member| will_vote(member));
-        let silent: Vec<String> = voters
+        let mut members = handle.raft().status().members;
+        members.retain(|member| is_selected(member));
+        let silent: Vec<String> = members
             .iter()
-            .filter(|voter| voter.last_heard.is_none_or(|ago| ago > waited))
-            .map(|voter| format!("node {} at {}", voter.node, voter.address))
+            .filter(|member| member.last_heard.is_none_or(|ago| ago > waited))
+            .map(|member| format!("node {} at {}", member.node, member.address))
             .collect();
-        if silent.len() * 2 < voters.len() {
-            return Ok(());
+        if silent.is_empty() || silent.len() * 2 < members.len() {
+            return Ok(None);
         }
         if waited > ANSWER_TIMEOUT {
-            let detail = format!(
-                "this change would leave the cluster without a majority: no answer from {}; start or remove \
-                 unreachable nodes first",
-                silent.join(", ")
-            );
-            return Err(Problem::new(ErrorCode::Conflict, detail));
+            return Ok(Some(silent.join(", ")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -102,7 +110,13 @@ async fn forget(handle: &Handle, node: NodeId) -> Result<(), Problem> {
 }
 
 pub(crate) async fn transfer(handle: &Handle, to: Option<NodeId>) -> Result<MembershipChanged, Problem> {
-    check_leads(handle)?;
+    // A transfer stops all writes until it succeeds, or until the next election.
+    if let Some(silent) =
+        silent_unless_most_answer(handle, |member| member.voter && Some(member.node) == to).await?
+    {
+        let detail = format!("cannot transfer leadership: no answer from {silent}; choose another voter");
+        return Err(Problem::new(ErrorCode::Conflict, detail));
+    }
     let node = handle.raft().transfer_leadership(to, CHANGE_TIMEOUT).await?;
     Ok(changed(handle, node))
 }

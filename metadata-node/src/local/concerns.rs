@@ -9,6 +9,7 @@
 //! Design: `docs/dev/design/concerns.md`.
 
 mod clocks;
+mod links;
 #[cfg(test)]
 mod tests;
 mod watch;
@@ -29,6 +30,7 @@ use carnax_rpc::standby::{STANDBY_REPORT, StandbyReport};
 use carnax_rpc::{ClusterStatus, NodeStatus};
 
 pub(crate) use self::clocks::{FrontendClocks, of_clock, of_log_time};
+pub(crate) use self::links::Links;
 pub(crate) use self::watch::Watch;
 pub(crate) use self::wording::{duration, overdue};
 

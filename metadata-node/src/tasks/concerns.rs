@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::Handle;
-use crate::local::concerns::{Watch, of_clock, pending_replication};
+use crate::local::concerns::{Links, Watch, of_clock, pending_replication};
 
 /// The time between two checks, unless `health.overdue.ms` is shorter.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -29,6 +29,7 @@ struct Checks {
     term: u64,
     last: Option<Instant>,
     watch: Watch,
+    links: Links,
     /// By address.
     channels: BTreeMap<String, Channel>,
 }
@@ -49,6 +50,7 @@ pub(crate) async fn run(handle: Handle, network: Arc<dyn Network>, shutdown: Can
                 term,
                 last: None,
                 watch: Watch::default(),
+                links: Links::default(),
                 channels: BTreeMap::new(),
             });
             if checks.last.is_none_or(|last| last.elapsed() >= PERIOD.min(handle.overdue_after() / 2)) {
@@ -76,6 +78,7 @@ impl Checks {
 
         let mut pending = handle.pending_work().await;
         pending.extend(pending_replication(&status, &followers));
+        concerns.extend(self.links.check(&status, &followers));
         concerns.extend(followers.into_values().flat_map(|health| health.concerns));
         concerns.extend(self.watch.check(pending, handle.log_time(), handle.overdue_after()));
         handle.findings().checked = (self.term, concerns);

@@ -118,6 +118,17 @@ async fn nodes_of_two_clusters_never_communicate() {
         .await
         .unwrap();
     assert_eq!(topics.topics.len(), 1);
+
+    // A follower relays a call that only frontends may make, with its own certificate.
+    let started = Instant::now();
+    loop {
+        let leader = cluster.leader().await;
+        let follower = &cluster.nodes[(leader + 1) % 3].address;
+        let relay = Channel::new(Arc::clone(&blue), follower, &ChannelSettings::default()).unwrap();
+        let relay = relay.relaying_to(&cluster.nodes[leader].address);
+        let Err(error) = relay.call(carnax_rpc::ListFrontends {}, DEADLINE).await else { break };
+        assert!(started.elapsed() < TIMEOUT, "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

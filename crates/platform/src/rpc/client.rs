@@ -12,15 +12,18 @@ use carnax_core::metadata::{Call, StreamCall};
 use carnax_core::problem::Problem;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream, StreamExt};
+use http::HeaderValue;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use tonic::Status;
+use tonic::body::Body;
 use tonic::transport::Endpoint;
+use tower::ServiceExt as _;
 
 use super::codec::{Frames, decode_all, encode};
 use super::encoded::{AnyReply, EncodedCall};
-use super::{BidirectionalCall, LEVEL, LEVEL_HEADER, path, status};
+use super::{BidirectionalCall, LEVEL, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, path, status};
 use crate::network::Network;
 use crate::requests::RequestIds;
 use crate::telemetry;
@@ -85,6 +88,7 @@ impl Default for ChannelSettings {
 pub struct Channel {
     address: Arc<str>,
     inner: tonic::transport::Channel,
+    relay_target: Option<HeaderValue>,
 }
 
 impl fmt::Debug for Channel {
@@ -124,12 +128,38 @@ impl Channel {
             let target = Arc::clone(&target);
             async move { network.connect(&target).await.map(TokioIo::new) }
         });
-        Ok(Self { address: shared, inner: endpoint.connect_with_connector_lazy(connector) })
+        Ok(Self {
+            address: shared,
+            inner: endpoint.connect_with_connector_lazy(connector),
+            relay_target: None,
+        })
     }
 
     /// The address of the server.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// The same connection, with calls that ask the server to [relay](super::Router::with_relay) them to `target`. A server
+    /// that does not relay to this address handles them itself.
+    #[must_use]
+    pub fn relaying_to(&self, target: &str) -> Self {
+        Self { relay_target: target.parse().ok(), ..self.clone() }
+    }
+
+    /// The address that was given to [`relaying_to`](Self::relaying_to).
+    pub fn relay_target(&self) -> Option<&str> {
+        self.relay_target.as_ref()?.to_str().ok()
+    }
+
+    /// Passes on a call of any kind, without decoding it. It keeps its deadline, and is not relayed again.
+    pub(super) async fn relay(self, mut call: http::Request<Body>) -> http::Response<Body> {
+        call.headers_mut().remove(RELAY_HEADER);
+        call.headers_mut().insert(RELAYED_HEADER, HeaderValue::from_static("1"));
+        self.inner.clone().oneshot(call).await.unwrap_or_else(|error| {
+            let error = self.error("a relayed call", &Status::from_error(error.into()));
+            status::from_problem(&Problem::new(error.code(), &error)).into_http()
+        })
     }
 
     /// Makes a call and waits for the reply, at most for `deadline`. If the future is dropped, the server may still
@@ -150,7 +180,7 @@ impl Channel {
         let mut client = self.client();
         let reply = async move {
             client.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            let mut request = with_context(call.request.clone());
+            let mut request = self.with_context(call.request.clone());
             request.set_timeout(deadline);
             let frame = client.unary(request, uri(call.name()), Frames).await?.into_inner();
             (call.decode_reply)(&frame).map(tonic::Response::new)
@@ -171,7 +201,7 @@ impl Channel {
         let request = encode(&request);
         let replies = async {
             client.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            client.server_streaming(with_context(request), uri(C::NAME), Frames).await
+            client.server_streaming(self.with_context(request), uri(C::NAME), Frames).await
         };
         Ok(self.replies(C::NAME, self.within(deadline, C::NAME, replies).await?))
     }
@@ -190,7 +220,7 @@ impl Channel {
         let replies = async {
             client.ready().await.map_err(|error| Status::from_error(error.into()))?;
             let requests = requests.map(|request| encode(&request)).boxed();
-            client.streaming(with_context(requests), uri(C::NAME), Frames).await
+            client.streaming(self.with_context(requests), uri(C::NAME), Frames).await
         };
         Ok(self.replies(C::NAME, self.within(deadline, C::NAME, replies).await?))
     }
@@ -243,18 +273,21 @@ impl Channel {
             CallError::NoAnswer { address, call, reason }
         }
     }
-}
 
-/// Creates a request with the level of this build, and the request ids and the trace of the current task.
-fn with_context<T>(request: T) -> tonic::Request<T> {
-    let mut request = tonic::Request::new(request);
-    let headers = request.metadata_mut().as_mut();
-    headers.insert(LEVEL_HEADER, LEVEL.into());
-    if let Some(requests) = RequestIds::current() {
-        requests.add_to_headers(headers);
+    /// Creates a request with the level of this build, and the request ids and the trace of the current task.
+    fn with_context<T>(&self, request: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(request);
+        let headers = request.metadata_mut().as_mut();
+        headers.insert(LEVEL_HEADER, LEVEL.into());
+        if let Some(target) = &self.relay_target {
+            headers.insert(RELAY_HEADER, target.clone());
+        }
+        if let Some(requests) = RequestIds::current() {
+            requests.add_to_headers(headers);
+        }
+        telemetry::inject_trace(headers);
+        request
     }
-    telemetry::inject_trace(headers);
-    request
 }
 
 fn uri(name: &str) -> PathAndQuery {

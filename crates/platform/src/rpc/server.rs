@@ -24,7 +24,7 @@ use tracing::Instrument;
 
 use super::codec::{Encoded, Frames, decode, decode_all, encode};
 use super::connections::{Connections, Origin};
-use super::{BidirectionalCall, LEVEL_HEADER, path, status};
+use super::{BidirectionalCall, Channel, LEVEL_HEADER, RELAY_HEADER, RELAYED_HEADER, path, status};
 use crate::network::{Listener, Peer};
 use crate::requests::RequestIds;
 use crate::telemetry;
@@ -46,6 +46,8 @@ type UnaryHandler =
 
 type Gate = Arc<dyn Fn(Incoming<'_>) -> Result<(), Problem> + Send + Sync>;
 
+type Relay = Arc<dyn Fn(&str) -> Option<Channel> + Send + Sync>;
+
 /// A call whose request is not read yet.
 #[derive(Debug, Clone, Copy)]
 pub struct Incoming<'a> {
@@ -62,6 +64,7 @@ pub struct Incoming<'a> {
 pub struct Router {
     handlers: BTreeMap<String, (Callers, Handler)>,
     gate: Option<Gate>,
+    relay: Option<Relay>,
 }
 
 impl fmt::Debug for Router {
@@ -146,7 +149,13 @@ impl Router {
         Self { gate: Some(Arc::new(gate)), ..self }
     }
 
-    /// Adds the handlers of another router, but not its gate.
+    /// Passes admitted calls on if they [ask for it](Channel::relaying_to), and `relay` returns a channel for their target.
+    #[must_use]
+    pub fn with_relay(self, relay: impl Fn(&str) -> Option<Channel> + Send + Sync + 'static) -> Self {
+        Self { relay: Some(Arc::new(relay)), ..self }
+    }
+
+    /// Adds the handlers of another router, but not its gate or relay.
     ///
     /// # Panics
     /// If both have a handler for the same call.
@@ -167,12 +176,19 @@ impl Router {
     fn admit(&self, callers: Callers, request: &http::Request<Body>) -> Result<(), Problem> {
         let origin = request.extensions().get::<Origin>().filter(|origin| match origin.peer {
             Peer::Anyone => true,
+            // The node has checked the role of its own caller.
+            Peer::Member(Roles { node: true, .. }) if request.headers().contains_key(RELAYED_HEADER) => true,
             Peer::Member(Roles { node, frontend }) => callers.include(node, frontend),
         });
         let Origin { address, .. } = origin.ok_or_else(|| forbidden(callers, request))?;
         let Some(gate) = &self.gate else { return Ok(()) };
         let level = request.headers().get(LEVEL_HEADER).and_then(|level| level.to_str().ok()?.parse().ok());
         gate(Incoming { name: call_name(request), callers, level, address })
+    }
+
+    fn relay_for(&self, request: &http::Request<Body>) -> Option<Channel> {
+        let target = request.headers().get(RELAY_HEADER)?.to_str().ok()?;
+        (self.relay.as_ref()?)(target)
     }
 
     fn add_unary(self, name: &str, callers: Callers, handler: UnaryHandler) -> Self {
@@ -287,7 +303,10 @@ impl tower::Service<http::Request<Body>> for Service {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         match self.0.handlers.get(request.uri().path()) {
             Some((callers, handler)) => match self.0.admit(*callers, &request) {
-                Ok(()) => Box::pin(handle_call(handler, request).map(Ok)),
+                Ok(()) => match self.0.relay_for(&request) {
+                    Some(target) => Box::pin(target.relay(request).map(Ok)),
+                    None => Box::pin(handle_call(handler, request).map(Ok)),
+                },
                 Err(problem) => Box::pin(std::future::ready(Ok(status::from_problem(&problem).into_http()))),
             },
             None => {

@@ -176,3 +176,30 @@ async fn errors_state_whether_the_request_may_have_been_executed() {
     assert!(matches!(unreachable, CallError::NotSent { .. }), "{unreachable:?}");
     assert_eq!(unreachable.code(), ErrorCode::Unavailable);
 }
+
+#[tokio::test]
+async fn a_relay_passes_on_all_kinds_of_calls_but_only_to_its_own_target() {
+    let start = async |router| {
+        let listener = TcpNetwork.listen("127.0.0.1:0").await.unwrap();
+        let address = listener.local_address().unwrap().to_string();
+        tokio::spawn(serve(listener, router, std::future::pending()));
+        Channel::new(Arc::new(TcpNetwork), &address, &ChannelSettings::default()).unwrap()
+    };
+    let target = start(router().with_relay(|_| unreachable!("a call is relayed only once"))).await;
+    let own = Router::new()
+        .unary(|_: Double| async { Ok(0) })
+        .server_stream(|_: CountTo| async { Ok(futures::stream::empty().boxed()) })
+        .bidirectional::<Echo, _, _>(|_| async { Ok(futures::stream::empty().boxed()) });
+    let relay = start(own.with_relay(move |address| (address == "leader").then(|| target.clone()))).await;
+
+    assert_eq!(relay.call(Double(4), DEADLINE).await.unwrap(), 0);
+    assert_eq!(relay.relaying_to("other").call(Double(4), DEADLINE).await.unwrap(), 0);
+    let relay = relay.relaying_to("leader");
+    assert_eq!(relay.call(Double(4), DEADLINE).await.unwrap(), 8);
+    assert_eq!(relay.call(Double(11), DEADLINE).await.unwrap_err().code(), ErrorCode::TooLarge);
+    let counted = relay.stream(CountTo(2), DEADLINE).await.unwrap();
+    let counted: Vec<_> = counted.map(|item| item.map_err(|error| error.code())).collect().await;
+    assert_eq!(counted, [Ok(0), Ok(1), Err(ErrorCode::Draining)]);
+    let echoed = relay.bidirectional::<Echo>(futures::stream::iter(["a".to_owned()]), DEADLINE).await;
+    assert_eq!(echoed.unwrap().next().await.unwrap().unwrap(), "a");
+}

@@ -76,10 +76,15 @@ pub(crate) async fn describe(
     let mut notices = metadata.notices();
     notices.extend(services.access.providers.iter().flat_map(|providers| providers.notices()));
     let reaches_leader = findings.is_empty() && metadata.leader.is_some();
+    let mut unreached = Vec::new();
     if reaches_leader {
         let of_transactions = tokio::time::timeout(SLOW_STATUS, transactions::notice(&services.client));
-        let (of_frontends, of_transactions) =
-            tokio::join!(frontend_notices(&services.client), of_transactions);
+        let (of_frontends, of_transactions, of_nodes) = tokio::join!(
+            frontend_notices(&services.client),
+            of_transactions,
+            Box::pin(health::unreached_nodes(&services.client, &metadata))
+        );
+        unreached = of_nodes;
         notices.extend(of_transactions.unwrap_or_default());
         notices.extend(of_frontends.unwrap_or_default());
     }
@@ -91,6 +96,7 @@ pub(crate) async fn describe(
         concerns.extend(missing.map(|detail| ClusterConcern::own("missing_objects", detail)));
     }
     concerns.extend(findings.into_iter().map(|detail| ClusterConcern::own(Kind::NoLeader.as_str(), detail)));
+    concerns.extend(unreached);
     let store_lost = store_lost.map(|problem| format!("from this frontend, {}", problem.detail));
     concerns.extend(store_lost.map(|detail| ClusterConcern::own("object_store", detail)));
     let states = if checksums { Some(states::compare(&services.client, &metadata).await?) } else { None };

@@ -13,13 +13,13 @@ use carnax_frontend_base::metadata_client::{MetadataClient, described};
 use carnax_platform::requests::{Cause, Causes};
 use carnax_platform::rpc::{CallError, Channel};
 use carnax_rpc::{
-    COMBINED_CALLS_MAX, Call, CombinedCalls, MessagesReceived, MessagesSettled, ReceiveMessages,
-    ReceiveScope, RepeatedSlices, SettleMessages, StreamCall, WorkerCall, WorkerReply,
+    COMBINED_CALLS_MAX, Call, CombinedCalls, MessagesReceived, MessagesSettled, NodeProgress,
+    ReceiveMessages, ReceiveScope, RepeatedSlices, SettleMessages, StreamCall, WorkerCall, WorkerReply,
 };
 use futures::StreamExt;
 use futures::future::join_all;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 /// A call with more settlements or partitions is sent alone. It gains little, and would make the shared call too large.
@@ -95,10 +95,12 @@ impl Combiner {
         if is_idle {
             self.tasks.spawn(Arc::clone(self).send_all());
         }
-        match timeout_at(end, answered).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) | Err(_) => Err(no_answer("the metadata leader", name)),
-        }
+        let outcome = tokio::select! {
+            biased;
+            outcome = answered => outcome.ok(),
+            () = self.client.expiry(end) => None,
+        };
+        outcome.unwrap_or_else(|| Err(no_answer(name)))
     }
 
     async fn send_all(self: Arc<Self>) {
@@ -128,7 +130,11 @@ impl Combiner {
             attempts.into_iter().map(|attempt| (attempt.call, Some(attempt.outcome))).unzip();
         if calls.len() > 1 {
             let combined = CombinedCalls { calls: calls.clone(), restores_slices: true };
-            match self.client.try_at_leader(|node| exchange(node, combined, &mut outcomes, end)).await {
+            match self
+                .client
+                .try_at_leader(|node| exchange(&self.client, node, combined, &mut outcomes, end))
+                .await
+            {
                 Ok(()) => return,
                 // The node has an earlier version.
                 Err(CallError::Refused(problem)) if problem.code == ErrorCode::RouteNotFound => {}
@@ -158,22 +164,26 @@ impl Combiner {
 
 /// Passes each reply to its caller when it arrives.
 async fn exchange(
+    client: &MetadataClient,
     node: Channel,
     calls: CombinedCalls,
     outcomes: &mut [Option<oneshot::Sender<Outcome>>],
     end: Instant,
 ) -> Result<(), CallError> {
-    let mut replies = node.stream(calls, end.duration_since(Instant::now())).await?;
-    let late = |_| no_answer(node.address(), CombinedCalls::NAME);
-    let mut repeated = RepeatedSlices::default();
-    while let Some(reply) = timeout_at(end, replies.next()).await.map_err(late)? {
-        let (position, result) = reply?;
-        let result = result.map(|reply| repeated.restore(reply));
-        if let Some(outcome) = outcomes.get_mut(position) {
-            answer(outcome, result.map_err(|problem| described(problem).into()));
+    let timeout = end.duration_since(Instant::now());
+    let replies = async {
+        let mut replies = node.stream(calls, timeout + NodeProgress::SLOW_WAIT_MAX).await?;
+        let mut repeated = RepeatedSlices::default();
+        while let Some(reply) = replies.next().await {
+            let (position, result) = reply?;
+            let result = result.map(|reply| repeated.restore(reply));
+            if let Some(outcome) = outcomes.get_mut(position) {
+                answer(outcome, result.map_err(|problem| described(problem).into()));
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    };
+    client.wait_for_attempt(&node, CombinedCalls::NAME, timeout, replies).await
 }
 
 fn answer(outcome: &mut Option<oneshot::Sender<Outcome>>, result: Outcome) {
@@ -183,8 +193,8 @@ fn answer(outcome: &mut Option<oneshot::Sender<Outcome>>, result: Outcome) {
     }
 }
 
-fn no_answer(address: &str, call: &'static str) -> CallError {
-    CallError::NoAnswer { address: address.to_owned(), call, reason: "timeout".to_owned() }
+fn no_answer(call: &'static str) -> CallError {
+    CallError::NoAnswer { address: "the metadata leader".to_owned(), call, reason: "timeout".to_owned() }
 }
 
 fn wrong_reply() -> Problem {

@@ -1,9 +1,8 @@
 //! The pipelined stream of appends to one follower.
 //!
 //! Requests are taken from openraft only while it polls the replies, and never after it has dropped them, because a
-//! taken request counts as sent, and a new stream begins after the last reply. The first request is taken before the
-//! connection is opened: openraft applies its backoff while it is asked for a request, so a stream that failed earlier
-//! would be reopened in a busy loop.
+//! taken request counts as sent, and a new stream begins after the last reply. The connection is opened only
+//! when there is a request.
 //!
 //! openraft does not purge entries that it still streams to a follower. If a follower is too slow, its stream is closed
 //! while it lacks entries that must be purged. Then openraft purges them and sends a snapshot instead.
@@ -16,13 +15,12 @@ use carnax_platform::rpc::{Channel, ReplyStream};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::entry::RaftEntry as _;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::commit_notices;
-use super::confirmations::{Confirmations, Round};
 use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
 use super::messages::Append;
@@ -33,7 +31,7 @@ use crate::types::Types;
 const PIPELINE_MAX: usize = 64;
 
 type Request = AppendEntriesRequest<Types>;
-type Reply = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type Reply = Result<AppendResult<Types>, RPCError<Types>>;
 
 /// The lowest index that is still streamed to followers. Entries below it must be purged. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -68,14 +66,12 @@ fn lags() -> RPCError<Types> {
 pub(super) struct Follower {
     pub(super) target: NodeId,
     pub(super) envelopes: Envelopes,
-    pub(super) confirmations: Confirmations,
     pub(super) purge_floor: PurgeFloor,
 }
 
 /// A request without a reply.
 struct Sent {
     at: Instant,
-    round: Round,
     /// The index of its first entry, if it has entries.
     first: Option<u64>,
 }
@@ -86,23 +82,23 @@ pub(super) async fn stream(
     channel: &Channel,
     follower: Follower,
     mut requests: impl Stream<Item = Request> + Send + Unpin + 'static,
+    open_timeout: Duration,
     idle_max: Duration,
 ) -> Result<BoxStream<'static, Reply>, RPCError<Types>> {
     let Some(first) = requests.next().await else { return Ok(stream::empty().boxed()) };
-    let Follower { target, envelopes, confirmations, purge_floor } = follower;
+    let Follower { target, envelopes, purge_floor } = follower;
     let needed = first_entry(&first);
     let requests = stream::iter([first]).chain(Box::pin(commit_notices::combine(requests)));
     let (sender, receiver) = mpsc::channel(PIPELINE_MAX);
     let replies = tokio::select! {
         biased;
         () = purge_floor.rises_above(needed) => return Err(lags()),
-        replies = channel.bidirectional::<Append>(ReceiverStream::new(receiver), idle_max) => {
+        replies = channel.bidirectional::<Append>(ReceiverStream::new(receiver), open_timeout) => {
             replies.map_err(|error| rpc_error(&error))?
         }
     };
     let pipeline = Pipeline {
         envelopes,
-        confirmations,
         target,
         requests,
         sender: Some(sender),
@@ -122,7 +118,6 @@ pub(super) async fn stream(
 
 struct Pipeline<S> {
     envelopes: Envelopes,
-    confirmations: Confirmations,
     target: NodeId,
     requests: S,
     /// None once all requests are sent.
@@ -159,8 +154,7 @@ impl<S: Stream<Item = Request> + Unpin> Pipeline<S> {
 
     fn send(&mut self, request: Option<Request>) {
         let sent = request.and_then(|request| {
-            let round = self.confirmations.round(request.vote.leader_id.term);
-            let sent = Sent { at: Instant::now(), round, first: first_entry(&request) };
+            let sent = Sent { at: Instant::now(), first: first_entry(&request) };
             let envelope = self.envelopes.seal(self.target, AppendRequest::from(request));
             // The channel is not full, because its capacity is the limit of requests without a reply. If the transport
             // has failed, the stream of replies reports it.
@@ -181,12 +175,8 @@ impl<S: Stream<Item = Request> + Unpin> Pipeline<S> {
             .envelopes
             .open(reply.map_err(|error| rpc_error(&error))?)
             .map_err(|problem| rpc_error(&problem.into()))?;
-        let sent = self.waiting.pop_front().ok_or_else(|| broken("a reply without a request".to_owned()))?;
-        let result: StreamAppendResult<Types> = result.into();
-        if result.is_ok() {
-            self.confirmations.record(self.target, sent.round);
-        }
-        Ok(result)
+        self.waiting.pop_front().ok_or_else(|| broken("a reply without a request".to_owned()))?;
+        Ok(result.into())
     }
 }
 
@@ -212,12 +202,7 @@ mod tests {
     fn follower() -> Follower {
         let settings = RaftSettings::new(ClusterId::from_parts(Timestamp::EPOCH, 1), NodeId(1));
         let envelopes = Envelopes::new(&settings, Arc::new(SystemClock::new()));
-        Follower {
-            target: NodeId(2),
-            envelopes,
-            confirmations: Confirmations::default(),
-            purge_floor: PurgeFloor::default(),
-        }
+        Follower { target: NodeId(2), envelopes, purge_floor: PurgeFloor::default() }
     }
 
     fn request() -> Request {
@@ -242,7 +227,7 @@ mod tests {
         let purge_floor = follower.purge_floor.clone();
         let requests = stream::iter([request()]).chain(stream::pending());
         let idle_max = Duration::from_millis(50);
-        let replies = stream(&channel, follower, requests, idle_max).await;
+        let replies = stream(&channel, follower, requests, Duration::from_secs(10), idle_max).await;
         let mut replies = replies.unwrap();
         let (reply, ()) = tokio::join!(replies.next(), async { purge_floor.raise(floor) });
         reply.unwrap().unwrap_err()
@@ -266,7 +251,7 @@ mod tests {
             counted.fetch_add(1, Ordering::Relaxed);
         });
         let idle_max = Duration::from_secs(10);
-        let result = stream(&channel, follower(), requests, idle_max).await;
+        let result = stream(&channel, follower(), requests, idle_max, idle_max).await;
         assert!(result.is_err(), "the port is closed");
         assert_eq!(asked.load(Ordering::Relaxed), 1, "one request per attempt");
     }

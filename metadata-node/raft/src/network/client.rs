@@ -16,18 +16,21 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory};
 use tokio::sync::Notify;
 
 use super::append::{Follower, PurgeFloor};
-use super::confirmations::Confirmations;
+use super::detector::Detector;
 use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
 use super::messages::{Heartbeat, ReadIndex, RequestPreVote, RequestVote, TransferLeader};
+use super::probe::{Port, probe};
 use super::{append, snapshot};
+use crate::log_store::Flushes;
+use crate::settings::RaftSettings;
 use crate::snapshot_store::{Snapshot, SnapshotData};
 use crate::types::{Peer, StoredMembership, Types, Vote};
 
@@ -37,21 +40,21 @@ enum Kind {
     Append,
     Urgent,
     Snapshot,
+    Relay,
 }
 
 /// The connections to all peers. A connection is kept until the address of the peer changes. Clones share them.
 #[derive(Debug, Clone)]
 pub(crate) struct Connections {
     pub(super) envelopes: Envelopes,
-    pub(super) network: Arc<dyn Network>,
-    pub(super) confirmations: Confirmations,
+    pub(super) settings: Arc<RaftSettings>,
+    pub(crate) detector: Detector,
+    network: Arc<dyn Network>,
     channels: Arc<Mutex<BTreeMap<(NodeId, Kind), Channel>>>,
     /// The current membership: openraft keeps the client of a peer when the address of the peer changes.
     members: Arc<Mutex<Arc<StoredMembership>>>,
     /// Why the last heartbeat or vote for a peer has failed, if it has.
     failures: Arc<Mutex<BTreeMap<NodeId, String>>>,
-    /// The timeout for the reply to an append, after which its connection counts as broken.
-    append_idle_max: Duration,
     /// Entries below this index are sent as a snapshot.
     pub(crate) purge_floor: PurgeFloor,
     /// Notified when a follower has found the snapshot of this node damaged.
@@ -61,15 +64,21 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    pub(crate) fn new(envelopes: Envelopes, network: Arc<dyn Network>, append_idle_max: Duration) -> Self {
+    pub(crate) fn new(
+        envelopes: Envelopes,
+        network: Arc<dyn Network>,
+        settings: &RaftSettings,
+        flushes: Flushes,
+    ) -> Self {
+        let settings = Arc::new(settings.clone());
         Self {
             envelopes,
             network,
-            confirmations: Confirmations::default(),
             channels: Arc::default(),
             members: Arc::default(),
             failures: Arc::default(),
-            append_idle_max,
+            detector: Detector::new(Arc::clone(&settings), flushes),
+            settings,
             purge_floor: PurgeFloor::default(),
             snapshot_refused: Arc::default(),
             appends_ended: Arc::default(),
@@ -102,6 +111,21 @@ impl Connections {
         Ok(self.envelopes.open(reply)?.1)
     }
 
+    pub(super) async fn probe(&self, address: &str, timeout: Duration) -> Port {
+        probe(&*self.network, address, timeout).await
+    }
+
+    /// Whether a member answers a new connection.
+    pub(crate) async fn reaches(&self, member: NodeId, timeout: Duration) -> bool {
+        let members = self.members();
+        let Some(peer) = members.get_node(&member.0) else { return false };
+        self.probe(&peer.address, timeout).await == Port::Answers
+    }
+
+    pub(crate) fn relay(&self, leader: NodeId, address: &str) -> Option<Channel> {
+        self.channel(leader, address, Kind::Relay).ok()
+    }
+
     /// Sets the membership with the addresses for the next calls.
     pub(crate) fn set_members(&self, members: &Arc<StoredMembership>) {
         *self.members.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(members);
@@ -120,7 +144,7 @@ impl Connections {
         };
     }
 
-    fn members(&self) -> Arc<StoredMembership> {
+    pub(super) fn members(&self) -> Arc<StoredMembership> {
         Arc::clone(&self.members.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -174,11 +198,11 @@ impl PeerClient {
     }
 
     /// Makes an urgent call, and records whether the peer has answered it.
-    async fn ask<C, R>(&self, call: C, option: &RPCOption) -> Result<R, RPCError<Types>>
+    async fn ask<C, R>(&self, call: C, timeout: Duration) -> Result<R, RPCError<Types>>
     where
         C: Call<Reply = Envelope<R>>,
     {
-        let reply = self.channel(Kind::Urgent)?.call(call, option.soft_ttl()).await;
+        let reply = self.channel(Kind::Urgent)?.call(call, timeout).await;
         let opened = reply.and_then(|reply| Ok(self.connections.envelopes.open(reply)?.1));
         self.connections.set_failure(self.target, opened.as_ref().err());
         opened.map_err(|error| rpc_error(&error))
@@ -195,17 +219,16 @@ impl RaftNetworkV2<Types> for PeerClient {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let acknowledged = rpc.prev_log_id.map(|id| id.index);
-        let round = self.connections.confirmations.round(rpc.vote.leader_id.term);
-        let response = self.ask(Heartbeat(self.seal(rpc.into())), &option).await?.into();
-        if !matches!(response, AppendEntriesResponse::<Types>::HigherVote(_)) {
-            self.connections.confirmations.record(self.target, round);
-        }
+        _: RPCOption,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         // A heartbeat names the last entry that the follower has acknowledged.
-        if matches!(response, AppendEntriesResponse::<Types>::Conflict) {
-            let node = self.target;
+        let previous = rpc.prev_log_id;
+        let reply =
+            self.ask(Heartbeat(self.seal(rpc.into())), self.connections.settings.election_min).await?;
+        let invalid = || Unreachable::from_string("a conflict with a heartbeat that names no entry");
+        let response = reply.into_result(previous).ok_or_else(invalid)?;
+        if let Err(AppendError::Conflict { log_id, .. }) = &response {
+            let (node, acknowledged) = (self.target, log_id.index);
             log_repeated!(warn, %node, acknowledged, "node has lost acknowledged entries, sending them again");
         }
         Ok(response)
@@ -215,10 +238,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -227,27 +247,32 @@ impl RaftNetworkV2<Types> for PeerClient {
         }
         Box::pin(async move {
             let channel = self.channel(Kind::Append)?;
-            let idle_max = option.soft_ttl().max(self.connections.append_idle_max);
-            let Connections { envelopes, confirmations, purge_floor, .. } = self.connections.clone();
-            let follower = Follower { target: self.target, envelopes, confirmations, purge_floor };
-            append::stream(&channel, follower, input, idle_max).await
+            let Connections { envelopes, purge_floor, settings, .. } = self.connections.clone();
+            let follower = Follower { target: self.target, envelopes, purge_floor };
+            append::stream(&channel, follower, input, settings.election_max, settings.write_timeout()).await
         })
     }
 
     async fn vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask(RequestVote(self.seal(rpc.into())), &option).await.map(Into::into)
+        let Connections { detector, settings, .. } = &self.connections;
+        detector.record_round(rpc.vote);
+        self.ask(RequestVote(self.seal(rpc.into())), settings.write_timeout()).await.map(Into::into)
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask(RequestPreVote(self.seal(rpc.into())), &option).await.map(Into::into)
+        let Connections { detector, settings, .. } = &self.connections;
+        let mut response: VoteResponse<Types> =
+            self.ask(RequestPreVote(self.seal(rpc.into())), settings.election_min).await?.into();
+        response.vote_granted &= !detector.delays_elections();
+        Ok(response)
     }
 
     async fn full_snapshot(
@@ -285,8 +310,10 @@ impl RaftNetworkV2<Types> for PeerClient {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        self.ask(TransferLeader(self.seal(request.into())), &option).await.map(Into::into)
+        self.ask(TransferLeader(self.seal(request.into())), self.connections.settings.write_timeout())
+            .await
+            .map(Into::into)
     }
 }

@@ -7,14 +7,11 @@ use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 
-use super::client::Connections;
-use super::confirmations::Round;
 use crate::problems::not_leader;
 use crate::state_machine::Raft;
-use crate::types::LogId;
 
 /// Returns the index that a read must include, if this node leads and a quorum confirms it.
-pub(crate) async fn leader_read_index(raft: &Raft, connections: &Connections) -> Result<u64, Problem> {
+pub(crate) async fn leader_read_index(raft: &Raft) -> Result<u64, Problem> {
     if deliberate_bugs::makes(DeliberateBug::AnswerWithoutQuorum) {
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -22,27 +19,8 @@ pub(crate) async fn leader_read_index(raft: &Raft, connections: &Connections) ->
             return Ok(metrics.last_applied.map_or(0, |applied| applied.index));
         }
     }
-    let reads = connections.confirmations.begin_read();
-    // Each repetition sends heartbeats, and waits for a further reply.
-    loop {
-        let last = read_log_id(raft).await?;
-        let metrics = raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let read = Round { term: last.leader_id.term, reads };
-        if connections.confirmations.has_quorum(
-            metrics.id,
-            metrics.membership_config.get_joint_config(),
-            read,
-        ) {
-            return Ok(last.index);
-        }
-    }
-}
-
-/// The last entry that a read must include, which is of this leader's term.
-async fn read_log_id(raft: &Raft) -> Result<LogId, Problem> {
     match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-        Ok(linearizer) => Ok(*linearizer.read_log_id().log_id()),
+        Ok(linearizer) => Ok(linearizer.read_log_id().log_id().index),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
             Err(not_leader(&forward))
         }

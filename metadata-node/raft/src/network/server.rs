@@ -10,8 +10,10 @@ use carnax_core::problem::Problem;
 use carnax_platform::rpc::{RequestStream, Router};
 use carnax_rpc::Call;
 use futures::stream::{self, BoxStream, StreamExt};
-use openraft::raft::AppendEntriesRequest;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest};
 use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::client::Connections;
@@ -20,10 +22,12 @@ use super::messages::{
     Append, CheckLeader, Heartbeat, ReadIndex, RequestPreVote, RequestVote, SendSnapshot, TransferLeader,
 };
 use super::read_index::leader_read_index;
-use super::wire::{AppendReply, AppendRequest, TransferRequest, VoteRequest};
+use super::wire::{
+    AppendReply, AppendRequest, HeartbeatReply, LeaderCheck, TransferReply, TransferRequest, VoteReply,
+    VoteRequest,
+};
 use super::{snapshot, takeover};
 use crate::format::Vote;
-use crate::log_store::Flushes;
 use crate::problems::stopped_by;
 use crate::snapshot_store::SnapshotStore;
 use crate::state_machine::Raft;
@@ -34,62 +38,26 @@ pub(crate) fn router(
     raft: &Raft,
     connections: &Connections,
     store: &SnapshotStore,
-    flushes: &Flushes,
     stop: &CancellationToken,
 ) -> Router {
-    let Connections { envelopes, appends_ended, .. } = connections.clone();
-    let calls = Calls { raft: raft.clone(), envelopes: envelopes.clone(), appends_ended, stop: stop.clone() };
-    let connections = connections.clone();
-    let reading = connections.clone();
+    let calls = Arc::new(Calls { raft: raft.clone(), connections: connections.clone(), stop: stop.clone() });
     let append = calls.clone();
     let install = calls.clone();
     let store = store.clone();
-    let flushes = flushes.clone();
     Router::new()
-        .unary(calls.handle(
-            |call: Heartbeat| call.0,
-            move |raft, request: AppendRequest| {
-                let request = AppendEntriesRequest::<Types>::from(request);
-                envelopes.record_leader(NodeId(request.vote.leader_id.node_id));
-                async move { reply(raft.append_entries(request).await) }
-            },
-        ))
-        .unary(calls.handle(
-            |call: RequestVote| call.0,
-            |raft, request: VoteRequest| async move { reply(raft.vote(request.into()).await) },
-        ))
-        .unary(calls.handle(
-            |call: RequestPreVote| call.0,
-            |raft, request: VoteRequest| async move { reply(raft.pre_vote(request.into()).await) },
-        ))
-        .unary(calls.handle(
-            |call: TransferLeader| call.0,
-            |raft, request: TransferRequest| async move {
-                reply(raft.handle_transfer_leader(request.into()).await)
-            },
-        ))
-        .unary(calls.handle(
-            |call: ReadIndex| call.0,
-            move |raft, ()| {
-                let connections = reading.clone();
-                async move { leader_read_index(&raft, &connections).await.map(LogIndex) }
-            },
-        ))
-        .unary(calls.handle(
-            |call: CheckLeader| call.0,
-            move |raft, vote: Vote| {
-                let connections = connections.clone();
-                async move { Ok(takeover::check(&raft, &connections, vote.into()).await) }
-            },
-        ))
+        .unary(calls.handle(|call: Heartbeat| call.0, Calls::heartbeat))
+        .unary(calls.handle(|call: RequestVote| call.0, Calls::vote))
+        .unary(calls.handle(|call: RequestPreVote| call.0, Calls::pre_vote))
+        .unary(calls.handle(|call: TransferLeader| call.0, Calls::transfer))
+        .unary(calls.handle(|call: ReadIndex| call.0, Calls::read_index))
+        .unary(calls.handle(|call: CheckLeader| call.0, Calls::check_leader))
         .bidirectional::<Append, _, _>(move |requests| {
-            let calls = append.clone();
+            let calls = Calls::clone(&append);
             async move { Ok(calls.append(requests)) }
         })
         .bidirectional::<SendSnapshot, _, _>(move |parts| {
-            let calls = install.clone();
-            let answer =
-                snapshot::receive(calls.raft, calls.envelopes, store.clone(), flushes.clone(), parts);
+            let calls = Calls::clone(&install);
+            let answer = snapshot::receive(calls.raft, calls.connections.envelopes, store.clone(), parts);
             let answer = stream::once(answer).take_until(calls.stop.cancelled_owned());
             async move { Ok(answer.boxed()) }
         })
@@ -103,17 +71,16 @@ fn reply<T, R: From<T>>(response: Result<T, impl Display>) -> Result<R, Problem>
 #[derive(Clone)]
 struct Calls {
     raft: Raft,
-    envelopes: Envelopes,
-    appends_ended: Arc<Notify>,
+    connections: Connections,
     stop: CancellationToken,
 }
 
 impl Calls {
     /// Creates a handler that opens the envelope, calls `answer` and returns its result to the sender.
     fn handle<C, Q, R, F>(
-        &self,
+        self: &Arc<Self>,
         envelope_of: impl Fn(C) -> Envelope<Q> + Clone + Send + Sync + 'static,
-        answer: impl Fn(Raft, Q) -> F + Clone + Send + Sync + 'static,
+        answer: impl Fn(Arc<Self>, NodeId, Q) -> F + Clone + Send + Sync + 'static,
     ) -> impl Fn(C) -> futures::future::BoxFuture<'static, Result<Envelope<R>, Problem>>
     + Clone
     + Send
@@ -127,14 +94,61 @@ impl Calls {
     {
         let calls = self.clone();
         move |call| {
-            let opened = calls.envelopes.open(envelope_of(call));
+            let opened = calls.connections.envelopes.open(envelope_of(call));
             let calls = calls.clone();
             let answer = answer.clone();
             Box::pin(async move {
                 let (from, request) = opened?;
-                Ok(calls.envelopes.seal(from, answer(calls.raft, request).await?))
+                let reply = answer(Arc::clone(&calls), from, request).await?;
+                Ok(calls.connections.envelopes.seal(from, reply))
             })
         }
+    }
+
+    async fn heartbeat(
+        self: Arc<Self>,
+        leader: NodeId,
+        request: AppendRequest,
+    ) -> Result<HeartbeatReply, Problem> {
+        self.connections.envelopes.record_leader(leader);
+        reply(self.raft.append_entries(request.into()).await)
+    }
+
+    async fn vote(self: Arc<Self>, _: NodeId, request: VoteRequest) -> Result<VoteReply, Problem> {
+        let request = request.for_voter(self.raft.server_metrics().borrow_watched().vote);
+        self.connections.detector.record_round(request.vote);
+        reply(self.raft.vote(request).await)
+    }
+
+    async fn pre_vote(self: Arc<Self>, _: NodeId, request: VoteRequest) -> Result<VoteReply, Problem> {
+        let request = request.for_voter(self.raft.server_metrics().borrow_watched().vote);
+        let mut response = self.raft.pre_vote(request).await.map_err(|error| stopped_by(&error))?;
+        response.vote_granted &= !self.connections.detector.delays_elections();
+        Ok(response.into())
+    }
+
+    /// The successor needs the whole log on its disk. openraft waits only one election timeout for that.
+    async fn transfer(
+        self: Arc<Self>,
+        _: NodeId,
+        request: TransferRequest,
+    ) -> Result<TransferReply, Problem> {
+        let (request, began) = (TransferLeaderRequest::from(request), Instant::now());
+        loop {
+            let response = self.raft.handle_transfer_leader(request.clone()).await;
+            let is_behind = matches!(response, Ok(Err(TransferLeaderError::LogNotFlushed { .. })));
+            if !is_behind || began.elapsed() >= self.connections.detector.extra_time() {
+                return reply(response);
+            }
+        }
+    }
+
+    async fn read_index(self: Arc<Self>, _: NodeId, (): ()) -> Result<LogIndex, Problem> {
+        leader_read_index(&self.raft).await.map(LogIndex)
+    }
+
+    async fn check_leader(self: Arc<Self>, asker: NodeId, vote: Vote) -> Result<LeaderCheck, Problem> {
+        Ok(takeover::check(&self.raft, &self.connections, asker, vote.into()).await)
     }
 
     /// Passes the requests to openraft, which answers them in order. Ends at the first request that is not for this
@@ -148,12 +162,12 @@ impl Calls {
         let input = Input {
             requests,
             refused: Some(refused),
-            envelopes: self.envelopes.clone(),
+            envelopes: self.connections.envelopes.clone(),
             leader: Arc::clone(&leader),
-            ended: self.appends_ended,
+            ended: self.connections.appends_ended,
         };
         let opened = stream::unfold(input, |mut input| async move { Some((input.next().await?, input)) });
-        let envelopes = self.envelopes;
+        let envelopes = self.connections.envelopes;
         let replies = self.raft.stream_append(opened).map(move |result| {
             let result: AppendReply = reply(result)?;
             Ok(envelopes.seal(NodeId(leader.load(Ordering::Relaxed)), result))

@@ -17,7 +17,6 @@ use super::envelope::{Envelope, Envelopes};
 use super::error::rpc_error;
 use super::messages::SendSnapshot;
 use super::wire::{SnapshotPart, SnapshotReply};
-use crate::log_store::Flushes;
 use crate::problems::stopped_by;
 use crate::snapshot_store::{Snapshot, SnapshotData, SnapshotStore};
 use crate::state_machine::Raft;
@@ -88,7 +87,6 @@ pub(super) async fn receive(
     raft: Raft,
     envelopes: Envelopes,
     store: SnapshotStore,
-    flushes: Flushes,
     mut parts: RequestStream<Envelope<SnapshotPart>>,
 ) -> Result<Envelope<SnapshotReply>, Problem> {
     let malformed = |detail: String| Problem::new(ErrorCode::Malformed, detail);
@@ -122,8 +120,6 @@ pub(super) async fn receive(
         return Err(malformed(format!("unreadable snapshot: {error}")));
     }
     let response = raft.install_full_snapshot(vote.into(), snapshot).await;
-    // openraft skips a snapshot whose entries are in the log, and replies even if they still wait for their fsync.
-    flushes.wait().await;
     let response = response.map_err(|fatal| stopped_by(&fatal))?;
     Ok(envelopes.seal(leader, response.into()))
 }

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry as _;
 use openraft::raft::{
-    self, AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
+    self, AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
@@ -63,12 +63,14 @@ pub(super) enum AppendRefusal {
     HigherVote(Vote),
 }
 
-/// Whether the port of the leader refuses a voter.
+/// Whether a voter agrees to a takeover. Nodes up to version 0.5 agree only if the port of the leader refuses them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum LeaderCheck {
     /// With the end of the voter's log.
-    Refused(Option<LogId>),
-    NotRefused,
+    #[serde(rename = "Refused")]
+    NoAnswer(Option<LogId>),
+    #[serde(rename = "NotRefused")]
+    Declined,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -121,9 +123,9 @@ pub(super) struct SnapshotReply {
 
 /// The committed entry that a request reports, unless a later leader than its sender wrote that entry.
 ///
-/// If a node is elected again while a stream of its former term builds a request, openraft can combine the old vote with
-/// the new commit. The follower would then apply entries of the former term that were never committed. Both ends check,
-/// because the other one may run an older release.
+/// If a node up to version 0.5 is elected again while a stream of its former term builds a request, it can combine the old
+/// vote with the new commit. The follower would then apply entries of the former term that were never committed. The sender
+/// checks too, because the oldest releases do not.
 fn valid_commit(vote: types::Vote, commit: Option<types::LogId>) -> Option<types::LogId> {
     commit.filter(|commit| commit.leader_id <= vote.leader_id)
 }
@@ -173,46 +175,48 @@ impl From<Entry> for RaftEntry {
     }
 }
 
-impl From<AppendEntriesResponse<Types>> for HeartbeatReply {
-    fn from(response: AppendEntriesResponse<Types>) -> Self {
-        match response {
-            AppendEntriesResponse::Success => Self::Success,
-            AppendEntriesResponse::PartialSuccess(matched) => Self::PartialSuccess(matched.map(Into::into)),
-            AppendEntriesResponse::Conflict => Self::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
+impl From<AppendResult<Types>> for HeartbeatReply {
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<HeartbeatReply> for AppendEntriesResponse<Types> {
-    fn from(reply: HeartbeatReply) -> Self {
-        match reply {
-            HeartbeatReply::Success => Self::Success,
-            HeartbeatReply::PartialSuccess(matched) => Self::PartialSuccess(matched.map(Into::into)),
-            HeartbeatReply::Conflict => Self::Conflict,
-            HeartbeatReply::HigherVote(vote) => Self::HigherVote(vote.into()),
-        }
+impl HeartbeatReply {
+    /// The result of a heartbeat that has named the entry `previous`. None for a conflict with no entry, which is invalid.
+    pub(super) fn into_result(self, previous: Option<types::LogId>) -> Option<AppendResult<Types>> {
+        Some(match self {
+            // A heartbeat has no entries, so it cannot succeed in part.
+            Self::Success | Self::PartialSuccess(_) => Ok(previous),
+            Self::Conflict => Err(AppendError::Conflict { log_id: previous?, hint: None }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
+        })
     }
 }
 
-impl From<StreamAppendResult<Types>> for AppendReply {
-    fn from(result: StreamAppendResult<Types>) -> Self {
+impl From<AppendResult<Types>> for AppendReply {
+    fn from(result: AppendResult<Types>) -> Self {
         match result {
             Ok(matched) => Self::Ok(matched.map(Into::into)),
-            Err(StreamAppendError::Conflict(id)) => Self::Err(AppendRefusal::Conflict(id.into())),
-            Err(StreamAppendError::HigherVote(vote)) => Self::Err(AppendRefusal::HigherVote(vote.into())),
+            Err(AppendError::Conflict { log_id, hint: _ }) => {
+                Self::Err(AppendRefusal::Conflict(log_id.into()))
+            }
+            Err(AppendError::HigherVote(vote)) => Self::Err(AppendRefusal::HigherVote(vote.into())),
         }
     }
 }
 
-impl From<AppendReply> for StreamAppendResult<Types> {
+impl From<AppendReply> for AppendResult<Types> {
     fn from(reply: AppendReply) -> Self {
         match reply {
             AppendReply::Ok(matched) => Ok(matched.map(Into::into)),
-            AppendReply::Err(AppendRefusal::Conflict(id)) => Err(StreamAppendError::Conflict(id.into())),
-            AppendReply::Err(AppendRefusal::HigherVote(vote)) => {
-                Err(StreamAppendError::HigherVote(vote.into()))
+            AppendReply::Err(AppendRefusal::Conflict(id)) => {
+                Err(AppendError::Conflict { log_id: id.into(), hint: None })
             }
+            AppendReply::Err(AppendRefusal::HigherVote(vote)) => Err(AppendError::HigherVote(vote.into())),
         }
     }
 }
@@ -222,17 +226,21 @@ impl From<raft::VoteRequest<Types>> for VoteRequest {
         Self {
             vote: request.vote.into(),
             last_log_id: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl From<VoteRequest> for raft::VoteRequest<Types> {
-    fn from(request: VoteRequest) -> Self {
-        Self {
-            vote: request.vote.into(),
-            last_log_id: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer,
+impl VoteRequest {
+    /// The request for a voter with the vote `own`. The message does not name the leader that a transfer replaces, so it
+    /// overrides the lease of any leader of an earlier term.
+    pub(super) fn for_voter(self, own: types::Vote) -> raft::VoteRequest<Types> {
+        let vote = types::Vote::from(self.vote);
+        let overrides_lease = self.leadership_transfer && own.leader_id.term < vote.leader_id.term;
+        raft::VoteRequest {
+            vote,
+            last_log_id: self.last_log_id.map(Into::into),
+            leadership_transfer_from: overrides_lease.then_some(own),
         }
     }
 }

@@ -70,7 +70,24 @@ async fn a_follower_names_no_leader_that_lacks_a_quorum() {
 
     nodes[2..].iter().for_each(TestNode::isolate);
     wait_until("the follower names no leader", || follower.status().live_leader.is_err()).await;
-    assert_eq!(nodes[0].raft.status().live_leader, Err(NoLeader::NoMajority));
+    let lacks_majority = || nodes[0].raft.status().live_leader == Err(NoLeader::NoMajority);
+    wait_until("the leader lacks its majority", lacks_majority).await;
     nodes[2..].iter().for_each(TestNode::reconnect);
     wait_until("the follower names a leader again", || follower.status().live_leader.is_ok()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_sends_heartbeats_but_accepts_no_connections_is_replaced() {
+    let testbed = TestBed::in_memory();
+    let mut nodes = testbed.cluster().await;
+    let former = leader(&nodes).await.raft.id();
+    nodes.sort_by_key(|node| node.raft.id() != former);
+    nodes[0].stop_serving();
+
+    let written = propose_to_any(&nodes[1..], "after").await;
+    for node in &nodes[1..] {
+        assert!(retry("the others read", || node.raft.linearizable(DEADLINE)).await.applied >= written.index);
+        assert_eq!(node.raft.unreached_voters(DEADLINE).await, [former]);
+    }
+    wait_until("the former leader is not ready", || nodes[0].raft.status().live_leader.is_err()).await;
 }

@@ -29,9 +29,10 @@ async fn a_skipped_snapshot_is_answered_after_the_fsync_of_vote_and_entries() {
         let follower = bed.start(2).await;
         let disk = bed.memory(2);
         disk.set_fsync_delay(Duration::from_millis(500));
-        let settings = RaftSettings::new(bed.cluster_id(), NodeId(1));
+        let settings =
+            RaftSettings { election_min: TIMEOUT, ..RaftSettings::new(bed.cluster_id(), NodeId(1)) };
         let envelopes = Envelopes::new(&settings, Arc::new(SystemClock::new()));
-        let mut leader = Connections::new(envelopes, Arc::new(TcpNetwork), TIMEOUT);
+        let mut leader = Connections::new(envelopes, Arc::new(TcpNetwork), &settings, Flushes::default());
         let peer = Peer { address: follower.address.clone() };
 
         let entries = (0..=3).map(|index| RaftEntry::new_blank(id(index))).collect();

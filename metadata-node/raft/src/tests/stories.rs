@@ -16,6 +16,7 @@ use carnax_rpc::OpenSession;
 use super::cluster::{
     DEADLINE, TestBed, command, free_address, join, leader, propose_to_any, retry, wait_until,
 };
+use crate::log_store::Flushes;
 use crate::network::{Connections, Envelopes};
 use crate::settings::RaftSettings;
 
@@ -156,7 +157,7 @@ async fn a_message_for_another_node_or_cluster_is_refused() {
     let ask = async |cluster, to| {
         let settings = RaftSettings::new(cluster, NodeId(9));
         let envelopes = Envelopes::new(&settings, Arc::new(SystemClock::new()));
-        let connections = Connections::new(envelopes, Arc::new(TcpNetwork), DEADLINE);
+        let connections = Connections::new(envelopes, Arc::new(TcpNetwork), &settings, Flushes::default());
         match connections.read_index(to, &node.address, DEADLINE).await {
             Err(CallError::Refused(problem)) => problem.code,
             other => panic!("{other:?}"),

@@ -89,7 +89,18 @@ fn each_kind_of_work_is_named_once_it_is_overdue() {
     let silent = status(&json!({"node": 2, "address": "b:1", "role": "voter", "last_heard_millis": 6_000}));
     kinds.extend(Concern::of_status(&silent, ALLOWED).into_iter().map(|concern| concern.kind));
     let others: Vec<_> = Kind::ALL.iter().filter(|kind| !kinds.contains(kind.as_str())).collect();
-    assert_eq!(others, [&Kind::Snapshot, &Kind::Standby, &Kind::OldFrontend, &Kind::Fenced, &Kind::Clock]);
+    assert_eq!(
+        others,
+        [
+            &Kind::SlowDisk,
+            &Kind::Network,
+            &Kind::Snapshot,
+            &Kind::Standby,
+            &Kind::OldFrontend,
+            &Kind::Fenced,
+            &Kind::Clock
+        ]
+    );
 }
 
 #[test]
@@ -159,7 +170,15 @@ fn a_follower_that_answers_lags_by_what_it_has_and_not_by_what_it_once_acknowled
     let lag = |matched: u64, heard: u64, applied: Option<u64>| {
         let node = json!({"node": 2, "address": "b:1", "role": "voter", "matched": matched, "last_heard_millis": heard});
         let health = applied.map(|applied| {
-            (NodeId(2), NodeHealth { applied: LogIndex(applied), wall: None, concerns: Vec::new() })
+            (
+                NodeId(2),
+                NodeHealth {
+                    applied: LogIndex(applied),
+                    wall: None,
+                    concerns: Vec::new(),
+                    unreached: Vec::new(),
+                },
+            )
         });
         pending_replication(&status(&node), &BTreeMap::from_iter(health))
             .pop()
@@ -199,4 +218,18 @@ fn the_audit_delay_of_a_frontend_ends_with_its_success_or_its_silence() {
     let pending: Vec<_> = findings.pending_audit(at(69)).collect();
     assert_eq!(pending, [Pending::new(Work::AuditRecords).at("a".to_owned()).since(at(5))]);
     assert_eq!(findings.pending_audit(at(70)).count(), 0);
+}
+
+#[test]
+fn a_blocked_connection_is_a_concern_if_it_lasts_and_its_target_runs() {
+    let status = status(&json!({"node": 2, "address": "b:1", "role": "voter"}));
+    let health = |unreached| NodeHealth { applied: LogIndex(1), wall: None, concerns: Vec::new(), unreached };
+    let mut followers = BTreeMap::from([(NodeId(3), health(vec![NodeId(2)]))]);
+    let mut links = Links::default();
+    for _ in 0..2 {
+        assert_eq!(links.check(&status, &followers), [], "the target is down");
+    }
+    followers.insert(NodeId(2), health(Vec::new()));
+    assert_eq!(links.check(&status, &followers), [], "it may just have started");
+    assert_eq!(links.check(&status, &followers)[0].problem, "metadata node 3 cannot reach node 2 at b:1");
 }

@@ -6,14 +6,18 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::time::Timestamp;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
+use carnax_platform::rpc::CallError;
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::concern::{Concern, ConcernList, Kind, ListConcerns, Subject};
 use carnax_rpc::standby::StandbyReport;
-use carnax_rpc::{ClusterSettings, ClusterStatus, StateComparison};
+use carnax_rpc::{ClusterSettings, ClusterStatus, DescribeCluster, NodeStatus, StateComparison};
+use futures::future::join_all;
 use serde::Serialize;
 
 /// The leader answers from memory.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+/// A follower that the leader has heard within this time is running.
+const HEARD_MILLIS_MAX: u64 = 1_000;
 
 /// `GET /v1/cluster`.
 #[derive(Debug, Serialize, utoipa::ToSchema)]
@@ -117,6 +121,31 @@ pub(super) async fn concerns(
         concerns.iter().map(|concern| ClusterConcern::shown_to(caller, concern)).chain(failure).collect(),
         standby,
     )
+}
+
+/// The nodes that work, but cannot be reached from this frontend.
+pub(super) async fn unreached_nodes(client: &MetadataClient, status: &ClusterStatus) -> Vec<ClusterConcern> {
+    let mut checks = Vec::new();
+    for NodeStatus { node, address, last_heard_millis, .. } in &status.nodes {
+        checks.push(async move {
+            let cause = if status.leader == Some(*node) {
+                client
+                    .relays_to(address)
+                    .then(|| "it leads, so another node relays the commands".to_owned())?
+            } else {
+                last_heard_millis.filter(|ago| *ago <= HEARD_MILLIS_MAX)?;
+                let answer = client.query_node(address, DescribeCluster {}).await;
+                let Err(CallError::NotSent { reason, .. }) = answer else { return None };
+                reason
+            };
+            let detail = format!(
+                "this frontend cannot reach metadata node {node} at {address} ({cause}); check the firewalls \
+                 between them"
+            );
+            Some(ClusterConcern::own(Kind::Network.as_str(), detail))
+        });
+    }
+    join_all(checks).await.into_iter().flatten().collect()
 }
 
 /// Whether the leader says that the cluster is fenced.

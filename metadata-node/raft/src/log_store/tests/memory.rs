@@ -77,12 +77,12 @@ async fn an_fsync_that_hangs_is_detected() {
     let flushes = Flushes::default();
     let mut log = open(disk.clone(), flushes.clone()).unwrap();
     append(&mut log, entries(0..1, BYTES)).await.unwrap().await.unwrap().unwrap();
-    assert_eq!(flushes.oldest(), None);
+    assert_eq!(flushes.stalled_for(), None);
     disk.set_fsync_delay(Duration::from_secs(3_600));
     append(&mut log, entries(1..2, BYTES)).await.unwrap();
-    let before = flushes.oldest().unwrap();
+    let before = flushes.stalled_for().unwrap();
     append(&mut log, entries(2..3, BYTES)).await.unwrap();
-    assert!(flushes.oldest().unwrap() > before, "the age of the oldest write increases");
+    assert!(flushes.stalled_for().unwrap() > before, "the age of the oldest write increases");
 }
 
 /// The writes of a killed process stay readable. The next process reports them to its peers, so they must be durable.

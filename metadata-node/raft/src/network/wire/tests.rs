@@ -13,16 +13,20 @@ use crate::types::{LeaderId, Peer, StoredMembership};
 fn check<Ours, Theirs>(name: &str, value: Theirs)
 where
     Ours: From<Theirs> + Into<Theirs> + Serialize + DeserializeOwned,
-    Theirs: Serialize,
+{
+    check_with::<Ours, Theirs>(name, value, Into::into);
+}
+
+fn check_with<Ours, Theirs>(name: &str, value: Theirs, convert: impl Fn(Ours) -> Theirs)
+where
+    Ours: From<Theirs> + Serialize + DeserializeOwned,
 {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("golden/{name}.msgpack"));
     let golden = std::fs::read(path).unwrap();
-    // The releases serialize the types of this version of openraft. An upgrade of openraft removes only this assertion.
-    assert_eq!(rmp_serde::to_vec_named(&value).unwrap(), golden, "{name}, as released");
     let encode = |value: Theirs| rmp_serde::to_vec_named(&Ours::from(value)).unwrap();
     assert_eq!(encode(value), golden, "{name}, written");
     let decoded: Ours = carnax_msgpack::decode(&golden).unwrap();
-    assert_eq!(encode(decoded.into()), golden, "{name}, read");
+    assert_eq!(encode(convert(decoded)), golden, "{name}, read");
 }
 
 fn vote(term: u64, committed: bool) -> types::Vote {
@@ -56,24 +60,34 @@ fn appends_and_heartbeats_match_their_golden_files() {
     check::<AppendRequest, AppendEntriesRequest<Types>>("append", append);
     check::<AppendRequest, AppendEntriesRequest<Types>>("heartbeat", heartbeat(5, None));
 
-    let reply = check::<AppendReply, StreamAppendResult<Types>>;
+    let reply = check::<AppendReply, AppendResult<Types>>;
     reply("append-matched", Ok(Some(log_id(5, 9))));
     reply("append-matched-nothing", Ok(None));
-    reply("append-conflict", Err(StreamAppendError::Conflict(log_id(4, 8))));
-    reply("append-higher-vote", Err(StreamAppendError::HigherVote(vote(6, false))));
+    reply("append-conflict", Err(AppendError::Conflict { log_id: log_id(4, 8), hint: None }));
+    reply("append-higher-vote", Err(AppendError::HigherVote(vote(6, false))));
 
-    let reply = check::<HeartbeatReply, AppendEntriesResponse<Types>>;
-    reply("heartbeat-success", AppendEntriesResponse::Success);
-    reply("heartbeat-partial", AppendEntriesResponse::PartialSuccess(Some(log_id(5, 9))));
-    reply("heartbeat-conflict", AppendEntriesResponse::Conflict);
-    reply("heartbeat-higher-vote", AppendEntriesResponse::HigherVote(vote(6, true)));
+    let previous = log_id(5, 9);
+    let convert = |reply: HeartbeatReply| reply.into_result(Some(previous)).unwrap();
+    check_with("heartbeat-success", Ok(Some(previous)), convert);
+    check_with("heartbeat-conflict", Err(AppendError::Conflict { log_id: previous, hint: None }), convert);
+    check_with("heartbeat-higher-vote", Err(AppendError::HigherVote(vote(6, true))), convert);
+    check::<HeartbeatReply, _>("heartbeat-partial", HeartbeatReply::PartialSuccess(Some(previous.into())));
 }
 
 #[test]
 fn votes_and_transfers_match_their_golden_files() {
     let last_log_id = Some(log_id(4, 8));
-    let request = raft::VoteRequest { vote: vote(5, false), last_log_id, leadership_transfer: true };
-    check::<VoteRequest, raft::VoteRequest<Types>>("vote", request);
+    let request = raft::VoteRequest {
+        vote: vote(5, false),
+        last_log_id,
+        leadership_transfer_from: Some(vote(4, true)),
+    };
+    let late = VoteRequest::from(request.clone()).for_voter(vote(5, true));
+    assert_eq!(
+        late.leadership_transfer_from, None,
+        "a late transfer does not replace a leader of its own term"
+    );
+    check_with("vote", request, |request: VoteRequest| request.for_voter(vote(4, true)));
     let granted = VoteResponse { vote: vote(5, false), vote_granted: true, last_log_id };
     check::<VoteReply, VoteResponse<Types>>("vote-granted", granted);
 

@@ -1,0 +1,198 @@
+//! Decides which node gets the next query, and which the next command.
+//!
+//! Commands go to the leader. If it does not answer this frontend, but another node still follows it, that node relays them.
+//!
+//! Design: `docs/dev/design/elections.md`.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carnax_core::error_code::ErrorCode;
+use carnax_platform::network::Network;
+use carnax_platform::rpc::{CallError, Channel, ChannelSettings};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::is_final;
+
+/// Maximum number of nodes that are not configured but were reported by other nodes.
+const DISCOVERED_MAX: usize = 64;
+/// For how long a node counts as unreachable after an unanswered command: enough to try all other nodes.
+const UNANSWERED_EXPIRY: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(super) struct Nodes {
+    network: Arc<dyn Network>,
+    pub(super) configured: Vec<Channel>,
+    /// Nodes that are not configured, by address.
+    discovered: BTreeMap<String, Channel>,
+    /// Index of the configured node for queries, and for commands if the leader is unknown.
+    pub(super) current: watch::Sender<usize>,
+    /// The leader, or the node that relays to it.
+    pub(super) leader: Option<Channel>,
+    /// The node that has answered the last command.
+    pub(super) responsive: Option<Channel>,
+    /// When nodes have not answered their last command, by address.
+    unanswered: BTreeMap<String, Instant>,
+    /// When a node last lacked the call for segment commits in columns.
+    pub(super) lacked_columns: Option<Instant>,
+}
+
+impl Nodes {
+    pub(super) fn new(network: Arc<dyn Network>, addresses: &[String]) -> io::Result<Self> {
+        let configured =
+            addresses.iter().map(|address| channel(&network, address)).collect::<Result<_, _>>()?;
+        Ok(Self {
+            network,
+            configured,
+            discovered: BTreeMap::new(),
+            current: watch::Sender::new(0),
+            leader: None,
+            responsive: None,
+            unanswered: BTreeMap::new(),
+            lacked_columns: None,
+        })
+    }
+
+    pub(super) fn reconnect(&mut self) {
+        for node in &mut self.configured {
+            *node = channel(&self.network, node.address()).expect("the address was valid before");
+        }
+        self.discovered.clear();
+        self.unanswered.clear();
+        self.responsive = None;
+        self.leader = self.leader.take().and_then(|leader| self.channel_to(leader.address()));
+    }
+
+    /// Learns from the outcome of a command at `node`. `index` was the current node when it was sent.
+    pub(super) fn learn(&mut self, index: usize, node: &Channel, error: Option<&CallError>) {
+        let has_answered = matches!(error, None | Some(CallError::Refused(_)));
+        self.responsive = has_answered.then(|| node.clone());
+        self.unanswered.retain(|address, at| address != node.address() && at.elapsed() < UNANSWERED_EXPIRY);
+        if !has_answered {
+            self.unanswered.insert(node.address().to_owned(), Instant::now());
+        }
+
+        match error {
+            Some(CallError::Refused(problem)) if problem.code == ErrorCode::NotLeader => {
+                self.update_leader(problem.facts.leader_address.as_deref(), node, index);
+            }
+            Some(CallError::Refused(problem)) if is_final(problem) => {}
+            Some(_) => self.update_leader(None, node, index),
+            None => {}
+        }
+    }
+
+    /// Sets the leader after a call to `failed` failed. `address` is the leader that the failed node reported, if any.
+    fn update_leader(&mut self, address: Option<&str>, failed: &Channel, index: usize) {
+        // Another call has already found a new way to the leader.
+        if self.leader.as_ref().is_some_and(|leader| route(leader) != route(failed)) {
+            return;
+        }
+
+        self.leader = match address.filter(|address| *address != failed.address()) {
+            // A node that names the leader although it was asked to relay cannot do so, or has an earlier version.
+            Some(address)
+                if self.unanswered.contains_key(address) && failed.relay_target() != Some(address) =>
+            {
+                self.responsive = None;
+                Some(failed.relaying_to(address))
+            }
+            Some(address) => self.channel_to(address),
+            None => None,
+        };
+        if self.leader.is_none() {
+            self.switch_from(index);
+            // The former leader may be the next node.
+            if let Some(failed) = self.configured.iter().position(|node| node.address() == failed.address()) {
+                self.switch_from(failed);
+            }
+        }
+    }
+
+    pub(super) fn relay_to(&self, address: &str) -> Option<Channel> {
+        self.leader.clone().filter(|relay| relay.relay_target() == Some(address))
+    }
+
+    /// A direct channel to the leader, if commands are relayed.
+    pub(super) fn relay_target(&mut self) -> Option<Channel> {
+        let address = self.leader.as_ref()?.relay_target()?.to_owned();
+        self.channel_to(&address)
+    }
+
+    /// Sends commands directly again, unless the leader has changed meanwhile.
+    pub(super) fn end_relay(&mut self, leader: Channel) {
+        self.unanswered.remove(leader.address());
+        if self.relay_to(leader.address()).is_some() {
+            self.leader = Some(leader);
+        }
+    }
+
+    pub(super) fn switch_from(&self, index: usize) {
+        if *self.current.borrow() == index {
+            self.current.send_replace((index + 1) % self.configured.len());
+        }
+    }
+
+    pub(super) fn channel_to(&mut self, address: &str) -> Option<Channel> {
+        if let Some(node) = self.configured.iter().find(|node| node.address() == address) {
+            return Some(node.clone());
+        }
+        if let Some(node) = self.discovered.get(address) {
+            return Some(node.clone());
+        }
+        let node = channel(&self.network, address).ok()?;
+        if self.discovered.len() >= DISCOVERED_MAX {
+            self.discovered.clear();
+        }
+        self.discovered.insert(address.to_owned(), node.clone());
+        Some(node)
+    }
+}
+
+fn route(node: &Channel) -> (&str, Option<&str>) {
+    (node.address(), node.relay_target())
+}
+
+fn channel(network: &Arc<dyn Network>, address: &str) -> io::Result<Channel> {
+    Channel::new(Arc::clone(network), address, &ChannelSettings::default())
+}
+
+#[cfg(test)]
+mod tests {
+    use carnax_core::problem::Problem;
+    use carnax_platform::network::TcpNetwork;
+
+    use super::*;
+
+    /// Lets the next command fail: the node names a leader, or does not answer.
+    fn fail<'a>(nodes: &'a mut Nodes, leader: Option<&str>) -> Option<(&'a str, Option<&'a str>)> {
+        let index = *nodes.current.borrow();
+        let node = nodes.leader.clone().unwrap_or_else(|| nodes.configured[index].clone());
+        let error = match leader {
+            Some(leader) => Problem::new(ErrorCode::NotLeader, "")
+                .with(|facts| facts.leader_address = Some(leader.to_owned()))
+                .into(),
+            None => CallError::NotSent { address: String::new(), reason: String::new() },
+        };
+        nodes.learn(index, &node, Some(&error));
+        nodes.leader.as_ref().map(route)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commands_are_relayed_only_while_the_leader_does_not_answer() {
+        let nodes = &mut Nodes::new(Arc::new(TcpNetwork), &["a:1", "b:1", "c:1"].map(String::from)).unwrap();
+        assert_eq!(fail(nodes, Some("b:1")), Some(("b:1", None)));
+        assert_eq!(fail(nodes, None), None);
+        assert_eq!(fail(nodes, Some("b:1")), Some(("c:1", Some("b:1"))));
+        assert_eq!(fail(nodes, Some("b:1")), Some(("b:1", None)), "the node does not relay");
+        assert_eq!(fail(nodes, None), None);
+        assert_eq!(fail(nodes, Some("b:1")), Some(("a:1", Some("b:1"))));
+
+        let leader = nodes.relay_target().unwrap();
+        nodes.end_relay(leader);
+        assert_eq!(nodes.leader.as_ref().map(route), Some(("b:1", None)));
+    }
+}

@@ -1,0 +1,48 @@
+//! What a node knows about lasting faults of its disk and its connections.
+//!
+//! Design: `docs/dev/design/elections.md`.
+
+use std::time::Duration;
+
+use carnax_core::id::NodeId;
+use carnax_metadata_state::FeatureLevel;
+use carnax_platform::rpc::Channel;
+use carnax_rpc::NodeProgress;
+use futures::future::join_all;
+
+use super::RaftNode;
+
+impl RaftNode {
+    /// Why the node has [failed](Self::fatal), if it has.
+    pub fn failure(&self) -> Option<String> {
+        self.0.fatal.borrow().clone()
+    }
+
+    /// Whether this node leads, and whether its log is slow.
+    pub fn progress(&self) -> NodeProgress {
+        self.0.proposer.progress()
+    }
+
+    /// How long a write waits for its fsync, if the disk has been slow for a while.
+    pub fn slow_fsync(&self) -> Option<Duration> {
+        self.0.observer.flushes.lasting_slowness()
+    }
+
+    /// The voters that do not answer a new connection of this node within `timeout`.
+    pub async fn unreached_voters(&self, timeout: Duration) -> Vec<NodeId> {
+        let mut others = self.status().members;
+        others.retain(|member| member.voter && member.node != self.id());
+        let check = |node| async move { (!self.0.connections.reaches(node, timeout).await).then_some(node) };
+        let checks: Vec<_> = others.into_iter().map(|member| check(member.node)).collect();
+        join_all(checks).await.into_iter().flatten().collect()
+    }
+
+    /// A channel for the calls of frontends, if `address` is that of another node that leads and answers this one.
+    pub fn relay_to(&self, address: &str) -> Option<Channel> {
+        let (leader, _) = self.leadership().leader.filter(|(_, known)| known == address)?;
+        // With TLS, earlier versions refuse the calls of frontends from a node.
+        let accepts_relays = self.peer_clocks().get(&leader)?.level_max > FeatureLevel::V0_5;
+        let answers = self.0.connections.detector.unanswered_for().is_none();
+        if accepts_relays && answers { self.0.connections.relay(leader, address) } else { None }
+    }
+}
