@@ -303,6 +303,12 @@ fn needs_time(command: &Command) -> bool {
             | Command::CreateToken(_)
             | Command::ChangeMirror(_)
             | Command::OpenKafkaProducer(_)
+            | Command::AddToTransaction(_)
+            | Command::CommitOffsets(_)
+            | Command::DeleteTopic(_)
+            | Command::ReceiveMessages(_)
+            | Command::SettleMessages(_)
+            | Command::ChangeMessages(_)
     )
 }
 

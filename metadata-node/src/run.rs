@@ -380,23 +380,41 @@ async fn serve(node: Node, listener: Box<dyn Listener>, shutdown: CancellationTo
     }
     stop.cancel();
     tasks.close();
-    let has_failed = matches!(result, Err(RunError::Fatal(_)));
-    if has_failed {
-        // Tasks may be waiting for the disk that has failed.
-        let _ = tokio::time::timeout(FAILED_STOP_TIMEOUT, tasks.wait()).await;
-    } else {
+    let drained = async {
         tasks.wait().await;
-    }
-    let timeout = if has_failed { FAILED_STOP_TIMEOUT } else { DRAIN_TIMEOUT };
-    if tokio::time::timeout(timeout, &mut server).await.is_err() {
-        tracing::warn!(?timeout, "aborted calls in progress");
-        server.abort();
-    }
+        if tokio::time::timeout(DRAIN_TIMEOUT, &mut server).await.is_err() {
+            tracing::warn!(timeout = ?DRAIN_TIMEOUT, "aborted calls in progress");
+        }
+    };
+    let failure = finish_unless_failed(&raft, drained).await;
+    server.abort();
+
     // Closing the log waits for its fsync, and would block a thread for as long as the disk hangs.
-    if !has_failed || raft.status().oldest_fsync.is_none() {
+    if failure.is_none() || raft.status().oldest_fsync.is_none() {
         raft.shutdown().await;
     }
-    result
+    result.and(failure.map_or(Ok(()), |reason| Err(RunError::Fatal(reason))))
+}
+
+/// Waits for `work`, and for the writes that are then pending. Both may need the disk, so they get little time once Raft has
+/// failed, before or meanwhile. Returns the reason of that failure.
+async fn finish_unless_failed(raft: &RaftNode, work: impl Future<Output = ()>) -> Option<String> {
+    let finished = async {
+        work.await;
+        raft.flushed().await;
+    };
+    let failed = async {
+        while raft.failure().is_none() {
+            tokio::time::sleep(FAILED_STOP_TIMEOUT).await;
+        }
+        tokio::time::sleep(FAILED_STOP_TIMEOUT).await;
+    };
+    tokio::select! {
+        biased;
+        () = finished => {}
+        () = failed => {}
+    }
+    raft.failure()
 }
 
 /// All calls that a node answers.

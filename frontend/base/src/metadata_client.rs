@@ -91,12 +91,15 @@ impl MetadataClient {
         self.nodes().relay_to(address).is_some()
     }
 
-    /// If commands go through another node, tries whether the leader is reachable again.
-    pub async fn check_relay(&self) {
-        let Some(leader) = self.nodes().relay_target() else { return };
-        if leader.call(DescribeCluster {}, self.settings.try_timeout).await.is_ok() {
+    /// If commands go through another node, tries whether the leader is reachable again. Returns the error if it is not, although
+    /// commands are still relayed.
+    pub async fn check_relay(&self) -> Option<CallError> {
+        let leader = self.nodes().relay_target()?;
+        let Err(error) = leader.call(DescribeCluster {}, self.settings.try_timeout).await else {
             self.nodes().end_relay(leader);
-        }
+            return None;
+        };
+        self.relays_to(leader.address()).then_some(error)
     }
 
     /// The time for a call, including its retries.
@@ -121,7 +124,9 @@ impl MetadataClient {
                     return Err(problem);
                 }
                 let (index, node) = self.current();
+                let mut attempt = QueryAttempt { client: self, index, waiting_since: Some(Instant::now()) };
                 let result = node.call_encoded(query, self.try_timeout(end)).await;
+                attempt.finish();
                 let error = match result.map_err(describe_refusal) {
                     Ok(answer) => return Ok(answer),
                     Err(CallError::Refused(problem)) if is_final(&problem) => return Err(problem),
@@ -346,6 +351,28 @@ impl MetadataClient {
 
     fn nodes(&self) -> MutexGuard<'_, Nodes> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Leaves a node if a query is dropped while it is late. Otherwise callers with a short timeout of their own would stay with a
+/// node that hangs.
+struct QueryAttempt<'a> {
+    client: &'a MetadataClient,
+    index: usize,
+    waiting_since: Option<Instant>,
+}
+
+impl QueryAttempt<'_> {
+    fn finish(&mut self) {
+        self.waiting_since = None;
+    }
+}
+
+impl Drop for QueryAttempt<'_> {
+    fn drop(&mut self) {
+        if self.waiting_since.is_some_and(|since| since.elapsed() >= waiting::LATE) {
+            self.client.switch_from(self.index);
+        }
     }
 }
 

@@ -44,7 +44,9 @@ impl Monitor {
     async fn watch_relay(&self) {
         loop {
             sleep(REPORT_INTERVAL).await;
-            self.services.client.check_relay().await;
+            if let Some(error) = self.services.client.check_relay().await {
+                log_repeated!(warn, %error, "metadata leader unreachable, relaying commands through another node");
+            }
         }
     }
 

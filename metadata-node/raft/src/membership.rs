@@ -157,10 +157,10 @@ pub(crate) async fn transfer(raft: &Raft, to: Option<NodeId>, deadline: Duration
                 format!("node {target} was not elected, and node {leader} leads: see the cluster status");
             Err(Problem::new(ErrorCode::Conflict, detail))
         }
-        None => Err(Problem::new(
-            ErrorCode::Unavailable,
-            format!("node {target} did not take over within {deadline:?}"),
-        )),
+        None => {
+            let detail = format!("node {target} did not take over within {deadline:?}, but may still do so");
+            Err(Problem::new(ErrorCode::OutcomeUnknown, detail))
+        }
     }
 }
 

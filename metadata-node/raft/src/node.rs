@@ -389,7 +389,7 @@ impl RaftNode {
     /// Transfers leadership to `to`, or to the answering voter with the longest log, and returns the new leader.
     ///
     /// # Errors
-    /// `not_leader`, `no_quorum`, `node_not_found`, `conflict` (another node was elected), `unavailable` (the transfer took
+    /// `not_leader`, `no_quorum`, `node_not_found`, `conflict` (another node was elected), `outcome_unknown` (the transfer took
     /// too long, but may still succeed).
     pub async fn transfer_leadership(
         &self,

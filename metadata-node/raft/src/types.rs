@@ -73,7 +73,8 @@ impl fmt::Display for Peer {
 
 /// The next step for the operator of a node whose disk is damaged.
 pub const REPLACE_DISK: &str = "do not delete any files; move the whole --dir of this node away and start the node \
-    with an empty one, so that it joins again; if the other nodes are not a majority, restore the cluster";
+    with an empty one, so that it joins again; if the other nodes are not a majority, restore the cluster, \
+    or see docs/operate/rules.md#damaged-files-of-a-node";
 
 /// A failure to decode stored data.
 pub(crate) fn invalid_data(error: impl fmt::Display) -> io::Error {

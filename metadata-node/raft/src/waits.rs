@@ -14,6 +14,7 @@ const SLOW_RUN_MIN: u32 = 2;
 const SLOW_PERIOD_MIN: Duration = Duration::from_secs(10);
 /// An idle node cannot notice that its disk has recovered, so a measurement expires.
 const EXPIRY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The operations of one kind. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -49,6 +50,15 @@ impl Waits {
         operations.next += 1;
         operations.pending_since.insert(number, Instant::now());
         Wait { waits: self.clone(), number }
+    }
+
+    /// Waits until the operations that are pending now have ended.
+    pub(crate) async fn wait(&self) {
+        let next = self.lock().next;
+        let is_pending = || self.lock().pending_since.range(..next).next().is_some();
+        while is_pending() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// For how long operations have been pending without the end of any. The wait behind a previous fsync does not count.

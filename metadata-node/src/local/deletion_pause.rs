@@ -22,8 +22,8 @@ const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// A shorter jump is probably a night or a weekend, and the cluster stays healthy.
 const SUSPECT_JUMP: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-const REMEDY: &str = "if the time is right, wait, or run `carnax cluster settings delete.paused.until.ms=0`; \
-    otherwise see docs/operate/clocks.md";
+const REMEDY: &str = "if the date was right before and is right now, wait, or run \
+    `carnax cluster settings delete.paused.until.ms=0`; otherwise see docs/operate/clocks.md";
 
 /// The settings `delete.paused.at.ms` and `delete.paused.until.ms`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -43,10 +43,10 @@ impl DeletionPause {
     pub(crate) fn for_jump(self, now: Timestamp, jump: Duration) -> Self {
         // A restore to that time must not include the entry that stores the pause.
         let before = now.saturating_sub(Duration::from_millis(1));
-        let target = now.saturating_add(jump);
-        let kept = self.at.filter(|_| self.is_suspect(now) || self.until > Some(target));
-        let until = target.saturating_add((jump / JUMP_PARTS).min(LENGTH_MAX));
-        Self { at: kept.or(Some(before)), until: self.until.max(Some(until)) }
+        // Time that has only jumped has given an operator no chance to notice an earlier jump.
+        let remaining = self.until.map_or(Duration::ZERO, |until| until.since(now));
+        let until = now.saturating_add(jump + remaining.max(jump / JUMP_PARTS).min(LENGTH_MAX));
+        Self { at: self.at.or(Some(before)), until: self.until.max(Some(until)) }
     }
 
     /// Whether the pause outlasts a jump to this time.
@@ -114,8 +114,15 @@ mod tests {
             let morning = hour(24 * day + 24);
             assert!(pause.covers(morning) && !pause.is_suspect(morning));
             assert_eq!(pause.updated(morning, Duration::ZERO), pause);
-            assert_eq!(pause.updated(hour(24 * day + 25), Duration::ZERO), DeletionPause::default());
+            pause = pause.updated(hour(24 * day + 25), Duration::ZERO);
+            assert_eq!(pause, DeletionPause::default());
         }
+    }
+
+    #[test]
+    fn a_second_jump_neither_ends_a_pause_nor_moves_the_trusted_time() {
+        let first = DeletionPause::default().for_jump(hour(0), HOUR * 48);
+        assert_eq!(first.for_jump(hour(48), HOUR * 3), DeletionPause { until: Some(hour(53)), ..first });
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_metadata_raft::RaftStatus;
+use carnax_metadata_raft::{NoLeader, RaftStatus};
 use carnax_platform::network::Network;
 use carnax_platform::rpc::{Channel, ChannelSettings};
 use carnax_rpc::{AddNode, ClusterStatus, DescribeCluster};
@@ -142,5 +142,7 @@ impl AddressReporter {
 /// Whether no leader reaches this node. Its log may lack the address that the leader has.
 fn is_cut_off(status: &RaftStatus) -> bool {
     let is_member = status.members.iter().any(|member| member.node == status.node);
-    is_member && !status.leadership.leads && status.live_leader.is_err()
+    is_member
+        && !status.leadership.leads
+        && status.live_leader.is_err_and(|reason| !matches!(reason, NoLeader::Unanswered(_)))
 }

@@ -114,7 +114,8 @@ impl Admin {
     pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), RequestError> {
         let document = TransferLeadershipRequest { to };
         let request = ApiRequest::new(Method::POST, "/v1/cluster/leader").json(&document)?;
-        self.send(&request, true).await.map(drop)
+        // Without a target, a repetition would move the leadership once more.
+        self.send(&request, to.is_some()).await.map(drop)
     }
 
     /// Returns the settings of the cluster, including defaults.

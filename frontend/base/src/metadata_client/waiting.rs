@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::MetadataClient;
 
 /// The wait after which a reply is late.
-const LATE: Duration = Duration::from_millis(500);
+pub(super) const LATE: Duration = Duration::from_millis(500);
 /// The time from one round of questions to the next, and their timeout.
 const ROUND: Duration = Duration::from_millis(250);
 /// A node is silent if it has answered no question for this time.
@@ -147,4 +147,53 @@ impl Survey {
 
 fn no_answer(node: &Channel, call: &'static str, reason: String) -> CallError {
     CallError::NoAnswer { address: node.address().to_owned(), call, reason }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::sync::Arc;
+
+    use carnax_platform::network::TcpNetwork;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::config::CallSettings;
+    use crate::health::Health;
+
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
+    /// A client of two nodes that accept connections and never answer.
+    fn client() -> (MetadataClient, [std::net::TcpListener; 2]) {
+        let ports = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let addresses = ports.each_ref().map(|port| port.local_addr().unwrap().to_string());
+        let settings = CallSettings { deadline: TIMEOUT * 4, try_timeout: TIMEOUT, topic_cache: TIMEOUT };
+        (MetadataClient::new(Arc::new(TcpNetwork), &addresses, settings, Health::default()).unwrap(), ports)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_ends_early_for_a_new_leader_and_late_for_a_slow_one() {
+        let (client, _ports) = client();
+        let seconds = async || {
+            let began = Instant::now();
+            client.wait_for_attempt::<()>(&client.current().1, "Test", TIMEOUT, pending()).await.unwrap_err();
+            began.elapsed().as_secs()
+        };
+        assert_eq!(seconds().await, 2);
+        for (slow, waited) in [(10, 10), (100, 32)] {
+            client.survey().slow_until = Some(Instant::now() + Duration::from_secs(slow));
+            assert_eq!(seconds().await, waited);
+        }
+        client.survey().answers.insert("other:1".to_owned(), (Instant::now() + TIMEOUT, true));
+        assert_eq!(seconds().await, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_query_that_is_given_up_late_leaves_its_node() {
+        let (client, _ports) = client();
+        for (wait, current) in [(LATE / 2, 0), (LATE * 3 / 2, 1)] {
+            timeout(wait, client.query(DescribeProgress {})).await.unwrap_err();
+            assert_eq!(client.current().0, current);
+        }
+    }
 }

@@ -23,6 +23,11 @@ impl RaftNode {
         self.0.proposer.progress()
     }
 
+    /// Waits until the writes that are pending now have ended.
+    pub async fn flushed(&self) {
+        self.0.observer.flushes.wait().await;
+    }
+
     /// How long a write waits for its fsync, if the disk has been slow for a while.
     pub fn slow_fsync(&self) -> Option<Duration> {
         self.0.observer.flushes.lasting_slowness()

@@ -56,7 +56,7 @@ impl State {
         // A frontend may still use the id of a deleted topic for a batch that is meant for its successor.
         let Some(topic) = self.topics.live(batch.slice.topic) else { return false };
         let Some(interruption) = interruption_before(topic, batch) else { return true };
-        if interruption.is_undeletion && self.may_have_moved(topic, batch) {
+        if interruption.includes_undeletion && self.may_have_moved(topic, batch) {
             return false;
         }
         // Only the last batches can still be in flight, and only these have an offset.

@@ -15,7 +15,8 @@ pub(crate) struct Interruption {
     pub(crate) time: Timestamp,
     /// The end offset of each partition. A producer whose last batch is below it has not resumed.
     pub(crate) ends: Vec<u64>,
-    pub(crate) is_undeletion: bool,
+    /// Whether this or an earlier interruption was an undeletion.
+    pub(crate) includes_undeletion: bool,
     /// Whether this or an earlier interruption was a restore.
     pub(crate) includes_restore: bool,
 }
@@ -23,13 +24,15 @@ pub(crate) struct Interruption {
 impl Topic {
     pub(crate) fn note_undeletion(&mut self, time: Timestamp) {
         let includes_restore = self.interruption.as_ref().is_some_and(|last| last.includes_restore);
-        let interruption = Interruption { time, ends: self.ends(), is_undeletion: true, includes_restore };
+        let interruption =
+            Interruption { time, ends: self.ends(), includes_undeletion: true, includes_restore };
         self.interruption = Some(Arc::new(interruption));
     }
 
     pub(crate) fn note_restore(&mut self, time: Timestamp) {
+        let includes_undeletion = self.interruption.as_ref().is_some_and(|last| last.includes_undeletion);
         let interruption =
-            Interruption { time, ends: self.ends(), is_undeletion: false, includes_restore: true };
+            Interruption { time, ends: self.ends(), includes_undeletion, includes_restore: true };
         self.interruption = Some(Arc::new(interruption));
     }
 

@@ -145,6 +145,16 @@ fn a_replacement_stores_retries_and_new_batches_wherever_the_producer_was() {
 }
 
 #[test]
+fn a_restore_after_a_replacement_does_not_turn_a_new_batch_into_a_retry() {
+    let mut client = Client::new(FeatureLevel::CURRENT, 2);
+    client.recreate();
+    assert_eq!(client.send(2, [0]), ["accepted 0"]);
+    client.replace();
+    client.restore();
+    assert_eq!(client.send(1, [1]), ["accepted 2"]);
+}
+
+#[test]
 fn a_plain_undeletion_keeps_retries_and_order_and_allows_a_restart() {
     let mut client = Client::new(FeatureLevel::CURRENT, 3);
     client.replace();
