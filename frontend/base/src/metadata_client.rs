@@ -119,26 +119,44 @@ impl MetadataClient {
         Box::pin(async move {
             let end = Instant::now() + self.settings.deadline;
             let mut retries = Retries::new(self.nodes().configured.len());
+            let mut needs_leader = false;
             loop {
                 if let Some(problem) = self.health.get(Status::cut_off_from_nodes) {
                     return Err(problem);
                 }
-                let (index, node) = self.current();
-                let mut attempt = QueryAttempt { client: self, index, waiting_since: Some(Instant::now()) };
-                let result = node.call_encoded(query, self.try_timeout(end)).await;
-                attempt.finish();
-                let error = match result.map_err(describe_refusal) {
+                let timeout = self.try_timeout(end);
+                let result = if needs_leader {
+                    self.try_encoded(query, timeout).await.inspect(|_| self.nodes().switch_to_leader())
+                } else {
+                    self.try_query(query, timeout).await
+                };
+                let error = match result {
                     Ok(answer) => return Ok(answer),
                     Err(CallError::Refused(problem)) if is_final(&problem) => return Err(problem),
                     Err(error) => error,
                 };
                 tracing::debug!(%error, call = query.name(), "metadata query failed, retrying");
-                self.switch_from(index);
+                // The leader need not be a configured node, or reachable without a relay.
+                needs_leader |= error.code() == ErrorCode::NotLeader;
                 if !retries.wait_until(end).await {
                     return Err(no_quorum(query.name(), &error));
                 }
             }
         })
+    }
+
+    async fn try_query(&self, query: &EncodedCall, timeout: Duration) -> Result<AnyReply, CallError> {
+        let (index, node) = self.current();
+        let mut attempt = QueryAttempt { client: self, index, waiting_since: Some(Instant::now()) };
+        let result = node.call_encoded(query, timeout).await.map_err(describe_refusal);
+        attempt.finish();
+        match &result {
+            Ok(_) => {}
+            Err(CallError::Refused(problem)) if is_final(problem) || problem.code == ErrorCode::NotLeader => {
+            }
+            Err(_) => self.switch_from(index),
+        }
+        result
     }
 
     /// Sends a command, with retries until the deadline. After an attempt without a response, it is not retried,

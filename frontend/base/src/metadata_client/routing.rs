@@ -130,6 +130,14 @@ impl Nodes {
         }
     }
 
+    /// Sends queries to the leader, if it is configured and reachable.
+    pub(super) fn switch_to_leader(&self) {
+        let leader = self.leader.as_ref().map(route);
+        if let Some(index) = self.configured.iter().position(|node| Some(route(node)) == leader) {
+            self.current.send_replace(index);
+        }
+    }
+
     pub(super) fn switch_from(&self, index: usize) {
         if *self.current.borrow() == index {
             self.current.send_replace((index + 1) % self.configured.len());

@@ -143,10 +143,16 @@ impl Usage {
     pub fn report(&self) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(async move {
             let Ok(_sending) = self.sending.acquire().await else { return Ok(()) };
+            let mut is_repeat = self.counts().unconfirmed.is_some();
             while let Some(report) = self.next_report() {
+                let is_full = report.topics.len().max(report.tokens.len()) >= USAGE_REPORT_ROWS_MAX;
                 match self.client.idempotent_command(report).await {
                     Ok(_) => self.counts().unconfirmed = None,
                     Err(error) => return Err(CommandError::into_problem(error)),
+                }
+                // What was counted meanwhile waits for the next report. On a busy frontend, there is always something.
+                if !std::mem::take(&mut is_repeat) && !is_full {
+                    break;
                 }
             }
             self.counts().reported = self.clock.monotonic();

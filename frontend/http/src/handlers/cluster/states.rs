@@ -15,6 +15,8 @@ use tokio::time::Instant;
 
 /// Time for the nodes to reach the log entry and compute their checksums; shorter than the timeout of clients.
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// The shorter time for a node that lacks the entry and has no leader to get it from.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Collects the checksums that all nodes compute for their state at the same log entry.
@@ -66,6 +68,7 @@ async fn checksum(
     applied: LogIndex,
     deadline: Instant,
 ) -> Option<StateChecksum> {
+    let began = Instant::now();
     loop {
         let status = client.query_node(&node.address, DescribeCluster {}).await.ok()?;
         // Another node may have the same address by now.
@@ -73,7 +76,9 @@ async fn checksum(
         if let Some(state) = checksums.into_iter().find(|state| state.applied == applied) {
             return Some(state);
         }
-        if Instant::now() + POLL_INTERVAL >= deadline {
+        let is_cut_off =
+            status.leader.is_none() && status.applied < applied && began.elapsed() >= LEADERLESS_TIMEOUT;
+        if is_cut_off || Instant::now() + POLL_INTERVAL >= deadline {
             return None;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
