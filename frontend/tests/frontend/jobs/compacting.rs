@@ -139,10 +139,12 @@ async fn compaction_keeps_the_newest_record_of_each_key_and_reads_skip_the_gaps(
     }
     append(&frontend, &[("f", Some("f14"))]).await;
     assert_eq!(events.next().await.1["offset"], 14);
-    // The lookup of the timestamp of a removed record finds the next record.
+    // The lookup of the timestamp of a removed record finds the next record. The fake log time does not pass while this thread
+    // waits for a core, so the record before it can have the same timestamp.
     let time = &timestamps["records"][5]["timestamp"];
+    let expected = if timestamps["records"][4]["timestamp"] == *time { 4 } else { 7 };
     let found = other.get(&format!("{PARTITION}/offsets?at={time}")).await.json();
-    assert_eq!(found["offset"].as_u64().unwrap(), 7, "{found}");
+    assert_eq!(found["offset"].as_u64().unwrap(), expected, "{found}");
     drop(events);
     other.stop().await;
     frontend.stop().await;
