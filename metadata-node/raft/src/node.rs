@@ -100,7 +100,8 @@ impl RaftNode {
         let tasks = TaskTracker::new();
         let stamper =
             Stamper { log_time: components.stamp, view: watches.view.clone(), level_max: settings.level_max };
-        let (proposer, propose) = Proposer::new(raft.clone(), stamper, stop.clone());
+        let (proposer, propose) =
+            Proposer::new(raft.clone(), stamper, connections.detector.clone(), stop.clone());
         let (reader, read) =
             Reader::new(raft.clone(), connections.clone(), watches.view.clone(), stop.clone());
         let leadership = watch::Sender::default();

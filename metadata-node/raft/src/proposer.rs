@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::queue::Applied;
 use self::queue::{Caller, Claim, Proposal, estimated_bytes};
+use crate::network::Detector;
 use crate::problems::{not_leader, stopped};
 use crate::settings::StampEntry;
 use crate::state_machine::{Raft, StateView};
@@ -81,6 +82,7 @@ pub(crate) struct Proposer {
     queue: mpsc::Sender<Proposal>,
     room: Arc<tokio::sync::Semaphore>,
     raft: Raft,
+    detector: Detector,
     /// The entries in flight.
     commits: Waits,
 }
@@ -90,18 +92,24 @@ impl Proposer {
     pub(crate) fn new(
         raft: Raft,
         stamp: Stamper,
+        detector: Detector,
         stop: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send) {
         let (sender, receiver) = mpsc::channel(QUEUE_MAX);
         let room = Arc::new(tokio::sync::Semaphore::new(QUEUE_BYTES_MAX));
         let commits = Waits::default();
-        let proposer = Self { queue: sender, room, raft: raft.clone(), commits: commits.clone() };
+        let proposer = Self { queue: sender, room, raft: raft.clone(), detector, commits: commits.clone() };
         (proposer, serve(raft, stamp, receiver, commits, stop))
     }
 
     pub(crate) fn progress(&self) -> NodeProgress {
-        let leads = has_fresh_quorum(&self.raft);
-        NodeProgress { leads, is_slow: leads && self.commits.latency() >= SLOW }
+        // A node that purges its log handles no heartbeats until the fsync ends.
+        let has_quorum = has_fresh_quorum(&self.raft, self.detector.extra_time());
+        let latency = self.commits.latency().max(self.detector.fsync_latency());
+        NodeProgress {
+            leads: has_fresh_quorum(&self.raft, Duration::ZERO),
+            is_slow: has_quorum && latency >= SLOW,
+        }
     }
 
     /// Proposes a command and waits until it is applied.

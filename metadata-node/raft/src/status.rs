@@ -128,9 +128,9 @@ pub(crate) fn leadership(metrics: &RaftMetrics<Types>) -> Leadership {
     }
 }
 
-/// Whether this node leads, and a majority has answered it within an election timeout.
-pub(crate) fn has_fresh_quorum(raft: &Raft) -> bool {
-    let timeout = Duration::from_millis(raft.config().election_timeout_max);
+/// Whether this node leads, and a majority has answered it within an election timeout and `extra_time`.
+pub(crate) fn has_fresh_quorum(raft: &Raft, extra_time: Duration) -> bool {
+    let timeout = Duration::from_millis(raft.config().election_timeout_max) + extra_time;
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
     let is_alone = || metrics.membership_config.voter_ids().eq([metrics.id]);

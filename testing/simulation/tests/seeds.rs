@@ -161,13 +161,19 @@ const WIDE_EVENTS: [&str; 6] = [
 const UNREACHABLE_LEADER: u64 = 22_000_073;
 /// One of five voters is dead, and the leader reaches only one other.
 const LEADER_WITHOUT_QUORUM: u64 = 22_000_012;
-const LASTING_FAULTS: [u64; 6] = [
+const LASTING_FAULTS: [u64; 12] = [
     22_000_047, // Connections to the leader are refused.
     22_000_030, // Only the frontends cannot reach the leader.
     22_000_007, // The leader is cut off from a follower and a frontend.
     22_000_591, // An election with syncs of 1 s.
     22_000_284, // An election with syncs of 5 s.
     22_000_235, // The disk of the leader hangs, and a node is added.
+    22_000_001, // Maintenance needs a relay.
+    22_000_031, // The frontends do not list the leader.
+    22_000_029, // The usage is reported through a slow log.
+    22_000_018, // The states are compared while a node has no leader.
+    22_000_160, // Purges block nodes with syncs of 5 s.
+    22_000_216, // The quorum of the leader includes a disk that hangs.
 ];
 
 /// A deliberate bug, which the checker must find.

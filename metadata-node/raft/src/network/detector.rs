@@ -43,6 +43,8 @@ struct Observed {
     /// Whether the leader has sent and accepted nothing during the last check.
     is_silent: bool,
     last_silent: Option<(Vote, Instant)>,
+    /// For how long an entry of this node had lacked its Raft commit at the last answer.
+    uncommitted_for: Duration,
     /// The leader that this node last tried to replace.
     standing_against: Option<Vote>,
 }
@@ -56,15 +58,17 @@ impl Detector {
             last_round: 0,
             is_silent: false,
             last_silent: None,
+            uncommitted_for: Duration::ZERO,
             standing_against: None,
         };
         Self { settings, flushes, observed: Arc::new(Mutex::new(observed)) }
     }
 
     /// Records that the leader, which may be this node, has proved that it has a quorum.
-    pub(super) fn record_answer(&self) {
+    pub(super) fn record_answer(&self, uncommitted_for: Duration) {
         self.record_progress();
-        self.lock().rounds = 0;
+        let mut observed = self.lock();
+        *observed = Observed { rounds: 0, uncommitted_for, ..*observed };
     }
 
     pub(super) fn record_failure(&self) {
@@ -85,7 +89,13 @@ impl Detector {
     /// Restarts all waits, as after a change of this node's vote.
     pub(super) fn record_progress(&self) {
         let mut observed = self.lock();
-        *observed = Observed { progress_at: Instant::now(), failures: 0, is_silent: false, ..*observed };
+        *observed = Observed {
+            progress_at: Instant::now(),
+            failures: 0,
+            is_silent: false,
+            uncommitted_for: Duration::ZERO,
+            ..*observed
+        };
     }
 
     pub(super) fn set_silent(&self, leader: Vote, is_silent: bool) {
@@ -117,7 +127,9 @@ impl Detector {
     pub(super) fn gets_no_answer(&self) -> bool {
         let limit = self.settings.election_max + self.settings.election_min + self.extra_time();
         let observed = self.lock();
-        observed.is_silent || (observed.failures >= FAILURES_MIN && observed.progress_at.elapsed() > limit)
+        observed.is_silent
+            || observed.uncommitted_for > limit
+            || (observed.failures >= FAILURES_MIN && observed.progress_at.elapsed() > limit)
     }
 
     /// Whether this node neither grants nor counts pre-votes, because a new round would interrupt one that may still succeed.
@@ -126,8 +138,12 @@ impl Detector {
         self.lock().progress_at.elapsed() < extra_time
     }
 
+    pub(crate) fn fsync_latency(&self) -> Duration {
+        self.flushes.latency()
+    }
+
     /// The time that a step of an election gets beyond the timeouts. It is negligible in a healthy cluster.
-    pub(super) fn extra_time(&self) -> Duration {
+    pub(crate) fn extra_time(&self) -> Duration {
         let for_disks = (self.flushes.latency() * SYNCS_PER_STEP).min(self.settings.write_timeout());
         let failed_rounds = self.lock().rounds.saturating_sub(1);
         for_disks + self.settings.election_min * ((1 << failed_rounds.min(DOUBLINGS_MAX)) - 1)
@@ -165,7 +181,7 @@ mod tests {
             detector.extra_time().as_secs()
         });
         assert_eq!(seconds, [0, 0, 1, 3, 7, 7]);
-        detector.record_answer();
+        detector.record_answer(Duration::ZERO);
         assert!(!detector.delays_elections());
 
         let write = detector.flushes.begin();
@@ -187,7 +203,7 @@ mod tests {
         assert_eq!(after_failures, [false, true]);
 
         let after_silence = |term| {
-            detector.record_answer();
+            detector.record_answer(Duration::ZERO);
             detector.set_silent(vote(term), true);
             detector.gets_no_answer()
         };

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the leader's port refuses it | no delay |
 //! | heartbeats are missing, and the port is silent | about 1.4 s |
-//! | the leader returns no read index | 3 to 4 s, and longer with slow disks |
+//! | the leader returns no read index, or commits nothing | 3 to 4 s, and longer with slow disks |
 //!
 //! A false detection costs one election and nothing else, because no read or write relies on a lease.
 //!
@@ -53,29 +53,36 @@ pub(crate) async fn run(raft: Raft, connections: Connections) {
         tokio::select! {
             biased;
             has_stopped = has_stopped => if has_stopped { return },
-            () = ask_for_proofs(&raft, &connections) => {}
+            () = ask_for_proofs(&raft, &connections, vote) => {}
             () = replace_if_gone(&raft, &connections, vote) => {}
         }
     }
 }
 
 /// Tells the detector whether the leader serves this node. Never returns.
-async fn ask_for_proofs(raft: &Raft, connections: &Connections) {
+async fn ask_for_proofs(raft: &Raft, connections: &Connections, vote: Vote) {
     let Connections { settings, detector, .. } = connections;
+    let mut uncommitted: Option<(u64, Instant)> = None;
     loop {
-        let is_served = match other_leader(raft) {
+        let committed = match other_leader(raft) {
             Some((leader, address)) => {
-                connections.read_index(leader, &address, settings.election_min * 3 / 2).await.is_ok()
+                let answer = connections.read_index(leader, &address, settings.election_min * 3 / 2).await;
+                answer.ok().map(|index| index.0)
             }
-            None => has_fresh_quorum(raft),
+            None => has_fresh_quorum(raft, Duration::ZERO).then_some(u64::MAX),
         };
-        if is_served {
-            detector.record_answer();
-            sleep(settings.election_min).await;
-        } else {
+        let Some(committed) = committed else {
             detector.record_failure();
             sleep(settings.heartbeat).await;
-        }
+            continue;
+        };
+
+        // A node whose disk hangs still confirms reads. If the leader needs it for its quorum, only the entries show that.
+        let newest =
+            last_log(raft).filter(|id| id.leader_id == vote.leader_id).map(|id| (id.index, Instant::now()));
+        uncommitted = uncommitted.into_iter().chain(newest).find(|(index, _)| *index > committed);
+        detector.record_answer(uncommitted.map_or(Duration::ZERO, |(_, since)| since.elapsed()));
+        sleep(settings.election_min).await;
     }
 }
 

@@ -135,7 +135,10 @@ pub(super) async fn unreached_nodes(client: &MetadataClient, status: &ClusterSta
             } else {
                 last_heard_millis.filter(|ago| *ago <= HEARD_MILLIS_MAX)?;
                 let answer = client.query_node(address, DescribeCluster {}).await;
-                let Err(CallError::NotSent { reason, .. }) = answer else { return None };
+                let Err(CallError::NotSent { reason, .. } | CallError::NoAnswer { reason, .. }) = answer
+                else {
+                    return None;
+                };
                 reason
             };
             let detail = format!(
