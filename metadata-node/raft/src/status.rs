@@ -103,7 +103,7 @@ pub struct RaftStatus {
     pub purged: Option<LogIndex>,
     /// The time since a quorum last confirmed this node. It is set only on the leader.
     pub last_quorum_ack: Option<Duration>,
-    /// The age of the oldest pending fsync.
+    /// For how long writes have waited without the end of an fsync.
     pub oldest_fsync: Option<Duration>,
     /// Whether a change of the membership is in progress.
     pub membership_changes: bool,
@@ -182,7 +182,7 @@ impl Observer {
 /// The observations of a node, as times before now.
 #[derive(Debug, Clone)]
 struct Observed {
-    /// The age of the oldest pending fsync.
+    /// For how long writes have waited without the end of an fsync.
     oldest_fsync: Option<Duration>,
     /// For how long the requests of this node to the leader have failed.
     unanswered_for: Option<Duration>,

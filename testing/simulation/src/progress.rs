@@ -50,7 +50,7 @@ pub(crate) enum Step {
 struct ProgressRun {
     scenario: Scenario,
     plan: Progress,
-    /// Of the healthy frontend.
+    /// A client of the healthy frontend.
     client: Client,
     /// The last status of each healthy node.
     statuses: RefCell<BTreeMap<&'static str, ClusterStatus>>,

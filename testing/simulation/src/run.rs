@@ -122,7 +122,7 @@ struct Simulation<'a> {
     /// The servers that are paused at some time. The others run directly on their hosts, which is faster.
     processes: BTreeMap<&'static str, Process>,
     nodes: Vec<NodeHost>,
-    /// Of all servers.
+    /// The clock of each server, by host.
     clocks: BTreeMap<&'static str, SimulatedClock>,
     objects: Objects,
     recorder: Recorder,

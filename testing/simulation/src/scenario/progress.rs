@@ -17,7 +17,7 @@ const PROGRESS_SEEDS: Range<u64> = 22_000_000..23_000_000;
 const VOTERS: [&str; 5] = ["node-1", "node-2", "node-3", "node-4", "node-5"];
 /// A healthy learner, which the operator makes a voter.
 pub(crate) const SPARE: &str = "spare";
-/// Only its clock can be wrong.
+/// The frontend that stays connected to the majority. Only its clock can be wrong.
 pub(crate) const HEALTHY_FRONTEND: &str = FRONTENDS[0];
 pub(crate) const OTHER_FRONTEND: &str = FRONTENDS[1];
 /// `lease.ms` of the queue.
