@@ -249,6 +249,7 @@ impl AtomicAppend {
     }
 
     /// Sets how long the key of [`once`](Self::once) lasts after the record is due: 1 s to 366 days (default: 24 hours).
+    /// It always lasts while its job is pending, and ends if the job is given up. With zero, it ends with the job.
     pub fn once_for(mut self, duration: Duration) -> Self {
         self.once_for = Some(duration);
         self

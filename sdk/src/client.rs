@@ -16,6 +16,7 @@ use carnax_core::time::Timestamp;
 use tokio::time::Instant;
 
 use crate::error::{BuildError, RequestError};
+use crate::queue_topics::QueueTopics;
 use crate::retry::{AttemptListener, FirstContact, Operation, RetryingTransport};
 use crate::route::RouteCache;
 use crate::transport::{
@@ -42,6 +43,7 @@ struct Shared {
     /// How far the wall clock is behind that of the cluster, once an idempotency key has expired because of it.
     clock_lag_ms: AtomicI64,
     routes: RouteCache,
+    queue_topics: QueueTopics,
 }
 
 impl fmt::Debug for Shared {
@@ -102,13 +104,22 @@ impl Client {
 
     /// Replaces the error with which a server before version 0.5 refuses a route or a parameter.
     pub(crate) fn too_old(&self, feature: &str, refusal: &RequestError) -> RequestError {
-        let detail = format!("the server does not support {feature}: upgrade the cluster to version 0.5");
+        self.older_than("0.5", feature, refusal)
+    }
+
+    pub(crate) fn older_than(&self, version: &str, feature: &str, refusal: &RequestError) -> RequestError {
+        let detail =
+            format!("the server does not support {feature}: upgrade the cluster to version {version}");
         self.refusal(ErrorCode::FeatureLevelTooLow, &detail, |_| ()).with_side_effects(refusal.side_effects())
     }
 
     /// The delay after failure number `failures`, counted from 1.
     pub(crate) fn backoff(&self, failures: u32) -> Duration {
         self.shared.transport.backoff(failures)
+    }
+
+    pub(crate) fn queue_topics(&self) -> &QueueTopics {
+        &self.shared.queue_topics
     }
 
     pub(crate) fn random(&self) -> u64 {
@@ -365,6 +376,7 @@ impl ClientBuilder {
             unique_ids: AtomicU64::new(0),
             clock_lag_ms: AtomicI64::new(0),
             routes: RouteCache::default(),
+            queue_topics: QueueTopics::default(),
         };
         Ok(Client { shared: Arc::new(shared) })
     }

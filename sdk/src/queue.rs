@@ -3,7 +3,8 @@
 // | file | contents |
 // |---|---|
 // | `declare` | creates a queue or adds its topics |
-// | `jobs` | shows, cancels, moves and discards single jobs |
+// | `enqueue` | adds a job |
+// | `jobs` | finds, shows, cancels, moves and discards single jobs |
 // | `message` | the contents of a message as Rust values |
 // | `requests` | the two requests of a worker: receive and settle |
 // | `options` | the settings of a worker |
@@ -15,6 +16,7 @@
 // | `lambda` | a worker for each invocation of a Lambda function |
 
 mod declare;
+mod enqueue;
 mod failure;
 mod jobs;
 mod lambda;
@@ -32,6 +34,7 @@ pub use carnax_core::http::{
 pub use carnax_core::id::MessageId;
 
 pub use crate::admin::jobs::{JobDetails, JobState, QueuePosition};
+pub use enqueue::{Enqueue, Enqueued};
 pub use lambda::LambdaHandler;
 pub use message::MessageExt;
 pub use options::WorkOptions;

@@ -104,6 +104,19 @@ async fn perform(client: &Client, name: &str, call: &Value) -> anyhow::Result<Va
             let appended = client.topic(topic).append_once(key, record).await?;
             json!([appended.ids[0], appended.duplicate])
         }
+        "add" => {
+            let (_, fields, delay_ms, once, once_ms) =
+                <(String, Fields, u64, String, u64)>::deserialize(call)?;
+            let job =
+                queue.enqueue(&fields.value).key(fields.key.context("no key")?).topic(format!("{name}-a"));
+            let job = job
+                .delay(Duration::from_millis(delay_ms))
+                .once(once)
+                .once_for(Duration::from_millis(once_ms));
+            let job = job.send().await?;
+            json!([job.id, job.duplicate])
+        }
+        "find" => json!(queue.find(text).await?.map(|job| (job.id, job.state))),
         "job" => {
             let job = queue.job(text).await?;
             json!([job.state, job.message.and_then(|message| message.due_at)])

@@ -23,7 +23,8 @@ def check_jobs(model: Model) -> None:
     for job in model.enqueue(["store"] * 3):
         job.fate, job.may_have_run = Fate.WAITING, False
     for job in model.jobs.values():
-        assert (state := model.state(job)) == ("dead_lettered" if job.has_letter else job.fate), (application.name, job, state)
+        assert (state := model.state(job)) == job.state, (application.name, job, state)
+    check_keys(model)
     model.check_starts()
     with application.cluster.frontends[0].open("GET", f"/v1/topics/{application.name}-results/records?encoding=json") as lines:
         model.check_results([json.loads(line)["value"] for line in lines])
@@ -68,12 +69,19 @@ def check_purge_and_reset(model: Model) -> None:
         job.fate = Fate.DISCARDED if job.fate == Fate.DEAD else Fate.CANCELLED
     model.wait_for("end of the purge", lambda: application.call("counts") == none)
     check_totals(model)
+    check_keys(model)
 
     records = len(model.jobs) + sum(job.has_letter for job in model.with_fate(Fate.DONE))
     application.call("reset", "earliest")
     model.wait_for(f"{records} jobs after a reset", lambda: sum(application.call("counts").values()) == records)
     application.call("reset", "latest")
     model.wait_for("no jobs after a reset", lambda: application.call("counts") == none)
+
+
+def check_keys(model: Model) -> None:
+    for job in model.jobs.values():
+        if job.once:
+            model.check_key(job)
 
 
 def check_totals(model: Model) -> None:

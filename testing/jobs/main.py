@@ -106,7 +106,7 @@ def check_old_servers(model: Model) -> None:
     [job] = model.enqueue(["store"], HOUR_MS)
     assert job.id.endswith("-0") and application.call("counts") == model.counts(), job
     calls: list[list[object]] = [[call, job.id] for call in ["job", "cancel", "run_now", "discard"]]
-    calls += [["purge"], ["reset", "latest"], ["once", "a", record(job, None, has_key=True), "key"]]
+    calls += [["purge"], ["reset", "latest"], ["once", "a", record(job, None, has_key=True), "key"], ["find", "key"]]
     for call in calls:
         error = application.refusal(*call)
         assert "feature_level_too_low" in error and "upgrade the cluster" in error, error

@@ -38,7 +38,17 @@ class Job:
     id: str = ""
     may_have_run: bool = True
     has_letter: bool = False
-    """Its own record stays `dead_lettered`, whatever becomes of the letter."""
+    once: str | None = None
+    ends_key: bool = False
+    """Whether its once key ends with it."""
+
+    @property
+    def state(self) -> str:
+        return "dead_lettered" if self.has_letter and self.fate == Fate.DEAD else self.fate
+
+    @property
+    def holds_key(self) -> bool:
+        return self.fate in (Fate.SCHEDULED, Fate.WAITING, Fate.DEAD) or (self.fate == Fate.DONE and not self.ends_key)
 
 
 def now_ms() -> int:
@@ -70,6 +80,21 @@ class Model:
         topic, first = self.random.choice(self.enqueued_once)
         repeat = record(dataclasses.replace(first, name="repeat"), now_ms() + 100, True)
         assert self.application.call("once", topic, repeat, first.name) == [first.id, True], first
+
+    def add(self, action: str, once: str, delay_ms: int = 0, ends_key: bool = False) -> Job:
+        """Enqueues a job whose key must be free."""
+        job = self._create(action, delay_ms)
+        job.once, job.ends_key = once, ends_key
+        job.id, is_duplicate = self._add(job, delay_ms)
+        assert not is_duplicate, f"the key of {job} is taken"
+        return job
+
+    def check_key(self, job: Job) -> None:
+        """The job has reached its fate. If it holds its key, it is found by it, and a repeat must never run."""
+        if job.holds_key:
+            assert (repeated := self._add(dataclasses.replace(job, name="repeat"), 0)) == [job.id, True], (job, repeated)
+        found = self.application.call("find", job.once)
+        assert (found == [job.id, self.state(job)]) if job.holds_key else (found is None or found[0] != job.id), (job, found)
 
     def cancel(self, jobs: list[Job]) -> None:
         ids = [job.id for job in jobs]
@@ -107,7 +132,7 @@ class Model:
 
     def wait_for_fates(self, jobs: list[Job]) -> None:
         for job in jobs:
-            self._wait_for_state(job, "dead_lettered" if job.has_letter else job.fate)
+            self._wait_for_state(job, job.state)
 
     def check_starts(self) -> None:
         starts = self.application.starts()
@@ -115,8 +140,7 @@ class Model:
             job = self.jobs.get(start.job)
             assert job, f"a job that was not stored has run: {start}"
             assert job.may_have_run and start.time_ms >= job.due_ms, f"{start} of {job}"
-            # A dead letter returns as a new record.
-            assert start.id == job.id or job.has_letter, f"{start} has another id than {job}"
+            assert start.id == job.id, f"{start} has another id than {job}"
         started = {start.job for start in starts}
         missing = [job for job in self.with_fate(Fate.DONE, Fate.DEAD) if job.name not in started]
         assert not missing, f"finished without a start: {missing}"
@@ -137,6 +161,9 @@ class Model:
             "dead_lettered": sum(job.has_letter for job in self.jobs.values()),
             "expired": 0,
         }
+
+    def _add(self, job: Job, delay_ms: int) -> Any:
+        return self.application.call("add", record(job, None, True), delay_ms, job.once, 0 if job.ends_key else HOUR_MS)
 
     def _wait_for_state(self, job: Job, state: str) -> None:
         try:

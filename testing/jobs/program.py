@@ -79,6 +79,12 @@ def perform(call: list[Any]) -> object:
         case ["once", topic, fields, key]:
             result = carnax.topic(f"{name}-{topic}").append(record(fields), once=key, once_for=3_600)
             return [result.id, result.duplicate]
+        case ["add", fields, delay_ms, once, once_ms]:
+            job = queue.enqueue(fields["value"], delay_ms / 1_000, fields["key"], once, once_for=once_ms / 1_000, topic=f"{name}-a")
+            return [job.id, job.duplicate]
+        case ["find", once]:
+            found = queue.find(once)
+            return found and [found.id, found.state]
         case ["job", id]:
             status = queue.job(id)
             return [status.state, status.due_at]

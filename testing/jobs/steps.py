@@ -93,13 +93,36 @@ def repair(model: Model) -> None:
     assert listed.keys() == {job.name for job in dead}, (listed, dead)
     for job in dead:
         id, failed_at = listed[job.name]
-        assert (id == job.id) != job.has_letter and job.due_ms <= failed_at <= now_ms(), (job, id, failed_at)
+        assert id == job.id and job.due_ms <= failed_at <= now_ms(), (job, id, failed_at)
     repaired, hopeless = model.random.sample(dead, 2)
     assert application.call("cancel", hopeless.id) is False and application.call("run_now", hopeless.id) is False, hopeless
-    assert application.call("discard", listed[hopeless.name][0]) is True, hopeless
+    assert application.call("discard", hopeless.id) is True, hopeless
     open_gates([repaired])
-    assert application.call("redrive", listed[repaired.name][0]) == 1, repaired
+    assert application.call("redrive", repaired.id) == 1, repaired
     repaired.fate, hopeless.fate = Fate.DONE, Fate.DISCARDED
+
+
+def identity(model: Model) -> None:
+    """Jobs keep their once keys while they are moved, dead and redriven, and free them when they are given up."""
+    keys = [f"key {len(model.jobs)} & {number}/ü" for number in range(5)]
+    moved, cancelled = (model.add("store", key, HOUR_MS) for key in keys[:2])
+    repaired, hopeless, kept = (model.add("reject", key, ends_key=model.random.random() < 0.5) for key in keys[2:])
+    jobs = [moved, cancelled, repaired, hopeless, kept]
+    model.reschedule(moved, 50 * HOUR_MS)
+    model.wait_for_fates(jobs)
+    for job in jobs:
+        model.check_key(job)
+
+    model.cancel([cancelled])
+    assert model.application.call("discard", hopeless.id) is True, hopeless
+    open_gates([repaired])
+    assert model.application.call("redrive", repaired.id) == 1, repaired
+    repaired.fate, hopeless.fate = Fate.DONE, Fate.DISCARDED
+    model.wait_for_fates(jobs)
+    for job, key in zip(jobs, keys, strict=True):
+        model.check_key(job)
+        if not job.holds_key:
+            model.add("store", key, ends_key=True)
 
 
 def stop_workers(model: Model) -> None:
@@ -136,4 +159,4 @@ def open_gates(jobs: list[Job]) -> None:
         job.gate.unlink(missing_ok=True)
 
 
-STEPS: dict[str, Callable[[Model], None]] = {step.__name__: step for step in [deployment, crash, stall, interruption, polling, repair]}
+STEPS: dict[str, Callable[[Model], None]] = {step.__name__: step for step in [deployment, crash, stall, interruption, polling, repair, identity]}

@@ -125,6 +125,12 @@ def test_jobs(case: str) -> None:
     run("testing/jobs/main.py", servers, PROGRAMS / "examples/jobs-application", *case.split())
 
 
+def test_job_recipes() -> None:
+    """Runs the first job of the tutorial in each language, and the recipe for recurring jobs."""
+    need_programs("node")
+    run("testing/tutorials/jobs.py", PROGRAMS)
+
+
 @pytest.mark.long
 @cases("typescript", "rust")
 def test_installs(case: str) -> None:

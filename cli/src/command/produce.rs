@@ -77,7 +77,7 @@ pub(crate) struct Produce {
     /// Store the only record of the input unless the topic has had one with this once key, and print the id of the stored one
     #[arg(long, value_name = "KEY", conflicts_with_all = ["producer_id", "no_idempotence", "no_retry_unknown"])]
     once: Option<String>,
-    /// Keep the once key for this long after the record is due, such as 10m or 7d [default: 24h]
+    /// Keep the once key for this long after the record is due, such as 10m or 7d; 0s ends it with its job [default: 24h]
     #[arg(long, value_name = "DURATION", requires = "once", value_parser = quantity::duration)]
     once_for: Option<Duration>,
     /// Compress batches with none, gzip, snappy, lz4 or zstd

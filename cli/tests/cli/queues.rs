@@ -189,9 +189,8 @@ fn dead_letters_are_sent_back_once_by_runs_that_are_interrupted_or_overlap() {
     documents(&server, "queue create second.redrive --topic other");
     assert!(server.fail(&words("queue redrive second"), b"").contains("exists with other settings"));
 
-    // A failed run leaves its leases behind, like a killed one.
     let error = server.fail(&words("queue redrive work --to missing"), b"");
-    assert!(error.contains("stopped after 0 dead letters") && error.contains("topic_not_found"), "{error}");
+    assert!(error.contains("redrive stopped") && error.contains("topic_not_found"), "{error}");
     let redrive = || documents(&server, "queue redrive work")[0]["sent"].as_u64().expect("count");
     let sent = std::thread::scope(|scope| {
         [scope.spawn(redrive), scope.spawn(redrive)].map(|run| run.join().expect("run succeeds"))
@@ -285,7 +284,7 @@ fn refused_and_forged_dead_letters_are_skipped_and_named() {
     server.succeed(&words("produce dead --input json"), letters.concat().as_bytes());
 
     let errors = server.fail(&words("queue redrive work"), b"");
-    for expected in ["letter 1 of dead/0", "letter 2 of dead/0", "2 dead letters were refused"] {
+    for expected in ["dead/0/1 was not sent", "dead/0/2 was not sent", "2 dead letters were refused"] {
         assert!(errors.contains(expected), "{errors}");
     }
     let values: Vec<Value> = server.records("keyed").iter().map(|record| record["value"].clone()).collect();
@@ -306,4 +305,14 @@ fn a_job_is_produced_once_for_its_key() {
     assert_eq!(repeat, format!("duplicate: already stored as {id}"));
     assert!(server.succeed(&words("produce jobs --once a"), b"third\n").starts_with("stored"));
     assert_eq!(server.records("jobs").len(), 2);
+
+    documents(&server, "queue create work --topic jobs");
+    assert_eq!(documents(&server, "queue show work --once a&b=ü")[0]["id"], id.trim());
+    assert_eq!(documents(&server, "queue cancel work --once a&b=ü")[0]["state"], "cancelled");
+    assert!(server.fail(&words("queue show work --once a&b=ü"), b"").contains("no job of queue work holds"));
+    let listed = server.succeed(&words("queue messages work"), b"");
+    let position = listed.lines().nth(1).and_then(|row| row.split(' ').next()).expect("a row");
+    for (action, state) in [("show", "waiting"), ("cancel", "cancelled")] {
+        assert_eq!(documents(&server, &format!("queue {action} work {position}"))[0]["state"], state);
+    }
 }

@@ -1,7 +1,7 @@
 //! Segment commits.
 
 use bytes::Bytes;
-use carnax_core::id::{CommitNumber, Incarnation, SegmentId, SessionId, TopicPartition};
+use carnax_core::id::{CommitNumber, Incarnation, MessageId, SegmentId, SessionId, TopicPartition};
 use carnax_core::name::TokenId;
 use serde::{Deserialize, Serialize};
 
@@ -83,6 +83,10 @@ pub struct UnitCommit {
     /// Feature level 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub once: Option<OnceKey>,
+    /// If the records are dead letters, or are sent back from them: for each record of the slices, the message that has died.
+    /// Feature level 15.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub originals: Vec<Option<MessageId>>,
 }
 
 /// Returns the stored response of a unit, if it is a retry (linearizable read). Nodes of version 0.3 lack this call.

@@ -69,3 +69,5 @@ pub const TABLE_UNWRAPPING: u32 = V0_5;
 pub const V0_6: u32 = 15;
 /// The repair of a table can be undone.
 pub const REPAIR_UNDO: u32 = V0_6;
+/// A job keeps its id and its once key through death and redrive, and a key can end with its job.
+pub const JOB_IDENTITY: u32 = V0_6;

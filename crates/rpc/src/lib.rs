@@ -125,12 +125,13 @@ pub use self::queue::messages::{
     TakeDeadLetters, redrive_queue,
 };
 pub use self::queue::settlement::{
-    MessagesReceived, QUEUE_ERROR_BYTES_MAX, ReceiveMessages, SettleAction, SettleMessages, Settlement,
+    MessagesReceived, QUEUE_ERROR_BYTES_MAX, RETURNED_LEASES_MAX, ReceiveMessages, ReturnLeases,
+    SettleAction, SettleMessages, Settlement,
 };
 pub use self::queue::single::{
-    ALL_BITMAPS_MAX, ChangeMessages, ChangeResult, FindMessages, FoundMessage, MessageChange, MessageStatus,
-    MessagesChanged, MessagesFound, QUEUE_BITMAPS_MAX, QUEUE_RESCHEDULED_MAX, REMOVED_TOPIC_PERIOD,
-    refused_id,
+    ALL_BITMAPS_MAX, ALL_COPIES_MAX, ChangeMessages, ChangeResult, FindMessages, FindOnceKey, FoundMessage,
+    JobIds, MessageChange, MessageStatus, MessagesChanged, MessagesFound, OnceKeyFound, QUEUE_BITMAPS_MAX,
+    QUEUE_COPIES_MAX, QUEUE_RESCHEDULED_MAX, REMOVED_TOPIC_PERIOD, refused_id,
 };
 pub use self::queue::{
     DeclareQueue, DescribeQueue, FindWorkers, JoinQueue, ListQueues, PauseQueue, PurgeQueue, PutQueue,

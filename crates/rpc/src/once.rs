@@ -12,7 +12,7 @@ const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 pub struct OnceKey {
     /// The first half of the key's SHA-256. Keys often name a person, whom an erasure could not remove from the metadata.
     pub digest: u128,
-    /// How long the key lasts after its record is due.
+    /// How long the key lasts after its record is due, or [`WHILE_PENDING`](Self::WHILE_PENDING).
     pub keep_millis: u64,
 }
 
@@ -21,11 +21,18 @@ impl OnceKey {
     pub const BYTES_MAX: usize = 1_024;
     pub const KEEP_MILLIS: RangeInclusive<u64> = 1_000..=366 * DAY_MILLIS;
     pub const KEEP_MILLIS_DEFAULT: u64 = DAY_MILLIS;
+    /// The `keep_millis` of a key that ends with its job. Feature level 15.
+    pub const WHILE_PENDING: u64 = 0;
 
     pub fn new(key: &str, keep_millis: u64) -> Self {
         let hash = digest::digest(&digest::SHA256, key.as_bytes());
         let half = hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
         Self { digest: u128::from_be_bytes(*half), keep_millis }
+    }
+
+    /// The feature level that it needs.
+    pub fn level(self) -> u32 {
+        if self.keep_millis == Self::WHILE_PENDING { crate::level::JOB_IDENTITY } else { Self::LEVEL }
     }
 }
 

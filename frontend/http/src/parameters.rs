@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::header;
 use carnax_core::id::{MessageId, PartitionIndex, TopicId};
-use carnax_core::limits;
 use carnax_core::name::{GroupName, MemberId, ProducerId};
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
@@ -34,13 +33,6 @@ pub(crate) fn member(text: &str) -> Result<MemberId, Problem> {
 
 pub(crate) fn message_id(text: &str) -> Result<MessageId, Problem> {
     text.parse().map_err(|error| Problem::new(ErrorCode::InvalidValue, error))
-}
-
-/// # Errors
-/// `invalid_value`, also unless there are 1 to 1,000.
-pub(crate) fn message_ids(texts: &[String]) -> Result<Vec<MessageId>, Problem> {
-    in_range("number of ids", texts.len() as u64, 1, limits::RECEIVE_MESSAGES_MAX)?;
-    texts.iter().map(|text| message_id(text)).collect()
 }
 
 /// Whether the response to an append is to have the id of each record.

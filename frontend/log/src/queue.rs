@@ -12,6 +12,7 @@
 //!
 //! Design: `docs/dev/design/queues.md`.
 
+mod attempt;
 mod combine;
 mod leases;
 pub mod page;
@@ -41,13 +42,14 @@ use carnax_frontend_base::metadata_client::topics::Topics;
 use carnax_frontend_base::metrics::Metrics;
 use carnax_frontend_base::quota::QuotaLimiter;
 use carnax_platform::entropy::Entropy;
-use carnax_rpc::{LeaseId, MessageRange, MessagesSettled, Settlement};
+use carnax_rpc::{JobIds, LeaseId, MessageRange, MessagesSettled, Settlement};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::fetch::Fetch;
 use crate::fetch::memory::MemoryPermit;
+pub use attempt::Attempt;
 use combine::Combiner;
 pub use leases::Leases;
 use read::LeasedRecords;
@@ -98,6 +100,8 @@ pub struct ReceiveOptions<'a> {
     pub wait: Duration,
     /// Applied before the wait.
     pub settlements: Vec<Settlement>,
+    /// `None` if the client does not number its attempts.
+    pub attempt: Option<Attempt>,
     /// Needs `read` on the topics. Its token counts for quotas and usage.
     pub caller: &'a Caller,
 }
@@ -110,6 +114,7 @@ pub struct Received {
     pub lease_ms: u32,
     /// In order of priority, topic id and partition; empty if there are no messages.
     pub partitions: Vec<LeasedRecords>,
+    pub jobs: JobIds,
     /// The reserved memory of all partitions.
     pub memory: Option<MemoryPermit>,
     pub leases: Leases,

@@ -24,7 +24,7 @@ use carnax_frontend_log::queue::read::read_leased;
 use carnax_frontend_log::queue::{Leases, QueueEngine};
 use carnax_rpc::{
     DeadLetters, DeadLettersTaken, DeadRange, LeaseId, LeasedRange, MessageRange, SettleAction,
-    TakeDeadLetters, UnitSettlement,
+    TakeDeadLetters, UnitSettlement, level,
 };
 use tokio::sync::Semaphore;
 
@@ -85,7 +85,8 @@ impl DeadLetterWorker {
 
     async fn copy(&self, letters: &DeadLetters, leases: &Leases) -> Result<(), Problem> {
         let Self { fetch, accept, append_memory, .. } = self;
-        let AppendContext { metrics, settings, .. } = &*accept.context;
+        let AppendContext { client, metrics, settings, .. } = &*accept.context;
+        let follows_jobs = client.has_level(level::JOB_IDENTITY).await?;
         // An outdated limit must not decide that a record is too large.
         let topic = accept.topics.refresh(&letters.topic).await?;
         let leased =
@@ -101,7 +102,7 @@ impl DeadLetterWorker {
         let bytes = 2 * (BYTES_MAX + topic.message_bytes_max) + MESSAGES_MAX as usize * PARSED_RECORD_BYTES;
         let mut memory = reserve(append_memory, 0)?;
         reserve_more(&mut memory, bytes, settings.append_memory_bytes)?;
-        let Copies { records, copied, dropped, mut left, omitted, .. } =
+        let Copies { records, originals, copied, dropped, mut left, omitted, .. } =
             with_records(|budget| Copies::of(letters, &topic, &read, budget));
         left.append(&mut read.unread);
         let holes = std::mem::take(&mut read.holes);
@@ -111,6 +112,7 @@ impl DeadLetterWorker {
             let acknowledged = copied.into_iter().map(|range| (leases.id, range)).collect();
             let settlement = UnitSettlement { queue: letters.queue.clone(), acknowledged };
             let append = AtomicAppend::of_records(records, Vec::new(), None)?.acknowledging(Some(settlement));
+            let append = if follows_jobs { append.copying(originals) } else { append };
             let records = AppendRecords::Atomic(Box::new(append));
             let memory = Arc::new(memory);
             accept

@@ -5,6 +5,7 @@ mod administration;
 mod combining;
 mod dead_letters;
 mod failures;
+mod identity;
 mod leases;
 mod ordering;
 mod reading;

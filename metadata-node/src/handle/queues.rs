@@ -10,11 +10,11 @@ use carnax_core::problem::{Problem, Reason};
 use carnax_metadata_state::{Command, Reply, answer};
 use carnax_rpc::{
     COMBINED_CALLS_MAX, ChangeMessages, ChangedMessages, CombinedCalls, DeadLettersTaken, DeclareQueue,
-    DeleteQueue, DeletedQueue, DescribeQueue, FindMessages, FindWorkers, HeartbeatQueue, JoinQueue,
-    ListMessages, ListQueues, MemberAssignment, MessagePage, MessagesChanged, MessagesFound,
-    MessagesReceived, MessagesSettled, PauseQueue, PurgeQueue, PutQueue, QueueDescription, QueuePage,
-    ReceiveMessages, RedriveMessages, RepeatedSlices, ResetQueue, SettleMessages, StreamCall,
-    TakeDeadLetters, WorkerCall, WorkerReply, WorkersFound,
+    DeleteQueue, DeletedQueue, DescribeQueue, FindMessages, FindOnceKey, FindWorkers, HeartbeatQueue, JobIds,
+    JoinQueue, ListMessages, ListQueues, MemberAssignment, MessagePage, MessagesChanged, MessagesFound,
+    MessagesReceived, MessagesSettled, OnceKeyFound, PauseQueue, PurgeQueue, PutQueue, QueueDescription,
+    QueuePage, ReceiveMessages, RedriveMessages, RepeatedSlices, ResetQueue, ReturnLeases, SettleMessages,
+    StreamCall, TakeDeadLetters, WorkerCall, WorkerReply, WorkersFound,
 };
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt};
 use prometheus::proto::MetricFamily;
@@ -91,6 +91,11 @@ impl Handle {
     pub(crate) async fn find_messages(&self, request: FindMessages) -> Result<MessagesFound, Problem> {
         let view = self.linearizable().await?;
         self.counted(answer::find_messages(&view.state, &request, self.estimated_log_time()))
+    }
+
+    pub(crate) async fn find_once_key(&self, request: FindOnceKey) -> Result<OnceKeyFound, Problem> {
+        let view = self.linearizable().await?;
+        self.counted(answer::find_once_key(&view.state, &request, self.estimated_log_time()))
     }
 
     pub(crate) async fn change_messages(&self, request: ChangeMessages) -> Result<MessagesChanged, Problem> {
@@ -194,6 +199,7 @@ impl Handle {
             settled,
             leased: Vec::new(),
             lower_priority_from: None,
+            jobs: JobIds::default(),
             lease_ms: empty.lease_ms,
             read_ahead: Vec::new(),
             unread: Vec::new(),
@@ -207,6 +213,15 @@ impl Handle {
         // Settlements are never refused, but use up only the share of their own queue.
         let _ = self.take_quota(&request.queue);
         self.settled_by(Command::SettleMessages(request)).await
+    }
+
+    /// Writes to the log only if the leases have messages, because most retries follow an attempt that has leased none.
+    pub(crate) async fn return_leases(&self, request: ReturnLeases) -> Result<MessagesSettled, Problem> {
+        let commands = answer::returns(&self.linearizable_at_leader().await?.state, &request);
+        for command in commands {
+            self.settle_messages(command).await?;
+        }
+        Ok(MessagesSettled::default())
     }
 
     /// If nothing is due, the answer comes from the leader's state, so that idle workers write nothing to the log.

@@ -176,6 +176,8 @@ thresholds! {
     FrameRows = 1..=4,
     /// The milliseconds for which a new leader aborts no transaction.
     ExpiryDelayMillis = 500..=500,
+    /// The dead letters and redriven records whose jobs a queue remembers.
+    Copies = 1..=6,
 }
 
 static LOWERED: [AtomicU64; Threshold::ALL.len()] =

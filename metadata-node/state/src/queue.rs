@@ -20,11 +20,13 @@ mod admin;
 mod bookmark;
 mod capacity;
 mod check;
+mod copies;
 mod endings;
 mod errors;
 mod extent;
 mod holes;
 mod inactive;
+mod job;
 mod kept;
 mod lease;
 mod marks;
@@ -61,10 +63,12 @@ pub(crate) use self::admin::QueueChange;
 pub(crate) use self::bookmark::Bookmark;
 use self::capacity::{Sizes, Usage};
 pub(crate) use self::check::{check_budget, check_receive, check_settle, name_in_use};
+pub(crate) use self::copies::{Copies, Link, Place};
 pub(crate) use self::endings::{Bitmap, Ending, Endings, end as bitmap_end};
 use self::errors::Errors;
 pub(crate) use self::extent::Extent;
 pub(crate) use self::holes::{HoleSpan, Holes};
+pub(crate) use self::job::Fate;
 pub(crate) use self::lease::{Budget, Scope};
 pub(crate) use self::marks::{Marks, PAST_RANGES_MAX, PastRange};
 pub(crate) use self::member::QUEUE_MEMBER_EPOCH;
@@ -125,6 +129,7 @@ pub(crate) struct Queue {
     pub(crate) discarded: u64,
     /// The offsets of its dead letters, in place of holes. They tell them from those of other queues in the same topic.
     pub(crate) letters: Holes,
+    pub(crate) copies: Copies,
     pub(crate) errors: Errors,
     pub(crate) paused: bool,
     pub(crate) sweep: Sweep,
@@ -183,6 +188,7 @@ impl Queue {
             cancelled: 0,
             discarded: 0,
             letters: Holes::default(),
+            copies: Copies::default(),
             schedule: Timetable::default(),
             inactive_schedule: Timetable::default(),
             errors: Errors::default(),

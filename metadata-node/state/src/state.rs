@@ -168,7 +168,8 @@ impl State {
     /// Whether an idempotency key or a once key has expired.
     pub(crate) fn has_expired_keys(&self, now: Timestamp) -> bool {
         let window = self.settings.typed.idempotency_window;
-        self.once.due(now) || self.feature_level().is_some_and(|level| self.keys.due(level, window, now))
+        self.once.due(now).is_some()
+            || self.feature_level().is_some_and(|level| self.keys.due(level, window, now))
     }
 
     /// Whether the state may contain a row that expires one `window` after its last use.

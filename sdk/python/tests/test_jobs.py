@@ -2,12 +2,14 @@
 
 import contextlib
 import functools
+import math
 import time
 import unittest.mock
 from collections.abc import Iterator
+from datetime import timedelta
 
 import httpx
-from carnax import Carnax, CarnaxError, Record
+from carnax import Carnax, CarnaxError, Enqueued, Record
 from carnax._transport import BlockingTransport
 from carnax.testing import message
 
@@ -47,6 +49,33 @@ class JobTest(DevCase):
         ]
         self.assertEqual({job.value: job.id for job in self.queue.messages("waiting")}, dict(enumerate(ids)))
         self.assertRaisesRegex(LookupError, "has 2 records", lambda: wide.append([Record(1), Record(2)]).id)
+
+    def test_a_queue_needs_no_topic_from_its_user(self) -> None:
+        queue = self.carnax.queue("alone")
+        self.assertRaisesRegex(CarnaxError, "queue_not_found", queue.enqueue, 1)
+        queue.declare(config={"order": "key"})
+        later = queue.enqueue({"to": "ada"}, timedelta(days=1), "ada", "welcome")
+        with observed() as requests:
+            self.assertEqual(self.carnax.queue("alone").enqueue("other", once="welcome"), Enqueued(later.id, duplicate=True))
+        self.assertEqual(len(requests), 1)
+        self.assertEqual((queue.find("welcome"), queue.job(later).state, queue.find("other")), (queue.job(later), "scheduled", None))
+        self.assertTrue(queue.run_now(later))
+        self.assertEqual([(job.id, job.key, job.value) for job in queue.receive(2, wait=10)], [(later.id, "ada", {"to": "ada"})])
+        self.assertRaises(ValueError, queue.enqueue, 1, math.nan)
+        self.assertRaises(ValueError, queue.enqueue, 1, 1, deliver_at=1)
+
+        other = self.carnax.queue("two-topics")
+        other.declare(["alone", self.name])
+        other.declare()
+        self.assertRaisesRegex(ValueError, "has 2 topics", other.enqueue, 1)
+        self.assertEqual(other.job(other.enqueue(1, topic=self.name)).state, "waiting")
+
+    def test_a_lost_response_to_a_receive_uses_no_attempt(self) -> None:
+        self.queue.create([self.name], {"deliveries.max": 1})
+        self.topic.append(Record(number) for number in range(8))
+        with observed(lost_responses=2):
+            received = self.queue.receive(8)
+        self.assertEqual([(job.value, job.deliveries) for job in received], [(number, 1) for number in range(8)])
 
     def test_any_number_of_jobs_is_cancelled(self) -> None:
         ids = self.topic.append(Record(number) for number in range(2_200)).ids

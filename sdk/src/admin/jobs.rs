@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::id::MessageId;
 use carnax_core::time::Timestamp;
 use http::Method;
@@ -13,7 +14,7 @@ use super::Admin;
 use super::queue::{MESSAGES_RESPONSE_BYTES_MAX, QueueDetails, queue_request};
 use super::queue_messages::{ListedMessage, Redriven};
 use crate::error::RequestError;
-use crate::transport::parse;
+use crate::transport::{parse, percent_encoded};
 
 /// The state of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +52,8 @@ pub enum JobState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobDetails {
+    /// Its id.
+    pub id: MessageId,
     /// Its state.
     pub state: JobState,
     /// Its record and its history, while the record exists.
@@ -85,16 +88,42 @@ struct Changes {
     results: Vec<JobChange>,
 }
 
+#[derive(Deserialize)]
+struct Found {
+    messages: Vec<JobDetails>,
+}
+
 impl Admin {
     /// Returns the state of a job.
     ///
     /// # Errors
     /// `queue_not_found`; the reasons `foreign_message` and `unknown_message`; any other [`RequestError`].
     pub async fn job(&self, queue: &str, id: &str) -> Result<JobDetails, RequestError> {
-        let id: MessageId = parse(id)?;
+        // The other form is `TOPIC/PARTITION/OFFSET`.
+        let id = if id.contains('/') { percent_encoded(id) } else { parse::<MessageId>(id)?.to_string() };
         let mut request = queue_request(Method::GET, queue, &format!("/messages/{id}?encoding=base64"))?;
         request.response_bytes_max = MESSAGES_RESPONSE_BYTES_MAX;
         self.send(&request, true).await?.json()
+    }
+
+    /// Returns the job that holds a once key, in any topic of a queue or in one of them; none if the key is free.
+    ///
+    /// # Errors
+    /// `queue_not_found`; `feature_level_too_low` before version 0.6 of the cluster; any other [`RequestError`].
+    pub async fn find_job(
+        &self,
+        queue: &str,
+        once: &str,
+        topic: Option<&str>,
+    ) -> Result<Option<JobDetails>, RequestError> {
+        let topic = topic.map(|topic| format!("&topic={}", percent_encoded(topic))).unwrap_or_default();
+        let path = format!("/messages?encoding=base64&once={}{topic}", percent_encoded(once));
+        let mut request = queue_request(Method::GET, queue, &path)?;
+        request.response_bytes_max = MESSAGES_RESPONSE_BYTES_MAX;
+        let response = self.send(&request, true).await;
+        let response =
+            response.map_err(|error| self.needs_field("once", "finding a job by its once key", error))?;
+        Ok(response.json::<Found>()?.messages.pop())
     }
 
     /// Cancels 1 to 1,000 unfinished jobs. A cancellation came in time if the state is [`JobState::Cancelled`].
@@ -137,6 +166,16 @@ impl Admin {
         self.redrive_pages(queue, json!({ "ids": ids })).await
     }
 
+    /// As [`redrive`](Self::redrive) for all dead messages, but ends even if they die again meanwhile. With a topic, sends only
+    /// the dead letters, and to that topic.
+    ///
+    /// # Errors
+    /// `queue_not_found`; `feature_level_too_low` from servers before version 0.6; any other [`RequestError`].
+    pub async fn redrive_all(&self, queue: &str, to: Option<&str>) -> Result<Redriven, RequestError> {
+        let redriven = self.redrive_pages(queue, json!({ "all": true, "to": to })).await;
+        redriven.map_err(|error| self.needs_field("to", "a redrive to a topic", error))
+    }
+
     /// Cancels all unfinished jobs, and discards all dead ones. Not repeated if the outcome is unknown.
     ///
     /// # Errors
@@ -153,6 +192,17 @@ impl Admin {
         self.send(&queue_request(Method::POST, queue, "/reset")?.json(&json!({ "to": to }))?, false)
             .await?
             .json()
+    }
+
+    /// Names the feature if the server does not know a field of version 0.6, or not even its route.
+    fn needs_field(&self, field: &str, feature: &str, error: RequestError) -> RequestError {
+        let unknown = format!("unknown field `{field}`");
+        if error.is(ErrorCode::RouteNotFound)
+            || error.problem().is_some_and(|problem| problem.detail.contains(&unknown))
+        {
+            return self.client.older_than("0.6", feature, &error);
+        }
+        error
     }
 
     async fn change_jobs(
@@ -175,8 +225,9 @@ impl fmt::Display for JobState {
 impl<'de> Deserialize<'de> for JobDetails {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let fields = Value::deserialize(deserializer)?;
+        let id = MessageId::deserialize(&fields["id"]).map_err(D::Error::custom)?;
         let state = JobState::deserialize(&fields["state"]).map_err(D::Error::custom)?;
         let message = fields.get("offset").map(|_| ListedMessage::deserialize(&fields));
-        Ok(Self { state, message: message.transpose().map_err(D::Error::custom)? })
+        Ok(Self { id, state, message: message.transpose().map_err(D::Error::custom)? })
     }
 }

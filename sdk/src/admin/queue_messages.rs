@@ -110,6 +110,9 @@ pub struct SkippedMessage {
     pub position: MessagePosition,
     /// Why it was skipped.
     pub reason: String,
+    /// Whether that is because its dead letter does not contain it. Always false before version 0.6 of the server.
+    #[serde(default)]
+    pub incomplete: bool,
 }
 
 impl Admin {

@@ -95,6 +95,9 @@ impl AtomicAppend {
             Some(problem) if problem.detail.contains("unknown field `once") => {
                 self.client.too_old("once", &error)
             }
+            Some(problem) if problem.detail.contains("invalid once_ms 0:") => {
+                self.client.older_than("0.6", "a once key that ends with its job", &error)
+            }
             _ => error,
         })
     }

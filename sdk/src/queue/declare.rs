@@ -44,7 +44,7 @@ impl Queue {
             return Err(RequestError::invalid("queue without topics"));
         }
         // A read needs no permission to change the queue.
-        let existing = self.find().await?;
+        let existing = self.find_queue().await?;
         let is_stopped = existing.as_ref().is_some_and(|details| details.dead_letters_stopped.is_some());
         let has_topics = missing_change(existing, &declared).is_none();
         if has_topics && !is_stopped {
@@ -59,12 +59,30 @@ impl Queue {
         self.declare_by_replacing(&declared).await
     }
 
+    /// Creates the queue with a topic of the same name, unless it exists. The configuration applies only to a new queue.
+    ///
+    /// # Errors
+    /// Those of [`declare`](Self::declare) and of [`Topic::declare`](crate::Topic::declare).
+    pub async fn declare_with_topic(&self, config: &[(&str, &str)]) -> Result<(), RequestError> {
+        let existing = self.find_queue().await?.into_iter().flat_map(|details| details.queue.topics);
+        let mut topics: Vec<String> = existing.map(|topic| topic.to_string()).collect();
+        if topics.is_empty() {
+            topics.push(self.name.clone());
+        }
+        if topics.contains(&self.name) {
+            self.client.topic(&self.name).declare(1, &[]).await?;
+        }
+        let settings =
+            config.iter().fold(PutQueue::new(topics), |queue, (name, value)| queue.set(*name, *value));
+        self.declare(&settings).await
+    }
+
     /// Before version 0.5, the API can only replace a whole queue. So this reads it, writes it with the missing topics, and
     /// checks the result.
     async fn declare_by_replacing(&self, declared: &PutQueueRequest) -> Result<(), RequestError> {
         let mut writes = 0;
         let mut failure = None;
-        while let Some(document) = missing_change(self.find().await?, declared) {
+        while let Some(document) = missing_change(self.find_queue().await?, declared) {
             if writes == WRITES_MAX {
                 let detail =
                     format!("queue replaced by another client during {WRITES_MAX} attempts to add topics");
@@ -84,7 +102,7 @@ impl Queue {
         Ok(())
     }
 
-    async fn find(&self) -> Result<Option<QueueDetails>, RequestError> {
+    async fn find_queue(&self) -> Result<Option<QueueDetails>, RequestError> {
         match self.client.admin().queue_details(&self.name).await {
             Err(error) if error.is(ErrorCode::QueueNotFound) => Ok(None),
             details => details.map(Some),

@@ -1,4 +1,4 @@
-//! Single jobs, by their ids.
+//! Single jobs, by their ids and once keys.
 //!
 //! Design: `docs/dev/design/job-ids.md`.
 
@@ -26,6 +26,14 @@ impl Queue {
     pub async fn job(&self, id: impl Display) -> Result<JobDetails, RequestError> {
         let id = id.to_string();
         self.needs("job ids", self.client.admin().job(&self.name, &id).await)
+    }
+
+    /// Returns the job that holds a [once key](super::Enqueue::once) in a topic of the queue, or none if the key is free.
+    ///
+    /// # Errors
+    /// Those of [`Admin::find_job`](crate::Admin::find_job).
+    pub async fn find(&self, once: &str) -> Result<Option<JobDetails>, RequestError> {
+        self.client.admin().find_job(&self.name, once, None).await
     }
 
     /// Cancels a job, and returns whether that came in time: no worker has it, and none will get it.

@@ -104,8 +104,8 @@ impl Receive {
 
     /// Sends the request, and repeats it until the operation timeout of the client has passed.
     ///
-    /// If a response is lost or the future is dropped, messages may be leased that no worker has. They are delivered
-    /// again when their leases end, and the lost delivery counts.
+    /// A retry gives back the messages of a lost response. If the last attempt fails or the future is dropped, messages may be
+    /// leased that no worker has. They are delivered again when their leases end, and the lost delivery counts.
     ///
     /// # Errors
     /// `queue_not_found`; `too_many_requests` at a limit of the queue; any other [`RequestError`]. The acknowledgements
@@ -115,6 +115,7 @@ impl Receive {
         let mut request =
             queue_request(Method::POST, name, "/receive?encoding=base64")?.json(&self.request)?;
         request.response_bytes_max = MESSAGES_RESPONSE_BYTES_MAX;
+        request.call = Some(client.unique_id());
         let wait = Duration::from_millis(self.request.wait_ms.unwrap_or(0));
         let mut operation = client.operation(true);
         operation.attempt_timeout += wait;

@@ -1,5 +1,6 @@
 //! Requests and responses of the HTTP API.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -27,6 +28,8 @@ pub(crate) struct ApiRequest {
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     pub(crate) body: Bytes,
     pub(crate) response_bytes_max: usize,
+    /// A unique id, if the server is to know which attempts belong together.
+    pub(crate) call: Option<String>,
 }
 
 impl ApiRequest {
@@ -37,12 +40,20 @@ impl ApiRequest {
             headers: vec![(ACCEPT, HeaderValue::from_static(content_type::JSON))],
             body: Bytes::new(),
             response_bytes_max: DOCUMENT_BYTES_MAX,
+            call: None,
         }
     }
 
     pub(crate) fn json<T: serde::Serialize>(mut self, document: &T) -> Result<Self, RequestError> {
         self.body = serde_json::to_vec(document).map_err(RequestError::invalid)?.into();
         Ok(self.header(CONTENT_TYPE, HeaderValue::from_static(content_type::JSON)))
+    }
+
+    /// The request of the attempt with this number, counted from 0.
+    pub(crate) fn numbered(&self, attempt: u32) -> Cow<'_, Self> {
+        let Some(call) = &self.call else { return Cow::Borrowed(self) };
+        let value = header_value(format_args!("{call}/{attempt}"));
+        Cow::Owned(self.clone().header(HeaderName::from_static("carnax-attempt"), value))
     }
 
     /// Excludes the schema registry, the metrics and the health checks.

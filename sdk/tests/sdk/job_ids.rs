@@ -51,6 +51,31 @@ async fn a_handler_under_test_needs_no_server_to_acknowledge() {
 }
 
 #[tokio::test]
+async fn the_attempts_of_each_receive_are_numbered() {
+    let requests = AtomicUsize::new(0);
+    let server = Server::start(move |_: Received| {
+        let empty = json!({"messages": [], "lease_ms": 1_000, "results": []}).to_string();
+        let is_lost = requests.fetch_add(1, Ordering::SeqCst) == 0;
+        std::future::ready(if is_lost {
+            Reply::Disconnect
+        } else {
+            Reply::Response(Response::new(Full::new(empty.into())))
+        })
+    })
+    .await;
+    let queue = client(&server).queue("q");
+    for _ in 0..2 {
+        in_time(queue.receive().send()).await.unwrap();
+    }
+    let received = server.received();
+    let attempts =
+        received.iter().map(|request| request.header("carnax-attempt").unwrap().split_once('/').unwrap());
+    let (calls, numbers): (Vec<_>, Vec<_>) = attempts.unzip();
+    assert_eq!(numbers, ["0", "1", "0"]);
+    assert!(calls[0] == calls[1] && calls[1] != calls[2], "{calls:?}");
+}
+
+#[tokio::test]
 async fn an_expired_key_is_replaced_only_if_no_attempt_may_have_been_stored() {
     const CLUSTER_MS: i64 = 1_800_000_000_000;
     let deadline = |received: &Received| -> i64 {

@@ -27,7 +27,10 @@ export interface AppendOptions<C = Condition> {
    * return its id.
    */
   once?: string | undefined;
-  /** How long `once` lasts after the job was due: 1 s to 366 days. Default: a day. */
+  /**
+   * How long `once` lasts after the job was due: 1 s to 366 days, or 0 to end with the job. Default: a day. It always
+   * lasts while the job is pending, and ends if the job is given up.
+   */
   onceForMs?: number | undefined;
   conditions?: readonly C[] | undefined;
   /**
@@ -199,7 +202,9 @@ async function sendWithKey(
     const headers = { ...request.headers, 'idempotency-key': `${scope}/${encodeURIComponent(idempotencyKey)}` };
     return await transport.send({ ...request, headers });
   } catch (error) {
-    throw error instanceof CarnaxError && error.message.includes('unknown field `once') ? tooOld('once', error) : error;
+    if (!(error instanceof CarnaxError)) throw error;
+    if (error.message.includes('invalid once_ms 0:')) throw tooOld('a once key that ends with its job', error, '0.6');
+    throw error.message.includes('unknown field `once') ? tooOld('once', error) : error;
   }
 }
 

@@ -67,8 +67,8 @@ export function errorFromProblem(problem: unknown, status?: number): CarnaxError
 }
 
 /** @param cause How the server has refused the request. */
-export function tooOld(feature: string, cause?: CarnaxError): CarnaxError {
-  const text = `the server does not support ${feature}: upgrade the cluster to version 0.5`;
+export function tooOld(feature: string, cause?: CarnaxError, version = '0.5'): CarnaxError {
+  const text = `the server does not support ${feature}: upgrade the cluster to version ${version}`;
   return new CarnaxError(text, { code: 'feature_level_too_low', sideEffects: cause?.sideEffects ?? 'none', cause });
 }
 

@@ -10,6 +10,7 @@ export type { GroupRecord } from './group/batch.js';
 export type { JobIds } from './job-id.js';
 export type { Key, KeyRecord } from './key.js';
 export type { ListedMessage, Queue, QueueCounts, QueueDescription, QueueDetails, Redriven } from './queue.js';
+export type { Enqueued } from './queue/enqueue.js';
 export type { LambdaHandler } from './queue/invocation.js';
 export type { JobState, JobStatus } from './queue/jobs.js';
 export type { Message } from './queue/requests.js';

@@ -1,8 +1,9 @@
 import { settling } from './held.js';
 import { checkNames } from './options.js';
-import { declareQueue, type QueueOptions } from './queue/declare.js';
+import { type DeclareOptions, declareQueue, ownTopics, type QueueOptions } from './queue/declare.js';
+import { enqueue, type Enqueued, type EnqueueOptions } from './queue/enqueue.js';
 import { type LambdaHandler, lambdaHandler } from './queue/invocation.js';
-import { changeJobs, idOf, type JobOrId, type JobStatus, jobStatus, sendToNewRoute } from './queue/jobs.js';
+import { changeJobs, findJob, idOf, type JobOrId, type JobStatus, jobStatus, sendToNewRoute } from './queue/jobs.js';
 import {
   type Message,
   QueueRequests,
@@ -84,23 +85,31 @@ interface MessagePage {
 /** A queue: workers lease single records of its topics, whose values are JSON. Each is delivered at least once. */
 export class Queue<T> {
   readonly #transport: Transport;
+  readonly #name: string;
   readonly #path: string;
   readonly #requests: QueueRequests<T>;
 
   /** @internal */
   constructor(transport: Transport, name: string) {
     this.#transport = transport;
+    this.#name = name;
     this.#path = `/queues/${encodeURIComponent(name)}`;
     this.#requests = new QueueRequests(transport, this.#path);
   }
 
   /**
    * Creates the queue, or adds the topics that it lacks. A program can call this at every start: it removes no topic,
-   * and `config` applies only to a new queue.
+   * and `config` applies only to a new queue. Without `topics`, a new queue gets a topic with its own name.
    */
-  async declare(options: QueueOptions): Promise<void> {
+  async declare(options: DeclareOptions = {}): Promise<void> {
     checkNames('the options of a queue', options, ['topics', 'start', 'config']);
-    await declareQueue(this.#transport, this.#path, options);
+    const topics = options.topics ?? (await ownTopics(this.#transport, this.#path, this.#name));
+    await declareQueue(this.#transport, this.#path, { ...options, topics });
+  }
+
+  /** Stores a job. If another job holds the key `once`, nothing is stored, and the result has the id of that job. */
+  enqueue(value: T, options: EnqueueOptions = {}): Promise<Enqueued> {
+    return enqueue(this.#transport, this.#name, value, options);
   }
 
   /** Creates the queue, or replaces its topics and its configuration. */
@@ -136,6 +145,12 @@ export class Queue<T> {
   /** The state of a job. An id that this queue cannot have is an error. */
   job(job: JobOrId): Promise<JobStatus> {
     return jobStatus(this.#transport, this.#path, job);
+  }
+
+  /** The job that holds a once key, in any topic of the queue or in `topic`. Undefined if the key is free. */
+  async find(once: string, options: { topic?: string | undefined } = {}): Promise<JobStatus | undefined> {
+    checkNames('the options of find', options, ['topic']);
+    return findJob(this.#transport, this.#path, once, options.topic);
   }
 
   /**

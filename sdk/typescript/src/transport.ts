@@ -34,6 +34,8 @@ export interface ApiRequest {
   /** The JSON text of the body. */
   body?: string;
   headers?: Readonly<Record<string, string>>;
+  /** Returns further headers for each attempt. */
+  attemptHeaders?: () => Record<string, string>;
   signal?: AbortSignal | undefined;
   /** How long the server may wait before it responds. */
   waitMs?: number;
@@ -138,7 +140,11 @@ export class Transport {
   }
 
   async #attempt(endpoint: string, request: ApiRequest, timeoutMs: number): Promise<unknown> {
-    const headers: Record<string, string> = { accept: 'application/json', ...request.headers };
+    const headers: Record<string, string> = {
+      accept: 'application/json',
+      ...request.headers,
+      ...request.attemptHeaders?.(),
+    };
     const token = await this.#tokenForRequest();
     if (token !== undefined) headers['authorization'] = `Bearer ${token}`;
     if (request.body !== undefined) headers['content-type'] = 'application/json';

@@ -57,6 +57,12 @@ const CALLS: Record<string, (...given: never[]) => Promise<unknown>> = {
       .append(record(fields), { once, onceForMs: 3_600_000 });
     return [id, duplicate];
   },
+  add: async ({ key, value }: Fields, delayMs: number, once: string, onceForMs: number) => {
+    const options = { delayMs, key: key ?? undefined, once, onceForMs, topic: `${name}-a` };
+    const { id, duplicate } = await queue.enqueue(value, options);
+    return [id, duplicate];
+  },
+  find: (once: string) => queue.find(once).then(found => found && [found.id, found.state]),
   job: (id: string) => queue.job(id).then(({ state, dueAt }) => [state, dueAt]),
   list: async (state: 'dead') => {
     const rows = [];

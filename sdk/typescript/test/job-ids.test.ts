@@ -115,3 +115,38 @@ test('a handler under test needs no server to acknowledge', async () => {
   assert.deepEqual([(await topic.append([], { ack: [testJob(1).receipt] })).ids, requests], [[], []]);
   assert.notEqual(testJob(1).id, testJob(1, { offset: 1 }).id);
 });
+
+test('a queue needs no topic from its user', async () => {
+  const { carnax, requests } = await fixture('beside');
+  const queue = carnax.queue<string>('alone');
+  await assert.rejects(queue.enqueue('early'), { code: 'queue_not_found' });
+  await queue.declare();
+  const later = await queue.enqueue('ada', { delayMs: 86_400_000, key: 'a', once: 'welcome' });
+  requests.length = 0;
+  assert.deepEqual(await carnax.queue('alone').enqueue('other', { once: 'welcome' }), { ...later, duplicate: true });
+  assert.equal(requests.length, 1);
+  assert.deepEqual([(await queue.find('welcome'))?.state, await queue.find('other')], ['scheduled', undefined]);
+  assert.ok(await queue.runNow(later));
+  const [job] = await queue.receive({ waitMs: 10_000 });
+  assert.deepEqual([job?.id, job?.key, job?.value], [later.id, 'a', 'ada']);
+  await assert.rejects(queue.enqueue('ada', { delayMs: NaN }), TypeError);
+  await assert.rejects(queue.enqueue('ada', { delay: 1 } as object), TypeError);
+
+  const other = carnax.queue<number>('two-topics');
+  await other.declare({ topics: ['alone', 'beside'] });
+  await other.declare();
+  await assert.rejects(other.enqueue(1), /has 2 topics/);
+  assert.equal((await other.job(await other.enqueue(1, { topic: 'beside' }))).state, 'waiting');
+});
+
+test('a lost response to a receive uses no attempt', async () => {
+  const { topic, queue, faults } = await fixture('lost');
+  await queue.create({ topics: ['lost'], config: { 'deliveries.max': 1 } });
+  await topic.append([{ value: 1 }, { value: 2 }]);
+  faults.push('lost', 'lost');
+  const received = await queue.receive({ max: 8 });
+  assert.deepEqual(
+    received.map(({ deliveries }) => deliveries),
+    [1, 1],
+  );
+});

@@ -108,6 +108,8 @@ fn groups() -> Vec<Limit> {
         ("blocks of scheduled records in all partitions", count(carnax_rpc::schedule::BLOCKS_MAX)),
         ("error text of a message", size(carnax_rpc::QUEUE_ERROR_BYTES_MAX)),
         ("rescheduled messages of a queue", count(carnax_rpc::QUEUE_RESCHEDULED_MAX)),
+        ("dead letters and redriven records whose jobs a queue follows", count(carnax_rpc::QUEUE_COPIES_MAX)),
+        ("the same in all queues", count(carnax_rpc::ALL_COPIES_MAX)),
         (
             "time for which a queue keeps its progress in a removed topic",
             time(carnax_rpc::REMOVED_TOPIC_PERIOD),

@@ -1,5 +1,5 @@
-//! `carnax queue redrive`: sends dead messages back. The server does this for chosen and for kept messages. This file
-//! appends the other dead letters itself, because the server cannot choose their topic, and version 0.3 lacks the route.
+//! `carnax queue redrive`: sends dead messages back. The server does this, and the jobs keep their ids. This file appends
+//! the dead letters itself for servers before version 0.6, and for a caller that may only describe the queue.
 //!
 //! The progress is a second queue, on the dead-letter topic. Each append acknowledges the dead letters that it contains,
 //! so none is sent twice or left out, even if the command is killed or runs twice at the same time. The offsets of a
@@ -90,12 +90,26 @@ impl Redrive {
         );
         let mut counts = Counts::default();
         if self.message.is_empty() {
-            if let Some(topic) = topic {
-                self.append_letters(client, &queue, topic, &mut counts).await?;
+            match admin.redrive_all(&self.queue, self.to.as_deref()).await {
+                // The appends need fewer permissions.
+                Err(error) if error.is(ErrorCode::FeatureLevelTooLow) || error.is(ErrorCode::Forbidden) => {
+                    if let Some(topic) = topic {
+                        self.append_letters(client, &queue, topic, &mut counts).await?;
+                        if counts.sent > 0 && error.is(ErrorCode::Forbidden) {
+                            message(&format!(
+                                "warning: the jobs have new ids, because the server refused the redrive: {error}"
+                            ));
+                        }
+                    }
+                    if kept > 0 && self.to.is_none() {
+                        counts.add_redriven(&admin.redrive(&self.queue, None).await?);
+                    }
+                }
+                result => counts.add_redriven(
+                    &result.context("redrive stopped; run the same command again to continue")?,
+                ),
             }
-            if kept > 0 && self.to.is_none() {
-                counts.add_redriven(&admin.redrive(&self.queue, None).await?);
-            } else if kept > 0 {
+            if kept > 0 && self.to.is_some() {
                 message(&format!(
                     "warning: {kept} messages have no dead letter, and need a run without --to"
                 ));
@@ -197,7 +211,7 @@ impl Counts {
     fn add_redriven(&mut self, redriven: &Redriven) {
         self.sent += redriven.redriven;
         for skipped in &redriven.skipped {
-            self.refused += 1;
+            *(if skipped.incomplete { &mut self.incomplete } else { &mut self.refused }) += 1;
             message(&format!(
                 "warning: {} was not sent: {}",
                 position_name(&skipped.position),

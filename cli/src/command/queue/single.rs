@@ -1,6 +1,6 @@
-//! `carnax queue show`, `cancel`, `reschedule` and `discard`: messages that their ids name.
+//! `carnax queue show`, `cancel`, `reschedule` and `discard`: messages that their ids or once keys name.
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use carnax::Admin;
 use carnax::admin::{JobChange, JobDetails, JobState};
 use carnax_core::time::Timestamp;
@@ -16,8 +16,12 @@ use crate::records::Encoding;
 pub(crate) struct Show {
     /// Name of the queue
     queue: String,
-    /// Id of the message
-    id: String,
+    /// Id of the message, or TOPIC/PARTITION/OFFSET
+    #[arg(required_unless_present = "once")]
+    id: Option<String>,
+    /// Show the job that holds this once key
+    #[arg(long, value_name = "KEY", conflicts_with = "id")]
+    once: Option<String>,
     /// Set the encoding of the key and the value (JSON output, which has them in full)
     #[arg(long, value_enum, default_value = "text")]
     encoding: Encoding,
@@ -27,9 +31,12 @@ pub(crate) struct Show {
 pub(crate) struct Named {
     /// Name of the queue
     queue: String,
-    /// Ids of up to 1000 messages, as `carnax queue messages --wide` lists them
-    #[arg(value_name = "ID", required = true)]
+    /// Ids of up to 1000 messages, or TOPIC/PARTITION/OFFSET as `carnax queue messages` lists them
+    #[arg(value_name = "ID", required_unless_present = "once")]
     ids: Vec<String>,
+    /// Choose the job that holds this once key
+    #[arg(long, value_name = "KEY", conflicts_with = "ids")]
+    once: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -43,8 +50,11 @@ pub(crate) struct Reschedule {
 
 impl Show {
     pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
-        let JobDetails { state, message, .. } = admin.job(&self.queue, &self.id).await?;
-        let fields = json!({ "id": self.id, "state": state });
+        let JobDetails { id, state, message, .. } = match &self.once {
+            Some(once) => holder(admin, &self.queue, once).await?,
+            None => admin.job(&self.queue, self.id.as_deref().unwrap_or_default()).await?,
+        };
+        let fields = json!({ "id": id, "state": state });
         match message {
             Some(message) if out.is_json() => out.bytes(&line(fields, &message, self.encoding))?,
             Some(message) => {
@@ -57,14 +67,23 @@ impl Show {
 }
 
 impl Named {
-    pub(super) async fn cancel(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
+    pub(super) async fn cancel(mut self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
+        self.resolve_key(admin).await?;
         let results = admin.cancel_jobs(&self.queue, &self.ids()).await?;
         report(out, &results, &[JobState::Cancelled], "cancelled in time")
     }
 
-    pub(super) async fn discard(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
+    pub(super) async fn discard(mut self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
+        self.resolve_key(admin).await?;
         let results = admin.discard_jobs(&self.queue, &self.ids()).await?;
         report(out, &results, &[JobState::Discarded], "discarded: they are not in the list of dead messages")
+    }
+
+    async fn resolve_key(&mut self, admin: &Admin) -> anyhow::Result<()> {
+        if let Some(once) = &self.once {
+            self.ids.push(holder(admin, &self.queue, once).await?.id.to_string());
+        }
+        Ok(())
     }
 
     fn ids(&self) -> Vec<&str> {
@@ -73,10 +92,16 @@ impl Named {
 }
 
 impl Reschedule {
-    pub(super) async fn run(self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
+    pub(super) async fn run(mut self, admin: &Admin, out: &mut Output) -> anyhow::Result<()> {
+        self.messages.resolve_key(admin).await?;
         let results = admin.reschedule_jobs(&self.messages.queue, &self.messages.ids(), self.at).await?;
         report(out, &results, &[JobState::Scheduled, JobState::Waiting], "rescheduled")
     }
+}
+
+async fn holder(admin: &Admin, queue: &str, once: &str) -> anyhow::Result<JobDetails> {
+    let job = admin.find_job(queue, once, None).await?;
+    job.with_context(|| format!("no job of queue {queue} holds the once key {once:?}"))
 }
 
 /// Prints the results, and fails unless all have one of the wanted states.

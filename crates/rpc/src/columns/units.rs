@@ -93,7 +93,13 @@ pub(super) fn plain_slice(unit: &UnitCommit) -> Option<&UnitSlice> {
             audit: false,
             copy: None,
             once: None,
-        } if slices.len() == 1 && routing.is_empty() && conditions.is_empty() && scheduled.is_empty() => {
+            originals,
+        } if slices.len() == 1
+            && routing.is_empty()
+            && conditions.is_empty()
+            && scheduled.is_empty()
+            && originals.is_empty() =>
+        {
             slices.first()
         }
         _ => None,

@@ -108,6 +108,7 @@ mod tests {
         let messages = ReadableRange { topic: "t".parse().unwrap(), range, plan: Some(plan) };
         WorkerReply::Received(MessagesReceived {
             settled: MessagesSettled::default(),
+            jobs: crate::JobIds::default(),
             leased: vec![LeasedRange { messages, deliveries: 1 }],
             lower_priority_from: None,
             lease_ms: 1,

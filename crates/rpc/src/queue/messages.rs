@@ -7,7 +7,7 @@ use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use serde::{Deserialize, Serialize};
 
-use crate::{DeadRange, DeadReason, LeaseId, MessageRange, ReadableRange};
+use crate::{DeadRange, DeadReason, JobIds, LeaseId, MessageRange, ReadableRange};
 
 /// The header of a dead letter with the last error text of its message.
 pub const DEAD_LETTER_ERROR: &str = "carnax-dead-error";
@@ -73,6 +73,8 @@ pub struct MessagePosition {
 pub struct MessagePage {
     pub ranges: Vec<ListedRange>,
     pub errors: ErrorTexts,
+    #[serde(default, skip_serializing_if = "JobIds::is_empty")]
+    pub jobs: JobIds,
     pub more: bool,
 }
 

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::schedule::UnreadBlock;
 use crate::{
-    HeldLeases, KeyHashes, LeaseId, LeaseRef, LeasedRange, MessageRange, MessagesSettled, ReadableRange,
-    ReceiveScope,
+    HeldLeases, JobIds, KeyHashes, LeaseId, LeaseRef, LeasedRange, MessageRange, MessagesSettled,
+    ReadableRange, ReceiveScope,
 };
 
 /// Bytes of the error text of a message.
@@ -68,6 +68,9 @@ pub struct MessagesReceived {
     /// The index at which the second priority begins in [`leased`](Self::leased), if it has several.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lower_priority_from: Option<usize>,
+    /// The jobs of the leased messages that were sent back from dead letters.
+    #[serde(default, skip_serializing_if = "JobIds::is_empty")]
+    pub jobs: JobIds,
     /// Milliseconds for which they are leased.
     pub lease_ms: u32,
     /// With `order=key`, if fewer messages were leased than requested: the records whose keys the queue needs next. Send
@@ -98,6 +101,18 @@ pub struct SettleMessages {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<HeldLeases>,
 }
+
+/// Gives back the messages of leases that have reached no worker, without counting their deliveries. Idempotent. Nodes before
+/// version 0.6 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReturnLeases {
+    pub queue: GroupName,
+    /// Only the first [`RETURNED_LEASES_MAX`] count.
+    pub leases: Vec<LeaseId>,
+}
+
+/// Leases in one [`ReturnLeases`].
+pub const RETURNED_LEASES_MAX: usize = 100;
 
 /// An action on a range of messages. It succeeds after the end of the lease too, unless the message was leased again or
 /// is dead.
@@ -156,4 +171,5 @@ calls! {
     made by Frontends:
     ReceiveMessages => MessagesReceived;
     SettleMessages => MessagesSettled;
+    ReturnLeases => MessagesSettled;
 }

@@ -17,6 +17,10 @@ pub const QUEUE_BITMAPS_MAX: u64 = 20_000;
 pub const ALL_BITMAPS_MAX: u64 = 200_000;
 /// Rescheduled messages that wait in one queue.
 pub const QUEUE_RESCHEDULED_MAX: u64 = 100_000;
+/// Dead letters and redriven records whose jobs one queue remembers.
+pub const QUEUE_COPIES_MAX: u64 = 100_000;
+/// The same in all queues.
+pub const ALL_COPIES_MAX: u64 = 400_000;
 /// For how long a queue keeps its progress in a topic that was removed from it.
 pub const REMOVED_TOPIC_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
@@ -61,6 +65,15 @@ pub struct MessagesFound {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundMessage {
+    /// The id of the job, if the request has named a copy of its record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<MessageId>,
+    /// The record that the other fields describe, if a redrive has given the job a newer one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<MessageId>,
+    /// Its dead letter, if that is known and in the list of dead messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub letter: Option<MessageId>,
     pub topic: TopicName,
     /// `None` if no record has had its position.
     pub status: Option<MessageStatus>,
@@ -68,6 +81,27 @@ pub struct FoundMessage {
     pub is_readable: bool,
     pub history: MessageHistory,
     pub error: Option<String>,
+}
+
+/// The ids of the jobs of dead letters and redriven records, sorted by the ids of these records.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobIds(pub Vec<(MessageId, MessageId)>);
+
+/// Finds the job that holds a once key (linearizable read). Nodes before version 0.6 lack the call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindOnceKey {
+    pub queue: GroupName,
+    /// The topics to search. Those that the queue does not have are ignored.
+    pub topics: Vec<TopicName>,
+    /// As in [`OnceKey`](crate::OnceKey).
+    pub digest: u128,
+}
+
+/// The reply to [`FindOnceKey`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OnceKeyFound {
+    /// If several topics have the key, a job that is pending in the queue takes precedence.
+    pub job: Option<MessageId>,
 }
 
 /// Changes the messages to which a change applies. Idempotent.
@@ -112,7 +146,19 @@ pub struct ChangeResult {
 calls! {
     made by Frontends:
     FindMessages => MessagesFound;
+    FindOnceKey => OnceKeyFound;
     ChangeMessages => MessagesChanged;
+}
+
+impl JobIds {
+    /// The job of a record, unless it has the id of that record.
+    pub fn get(&self, record: MessageId) -> Option<MessageId> {
+        self.0.binary_search_by_key(&record, |(record, _)| *record).ok().map(|index| self.0[index].1)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
 }
 
 impl MessageStatus {

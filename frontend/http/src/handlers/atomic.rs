@@ -67,7 +67,7 @@ enum Parsed {
     params(
         ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON"),
         ("once" = Option<String>, Query, description = "Store the only record of the request unless the topic has had one with this once key"),
-        ("once_ms" = Option<u64>, Query, description = "How long the once key lasts after the record is due; default 24 hours"),
+        ("once_ms" = Option<u64>, Query, description = "How long the once key lasts after the record is due, and at least while its job is pending; 0: only while it is pending; default 24 hours"),
         ("carnax-producer-id" = Option<String>, Header), ("carnax-producer-epoch" = Option<u32>, Header),
         ("carnax-sequence" = Option<String>, Header, description = "Sequence number, up to 128 bits"),
         ("carnax-sequence-mode" = Option<String>, Header, description = "contiguous (default) or increasing"),

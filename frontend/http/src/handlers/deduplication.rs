@@ -41,9 +41,9 @@ pub(crate) fn once_key(key: Option<&str>, keep_millis: Option<u64>) -> Result<Op
         return Err(invalid("invalid once: expected UTF-8 without the character U+FFFD"));
     }
     let keep_millis = keep_millis.unwrap_or(OnceKey::KEEP_MILLIS_DEFAULT);
-    if !OnceKey::KEEP_MILLIS.contains(&keep_millis) {
+    if !OnceKey::KEEP_MILLIS.contains(&keep_millis) && keep_millis != OnceKey::WHILE_PENDING {
         let (min, max) = OnceKey::KEEP_MILLIS.into_inner();
-        return Err(invalid(&format!("invalid once_ms {keep_millis}: expected {min} to {max}")));
+        return Err(invalid(&format!("invalid once_ms {keep_millis}: expected {min} to {max}, or 0")));
     }
     Ok(Some(OnceKey::new(key, keep_millis)))
 }

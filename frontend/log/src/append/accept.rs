@@ -103,8 +103,9 @@ impl Accept {
             let started = tokio::time::Instant::now();
             let _in_progress = self.context.in_progress.token();
             // Older nodes would ignore the key.
-            if matches!(request.deduplication, Deduplication::Once(..)) {
-                Box::pin(self.context.client.check_level(OnceKey::LEVEL, "the parameter once")).await?;
+            if let Deduplication::Once(once, _) = request.deduplication {
+                let feature = if once.level() == OnceKey::LEVEL { "the parameter once" } else { "once_ms=0" };
+                Box::pin(self.context.client.check_level(once.level(), feature)).await?;
             }
             let names = request.topic_names();
             let mut topics = self.resolve(&request, &names, false).await?;

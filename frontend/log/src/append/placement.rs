@@ -46,6 +46,13 @@ pub(super) fn keep_together(topic: &Topic, mut records: Vec<&mut RoutedRecord>, 
     }
 }
 
+/// Sorts one value for each record as the unit has the records: by partition, and within it as in the request.
+pub(super) fn in_order_of_slices<T: Copy>(partitions: &[TopicPartition], values: &[T]) -> Vec<T> {
+    let mut placed: Vec<_> = partitions.iter().zip(values).collect();
+    placed.sort_by_key(|(on, _)| **on);
+    placed.into_iter().map(|(_, value)| *value).collect()
+}
+
 impl Placements {
     pub(super) fn add(
         &mut self,

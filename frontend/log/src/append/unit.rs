@@ -27,6 +27,7 @@ const GROUP_OFFSET_COMMIT_BYTES: usize = 88;
 const TRANSACTION_COMMIT_BYTES: usize = 64;
 const SETTLEMENT_COMMIT_BYTES: usize = 80;
 const ACKNOWLEDGED_COMMIT_BYTES: usize = 88;
+const ORIGINAL_COMMIT_BYTES: usize = 72;
 const BLOCK_COMMIT_BYTES: usize = 320;
 const TIME_COMMIT_BYTES: usize = 44;
 /// Delivery times in the commit of a unit. Queues read the others from the log.
@@ -114,6 +115,7 @@ fn commit_bytes_without_slices(commit: &UnitCommit) -> usize {
         + producer
         + idempotency
         + commit.once.map_or(0, |_| ONCE_COMMIT_BYTES)
+        + ORIGINAL_COMMIT_BYTES * commit.originals.len()
         + batch
         + conditions
         + commit.copy.as_ref().map_or(0, |copy| COPY_COMMIT_BYTES * (1 + copy.batches.len()))
@@ -188,6 +190,7 @@ mod tests {
                 body_hash: [255; 16],
                 arrived: Some(Timestamp::from_millis(i64::MAX)),
             }),
+            originals: vec![Some(carnax_core::id::MessageId::new(on, Offset::MAX)); count],
             once: Some(OnceKey { digest: u128::MAX, keep_millis: u64::MAX }),
             batch: Some(BatchStamp {
                 producer: KafkaProducerId(i64::MAX),

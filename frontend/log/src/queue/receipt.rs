@@ -10,19 +10,19 @@
 //! | 21 | 8 | offset |
 //! | 29 | 8 | lease id |
 //! | 37 | n | queue name |
-//! | 37 + n | 4 | CRC-32C of the bytes before it, so that a damaged receipt names no other message |
+//! | 37 + n | 0 or 29 | if the job has the id of an earlier record: 255, and the topic id, partition and offset of that record |
+//! | last | 4 | CRC-32C of the bytes before it, so that a damaged receipt names no other message |
 //!
 //! Design: `docs/dev/design/job-ids.md`.
 
 use std::fmt;
 
 use base64::Engine;
-use base64::display::Base64Display;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Buf;
 use carnax_core::checksum::crc32c;
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
+use carnax_core::id::{MessageId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
@@ -32,7 +32,10 @@ use carnax_rpc::{LeaseId, MessageRange, UnitSettlement};
 const VERSION: u8 = 1;
 /// The bytes before the queue name.
 const FIXED_BYTES: usize = 37;
-const TEXT_BYTES_MAX: usize = 2 * (FIXED_BYTES + limits::GROUP_NAME_BYTES_MAX + 4);
+/// Precedes the id of the job. UTF-8 does not have this byte.
+const JOB_MARK: u8 = 255;
+const JOB_BYTES: usize = 29;
+const TEXT_BYTES_MAX: usize = 2 * (FIXED_BYTES + limits::GROUP_NAME_BYTES_MAX + JOB_BYTES + 4);
 
 /// Receipts are ordered so that the messages of a lease follow each other.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,8 +62,14 @@ impl Receipt {
         let on = TopicPartition { topic, partition: PartitionIndex(bytes.get_u32()) };
         let offset = Offset(bytes.get_u64());
         let lease = LeaseId(bytes.get_u64());
-        let queue = std::str::from_utf8(bytes).ok()?.parse().ok()?;
+        let name = bytes.split(|byte| *byte == JOB_MARK).next()?;
+        let queue = std::str::from_utf8(name).ok()?.parse().ok()?;
         (offset < Offset::MAX).then_some(Self { queue, lease, on, offset })
+    }
+
+    /// The text for a message that continues a job, whose id the Rust SDK reads from it.
+    pub fn with_job(&self, job: MessageId) -> String {
+        self.text(&[&[JOB_MARK], &position(job.on, job.offset)[..]].concat())
     }
 
     pub fn range(&self) -> MessageRange {
@@ -76,22 +85,23 @@ impl Receipt {
         }
         extends
     }
+
+    fn text(&self, job: &[u8]) -> String {
+        let (position, lease) = (position(self.on, self.offset), self.lease.0.to_be_bytes());
+        let mut bytes = [&[VERSION], &position[..], &lease, self.queue.as_str().as_bytes(), job].concat();
+        bytes.extend(crc32c(&bytes).to_be_bytes());
+        URL_SAFE_NO_PAD.encode(bytes)
+    }
 }
 
 impl fmt::Display for Receipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let fields: [&[u8]; 6] = [
-            &[VERSION],
-            &self.on.topic.to_bytes(),
-            &self.on.partition.0.to_be_bytes(),
-            &self.offset.0.to_be_bytes(),
-            &self.lease.0.to_be_bytes(),
-            self.queue.as_str().as_bytes(),
-        ];
-        let mut bytes = fields.concat();
-        bytes.extend(crc32c(&bytes).to_be_bytes());
-        write!(f, "{}", Base64Display::new(&bytes, &URL_SAFE_NO_PAD))
+        f.write_str(&self.text(&[]))
     }
+}
+
+fn position(on: TopicPartition, offset: Offset) -> Vec<u8> {
+    [&on.topic.to_bytes()[..], &on.partition.0.to_be_bytes(), &offset.0.to_be_bytes()].concat()
 }
 
 /// # Errors
@@ -145,7 +155,11 @@ mod tests {
         for queue in ["work".to_owned(), "é".repeat(limits::GROUP_NAME_BYTES_MAX / 2)] {
             let receipt = receipt(&queue, u64::MAX, 9);
             let text = receipt.to_string();
-            assert_eq!(Receipt::parse(&text), Some(receipt));
+            assert_eq!(Receipt::parse(&text).as_ref(), Some(&receipt));
+            assert_eq!(
+                Receipt::parse(&receipt.with_job(MessageId::new(receipt.on, Offset(3)))),
+                Some(receipt)
+            );
             for index in 0..text.len() {
                 assert_eq!(Receipt::parse(&text[..index]), None, "cut at {index}");
                 let other = if &text[index..=index] == "A" { "B" } else { "A" };

@@ -6,17 +6,19 @@ use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
+use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Caller;
+use carnax_frontend_base::metadata_client::CommandError;
 use carnax_rpc::{
     KeyHashes, LeaseId, LeasedRange, MessageRange, MessagesReceived, ReadableRange, ReceiveMessages,
-    SettleAction, level,
+    ReturnLeases, SettleAction, level,
 };
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
 use super::read::{LeasedRead, Times, read_by_priority, read_keys};
-use super::{Leases, QueueComponents, QueueEngine, ReceiveOptions, Received, named, uncancelled};
+use super::{Attempt, Leases, QueueComponents, QueueEngine, ReceiveOptions, Received, named, uncancelled};
 
 /// After this many attempts that only read keys or passed holes, a receive ends if its wait is over. The next one
 /// continues there.
@@ -74,16 +76,18 @@ impl QueueEngine {
         interrupt: BoxFuture<'_, ()>,
     ) -> Result<Received, Problem> {
         let QueueComponents { feed, quotas, entropy, draining, .. } = &self.components;
-        let ReceiveOptions { queue, partitions, caller, max_bytes, .. } = options;
+        let ReceiveOptions { queue, partitions, caller, max_bytes, attempt, .. } = options;
         let end = Instant::now() + options.wait;
         let mut stop = pin!(timeout_at(end, draining.run_until_cancelled(interrupt)));
         let mut scope = self.scopes.get(&queue, partitions.as_deref(), caller).await?;
         quotas.charge_fetch_request(caller.account(), scope.topics.iter().map(|topic| &**topic))?;
+        self.return_earlier_leases(&queue, attempt.as_ref()).await?;
 
+        let next_lease = || attempt.as_ref().map_or_else(|| LeaseId(entropy.next_u64()), Attempt::lease);
         let mut command = ReceiveMessages {
             queue: queue.clone(),
             scope: scope.partitions.clone(),
-            lease: LeaseId(entropy.next_u64()),
+            lease: next_lease(),
             holder: options.holder,
             lease_ms: options.lease_ms,
             max_messages: options.max_messages.clamp(1, limits::RECEIVE_MESSAGES_MAX),
@@ -118,9 +122,10 @@ impl QueueEngine {
 
             // The settlements and keys are applied now, and must not be sent again. The next attempt also
             // needs its own lease id: the leader takes a known id for a retry, and would return the messages
-            // that it still has instead of leasing others.
+            // that it still has instead of leasing others. A numbered attempt keeps its id, under which a
+            // failed settlement then gets another try.
             command = ReceiveMessages {
-                lease: LeaseId(entropy.next_u64()),
+                lease: next_lease(),
                 settlements: Vec::new(),
                 keys: Vec::new(),
                 times: Vec::new(),
@@ -164,11 +169,34 @@ impl QueueEngine {
             };
             if !continues {
                 let settled = std::mem::take(settled);
-                return Ok(Received { settled, lease_ms: reply.lease_ms, partitions, memory, leases });
+                return Ok(Received {
+                    settled,
+                    lease_ms: reply.lease_ms,
+                    jobs: reply.jobs,
+                    partitions,
+                    memory,
+                    leases,
+                });
             }
 
             // The read has finished or returned all offsets of this lease, so there is nothing to give back.
             leases.deliver();
+        }
+    }
+
+    /// The client has given up on its earlier attempts, so no worker has their messages.
+    async fn return_earlier_leases(
+        &self,
+        queue: &GroupName,
+        attempt: Option<&Attempt>,
+    ) -> Result<(), Problem> {
+        let Some(leases) = attempt.map(Attempt::earlier_leases).filter(|leases| !leases.is_empty()) else {
+            return Ok(());
+        };
+        let call = self.components.client.idempotent_command(ReturnLeases { queue: queue.clone(), leases });
+        match Box::pin(call).await.map_err(CommandError::into_problem) {
+            Err(problem) if problem.code != ErrorCode::RouteNotFound => Err(problem),
+            _ => Ok(()),
         }
     }
 

@@ -9,14 +9,17 @@ mod letters;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::problem::{Problem, Reason};
+use carnax_core::time::Timestamp;
+use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{
-    DescribeQueue, ListMessages, ListedRange, MessagePosition, MessageSelection, MessageState,
+    DescribeQueue, ListMessages, ListedRange, MessagePosition, MessageSelection, MessageState, QueueConfig,
     RedriveMessages,
 };
 use futures::future::BoxFuture;
@@ -36,6 +39,10 @@ pub struct Redrive<'a> {
     pub append_memory: &'a Arc<Semaphore>,
     pub queue: &'a GroupName,
     pub caller: &'a Caller,
+    /// The topic for the dead letters, in place of their origins. Kept messages then stay.
+    pub to: Option<&'a TopicName>,
+    /// When the first request of the redrive was made. Later letters stay, or jobs that always fail would never let it end.
+    pub began: Option<Timestamp>,
 }
 
 /// The result of a redrive.
@@ -55,6 +62,8 @@ pub enum Fate {
     Sent,
     /// It was sent back before, has no record, or belongs to another queue.
     NotDead,
+    /// Its dead letter does not contain it.
+    Incomplete,
     Refused(String),
 }
 
@@ -65,8 +74,14 @@ impl Redrive<'_> {
             let mut max = limits::RECEIVE_MESSAGES_MAX;
             loop {
                 match Box::pin(self.send_back(selection.clone(), max)).await {
-                    // The queue may never have room for that many.
-                    Err(problem) if max > 1 && problem.reason() == Some(Reason::QueueFull) => max /= 10,
+                    // The queue may never have room for that many, and neither may one append.
+                    Err(problem)
+                        if max > 1
+                            && (problem.reason() == Some(Reason::QueueFull)
+                                || problem.code == ErrorCode::TooLarge) =>
+                    {
+                        max /= 10
+                    }
                     result => return result.map_err(|problem| named(self.queue, problem)),
                 }
             }
@@ -86,6 +101,11 @@ impl Redrive<'_> {
             ),
         };
         topics.dedup();
+        if self.to.is_some() {
+            topics.retain(|topic| {
+                queue.config.get(QueueConfig::DEAD_LETTER_TOPIC).is_some_and(|name| name == topic.as_str())
+            });
+        }
         topics.iter().try_for_each(|topic| caller.check(Operation::Read, Resource::Topic(topic.as_str())))?;
         let page =
             self.client().query(ListMessages { queue: name.clone(), state, topics, selection, max }).await?;

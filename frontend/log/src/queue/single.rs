@@ -21,9 +21,9 @@ use carnax_frontend_base::metadata_client::{CommandError, MetadataClient};
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{
-    ChangeMessages, ChangeResult, DescribeQueue, FindMessages, FoundMessage, KeyHashes, ListedRange,
-    MessageChange, MessageHistory, MessageRange, MessageState, MessageStatus, PurgeQueue, QueueConfig,
-    QueueDescription, ReadableRange, UnsettledReason, refused_id,
+    ChangeMessages, ChangeResult, DescribeQueue, FindMessages, FindOnceKey, FoundMessage, KeyHashes,
+    ListedRange, MessageChange, MessageHistory, MessageRange, MessageState, MessageStatus, OnceKey,
+    PurgeQueue, QueueConfig, QueueDescription, ReadableRange, UnsettledReason, refused_id,
 };
 use futures::future::BoxFuture;
 
@@ -44,7 +44,12 @@ pub struct Messages<'a> {
 
 #[derive(Debug)]
 pub struct Message {
+    /// Its newest record.
     pub id: MessageId,
+    /// The id of its first record, which the job keeps.
+    pub job: MessageId,
+    /// Its dead letter, if the metadata nodes know it.
+    letter: Option<MessageId>,
     pub topic: TopicName,
     pub status: MessageStatus,
     pub history: MessageHistory,
@@ -70,24 +75,50 @@ impl<'a> Messages<'a> {
     pub async fn find(self, ids: Vec<MessageId>) -> Result<Vec<Message>, Problem> {
         let found = self.client().query(FindMessages { queue: self.queue.clone(), ids: ids.clone() }).await;
         let found = found.map_err(|problem| named(self.queue, problem))?.messages;
-        let message = |(id, FoundMessage { topic, status, is_readable, history, error })| {
-            self.caller.check(Operation::Read, Resource::Topic(TopicName::as_str(&topic)))?;
-            let status = status.ok_or_else(|| refused_id(Reason::UnknownMessage, id).described())?;
-            Ok(Message { id, topic, status, history, error, is_readable, key: None, value: None })
-        };
+        let message =
+            |(id, FoundMessage { job, record, letter, topic, status, is_readable, history, error })| {
+                self.caller.check(Operation::Read, Resource::Topic(TopicName::as_str(&topic)))?;
+                let status = status.ok_or_else(|| refused_id(Reason::UnknownMessage, id).described())?;
+                let (id, job) = (record.unwrap_or(id), job.unwrap_or(id));
+                Ok(Message {
+                    id,
+                    job,
+                    letter,
+                    topic,
+                    status,
+                    history,
+                    error,
+                    is_readable,
+                    key: None,
+                    value: None,
+                })
+            };
         ids.into_iter().zip(found).map(message).collect()
     }
 
-    /// Changes the messages to which a change applies. The keys of a rescheduling are filled in here.
+    /// The job that holds a once key in one of some topics.
+    pub async fn find_once(
+        self,
+        topics: Vec<TopicName>,
+        once: OnceKey,
+    ) -> Result<Option<MessageId>, Problem> {
+        let found =
+            self.client().query(FindOnceKey { queue: self.queue.clone(), topics, digest: once.digest }).await;
+        Ok(found.map_err(|problem| named(self.queue, problem))?.job)
+    }
+
+    /// Changes the messages to which a change applies, and returns a result for each id. The keys of a rescheduling are filled
+    /// in here.
     pub fn change(
         self,
-        mut ids: Vec<MessageId>,
+        ids: Vec<MessageId>,
         mut change: MessageChange,
-    ) -> BoxFuture<'a, Result<BTreeMap<MessageId, ChangeResult>, Problem>> {
+    ) -> BoxFuture<'a, Result<Vec<ChangeResult>, Problem>> {
         Box::pin(async move {
-            ids.sort_unstable();
-            ids.dedup();
             let mut messages = self.find(ids).await?;
+            let records: Vec<_> = messages.iter().map(|message| message.id).collect();
+            messages.sort_unstable_by_key(|message| message.id);
+            messages.dedup_by_key(|message| message.id);
             self.read_for(&change, &mut messages).await?;
             let unchanged =
                 |message: &Message| (message.id, ChangeResult { status: message.status, changed: false });
@@ -112,7 +143,7 @@ impl<'a> Messages<'a> {
                 let changed = self.client().idempotent_command(command).await;
                 results.extend(ids.into_iter().zip(changed.map_err(|error| self.refusal(error))?.results));
             }
-            Ok(results)
+            Ok(records.iter().map(|record| results[record]).collect())
         })
     }
 
@@ -199,9 +230,9 @@ impl<'a> Messages<'a> {
     ) -> Result<Vec<(MessageId, ChangeResult)>, Problem> {
         let found = self.letters(messages).await?.complete()?;
         let Some(first) = found.values().next() else { return Ok(Vec::new()) };
-        let origins: BTreeMap<_, _> = found.iter().map(|(id, letter)| (letter.id(), *id)).collect();
+        let origins: BTreeMap<_, _> = found.iter().map(|(id, letter)| (letter.id, *id)).collect();
         let ids: Vec<_> = origins.keys().copied().collect();
-        let results = self.discard_letters(&first.position.topic, &ids).await?.into_iter();
+        let results = self.discard_letters(&first.topic, &ids).await?.into_iter();
         Ok(results.filter(|(_, result)| result.changed).map(|(id, result)| (origins[&id], result)).collect())
     }
 

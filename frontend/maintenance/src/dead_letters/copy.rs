@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use carnax_core::http::dead_letter_header;
-use carnax_core::id::TopicPartition;
+use carnax_core::id::{MessageId, TopicPartition};
 use carnax_core::offset::Offset;
 use carnax_core::record::{BatchBuilder, Header, NewRecord, Record};
 use carnax_core::time::Timestamp;
@@ -22,6 +22,8 @@ pub(super) struct Copies<'a> {
     topic: &'a Topic,
     bytes: usize,
     pub(super) records: Vec<AtomicRecord>,
+    /// The message of each record.
+    pub(super) originals: Vec<Option<MessageId>>,
     /// The messages that have a record.
     pub(super) copied: Vec<MessageRange>,
     /// The number of records without the content of their message.
@@ -44,6 +46,7 @@ impl<'a> Copies<'a> {
             topic,
             bytes: 0,
             records: Vec::new(),
+            originals: Vec::new(),
             copied: Vec::new(),
             omitted: 0,
             dropped: Vec::new(),
@@ -111,6 +114,7 @@ impl<'a> Copies<'a> {
         if let Some(record) = copy {
             self.bytes += record.bytes();
             self.omitted += u64::from(!is_whole);
+            self.originals.push(Some(MessageId::new(on, offset)));
             self.records.push(AtomicRecord {
                 topic: self.topic.name.clone(),
                 topic_id: Some(self.topic.id),

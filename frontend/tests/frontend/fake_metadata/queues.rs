@@ -103,6 +103,14 @@ pub(super) fn routes(router: Router, inner: &Arc<Inner>) -> Router {
             }
         }))
         .unary(timed_query(inner, answer::find_messages))
+        .unary(timed_query(inner, answer::find_once_key))
+        .unary(handler(inner, |inner, request: &carnax_rpc::ReturnLeases| {
+            let commands = answer::returns(&inner.log().state, request);
+            for command in commands {
+                inner.apply(Command::SettleMessages(command))?;
+            }
+            Ok(MessagesSettled::default())
+        }))
         .unary(timed_query(inner, answer::describe_queue))
         .unary(timed_query(inner, answer::list_queues))
         .unary(timed_query(inner, answer::list_messages))

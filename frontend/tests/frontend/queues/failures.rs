@@ -204,7 +204,8 @@ async fn a_small_limit_of_unfinished_messages_only_slows_a_redrive() {
         .call("PATCH", "/v1/cluster/settings", &[], r#"{"settings":{"queue.unfinished.max":"10"}}"#)
         .await
         .ok();
-    let sent = frontend.post(REDRIVE, json!({"all": true})).await.ok();
-    assert_eq!(sent, json!({"redriven": 10, "skipped": [], "more": true, "next_after": "jobs:0:9"}));
+    let mut sent = frontend.post(REDRIVE, json!({"all": true})).await.ok();
+    assert!(sent["next_after"].take().as_str().unwrap().starts_with("jobs:0:9@"));
+    assert_eq!(sent, json!({"redriven": 10, "skipped": [], "more": true, "next_after": null}));
     frontend.post(REDRIVE, json!({"all": true})).await.problem("too_many_requests");
 }

@@ -144,7 +144,10 @@ async fn dead_jobs_have_one_count_with_and_without_a_dead_letter_topic() {
         assert_eq!(original["state"], if topic.is_empty() { "dead" } else { "dead_lettered" });
         assert_eq!(post(&frontend, "redrive", json!({"ids": [listed[1]["id"]]})).await.ok()["redriven"], 1);
         assert_eq!(dead(&frontend).await.len(), 3);
-        assert_eq!(change(&frontend, "cancel", json!({"ids": [listed[2]["id"]]})).await, ["dead"]);
+        assert_eq!(
+            change(&frontend, "cancel", json!({"ids": [listed[2]["id"]]})).await,
+            [original["state"].clone()]
+        );
         assert_eq!(change(&frontend, "discard", json!({"ids": [listed[2]["id"]]})).await, ["discarded"]);
         assert_eq!(dead(&frontend).await.len(), 2);
         let purged = post(&frontend, "purge", json!({})).await.ok();
@@ -168,7 +171,7 @@ async fn the_id_from_the_append_leads_to_the_dead_letter() {
     let shown = get(&frontend, second).await.ok();
     assert_eq!([&shown["state"], &shown["error"], &shown["reason"]], ["dead_lettered", "b", "rejected"]);
     assert_eq!((&shown["id"], &shown["deliveries"]), (second, &json!(1)));
-    assert_eq!(shown["letter_id"], dead(&frontend).await[1]["id"]);
+    assert_eq!(shown["letter_id"], dead(&frontend).await[1]["letter_id"]);
 
     assert_eq!(change(&frontend, "discard", json!({"ids": [first]})).await, ["discarded"]);
     for redriven in [1, 0] {
@@ -178,14 +181,17 @@ async fn the_id_from_the_append_leads_to_the_dead_letter() {
     let left = dead(&frontend).await;
     assert!(left.len() == 1 && left[0]["value"] == "c", "{left:?}");
     let again = receive(&frontend, 10).await;
-    assert!(again.len() == 1 && again[0]["value"] == "b", "{again:?}");
+    assert!(again.len() == 1 && again[0]["value"] == "b" && again[0]["id"] == *second, "{again:?}");
     let shown = get(&frontend, second).await.ok();
-    assert_eq!((shown.get("letter_id"), shown.get("deliveries")), (None, None));
+    assert_eq!((shown.get("letter_id"), &shown["state"]), (None, &json!("leased")));
+    assert_eq!(get(&frontend, first).await.ok()["state"], "discarded");
 }
 
 #[tokio::test]
-async fn the_search_for_a_dead_letter_has_a_limit() {
-    let frontend = start_with_queue(json!({"dead.letter.topic": "dead"})).await;
+async fn the_search_for_a_dead_letter_of_level_14_has_a_limit() {
+    let frontend = crate::frontend::support::start().await;
+    frontend.metadata.report_level(14);
+    let frontend = super::with_queue(frontend, json!({"dead.letter.topic": "dead"})).await;
     for _ in 0..20 {
         let records = vec![json!({"value": "other"}); 1_000];
         frontend.post("/v1/topics/dead/records", json!({"records": records})).await.ok();
@@ -210,7 +216,7 @@ async fn bad_ids_missing_grants_and_level_13_are_refused() {
     assert_eq!(get(&frontend, &unknown).await.problem("invalid_value")["reason"], "unknown_message");
     for body in [
         json!({"ids": []}),
-        json!({"ids": ["jobs/0/0"]}),
+        json!({"ids": ["jobs/0/x"]}),
         json!({"ids": [id, unknown]}),
         json!({"ids": vec![&id; 1_001]}),
     ] {

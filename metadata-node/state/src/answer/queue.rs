@@ -22,8 +22,9 @@ use carnax_rpc::{
 
 pub use self::delivery::{
     dead_letters, due_dead_letters, has_dead_letter_topics, must_receive, next_dead_letters, received,
+    returns,
 };
-pub use self::messages::{find_messages, list_messages};
+pub use self::messages::{find_messages, find_once_key, list_messages};
 pub(super) use self::uncopied::uncopied;
 use super::page_limit;
 use super::wakeup::Announcement;

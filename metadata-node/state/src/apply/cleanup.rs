@@ -32,11 +32,10 @@ impl State {
         let principals =
             std::iter::from_fn(|| self.keys.expire_next(level, settings.idempotency_window, now));
         self.shares.changed.extend(principals.take(budget.left()).map(Holding::Keys));
-        let topics = std::iter::from_fn(|| self.once.expire_next(now));
-        self.shares.changed.extend(topics.take(budget.left()).map(Holding::OnceKeys));
         self.kafka_producers.expire(settings.kafka_producer_window, now, budget);
         let forget = |producer| self.kafka_producers.remove(producer);
         self.transactions.expire(settings.transactional_id_window, now, budget, forget);
+        self.review_once_keys(level, budget);
         self.count_shares(None);
     }
 

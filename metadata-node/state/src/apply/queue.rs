@@ -6,14 +6,14 @@ use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
 use carnax_rpc::{
     ChangeMessages, ClaimMessages, DeclareQueue, DeleteQueue, JoinQueue, LeaveQueue, LeftGroup,
-    PartitionNotice, PauseQueue, PurgeQueue, PutQueue, QueueOrder, ReceiveMessages, RedriveMessages,
-    ResetQueue, SettleMessages, UnitSettlement,
+    MessageChange, PartitionNotice, PauseQueue, PurgeQueue, PutQueue, QueueOrder, ReceiveMessages,
+    RedriveMessages, ResetQueue, SettleMessages, UnitSettlement,
 };
 
 use crate::command::{self, Apply, Outcome, Reply};
 use crate::log::segment::Moment;
 use crate::queue::{
-    Budget, Edit, QueueChange, check_budget, check_receive, check_settle, name_in_use, notice,
+    Budget, Edit, QueueChange, check_budget, check_receive, check_settle, name_in_use, notice, range_of,
 };
 use crate::state::State;
 
@@ -36,13 +36,22 @@ impl Apply for DeclareQueue {
 
 impl Apply for PurgeQueue {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        state.groups.queues.purge(&state.topics, at.time, &self.queue).map(changed)
+        let open = state.open_once_keys_of(at, &self.queue);
+        let change = state.groups.queues.purge(&state.topics, at.time, &self.queue)?;
+        state.once_jobs_changed(at, open);
+        Ok(changed(change))
     }
 }
 
 impl Apply for ChangeMessages {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
+        let open = state.open_once_keys(at, &self.queue, self.ids.iter().copied().map(range_of));
         let (changed, woken) = state.groups.queues.change_messages(&state.topics, at, self)?;
+        state.once_jobs_changed(at, open);
+        if let MessageChange::Reschedule { time, .. } = self.change {
+            let moved = self.ids.iter().zip(&changed.results).filter(|(_, result)| result.changed);
+            state.once_jobs_moved(at, &self.queue, &moved.map(|(id, _)| *id).collect::<Vec<_>>(), time);
+        }
         Ok(Reply::MessagesChanged { changed, woken })
     }
 }
@@ -50,7 +59,10 @@ impl Apply for ChangeMessages {
 impl Apply for ResetQueue {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         let edit = Edit { topics: &state.topics, tokens: &state.tokens, at, token: self.token.as_ref() };
-        state.groups.queues.reset(&edit, self).map(changed)
+        let open = state.open_once_keys_of(at, &self.queue);
+        let change = state.groups.queues.reset(&edit, self)?;
+        state.once_jobs_changed(at, open);
+        Ok(changed(change))
     }
 }
 
@@ -82,6 +94,7 @@ impl Apply for ReceiveMessages {
         for range in promoted {
             queues.marks.add_past(range.on, range.from..range.to, at.time);
         }
+        state.once_jobs_done(at, &self.queue, &touched.acknowledged);
         Ok(Reply::MessagesSettled { settled, woken })
     }
 }
@@ -90,10 +103,12 @@ impl Apply for SettleMessages {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
         check_settle(self)?;
         let topics = &state.topics;
-        state.groups.queues.change_bounded(&self.queue, |queue| {
+        let (reply, done) = state.groups.queues.change_bounded(&self.queue, |queue| {
             let (settled, touched) = queue.settle(topics, at, &self.settlements, self.release.as_ref());
-            Reply::MessagesSettled { settled, woken: touched.woken(queue, topics) }
-        })
+            (Reply::MessagesSettled { settled, woken: touched.woken(queue, topics) }, touched.acknowledged)
+        })?;
+        state.once_jobs_done(at, &self.queue, &done);
+        Ok(reply)
     }
 }
 

@@ -83,7 +83,8 @@ impl State {
         match decision {
             Ok(Decision::Accept(batch)) => {
                 if let Some(settlement) = &unit.settlement {
-                    self.groups.queues.settle_unit(&self.topics, at, settlement, &unit.slices);
+                    let done = self.groups.queues.settle_unit(&self.topics, at, settlement, &unit.slices);
+                    self.once_jobs_done(at, &settlement.queue, &done);
                 }
                 self.accept_unit(at, pending, unit, batch.as_ref())
             }
@@ -159,6 +160,10 @@ impl State {
         self.add_scheduled(at, unit, &slices);
         if let Some(group) = &unit.group {
             self.groups.move_with_unit(at, group);
+        }
+        if let Some(settlement) = unit.settlement.as_ref().filter(|_| at.level >= FeatureLevel::JOB_IDENTITY)
+        {
+            self.groups.queues.link_copies(&self.topics, settlement, &unit.originals, &slices);
         }
         self.remember(at, unit, &slices);
         self.remember_once(at, unit, &slices);
@@ -403,6 +408,7 @@ fn check_shape(unit: &UnitCommit) -> Result<(), Problem> {
     at_most("conditions of a unit", unit.conditions.len(), limits::UNIT_CONDITIONS_MAX)?;
     let group_offsets = unit.group.as_ref().map_or(0, |group| group.offsets.len());
     at_most("group offsets of a unit", group_offsets, limits::GROUP_COMMIT_OFFSETS_MAX)?;
+    at_most("originals of a unit", unit.originals.len(), limits::RECEIVE_MESSAGES_MAX as usize)?;
     let place = |slice: &UnitSlice| (slice.topic, slice.partition);
     if unit.slices.is_empty() || !unit.slices.is_sorted_by(|a, b| place(a) < place(b)) {
         return Err(invalid("a unit has slices, in order of topic and partition, one a partition"));

@@ -63,7 +63,8 @@ fn of_unit(unit: &UnitCommit) -> u32 {
             FeatureLevel::UNIT_EXTENSIONS.0,
         ))
         .max(when(unit.copy.is_some(), FeatureLevel::MIRRORS.0))
-        .max(when(unit.once.is_some(), OnceKey::LEVEL))
+        .max(unit.once.map_or(1, OnceKey::level))
+        .max(when(!unit.originals.is_empty(), FeatureLevel::JOB_IDENTITY.0))
         .max(when(unit.batch.is_some(), FeatureLevel::KAFKA.0))
         .max(unit.group.as_ref().map_or(1, |offsets| of_group(&offsets.group)))
 }

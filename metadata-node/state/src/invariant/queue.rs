@@ -5,13 +5,13 @@ use std::ops::Range;
 use carnax_core::id::TopicPartition;
 use carnax_core::limits;
 use carnax_core::offset::Offset;
-use carnax_rpc::{MessageRange, QUEUE_ERRORS_BYTES_MAX, QUEUE_KEPT_MAX, QueueOrder};
+use carnax_rpc::{MessageRange, QUEUE_COPIES_MAX, QUEUE_ERRORS_BYTES_MAX, QUEUE_KEPT_MAX, QueueOrder};
 
 use super::violated;
 use crate::State;
 use crate::feature_level::FeatureLevel;
 use crate::log::segment::Moment;
-use crate::queue::{DEATHS_MAX, Ending, HoleSpan, Moved, Queue, Timetable, bitmap_end, partition_of};
+use crate::queue::{Copies, DEATHS_MAX, Ending, HoleSpan, Moved, Queue, Timetable, bitmap_end, partition_of};
 
 pub(super) fn check(state: &State) -> Vec<String> {
     let mut swept = state.clone();
@@ -42,6 +42,7 @@ pub(super) fn check(state: &State) -> Vec<String> {
             errors_have_messages,
             ended_messages_have_no_rows,
             moved_messages_have_no_other_rows,
+            jobs_with_copies_do_not_run,
             one_lease_has_an_ordered_partition,
         );
         broken.extend(names.into_iter().map(|violation| format!("queue {name}: {violation}")));
@@ -155,6 +156,16 @@ fn moved_messages_have_no_other_rows((state, queue): (&State, &Queue)) -> bool {
             && queue.endings.get(on, offset).is_none()
             && queue.schedule.parts(on, offset..Offset(offset.0 + 1)).next().is_none()
     }) && rebuilt == queue.moved
+}
+
+/// A copy is linked when the record before it has ended, and a reset unlinks the jobs of records that run again.
+fn jobs_with_copies_do_not_run((_, queue): (&State, &Queue)) -> bool {
+    let mut rebuilt = Copies::default();
+    queue.copies.iter().all(|(record, link)| {
+        let job = queue.copies.job_of(record);
+        rebuilt.try_insert(record, link) && (job == record || queue.run_of(job).is_none())
+    }) && rebuilt == queue.copies
+        && queue.copies.len() <= QUEUE_COPIES_MAX
 }
 
 /// A text is removed with its message.

@@ -6,8 +6,8 @@ use carnax_core::name::{GroupName, TokenId};
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::topic::TopicName;
 use carnax_rpc::{
-    ALL_BITMAPS_MAX, ALL_ERRORS_BYTES_MAX, ALL_KEPT_MAX, QUEUE_BITMAPS_MAX, QUEUE_ERRORS_BYTES_MAX,
-    QUEUE_KEPT_MAX,
+    ALL_BITMAPS_MAX, ALL_COPIES_MAX, ALL_ERRORS_BYTES_MAX, ALL_KEPT_MAX, QUEUE_BITMAPS_MAX, QUEUE_COPIES_MAX,
+    QUEUE_ERRORS_BYTES_MAX, QUEUE_KEPT_MAX,
 };
 use imbl::OrdMap;
 
@@ -29,6 +29,7 @@ pub(super) struct Sizes {
     pub(super) kept: u64,
     pub(super) error_bytes: u64,
     bitmaps: u64,
+    copies: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -47,6 +48,7 @@ impl Sizes {
             kept: queue.kept.messages() + queue.bookmarked.kept,
             error_bytes: queue.errors.bytes() + queue.bookmarked.error_bytes,
             bitmaps: queue.endings.len(),
+            copies: queue.copies.len(),
         }
     }
 
@@ -59,6 +61,7 @@ impl Sizes {
         self.error_bytes =
             self.error_bytes.saturating_sub(before.error_bytes).saturating_add(after.error_bytes);
         self.bitmaps = self.bitmaps.saturating_sub(before.bitmaps).saturating_add(after.bitmaps);
+        self.copies = self.copies.saturating_sub(before.copies).saturating_add(after.copies);
     }
 }
 
@@ -124,6 +127,12 @@ impl Queues {
         let room =
             self.usage.queue_room(queue, |sizes| sizes.bitmaps, ALL_BITMAPS_MAX, FeatureLevel::JOB_ENDINGS);
         Threshold::Bitmaps.of(QUEUE_BITMAPS_MAX).min(queue.endings.len() + room)
+    }
+
+    pub(super) fn copies_max(&self, queue: &Queue) -> u64 {
+        let room =
+            self.usage.queue_room(queue, |sizes| sizes.copies, ALL_COPIES_MAX, FeatureLevel::JOB_IDENTITY);
+        Threshold::Copies.of(QUEUE_COPIES_MAX).min(queue.copies.len() + room)
     }
 
     pub(super) fn check_new_queue(&self, owner: Option<&TokenId>) -> Result<(), Problem> {

@@ -3,8 +3,11 @@
 use std::ops::ControlFlow;
 
 use carnax_core::offset::Offset;
+use carnax_rpc::MessageRange;
 
+use super::partition_of;
 use crate::log::partition::Partition;
+use crate::log::topic::Topics;
 
 /// Offsets of one slice or page. The holes of aborted transactions lie between extents, until a merge covers them.
 #[derive(Debug, Clone, Copy)]
@@ -22,6 +25,12 @@ impl Extent {
         let (base, end, bytes) = first_stored(partition, offset)?;
         let (from, to) = (base.max(offset), end.min(partition.stable_offset()));
         (from < to).then(|| Self { from, to, message_bytes: bytes.div_ceil(end.since(base)).max(1) })
+    }
+
+    /// The rest of a range from an offset on, without a hole at its start.
+    pub(crate) fn stored_from(topics: &Topics, offset: Offset, range: MessageRange) -> Option<MessageRange> {
+        let from = Self::first(partition_of(topics, range.on)?, offset.max(range.from))?.from;
+        (from < range.to).then_some(MessageRange { from, ..range })
     }
 
     /// Whether a slice or page has an offset, which may be above the stable offset.

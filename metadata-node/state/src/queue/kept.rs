@@ -51,10 +51,7 @@ impl Queues {
         at: Moment,
         partition: TopicPartition,
     ) -> Vec<(Offset, Duration)> {
-        let names = self.of_partition(topics, partition).unwrap_or_default();
-        let removed = self.removals.queues(partition.topic);
-        let names: Vec<_> =
-            names.iter().chain(&removed).filter(|name| !self.is_redrive_queue(name)).collect();
+        let names = self.with_jobs_of(topics, partition);
         // A writer must not be able to suspend the retention of a topic without a queue.
         if names.is_empty() || at.level < FeatureLevel::QUEUES_HOLD_RECORDS {
             return Vec::new();
@@ -66,7 +63,7 @@ impl Queues {
                 Duration::from_millis(queue.config.retention_wait_ms.into()),
             ))
         };
-        let mut holds: Vec<_> = names.iter().copied().filter_map(hold).collect();
+        let mut holds: Vec<_> = names.iter().filter_map(hold).collect();
         // For scheduled records, retention and its wait count from the delivery time.
         let retention =
             topics.get(partition.topic).and_then(|topic| topic.typed.retention).unwrap_or_default();
@@ -80,7 +77,7 @@ impl Queues {
                     || block.latest() <= at.time
                     || block.bounds().end > needed
             });
-        let queues = names.iter().filter_map(|name| self.by_name.get(*name));
+        let queues = names.iter().filter_map(|name| self.by_name.get(name));
         let moved = queues
             .filter_map(|queue| queue.first_recently_moved(partition, at.time.saturating_sub(retention)));
         let scheduled = holds

@@ -138,7 +138,9 @@ impl Queue {
         self.schedule.remove_partition(on);
         self.moved.remove_below(on, Offset::MAX);
         self.endings.remove_partition(on);
-        self.set_next(on, next.min(partition.stable_offset()).max(partition.log_start));
+        let next = next.min(partition.stable_offset()).max(partition.log_start);
+        self.copies.restart(on, next);
+        self.set_next(on, next);
         self.refresh(topics, now, on);
     }
 

@@ -77,7 +77,13 @@ impl Queues {
 
     /// Whether a queue only records the redrives of another one, so that no worker waits for its messages.
     pub(crate) fn is_redrive_queue(&self, name: &GroupName) -> bool {
-        name.as_str().strip_suffix(REDRIVE_SUFFIX).is_some_and(|source| self.by_name.contains_key(source))
+        self.redriven_queue(name).is_some()
+    }
+
+    /// The queue whose redrives this one records.
+    pub(super) fn redriven_queue(&self, name: &GroupName) -> Option<GroupName> {
+        let source = name.as_str().strip_suffix(REDRIVE_SUFFIX)?;
+        self.by_name.get_key_value(source).map(|(source, _)| source.clone())
     }
 
     /// Checks a request, and returns a copy of its queue.

@@ -67,6 +67,13 @@ impl Queues {
             && names.iter().chain(&removed).all(|name: &GroupName| is_cancelled(name))
     }
 
+    /// The queues whose workers get the records of a partition, or will if its topic returns.
+    pub(crate) fn with_jobs_of(&self, topics: &Topics, on: TopicPartition) -> Vec<GroupName> {
+        let names = self.of_partition(topics, on).unwrap_or_default();
+        let names = names.into_iter().chain(self.removals.queues(on.topic));
+        names.filter(|name| !self.is_redrive_queue(name)).collect()
+    }
+
     /// The first removed topic whose period is over, with its queue.
     pub(crate) fn expired_removal(&self, now: Timestamp) -> Option<(TopicId, GroupName)> {
         let (time, topic, name) = self.removals.by_time.get_min()?;

@@ -38,16 +38,20 @@ pub(crate) const DEATHS_MAX: usize = 256;
 
 /// The partitions that a command changes, with the times at which they were ready before it.
 #[derive(Debug, Default)]
-pub(crate) struct Touched(BTreeMap<TopicPartition, Option<Timestamp>>);
+pub(crate) struct Touched {
+    ready: BTreeMap<TopicPartition, Option<Timestamp>>,
+    /// The messages that workers have finished.
+    pub(crate) acknowledged: Vec<MessageRange>,
+}
 
 impl Touched {
     /// Call this before the change.
     pub(super) fn add(&mut self, queue: &Queue, topics: &Topics, on: TopicPartition) {
-        self.0.entry(on).or_insert_with(|| queue.ready_at(topics, on));
+        self.ready.entry(on).or_insert_with(|| queue.ready_at(topics, on));
     }
 
     pub(super) fn refresh(&self, queue: &mut Queue, topics: &Topics, at: Moment) {
-        for on in self.0.keys() {
+        for on in self.ready.keys() {
             queue.refresh(topics, at.time, *on);
         }
     }
@@ -58,7 +62,7 @@ impl Touched {
             queue.is_sweeping()
                 || queue.ready_at(topics, on).is_some_and(|after| before.is_none_or(|before| after < before))
         };
-        let earlier = self.0.iter().filter(|(on, before)| is_earlier(**on, **before));
+        let earlier = self.ready.iter().filter(|(on, before)| is_earlier(**on, **before));
         earlier.filter_map(|(on, _)| notice(topics, *on)).collect()
     }
 }
@@ -86,7 +90,7 @@ impl Queue {
                 skipped += self.skip(topics, at, settlement, runs_max - skipped);
                 continue;
             }
-            self.settle_range(at, settlement, &mut |from, to, reason| {
+            self.settle_range(at, settlement, &mut touched, &mut |from, to, reason| {
                 if from < to {
                     unsettled.push(Unsettled { settlement: index, from, to, reason });
                 }
@@ -136,6 +140,7 @@ impl Queue {
         &mut self,
         at: Moment,
         Settlement { range, lease, action, error }: &Settlement,
+        touched: &mut Touched,
         unsettled: &mut dyn FnMut(Offset, Offset, UnsettledReason),
     ) {
         let continues = matches!(action, SettleAction::Acknowledge | SettleAction::Renew { .. });
@@ -157,6 +162,9 @@ impl Queue {
             } else if is_held {
                 if let Some(text) = error {
                     self.errors.set(part, at.time, text);
+                }
+                if *action == SettleAction::Acknowledge && !is_dead {
+                    touched.acknowledged.push(part);
                 }
                 self.act(at, part, *action);
             } else if is_dead && *action == SettleAction::Reject {
@@ -353,14 +361,15 @@ impl Queues {
         Ok(())
     }
 
-    /// Acknowledges the messages of a [checked](Self::check_unit) append unit, before its slices are appended.
+    /// Acknowledges the messages of a [checked](Self::check_unit) append unit, before its slices are appended. Returns
+    /// those that were not dead.
     pub(crate) fn settle_unit(
         &mut self,
         topics: &Topics,
         at: Moment,
         unit: &UnitSettlement,
         slices: &[UnitSlice],
-    ) {
+    ) -> Vec<MessageRange> {
         let acknowledgements = unit.acknowledged.iter().map(|(id, range)| Settlement {
             range: *range,
             lease: LeaseRef::Id(*id),
@@ -371,11 +380,12 @@ impl Queues {
         let bitmaps_max = self.get(&unit.queue).map_or(0, |queue| self.bitmaps_max(queue));
         self.change_known(&unit.queue, |queue| {
             let dead_lettered = queue.totals.dead_lettered;
-            queue.settle(topics, at, &settlements, None);
+            let (_, touched) = queue.settle(topics, at, &settlements, None);
             if queue.totals.dead_lettered > dead_lettered && at.level >= FeatureLevel::JOB_ENDINGS {
                 queue.forget_endings_beyond(bitmaps_max);
                 slices.iter().for_each(|slice| queue.add_letters(topics, at, slice));
             }
-        });
+            touched.acknowledged
+        })
     }
 }

@@ -23,8 +23,8 @@ use super::kafka::{KafkaBatchesRow, KafkaProducerRow};
 use super::mirror::MirrorRow;
 use super::page::{DeadPageRow, PageRow};
 use super::queue::{
-    BitmapRow, BlockRow, EndingsRow, ErrorRow, HolesRow, MovedRow, PastRow, PositionRow, QueueHead, RunRow,
-    StaleRow,
+    BitmapRow, BlockRow, CopyRow, EndingsRow, ErrorRow, HolesRow, MovedRow, PastRow, PositionRow, QueueHead,
+    RunRow, StaleRow,
 };
 use super::registry::{SchemaRow, SubjectRow, VersionRow};
 use super::remembered::{KeyRow, OnceRow, ProducerRow};
@@ -129,6 +129,7 @@ pub(super) enum Frame {
     QueueBitmaps(Vec<BitmapRow>),
     QueueMoved(Vec<MovedRow>),
     QueueLetters(HolesRow),
+    QueueCopies(Vec<CopyRow>),
     Tables(Vec<TableRow>),
     Registry(RegistryHead),
     Schemas(Vec<SchemaRow>),

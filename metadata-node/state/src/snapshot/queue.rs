@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
+use carnax_core::id::{MessageId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::name::{GroupName, MemberId, TokenId};
 use carnax_core::offset::Offset;
@@ -19,7 +19,7 @@ use super::check::{Checked, require};
 use crate::State;
 use crate::deliberate_bugs::{self, DeliberateBug};
 use crate::queue::{
-    Bitmap, Bookmark, DEATHS_MAX, Ending, HoleSpan, Lease, Move, PAST_RANGES_MAX, PastRange, Position,
+    Bitmap, Bookmark, DEATHS_MAX, Ending, HoleSpan, Lease, Link, Move, PAST_RANGES_MAX, PastRange, Position,
     QUEUE_MEMBER_EPOCH, Queue, Run, Runs, Timetable, Turns, partition_of,
 };
 
@@ -37,6 +37,7 @@ pub(super) type HolesRow = (TopicPartition, Vec<HoleSpan>);
 pub(super) type EndingsRow = (TopicPartition, Offset);
 pub(super) type BitmapRow = (TopicPartition, Offset, Ending, Bitmap);
 pub(super) type MovedRow = (TopicPartition, Offset, Move);
+pub(super) type CopyRow = (MessageId, Link);
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct QueueHead {
@@ -304,6 +305,10 @@ pub(super) fn add_moved(state: &mut State, (on, offset, moved): MovedRow) -> Che
         queue.moved.insert(on, offset, moved, next);
         Ok(())
     })
+}
+
+pub(super) fn add_copy(state: &mut State, (record, link): CopyRow) -> Checked {
+    change_last(state, |queue| require(queue.copies.try_insert(record, link), "a copy of a job twice"))
 }
 
 pub(super) fn add_error(state: &mut State, (on, from, time, text): ErrorRow) -> Checked {

@@ -316,6 +316,7 @@ impl StateReader {
             Frame::QueueEndings(rows) => self.add_rows(rows, queue::add_endings),
             Frame::QueueBitmaps(rows) => self.add_rows(rows, queue::add_bitmap),
             Frame::QueueMoved(rows) => self.add_rows(rows, queue::add_moved),
+            Frame::QueueCopies(rows) => self.add_rows(rows, queue::add_copy),
             Frame::QueueLetters(row) => queue::add_letters(&mut self.state, row),
             Frame::Holes(row) => queue::add_holes(&mut self.state, row),
             Frame::Tables(rows) => self.add_rows(rows, table::add),

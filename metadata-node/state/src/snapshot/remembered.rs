@@ -6,11 +6,12 @@ use carnax_core::name::{IdempotencyKey, ProducerId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
 use carnax_rpc::{AppendedSlice, IdempotencyStamp};
+use serde::{Deserialize, Serialize};
 
 use super::check::{Checked, require};
 use crate::State;
 use crate::producer::http::{Epoch, Producer};
-use crate::producer::once::FirstRecord;
+use crate::producer::once::{FirstRecord, KeyedJob};
 use crate::producer::remembered::Remembered;
 
 /// Id, epoch, the previous epoch until a unit is accepted in the current one, log time of the last change.
@@ -22,8 +23,17 @@ type EpochRow = (u32, Option<u128>, Vec<(u128, ReplyRow)>);
 /// Principal, key, stored reply.
 pub(super) type KeyRow = (String, IdempotencyKey, ReplyRow);
 
-/// Topic, digest, partition, offset, log time of acceptance, expiry.
-pub(super) type OnceRow = (TopicId, u128, u32, u64, Timestamp, Timestamp);
+/// Topic, digest, partition, offset, log time of acceptance, expiry, and from level 15 on its job. Encoded as an array.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct OnceRow(
+    TopicId,
+    u128,
+    u32,
+    u64,
+    Timestamp,
+    Timestamp,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<KeyedJob>,
+);
 
 /// Body hash (big-endian), log time of acceptance, slices.
 type ReplyRow = (u128, Timestamp, Vec<AppendedRow>);
@@ -45,16 +55,21 @@ pub(super) fn key_rows(state: &State) -> impl Iterator<Item = (u64, KeyRow)> {
 
 pub(super) fn once_rows(state: &State) -> impl Iterator<Item = OnceRow> {
     state.once.iter().map(|(&(topic, digest), first)| {
-        (topic, digest, first.partition.0, first.offset.0, first.append_time, first.expires)
+        OnceRow(topic, digest, first.partition.0, first.offset.0, first.append_time, first.expires, first.job)
     })
 }
 
 pub(super) fn add_once_key(state: &mut State, row: OnceRow) -> Checked {
-    let (topic, digest, partition, offset, append_time, expires) = row;
+    let OnceRow(topic, digest, partition, offset, append_time, expires, job) = row;
     require(append_time <= state.log_time && append_time < expires, "a once key with invalid times")?;
     require(state.once.get((topic, digest)).is_none(), "a once key twice")?;
-    let first =
-        FirstRecord { partition: PartitionIndex(partition), offset: Offset(offset), append_time, expires };
+    let first = FirstRecord {
+        partition: PartitionIndex(partition),
+        offset: Offset(offset),
+        append_time,
+        expires,
+        job,
+    };
     state.once.insert((topic, digest), first);
     Ok(())
 }

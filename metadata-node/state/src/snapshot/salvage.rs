@@ -163,6 +163,7 @@ fn droppable(frame: &Frame) -> Option<Droppable> {
         Frame::QueueKeptRuns(_) => ("dead messages of queue", Progress, InQueue),
         Frame::QueueSchedule(_) | Frame::QueueMoved(_) => ("scheduled messages of queue", Progress, InQueue),
         Frame::QueueEndings(_) | Frame::QueueBitmaps(_) => ("cancelled messages of queue", Progress, InQueue),
+        Frame::QueueCopies(_) => ("ids of redriven jobs of queue", Progress, InQueue),
         Frame::QueueLetters(_) => ("count of dead letters of queue", Informative, InQueue),
         Frame::Marks(_) | Frame::PastMarks(_) => ("delivery times", Progress, Alone),
         Frame::Holes(_) => ("counts of aborted records", Progress, Alone),

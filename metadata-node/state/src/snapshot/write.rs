@@ -273,6 +273,7 @@ fn write_queues(queues: &Queues, frames: &mut Frames<'_>) -> io::Result<()> {
         frames.put_rows(known.endings.partitions(), Frame::QueueEndings)?;
         frames.put_rows(known.endings.bitmaps(), Frame::QueueBitmaps)?;
         frames.put_rows(known.moved.iter(), Frame::QueueMoved)?;
+        frames.put_rows(known.copies.iter(), Frame::QueueCopies)?;
         for row in known.letters.0.clone() {
             frames.put(&Frame::QueueLetters(row))?;
         }

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use carnax_core::id::{CommitNumber, KafkaProducerId, LogIndex, PageId, SessionId, TableId, TopicPartition};
+use carnax_core::id::{
+    CommitNumber, KafkaProducerId, LogIndex, MessageId, PageId, SessionId, TableId, TopicPartition,
+};
 use carnax_core::name::{GroupName, MemberId};
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::{Command, Outcome, Reply, State, answer};
+use carnax_metadata_state::{Command, FeatureLevel, Outcome, Reply, State, answer};
 use carnax_rpc::schedule::UnreadBlock;
 use carnax_rpc::{
-    CommitSegments, JobKind, LeaseId, MessageRange, MessagesSettled, ReceiveMessages, SegmentOutcome,
-    SegmentsCommitted, UnitOutcome,
+    AppendedSlice, CommitSegments, JobKind, LeaseId, MessageRange, MessagesSettled, ReceiveMessages,
+    SegmentOutcome, SegmentsCommitted, UnitOutcome,
 };
 
 /// Each list keeps only its newest rows.
@@ -26,6 +28,8 @@ pub(crate) struct Clients {
     pub(crate) sequences: BTreeMap<(KafkaProducerId, i16, TopicPartition), i32>,
     pub(crate) delivery_times: BTreeMap<(TopicPartition, Offset), Timestamp>,
     pub(crate) leases: Vec<Leased>,
+    /// The message that each dead letter names in its headers.
+    pub(crate) letters: BTreeMap<MessageId, MessageId>,
     /// The ranges whose keys a queue has asked for.
     pub(crate) read_ahead: BTreeMap<GroupName, Vec<MessageRange>>,
     pub(crate) unread: Vec<(GroupName, UnreadBlock)>,
@@ -63,6 +67,16 @@ impl Clients {
                     remember(&mut self.leases, Leased { queue: queue.clone(), id, holder: None, range });
                 }
             }
+            (Command::ClaimMessages(request), Ok(Reply::MessagesClaimed(claimed)))
+                if state.feature_level() >= Some(FeatureLevel::V0_6) =>
+            {
+                for &range in &claimed.ranges {
+                    remember(
+                        &mut self.leases,
+                        Leased { queue: request.queue.clone(), id: request.lease, holder: None, range },
+                    );
+                }
+            }
             (Command::SettleMessages(request), Ok(_)) => {
                 let settled =
                     |leased: &Leased| request.settlements.iter().any(|one| one.range == leased.range);
@@ -84,6 +98,8 @@ impl Clients {
             let SegmentOutcome::Decided(outcomes) = outcome else { continue };
             for (unit, outcome) in segment.units.iter().zip(outcomes) {
                 let UnitOutcome::Accepted { slices, .. } = outcome else { continue };
+                let originals = records_of(slices).zip(&unit.originals);
+                self.letters.extend(originals.filter_map(|(record, original)| Some((record, (*original)?))));
                 for slice in slices {
                     let on = TopicPartition { topic: slice.topic, partition: slice.partition };
                     if let Some(stamp) = unit.batch {
@@ -116,12 +132,20 @@ impl Clients {
     }
 }
 
-fn commit_of(command: &Command) -> Option<&CommitSegments> {
+pub(crate) fn commit_of(command: &Command) -> Option<&CommitSegments> {
     match command {
         Command::CommitSegments(commit) => Some(commit),
         Command::CommitExtendedSegments(extended) => Some(&extended.commit),
         _ => None,
     }
+}
+
+pub(crate) fn records_of(slices: &[AppendedSlice]) -> impl Iterator<Item = MessageId> {
+    slices.iter().flat_map(|slice| {
+        let on = TopicPartition { topic: slice.topic, partition: slice.partition };
+        (0..u64::from(slice.records))
+            .map(move |index| MessageId::new(on, Offset(slice.base_offset.0 + index)))
+    })
 }
 
 fn remember<T>(list: &mut Vec<T>, row: T) {

@@ -98,7 +98,7 @@ fn is_purged(change: &Change, queue: &GroupName) -> bool {
 }
 
 /// Whether the entry has put the queue at a new position, on request.
-fn is_redefined(change: &Change, name: &GroupName) -> bool {
+pub(crate) fn is_redefined(change: &Change, name: &GroupName) -> bool {
     // One command can remove a topic, and the next one add it again.
     let is_one_of_several = change.accepted.len() > 1;
     change.has(|command| match command {

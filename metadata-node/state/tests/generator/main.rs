@@ -1,7 +1,7 @@
 //! Random entries with all commands, applied directly to the state.
 //!
 //! Each seed starts a cluster with some features, a few shared names, tiny thresholds and a feature level from 12 on. After
-//! each entry, jobs and records must be conserved, and a twin must have decided the same. The *full check* adds the invariants,
+//! each entry, jobs, their identities and records must be conserved, and a twin must have decided the same. The *full check* adds the invariants,
 //! compares the snapshots of both, and reloads the twin. A failure is shrunk, and prints the command that repeats it.
 //!
 //! | variable | meaning | default |
@@ -25,6 +25,7 @@ mod clients;
 mod commands;
 mod coverage;
 mod draw;
+mod identity;
 mod jobs;
 mod random;
 mod records;
@@ -168,6 +169,12 @@ fn slow_finds_that_an_undeletion_changes_a_queue_at_level_13() {
 #[ignore = "slow"]
 fn slow_finds_that_rewrites_postpone_retention_at_level_13() {
     finds("RewriteRestartsRetention", &["expired records are not due"], "ReplaceSlices");
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_finds_that_once_keys_ignore_their_jobs_at_level_14() {
+    finds("OnceKeyIgnoresItsJob", &["once key"], "OnceKey {");
 }
 
 #[test]

@@ -15,6 +15,7 @@ use crate::clients::Clients;
 use crate::commands::{self, Mix};
 use crate::coverage::Coverage;
 use crate::draw::Draw;
+use crate::identity::IdentityModel;
 use crate::jobs::{self, JobModel};
 use crate::random::Random;
 use crate::records::RecordModel;
@@ -32,6 +33,7 @@ pub(crate) struct Run<'a> {
     ledger: Ledger,
     clients: Clients,
     jobs: JobModel,
+    identities: IdentityModel,
     records: RecordModel,
     /// The level of the last entry with commands. A few entries of the former level can follow an upgrade.
     stamped: FeatureLevel,
@@ -50,6 +52,7 @@ impl<'a> Run<'a> {
             ledger: Ledger::default(),
             clients: Clients::default(),
             jobs: JobModel::default(),
+            identities: IdentityModel::default(),
             records: RecordModel::default(),
             stamped: scenario.first_level,
             trace: None,
@@ -227,6 +230,7 @@ impl<'a> Run<'a> {
         };
         self.records.check(&change)?;
         self.jobs.check(&change)?;
+        self.identities.check(&change)?;
         self.ledger = after;
         Ok(())
     }

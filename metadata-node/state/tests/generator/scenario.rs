@@ -47,7 +47,7 @@ const FEATURES: [(Feature, u64); 15] = [
     (Feature::Mirrors, 25),
 ];
 
-/// A fault of the levels up to 13, whose decisions never change. The generator tolerates it only below level 14.
+/// A fault of released levels, whose decisions never change. The generator tolerates it only up to its last level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FrozenFault {
     /// A checkpoint of level 1 continues work under the rules of that level, and loses dead jobs.
@@ -56,14 +56,26 @@ pub(crate) enum FrozenFault {
     DeletionCopiesSomeJobs,
     /// Retention counts from the last rewrite of a record.
     RewriteRestartsRetention,
+    /// A once key lasts for a fixed time, whatever becomes of its job.
+    OnceKeyIgnoresItsJob,
+}
+
+impl FrozenFault {
+    fn last_level(self) -> FeatureLevel {
+        if self == Self::OnceKeyIgnoresItsJob { FeatureLevel::V0_5 } else { FeatureLevel::V0_4 }
+    }
 }
 
 impl FromStr for FrozenFault {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let all =
-            [Self::CheckpointOfLowerLevel, Self::DeletionCopiesSomeJobs, Self::RewriteRestartsRetention];
+        let all = [
+            Self::CheckpointOfLowerLevel,
+            Self::DeletionCopiesSomeJobs,
+            Self::RewriteRestartsRetention,
+            Self::OnceKeyIgnoresItsJob,
+        ];
         all.into_iter().find(|fault| format!("{fault:?}") == name).ok_or(format!("expected one of {all:?}"))
     }
 }
@@ -80,13 +92,13 @@ pub(crate) struct Scenario {
 }
 
 impl Scenario {
-    /// The hunt for a frozen fault stays at level 13.
+    /// The hunt for a frozen fault stays at its last level.
     pub(crate) fn new(seed: u64, hunted: Option<FrozenFault>) -> Self {
         let random = Random::new(seed, u64::MAX);
         let current = FeatureLevel::CURRENT.0;
         let levels = [(12, 12), (12, current), (13, 13), (13, current), (14, current)];
         let levels = random.maybe(45, || random.one_of(&levels)).unwrap_or((current, current));
-        let (first, last) = if hunted.is_some() { (13, 13) } else { levels };
+        let (first, last) = hunted.map_or(levels, |fault| (fault.last_level().0, fault.last_level().0));
         let features = FEATURES.iter().filter(|(_, percent)| random.chance(*percent));
         let features = features.map(|(feature, _)| *feature).collect();
         let value = |threshold: Threshold| {
@@ -110,12 +122,16 @@ impl Scenario {
         self.thresholds.iter().for_each(|(threshold, value)| threshold.lower(*value));
     }
 
+    pub(crate) fn lowers(&self, wanted: Threshold) -> bool {
+        self.thresholds.iter().any(|(threshold, value)| *threshold == wanted && *value < u64::MAX)
+    }
+
     pub(crate) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }
 
     /// Whether a cluster of this level may have the fault.
     pub(crate) fn tolerates(&self, fault: FrozenFault, level: FeatureLevel) -> bool {
-        level <= FeatureLevel::V0_4 && self.hunted != Some(fault)
+        level <= fault.last_level() && self.hunted != Some(fault)
     }
 }

@@ -6,6 +6,7 @@ mod dead_letters;
 mod delivery;
 pub(crate) mod golden;
 mod holes;
+pub(crate) mod identity;
 mod kept;
 mod model;
 mod order;

@@ -3,6 +3,7 @@
 from carnax._append import AppendedPartition, AppendResult, Condition
 from carnax._blocking import Carnax, Key, Queue, Stream, Topic
 from carnax._client import AsyncCarnax
+from carnax._enqueue import Enqueued
 from carnax._error import CarnaxError
 from carnax._job import JobStatus
 from carnax._key import AsyncKey
@@ -29,6 +30,7 @@ __all__ = [
     "Carnax",
     "CarnaxError",
     "Condition",
+    "Enqueued",
     "EventResponse",
     "JobStatus",
     "Key",

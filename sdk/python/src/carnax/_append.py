@@ -102,6 +102,8 @@ async def send(transport: Transport, scope: str, request: Request, options: Appe
     except CarnaxError as error:
         if options.once is not None and "unknown field `once" in str(error):
             raise too_old("once", error.side_effects) from error
+        if options.once is not None and "invalid once_ms 0:" in str(error):
+            raise too_old("a once key that ends with its job", error.side_effects, "0.6") from error
         raise
 
 

@@ -82,10 +82,12 @@ class Queue:
 
     declare = forward(AsyncQueue.declare, complete)
     create = forward(AsyncQueue.create, complete)
+    enqueue = forward(AsyncQueue.enqueue, complete)
     describe = forward(AsyncQueue.describe, complete)
     pause = forward(AsyncQueue.pause, complete)
     resume = forward(AsyncQueue.resume, complete)
     job = forward(AsyncQueue.job, complete)
+    find = forward(AsyncQueue.find, complete)
     cancel = forward(AsyncQueue.cancel, complete)
     cancel_many = forward(AsyncQueue.cancel_many, complete)
     run_now = forward(AsyncQueue.run_now, complete)

@@ -1,11 +1,12 @@
-"""Single jobs, by their ids."""
+"""Single jobs, by their ids and once keys."""
 
 import dataclasses
+import urllib.parse
 from collections.abc import Iterable
 from typing import Any, Protocol
 
 from carnax._error import CarnaxError
-from carnax._transport import Request, Transport, quoted
+from carnax._transport import Request, Transport, present, quoted
 
 REQUEST_IDS_MAX = 1_000
 
@@ -61,7 +62,25 @@ def ids_of(jobs: Iterable[JobOrId]) -> list[str]:
 async def job_status(transport: Transport, path: str, job: JobOrId) -> JobStatus:
     request = Request("GET", f"{path}/messages/{quoted(id_of(job))}?encoding=base64")
     response = await send_to_new_route(transport, request, "job ids")
-    return JobStatus(**{field.name: response.get(field.name) for field in dataclasses.fields(JobStatus)})
+    return status_of(response)
+
+
+async def find_job(transport: Transport, path: str, once: str, topic: str | None) -> JobStatus | None:
+    if not isinstance(once, str):
+        raise ValueError(f"invalid once: {once!r}, expected a string")
+    query = urllib.parse.urlencode(present(once=once, topic=topic, encoding="base64"), quote_via=urllib.parse.quote)
+    try:
+        response = await transport.send(Request("GET", f"{path}/messages?{query}", expected_field="messages"))
+    except CarnaxError as error:
+        if error.code != "route_not_found" and "unknown field `once" not in str(error):
+            raise
+        raise too_old("finding a job by its once key", version="0.6") from error
+    return next(map(status_of, response["messages"]), None)
+
+
+def status_of(message: dict[str, Any]) -> JobStatus:
+    fields: dict[str, Any] = {field.name: message.get(field.name) for field in dataclasses.fields(JobStatus)}
+    return JobStatus(**fields)
 
 
 async def change_jobs(transport: Transport, path: str, action: str, jobs: Iterable[JobOrId], **fields: object) -> list[str]:
@@ -86,6 +105,6 @@ async def send_to_new_route(transport: Transport, request: Request, feature: str
         raise too_old(feature, error.side_effects) from error
 
 
-def too_old(feature: str, side_effects: bool = False) -> CarnaxError:
-    detail = f"the server does not support {feature}: upgrade the cluster to version 0.5"
+def too_old(feature: str, side_effects: bool = False, version: str = "0.5") -> CarnaxError:
+    detail = f"the server does not support {feature}: upgrade the cluster to version {version}"
     return CarnaxError({"code": "feature_level_too_low", "detail": detail, "side_effects": "possible" if side_effects else "none"})

@@ -2,11 +2,13 @@
 
 import contextlib
 import dataclasses
+import itertools
 import logging
 import random
 import threading
 import time
-from collections.abc import Iterable, Iterator
+import uuid
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from carnax._error import CarnaxError
@@ -133,7 +135,8 @@ class Leases:
 
     async def receive(self, count: int, wait: float, lease: float | None, ack: list[str] | None = None) -> list[Message]:
         body = present(max=count, wait_ms=millis(wait), lease_ms=millis(lease), ack=ack)
-        response = await self._transport.send(Request("POST", f"{self._path}/receive?encoding=base64", body, wait=wait, expected_field="messages"))
+        path = f"{self._path}/receive?encoding=base64"
+        response = await self._transport.send(Request("POST", path, body, wait=wait, expected_field="messages", attempt_headers=numbered_attempts()))
         warn_of_repeats(lost_receipts(response) if ack else set())
         return [
             Message(**decode(message), deliveries=message["deliveries"], receipt=message["receipt"], id=message.get("id"))
@@ -157,6 +160,12 @@ class Leases:
             if settlement.postpone:
                 LOG.warning("the cluster cannot postpone messages before its upgrade, so their deliveries count")
         return lost_receipts(response)
+
+
+def numbered_attempts() -> Callable[[], dict[str, str]]:
+    """With these headers, a retry gives back the messages of a lost response, and their deliveries do not count."""
+    call, numbers = uuid.uuid4(), itertools.count()
+    return lambda: {"carnax-attempt": f"{call}/{next(numbers)}"}
 
 
 def lost_receipts(response: Any) -> set[str]:

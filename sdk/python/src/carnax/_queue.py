@@ -4,16 +4,18 @@ import asyncio
 import contextlib
 import dataclasses
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Literal
 
-from carnax._declare import declare_queue
+from carnax._declare import declare_queue, find
+from carnax._enqueue import Enqueued, delivery_time, topic_of
 from carnax._handler import Handler, HandlerRunner
 from carnax._invocation import Context, Invocation, LambdaHandler, invocation_response
-from carnax._job import JobOrId, JobStatus, change_jobs, ids_of, job_status, send_to_new_route
+from carnax._job import JobOrId, JobStatus, change_jobs, find_job, ids_of, job_status, send_to_new_route
 from carnax._leases import Leases, Message, Settlement, settling
-from carnax._record import StoredRecord, decode, to_millis
+from carnax._record import Record, StoredRecord, decode, to_millis
 from carnax._sigterm import SIGTERM
+from carnax._topic import AsyncTopic
 from carnax._transport import AsyncTransport, Request, Transport, quoted
 from carnax._worker import Event, Worker
 
@@ -73,17 +75,49 @@ class AsyncQueue:
     """A queue, from `AsyncCarnax.queue`. Workers lease single records of its topics, and get each at least once. Durations are in seconds."""
 
     def __init__(self, transport: Transport, name: str) -> None:
-        self._transport, self._path = transport, f"/queues/{quoted(name)}"
+        self._transport, self._name, self._path = transport, name, f"/queues/{quoted(name)}"
         self._leases = Leases(transport, self._path)
 
     async def declare(
-        self, topics: Sequence[str], config: Mapping[str, str | int] | None = None, *, start: Literal["earliest", "latest"] = "earliest"
+        self,
+        topics: Sequence[str] | None = None,
+        config: Mapping[str, str | int] | None = None,
+        *,
+        start: Literal["earliest", "latest"] = "earliest",
     ) -> None:
         """Creates the queue, or adds the topics that it lacks. A program can call this at every start.
 
         It removes no topic, and `config` applies only to a new queue. `start` applies to topics that are new to it.
+        Without `topics`, a new queue gets a topic with its own name.
         """
+        if topics is None:
+            topics = (await find(self._transport, self._path) or {}).get("topics") or [self._name]
+            if self._name in topics:
+                await AsyncTopic(self._transport, self._name).declare()
         await declare_queue(self._transport, self._path, topics, config or {}, start)
+
+    async def enqueue(
+        self,
+        value: Any,
+        delay: float | timedelta | None = None,
+        key: str | bytes | None = None,
+        once: str | None = None,
+        *,
+        once_for: float | None = None,
+        deliver_at: datetime | int | None = None,
+        topic: str | None = None,
+    ) -> Enqueued:
+        """Stores a job, which no worker gets before its `delay` or `deliver_at`. With `order=key`, jobs with the same `key` run in order.
+
+        While a job holds the key `once`, nothing is stored, and the result has the id of that job. It holds the key while it is pending or
+        dead, and if it succeeds, until `once_for` seconds (default: a day) after it was due. With 0, the key ends with the job.
+
+        The job goes to `topic`: by default the only topic of the queue, or else the one with its name.
+        """
+        record = Record(value, key=key, deliver_at=delivery_time(delay, deliver_at))
+        name = await topic_of(self._transport, self._name, self._path) if topic is None else topic
+        result = await AsyncTopic(self._transport, name).append(record, once=once, once_for=once_for)
+        return Enqueued(result.id, result.duplicate)
 
     async def create(
         self, topics: Sequence[str], config: Mapping[str, str | int] | None = None, *, start: Literal["earliest", "latest"] = "earliest"
@@ -109,6 +143,10 @@ class AsyncQueue:
     async def job(self, job: JobOrId) -> JobStatus:
         """The state of a job, given as its id or its message. An id that this queue cannot have is an error."""
         return await job_status(self._transport, self._path, job)
+
+    async def find(self, once: str, *, topic: str | None = None) -> JobStatus | None:
+        """The job that holds a once key, in any topic of the queue or in `topic`. None if the key is free."""
+        return await find_job(self._transport, self._path, once, topic)
 
     async def cancel(self, job: JobOrId) -> bool:
         """Returns whether that came in time: no worker has the job, and none will get it.

@@ -55,8 +55,8 @@ class AsyncTopic:
         The same commit acknowledges the messages in `ack`. If one of their leases is lost, the error is `lease_lost`.
         Calls with the same `idempotency_key` store their records once, within an hour.
 
-        Of the calls with one record and the same `once`, only the first stores it, even if the records differ. The others return its id, until
-        `once_for` seconds (default: a day) after the job was due.
+        Of the calls with one record and the same `once`, only the first stores it, even if the records differ. The others return its id while
+        the job is pending, and unless it is given up, until `once_for` seconds (default: a day) after it was due. With 0, the key ends with it.
         """
         in_topic = [(self._name, record) for record in (records if isinstance(records, Iterable) else [records])]
         return await append(self._transport, self._name, in_topic, AppendOptions(conditions, ack, idempotency_key, once, once_for))

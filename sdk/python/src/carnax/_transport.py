@@ -126,6 +126,8 @@ class Request:
     retry: bool = True
     is_idempotent: bool = True
     """If not, it is repeated only after failures without side effects."""
+    attempt_headers: Callable[[], Mapping[str, str]] = dict
+    """Returns further headers for each attempt."""
 
 
 class Transport(abc.ABC):
@@ -174,7 +176,7 @@ class Transport(abc.ABC):
             backoff = min(2 * backoff, BACKOFF_SECONDS_MAX)
 
     async def _attempt(self, endpoint: str, request: Request, seconds: float) -> Any:
-        headers = {"accept": "application/json", "content-type": "application/json", **request.headers}
+        headers = {"accept": "application/json", "content-type": "application/json", **request.headers, **request.attempt_headers()}
         if token := self.settings.token_for_request():
             headers["authorization"] = f"Bearer {token}"
         url = f"{endpoint}/v1{request.path}"

@@ -1,4 +1,5 @@
 import { CarnaxError } from '../error.js';
+import { Topic } from '../topic.js';
 import type { Transport } from '../transport.js';
 import { sleep } from '../wait.js';
 import { sendToNewRoute } from './jobs.js';
@@ -13,6 +14,17 @@ export interface QueueOptions {
   start?: 'earliest' | 'latest' | undefined;
   /** Such as `{ 'deliveries.max': 3, 'dead.letter.topic': 'dead' }`. Omitted entries get their defaults. */
   config?: Readonly<Record<string, string | number>> | undefined;
+}
+
+/** The same, with optional topics. */
+export type DeclareOptions = Omit<QueueOptions, 'topics'> & { topics?: readonly string[] | undefined };
+
+/** The topics of a queue, or for a new one a topic with its name, which is created if it is missing. */
+export async function ownTopics(transport: Transport, path: string, name: string): Promise<readonly string[]> {
+  const existing = await find(transport, path);
+  const topics = existing?.topics.length ? existing.topics : [name];
+  if (topics.includes(name)) await new Topic(transport, name, 'json').declare();
+  return topics;
 }
 
 export async function declareQueue(transport: Transport, path: string, options: QueueOptions): Promise<void> {

@@ -1,4 +1,4 @@
-// Single jobs, by their ids.
+// Single jobs, by their ids and once keys.
 import { CarnaxError, tooOld, withSideEffects } from '../error.js';
 import type { ApiRequest, Transport } from '../transport.js';
 
@@ -48,11 +48,37 @@ export function idOf(job: JobOrId): string {
   return id;
 }
 
+type ApiStatus = Omit<JobStatus, 'dueAt' | 'failedAt'> & { due_at?: number; failed_at?: number };
+
 export async function jobStatus(transport: Transport, path: string, job: JobOrId): Promise<JobStatus> {
-  type Response = Omit<JobStatus, 'dueAt' | 'failedAt'> & { due_at?: number; failed_at?: number };
   const request = { method: 'GET', path: `${path}/messages/${encodeURIComponent(idOf(job))}?encoding=base64` } as const;
-  const response = await sendToNewRoute<Response>(transport, request, 'job ids');
-  const { id, state, deliveries, due_at: dueAt, failed_at: failedAt, reason, error } = response;
+  return decodeStatus(await sendToNewRoute<ApiStatus>(transport, request, 'job ids'));
+}
+
+export async function findJob(
+  transport: Transport,
+  path: string,
+  once: string,
+  topic: string | undefined,
+): Promise<JobStatus | undefined> {
+  if (typeof once !== 'string') throw new TypeError('invalid once: expected a string');
+  const query = `once=${encodeURIComponent(once)}${topic === undefined ? '' : `&topic=${encodeURIComponent(topic)}`}`;
+  const request = {
+    method: 'GET',
+    path: `${path}/messages?encoding=base64&${query}`,
+    expectedField: 'messages',
+  } as const;
+  try {
+    return (await transport.send<{ messages: ApiStatus[] }>(request)).messages.map(decodeStatus)[0];
+  } catch (error) {
+    if (!(error instanceof CarnaxError)) throw error;
+    const isOld = error.code === 'route_not_found' || error.message.includes('unknown field `once');
+    throw isOld ? tooOld('finding a job by its once key', error, '0.6') : error;
+  }
+}
+
+function decodeStatus(status: ApiStatus): JobStatus {
+  const { id, state, deliveries, due_at: dueAt, failed_at: failedAt, reason, error } = status;
   return { id, state, deliveries, dueAt, failedAt, reason, error };
 }
 

@@ -77,12 +77,15 @@ export class QueueRequests<T> {
     return this.#transport.pollMs;
   }
 
-  /** If a response is lost, its messages are delivered again when their leases end. */
+  /** The attempts are numbered, so a retry gives back the messages of a lost response, and their deliveries do not count. */
   async receive({ max, waitMs = 0, leaseMs, ack, signal }: ReceiveOptions): Promise<Received<T>> {
+    const call = crypto.randomUUID();
+    let attempts = 0;
     const response = await this.#transport.send<{ messages: ApiMessage[]; results?: SettleResult[] }>({
       method: 'POST',
       path: `${this.#path}/receive?encoding=json`,
       body: JSON.stringify({ max, wait_ms: waitMs, lease_ms: leaseMs, ack }),
+      attemptHeaders: () => ({ 'carnax-attempt': `${call}/${attempts++}` }),
       expectedField: 'messages',
       waitMs,
       signal,

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Json};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{content_type, dead_letter_header};
 use carnax_core::id::MessageId;
@@ -13,8 +13,10 @@ use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::schemas::RecordEncoding;
+use carnax_frontend_log::fetch::memory::MemoryPermit;
 use carnax_frontend_log::fetch::record_writer::RecordWriter;
 use carnax_frontend_log::fetch::respond::{JsonSpace, ResponseLimit};
 use carnax_frontend_log::queue::named;
@@ -24,22 +26,26 @@ use carnax_frontend_services::Services;
 use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{
     DEAD_LETTER_ERROR, DeadReason, DescribeQueue, ListMessages, MessageHistory, MessagePosition,
-    MessageSelection, MessageState, MessageStatus, QUEUE_ERROR_BYTES_MAX, level,
+    MessageSelection, MessageState, MessageStatus, OnceKey, QUEUE_ERROR_BYTES_MAX, level,
 };
 use http::Uri;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::receive::max_messages;
+use super::single::resolve_ids;
+use crate::handlers::deduplication::once_key;
 use crate::problem::Failure;
 use crate::{parameters, schemas};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct MessagesQuery {
-    state: MessageState,
+    state: Option<MessageState>,
     max: Option<u32>,
     after: Option<String>,
+    once: Option<String>,
+    topic: Option<TopicName>,
     #[serde(default)]
     encoding: RecordEncoding,
 }
@@ -56,7 +62,7 @@ struct MessageQuery {
 struct MessageDetails {
     #[schema(value_type = String)]
     id: MessageId,
-    /// Absent in lists.
+    /// Absent in lists by state.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     state: Option<MessageStatus>,
@@ -102,11 +108,13 @@ struct ListedMessage {
     status: MessageDetails,
 }
 
-/// Lists the messages in a state, by topic, partition and offset.
+/// Lists the messages in a state, by topic, partition and offset. With `once`, returns the job that holds this key, if any.
 #[utoipa::path(
     get, path = "/v1/queues/{queue}/messages", operation_id = "list_messages", tag = "queues",
     params(
-        ("queue" = String, Path), ("state" = String, Query, description = "waiting, scheduled, leased or dead"),
+        ("queue" = String, Path), ("state" = Option<String>, Query, description = "waiting, scheduled, leased or dead; required without once"),
+        ("once" = Option<String>, Query, description = "The once key of a job"),
+        ("topic" = Option<String>, Query, description = "With once: the only topic to search"),
         ("max" = Option<u32>, Query, description = "1 to 1,000; default 100"), ("after" = Option<String>, Query),
         ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON")),
     responses((status = 200, description = "A page of messages", body = MessagesResponse))
@@ -119,7 +127,21 @@ pub(crate) async fn list(
     uri: Uri,
 ) -> Result<Response, Failure> {
     let queue = parameters::group(&queue)?;
-    let MessagesQuery { state, max, after, encoding } = parameters::query(&uri)?;
+    let MessagesQuery { state, max, after, once, topic, encoding } = parameters::query(&uri)?;
+    let space = JsonSpace::of(limit.map(|Extension(limit)| limit));
+    let state = match (state, once_key(once.as_deref(), None)?) {
+        (Some(state), None) if topic.is_none() => state,
+        (None, Some(once)) if max.is_none() && after.is_none() => {
+            let messages = Messages { queues: &services.queues, queue: &queue, caller: &caller };
+            return Box::pin(find_once(&services, messages, once, topic, encoding, space)).await;
+        }
+        _ => {
+            return Err(parameters::invalid(
+                "invalid query: expected either state with max and after, or once with topic",
+            )
+            .into());
+        }
+    };
     let max = max_messages(max.or(Some(100)))?;
     let selection = selection_after(after.as_deref())?;
     services.client.check_level(level::QUEUE_OPERATION, "listing messages").await?;
@@ -136,9 +158,11 @@ pub(crate) async fn list(
             .all(|entry| entry.record().is_none_or(|record| used.add(entry.range.on.topic, record)));
     })
     .await?;
-    let space = JsonSpace::of(limit.map(|Extension(limit)| limit));
     let statuses = |entry: &Entry| {
-        let status = status(&queue, listed.errors.get(entry.range.on, entry.range.from), entry)?;
+        let mut status = status(&queue, listed.errors.get(entry.range.on, entry.range.from), entry)?;
+        if let Some(job) = listed.jobs.get(status.id) {
+            (status.id, status.letter_id) = (job, entry.history.is_letter.then_some(status.id));
+        }
         let Some(now) = entry.history.as_of else { return Some(status) };
         let Some(record) = entry.record() else { return Some(status) };
         let due_at = delivery_time(&record.headers).ok().flatten().filter(|time| *time > now);
@@ -146,8 +170,35 @@ pub(crate) async fn list(
             .then_some(MessageDetails { due_at, ..status })
     };
     let body = writer.with_records(|_| write_page(&writer, &entries, statuses, space, is_cut || listed.more));
-    let body = services.fetch.memory.hold(body.into(), memory)?;
-    Ok(([(http::header::CONTENT_TYPE, content_type::JSON)], body).into_response())
+    respond(&services, body, memory)
+}
+
+async fn find_once(
+    services: &Services,
+    messages: Messages<'_>,
+    once: OnceKey,
+    topic: Option<TopicName>,
+    encoding: RecordEncoding,
+    space: JsonSpace,
+) -> Result<Response, Failure> {
+    services.client.check_level(level::JOB_IDENTITY, "finding a job by its once key").await?;
+    let queue =
+        services.client.query(DescribeQueue { queue: messages.queue.clone(), with_details: false }).await;
+    let queue = queue.map_err(|problem| named(messages.queue, problem))?;
+    let mut topics = readable_topics(&queue, MessageState::Waiting, messages.caller)?;
+    if let Some(topic) = topic {
+        if !topics.contains(&topic) {
+            return Err(
+                parameters::invalid(&format!("queue {} does not have topic {topic}", queue.queue)).into()
+            );
+        }
+        topics = vec![topic];
+    }
+    let (message, memory) = match messages.find_once(topics, once).await? {
+        Some(id) => describe(services, messages, id, encoding, space).await?,
+        None => (Vec::new(), None),
+    };
+    respond(services, [b"{\"messages\":[".as_slice(), &message, b"]}"].concat(), memory)
 }
 
 /// Returns the state of a message or dead letter, with its record while that exists.
@@ -165,30 +216,57 @@ pub(crate) async fn get(
     limit: Option<Extension<ResponseLimit>>,
     uri: Uri,
 ) -> Result<Response, Failure> {
-    let (queue, id) = (parameters::group(&queue)?, parameters::message_id(&id)?);
+    let (queue, id) = (parameters::group(&queue)?, resolve_ids(&services, &caller, &[id]).await?[0]);
     let MessageQuery { encoding } = parameters::query(&uri)?;
     services.client.check_level(level::MESSAGE_IDS, "a message id").await?;
     let messages = Messages { queues: &services.queues, queue: &queue, caller: &caller };
+    let space = JsonSpace::of(limit.map(|Extension(limit)| limit));
+    let (body, memory) = Box::pin(describe(&services, messages, id, encoding, space)).await?;
+    respond(&services, body, memory)
+}
+
+/// The JSON of one message, and the memory that is reserved for it.
+async fn describe(
+    services: &Services,
+    messages: Messages<'_>,
+    id: MessageId,
+    encoding: RecordEncoding,
+    space: JsonSpace,
+) -> Result<(Vec<u8>, Option<MemoryPermit>), Problem> {
     let (mut message, page) = messages.get(id).await?;
-    let letter = match messages.letters(std::slice::from_mut(&mut message)).await {
-        Ok(mut letters) => letters.found.remove(&id).and_then(|letter| status(&queue, None, &letter)),
+    let letter = match letter_details(messages, &mut message).await {
         // The state needs no permission on the dead-letter topic.
         Err(problem) if problem.code == ErrorCode::Forbidden => None,
-        Err(problem) => return Err(problem.into()),
+        letter => letter?,
     };
     let (entry, memory) = page.map_or((None, None), |mut page| (page.entries.pop(), page.memory));
     let error = message.error.as_deref();
-    let Some((details, entry)) = entry.and_then(|entry| Some((status(&queue, error, &entry)?, entry))) else {
-        let details = MessageDetails::of(id, message.history, error);
-        return Ok(Json(details.with_state(&message, letter)).into_response());
+    let Some((details, entry)) =
+        entry.and_then(|entry| Some((status(messages.queue, error, &entry)?, entry)))
+    else {
+        let details = MessageDetails::of(id, message.history, error).with_state(&message, letter);
+        return Ok((serde_json::to_vec(&details).expect("a status can be written to memory"), None));
     };
     let details = details.with_state(&message, letter);
     let writer = RecordWriter::new(encoding, &services.fetch, |_, used| {
         entry.record().into_iter().all(|record| used.add(entry.range.on.topic, record));
     })
     .await?;
-    let space = JsonSpace::of(limit.map(|Extension(limit)| limit));
-    let body = writer.with_records(|_| write_message(&writer, &entry, details.clone(), space));
+    Ok((writer.with_records(|_| write_message(&writer, &entry, details.clone(), space)), memory))
+}
+
+async fn letter_details(
+    messages: Messages<'_>,
+    message: &mut Message,
+) -> Result<Option<MessageDetails>, Problem> {
+    let Some((_, letter)) = messages.letters(std::slice::from_mut(message)).await?.found.pop_first() else {
+        return Ok(None);
+    };
+    let (_, page) = messages.get(letter.id).await?;
+    Ok(page.and_then(|page| status(messages.queue, None, page.entries.first()?)))
+}
+
+fn respond(services: &Services, body: Vec<u8>, memory: Option<MemoryPermit>) -> Result<Response, Failure> {
     let body = services.fetch.memory.hold(body.into(), memory)?;
     Ok(([(http::header::CONTENT_TYPE, content_type::JSON)], body).into_response())
 }
@@ -210,14 +288,14 @@ impl MessageDetails {
 
     /// A queue forgets the history of a message when it ends. Only its dead letter keeps that.
     fn with_state(self, message: &Message, letter: Option<Self>) -> Self {
-        let (id, state) = (self.id, Some(message.status));
+        let (id, state) = (message.job, Some(message.status));
         if let Some(letter) = letter {
             return Self { id, state, letter_id: Some(letter.id), omitted: self.omitted, ..letter };
         }
         let has_ended = !message.status.is_unfinished()
             && !matches!(message.status, MessageStatus::Dead | MessageStatus::Uncommitted);
         let deliveries = self.deliveries.filter(|count| *count > 0 || !has_ended);
-        Self { state, deliveries, due_at: message.history.due, ..self }
+        Self { id, state, deliveries, due_at: message.history.due, ..self }
     }
 }
 
@@ -232,8 +310,11 @@ pub(super) fn selection_after(cursor: Option<&str>) -> Result<MessageSelection, 
         let (topic, partition) = (parts.next()?.parse().ok()?, parameters::partition(parts.next()?).ok()?);
         Some(MessagePosition { topic, partition, offset: Offset(parts.next()?.parse().ok()?) })
     };
-    let invalid = || parameters::invalid("invalid after: expected the next_after of a response");
-    cursor.map(|cursor| parse(cursor).ok_or_else(invalid)).transpose().map(MessageSelection::After)
+    cursor.map(|cursor| parse(cursor).ok_or_else(invalid_cursor)).transpose().map(MessageSelection::After)
+}
+
+pub(super) fn invalid_cursor() -> Problem {
+    parameters::invalid("invalid after: expected the next_after of a response")
 }
 
 /// `None` for a hole, and for a record of the dead-letter topic that is not from this queue.

@@ -21,7 +21,7 @@ use carnax_frontend_log::fetch::record_writer::RecordWriter;
 use carnax_frontend_log::fetch::respond::{JsonSpace, ResponseLimit};
 use carnax_frontend_log::queue::read::{LeasedRecords, damaged_until};
 use carnax_frontend_log::queue::receipt::Receipt;
-use carnax_frontend_log::queue::{ReceiveOptions, Received};
+use carnax_frontend_log::queue::{Attempt, ReceiveOptions, Received};
 use carnax_frontend_services::{Deadline, Services};
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{MessageRange, SettleAction};
@@ -65,7 +65,8 @@ struct Messages<'a> {
 /// The request waits until there is a message. No other worker gets a message until it is released or its lease ends.
 #[utoipa::path(
     post, path = "/v1/queues/{queue}/receive", operation_id = "receive_messages", tag = "queues",
-    params(("queue" = String, Path), ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON")),
+    params(("queue" = String, Path), ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON"),
+        ("Carnax-Attempt" = Option<String>, Header, description = "A random id of the call, a slash, and the number of this attempt from 0. The messages of earlier attempts are given back")),
     request_body = ReceiveRequest,
     responses(
         (status = 200, description = "The messages; none if the wait has ended", body = ReceiveResponse))
@@ -98,6 +99,7 @@ pub(crate) async fn receive(
         lease_ms: lease_millis(request.lease_ms)?,
         wait: fetch::wait(request.wait_ms, deadline.map(|Extension(deadline)| deadline))?,
         settlements,
+        attempt: attempt(&headers, &caller)?,
         caller: &caller,
     };
     // A long poll must not hold the memory that heartbeats and settlements need.
@@ -116,7 +118,7 @@ pub(crate) async fn receive(
     .await?;
     let Messages { mut out, count, sent, unsent, error, .. } =
         writer.with_records(|budget| Messages::write(&received, budget, &writer, JsonSpace::of(limit)));
-    let Received { settled, lease_ms, partitions, memory, leases } = received;
+    let Received { settled, lease_ms, partitions, memory, leases, .. } = received;
     for records in partitions {
         if let Some(sent) = sent.get(&records.on) {
             services.queues.charge(&records, records.share_of_bytes(*sent), &caller);
@@ -202,8 +204,12 @@ impl<'a> Messages<'a> {
         }
         let separator = if self.count == 0 { "" } else { "," };
         let id = MessageId::new(receipt.on, receipt.offset);
+        let (id, text) = match self.received.jobs.get(id) {
+            Some(job) => (job, receipt.with_job(job)),
+            None => (id, receipt.to_string()),
+        };
         self.out.extend_from_slice(
-            format!("{separator}{{\"receipt\":\"{receipt}\",\"id\":\"{id}\",\"deliveries\":{deliveries}")
+            format!("{separator}{{\"receipt\":\"{text}\",\"id\":\"{id}\",\"deliveries\":{deliveries}")
                 .as_bytes(),
         );
         // The fields of the record continue the object.
@@ -231,6 +237,13 @@ impl<'a> Messages<'a> {
             facts.limit = Some(limit);
         })
     }
+}
+
+fn attempt(headers: &HeaderMap, caller: &Caller) -> Result<Option<Attempt>, Problem> {
+    let invalid =
+        || parameters::invalid("header carnax-attempt: expected CALL/NUMBER, with a call of 1 to 128 bytes");
+    let text = parameters::text_header(headers, "carnax-attempt")?;
+    text.map(|text| Attempt::parse(text, caller).ok_or_else(invalid)).transpose()
 }
 
 pub(super) fn max_messages(max: Option<u32>) -> Result<u32, Problem> {

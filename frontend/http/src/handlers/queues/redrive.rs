@@ -10,6 +10,7 @@ use carnax_core::id::{MessageId, PartitionIndex};
 use carnax_core::limits;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
+use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_log::queue::redrive::{Fate, Redrive, Redriven};
@@ -20,7 +21,8 @@ use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::messages::{cursor, selection_after};
+use super::messages::{cursor, invalid_cursor, selection_after};
+use super::single::resolve_ids;
 use crate::body::read_document;
 use crate::parameters;
 use crate::problem::Failure;
@@ -37,6 +39,8 @@ pub(crate) struct RedriveRequest {
     all: bool,
     /// The `next_after` of the previous response.
     after: Option<String>,
+    /// Appends the dead letters to this topic instead of their origins. Messages without a dead letter stay.
+    to: Option<TopicName>,
 }
 
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
@@ -64,6 +68,9 @@ struct SkippedMessage {
     message: NamedMessage,
     /// Why it was not sent back.
     reason: String,
+    /// Whether that is because its dead letter does not contain it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    incomplete: bool,
 }
 
 /// Redrives dead messages. A retry creates no duplicates.
@@ -82,19 +89,25 @@ pub(crate) async fn redrive(
     body: Body,
 ) -> Result<Json<RedriveResponse>, Failure> {
     let queue = parameters::group(&queue)?;
-    let request = read_document::<RedriveRequest>(&services, body, &headers).await?;
+    let mut request = read_document::<RedriveRequest>(&services, body, &headers).await?;
+    let (began, to) = (request.take_start()?, request.to.take());
     let mut found = Vec::new();
     if !request.ids.is_empty() {
-        let ids = parameters::message_ids(&request.ids)?;
+        let ids = resolve_ids(&services, &caller, &request.ids).await?;
         services.client.check_level(level::MESSAGE_IDS, "a message id").await?;
         let messages = Messages { queues: &services.queues, queue: &queue, caller: &caller };
         found = positions(messages, ids, request.after.is_some()).await?;
     }
+    let is_all = request.all;
     let selection = request.selection(found)?;
     services.client.check_level(level::QUEUE_OPERATION, "a redrive over HTTP").await?;
     let Services { queues, accept, append_memory, .. } = &*services;
-    let redrive = Redrive { queues, accept, append_memory, queue: &queue, caller: &caller };
-    Ok(Json(response(redrive.run(selection).await?)))
+    let redrive =
+        Redrive { queues, accept, append_memory, queue: &queue, caller: &caller, to: to.as_ref(), began };
+    let start = began.unwrap_or_else(|| services.clock.wall());
+    // Earlier frontends cannot read a cursor with a time.
+    let sends_start = is_all && services.client.has_level(level::JOB_IDENTITY).await?;
+    Ok(Json(response(redrive.run(selection).await?, sends_start.then_some(start))))
 }
 
 /// The positions of messages, or of their dead letters.
@@ -107,15 +120,26 @@ async fn positions(
     let letters = messages.letters(&mut found).await?;
     // An earlier request has sent back the letters that are missing now.
     let letters = if continues { letters.found } else { letters.complete()? };
+    let at = |topic, id: MessageId| MessagePosition { topic, partition: id.on.partition, offset: id.offset };
     let position = |Message { id, topic, status, .. }| match letters.get(&id) {
-        Some(letter) => Some(letter.position.clone()),
-        None if continues && status == MessageStatus::DeadLettered => None,
-        None => Some(MessagePosition { topic, partition: id.on.partition, offset: id.offset }),
+        Some(letter) => Some(at(letter.topic.clone(), letter.id)),
+        None if continues && status != MessageStatus::Dead => None,
+        None => Some(at(topic, id)),
     };
     Ok(found.into_iter().filter_map(position).collect())
 }
 
 impl RedriveRequest {
+    /// Removes the time of the first request from the cursor.
+    fn take_start(&mut self) -> Result<Option<Timestamp>, Problem> {
+        let Some((cursor, millis)) = self.after.as_ref().and_then(|after| after.split_once('@')) else {
+            return Ok(None);
+        };
+        let millis = millis.parse().map_err(|_| invalid_cursor())?;
+        self.after = Some(cursor.to_owned());
+        Ok(Some(Timestamp::from_millis(millis)))
+    }
+
     /// `found` has the positions of its ids.
     fn selection(self, found: Vec<MessagePosition>) -> Result<MessageSelection, Problem> {
         let (count, max) = (self.ids.len() + self.messages.len(), limits::RECEIVE_MESSAGES_MAX as usize);
@@ -139,18 +163,26 @@ impl RedriveRequest {
 }
 
 /// Each chosen message is counted, skipped, or left to the next request.
-fn response(Redriven { fates, mut chosen, more }: Redriven) -> RedriveResponse {
+fn response(Redriven { fates, mut chosen, more }: Redriven, start: Option<Timestamp>) -> RedriveResponse {
     let last = fates.last().filter(|_| more).map(|(position, _)| position.clone());
-    let next_after = last.as_ref().map(cursor);
+    let time = start.map(|start| format!("@{}", start.millis())).unwrap_or_default();
+    let next_after = last.as_ref().map(|last| cursor(last) + &time);
     let mut response = RedriveResponse { more, next_after, ..RedriveResponse::default() };
     let skipped = |MessagePosition { topic, partition, offset }, reason| SkippedMessage {
         message: NamedMessage { topic, partition, offset },
         reason,
+        incomplete: false,
     };
     for (position, fate) in fates {
         match fate {
             Fate::NotDead => continue,
             Fate::Sent => response.redriven += 1,
+            Fate::Incomplete => {
+                let reason = "the dead letter does not contain its message".to_owned();
+                response
+                    .skipped
+                    .push(SkippedMessage { incomplete: true, ..skipped(position.clone(), reason) });
+            }
             Fate::Refused(reason) => response.skipped.push(skipped(position.clone(), reason)),
         }
         chosen.remove(&position);

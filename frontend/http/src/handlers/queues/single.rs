@@ -1,16 +1,22 @@
 //! `POST /v1/queues/{queue}/cancel`, `reschedule` and `discard`: change the messages that their ids name.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
+use carnax_core::id::{MessageId, PartitionIndex, TopicPartition};
+use carnax_core::limits;
+use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
+use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::Caller;
 use carnax_frontend_log::append::accept::check_delivery_time;
 use carnax_frontend_log::queue::single::Messages;
 use carnax_frontend_services::Services;
+use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{ChangeResult, MessageChange, MessageStatus, level};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
@@ -45,7 +51,8 @@ pub(crate) struct ChangeResponse {
 
 #[derive(Debug, Serialize, ToSchema)]
 struct ChangedMessage {
-    id: String,
+    #[schema(value_type = String)]
+    id: MessageId,
     /// Its state after the request.
     #[schema(value_type = String)]
     state: MessageStatus,
@@ -112,15 +119,44 @@ async fn change(
     texts: Vec<String>,
     change: MessageChange,
 ) -> Result<Json<ChangeResponse>, Failure> {
-    let (queue, ids) = (parameters::group(queue)?, parameters::message_ids(&texts)?);
+    let (queue, ids) = (parameters::group(queue)?, resolve_ids(services, caller, &texts).await?);
     services.client.check_level(level::MESSAGE_IDS, "a message id").await?;
     let changed =
         Messages { queues: &services.queues, queue: &queue, caller }.change(ids.clone(), change).await?;
-    let results = texts.into_iter().zip(&ids).map(|(text, id)| {
-        let ChangeResult { status, changed } = changed[id];
-        ChangedMessage { id: text, state: status, changed }
-    });
+    let results = ids.into_iter().zip(changed);
+    let results =
+        results.map(|(id, ChangeResult { status, changed })| ChangedMessage { id, state: status, changed });
     Ok(Json(ChangeResponse { results: results.collect() }))
+}
+
+/// Parses 1 to 1,000 ids. Each can also be `TOPIC/PARTITION/OFFSET`, as lists and the logs of workers name a message.
+pub(super) async fn resolve_ids(
+    services: &Services,
+    caller: &Caller,
+    texts: &[String],
+) -> Result<Vec<MessageId>, Problem> {
+    parameters::in_range("number of ids", texts.len() as u64, 1, limits::RECEIVE_MESSAGES_MAX)?;
+    let (mut ids, mut topics) = (Vec::new(), BTreeMap::new());
+    for text in texts {
+        let Some((name, partition, offset)) = position(text) else {
+            ids.push(parameters::message_id(text)?);
+            continue;
+        };
+        if !topics.contains_key(&name) {
+            caller.check(Operation::Read, Resource::Topic(name.as_str()))?;
+            // A cached id could be that of a deleted topic.
+            topics.insert(name.clone(), services.accept.topics.refresh(&name).await?.id);
+        }
+        ids.push(MessageId::new(TopicPartition { topic: topics[&name], partition }, offset));
+    }
+    Ok(ids)
+}
+
+fn position(text: &str) -> Option<(TopicName, PartitionIndex, Offset)> {
+    let mut parts = text.splitn(3, '/');
+    let (topic, partition) = (parts.next()?.parse().ok()?, parameters::partition(parts.next()?).ok()?);
+    let offset = Offset(parts.next()?.parse().ok()?);
+    (offset < Offset::MAX).then_some((topic, partition, offset))
 }
 
 fn delivery_time(value: &Value, now: Timestamp) -> Result<Timestamp, Problem> {

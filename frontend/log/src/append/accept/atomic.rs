@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{AppendCondition, AppendGroupOffsets, AppendPart};
-use carnax_core::id::{PartitionIndex, TopicId, TopicPartition};
+use carnax_core::id::{MessageId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
@@ -27,7 +27,7 @@ use super::timestamp::{RequestTime, check_timestamp};
 use super::values::Values;
 use crate::append::json_body::atomic::AtomicRecord;
 use crate::append::json_body::{RequestRecord, ValueKind, located};
-use crate::append::placement::{Placements, keep_together};
+use crate::append::placement::{Placements, in_order_of_slices, keep_together};
 use crate::append::topic_batch_builder::{RoutedRecord, TopicBatchBuilder};
 use crate::append::unit::Unit;
 
@@ -39,6 +39,7 @@ pub struct AtomicAppend {
     group: Option<AppendGroupOffsets>,
     settlement: Option<UnitSettlement>,
     with_ids: bool,
+    originals: Vec<Option<MessageId>>,
 }
 
 #[derive(Debug)]
@@ -51,6 +52,8 @@ enum AtomicRecords {
 struct RoutedBatches {
     parts: Vec<PartitionBatches>,
     partition_counts: BTreeMap<TopicId, u32>,
+    /// The partition of each record, if they were kept together.
+    placed: Vec<TopicPartition>,
 }
 
 impl AtomicAppend {
@@ -117,12 +120,18 @@ impl AtomicAppend {
         }
         check_conditions(&conditions)?;
         group.as_ref().map_or(Ok(()), check_group)?;
-        Ok(Self { records, conditions, group, settlement: None, with_ids: false })
+        Ok(Self { records, conditions, group, settlement: None, with_ids: false, originals: Vec::new() })
     }
 
     /// The same append, which also acknowledges messages of a queue.
     pub fn acknowledging(self, settlement: Option<UnitSettlement>) -> Self {
         Self { settlement, ..self }
+    }
+
+    /// The same append, whose records are dead letters or come from them. `originals` has the message that has died for each
+    /// record; it must be empty below feature level 15.
+    pub fn copying(self, originals: Vec<Option<MessageId>>) -> Self {
+        Self { with_ids: !originals.is_empty(), originals, ..self }
     }
 
     /// Prepares for a response with the id of each record. `None` for batches, whose client knows their partitions.
@@ -234,7 +243,7 @@ impl AtomicAppend {
             AtomicRecords::Records(records) => route_records(records, topics, now, spread(), self.with_ids)?,
             AtomicRecords::Batches(parts) => route_batches(parts, topics, deduplication, now.log_time)?,
         };
-        let RoutedBatches { mut parts, mut partition_counts } = routed;
+        let RoutedBatches { mut parts, mut partition_counts, placed } = routed;
         if parts.len() > limits::UNIT_PARTITIONS_MAX {
             return Err(too_many_partitions());
         }
@@ -252,6 +261,7 @@ impl AtomicAppend {
             conditions: self.route_conditions(topics)?,
             group: self.route_group(topics)?,
             settlement: self.settlement.clone(),
+            originals: in_order_of_slices(&placed, &self.originals),
             ..deduplication.commit()
         };
         let with_quorum: BTreeSet<TopicId> =
@@ -365,12 +375,15 @@ fn route_records(
         }
         routed.push((topic_id, topic, record));
     }
+    let mut placed = Vec::new();
     if with_ids {
         let mut by_topic: BTreeMap<TopicId, (&Topic, Vec<&mut RoutedRecord>)> = BTreeMap::new();
         for (topic_id, topic, record) in &mut routed {
             by_topic.entry(*topic_id).or_insert((&***topic, Vec::new())).1.push(record);
         }
         by_topic.into_values().for_each(|(topic, records)| keep_together(topic, records, spread));
+        let partitions = routed.iter().filter_map(|(topic, _, record)| Some((*topic, record.partition?)));
+        placed.extend(partitions.map(|(topic, partition)| TopicPartition { topic, partition }));
     }
     let unreserved = (limits::UNIT_PARTITIONS_MAX - reserved) / builders.len().max(1);
     builders.values_mut().for_each(|builder| builder.limit_unreserved(unreserved));
@@ -378,7 +391,7 @@ fn route_records(
         builders.entry(*topic_id).or_default().add(topic, record, &mut spread);
     }
     let parts = builders.into_iter().flat_map(|(topic, builder)| builder.finish(topic)).collect();
-    Ok(RoutedBatches { parts, partition_counts })
+    Ok(RoutedBatches { parts, partition_counts, placed })
 }
 
 fn route_batches(
@@ -404,7 +417,7 @@ fn route_batches(
         valid.check(topic, log_time)?;
         routed.push(PartitionBatches { on, batches: valid.batches.clone(), encoded_by_frontend: false });
     }
-    Ok(RoutedBatches { parts: routed, partition_counts })
+    Ok(RoutedBatches { parts: routed, partition_counts, placed: Vec::new() })
 }
 
 /// The partition, with the topic id that the client expects or the current one.

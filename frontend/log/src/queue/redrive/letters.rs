@@ -1,21 +1,23 @@
 //! Appends dead letters to the partitions that they came from.
 //!
-//! The append also acknowledges them in a second queue, on the dead-letter topic. `carnax queue redrive` uses the same
-//! one, so each dead letter is sent once, whichever step fails and however many redrives run.
+//! The append also acknowledges them in a second queue, on the dead-letter topic. So each dead letter is sent once,
+//! whichever step fails and however many redrives run.
 
 use std::sync::Arc;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::dead_letter_header;
-use carnax_core::id::PartitionIndex;
+use carnax_core::id::{MessageId, PartitionIndex, TopicPartition};
 use carnax_core::json_record::ParsedRecord;
+use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
 use carnax_core::record::Record;
+use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::memory::{reserve, reserve_more};
 use carnax_frontend_base::cpu_bound::run_blocking;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
 use carnax_rpc::acl::{Operation, Resource};
-use carnax_rpc::{ListedRange, MessagePosition, MessageRange, QueueDescription, UnitSettlement};
+use carnax_rpc::{ListedRange, MessagePosition, MessageRange, QueueDescription, UnitSettlement, level};
 
 use super::{Fate, Redrive};
 use crate::append::accept::atomic::{AtomicAppend, check_unrouted};
@@ -39,26 +41,36 @@ impl LetterRedrive<'_> {
     /// Sends the first dead letters of some ranges, and returns their fates. Cancellation: the outcome is unknown.
     pub(super) async fn send(&self, ranges: &[ListedRange]) -> Result<Vec<(MessagePosition, Fate)>, Problem> {
         let progress = Progress::of(&self.queue.queue, self.redrive.client(), self.redrive.caller)?;
-        let page = Page::read(&self.redrive.queues.components.fetch, ranges, self.redrive.caller).await?;
-        let origins = self.origins(&page.entries).await?;
+        let mut page = Page::read(&self.redrive.queues.components.fetch, ranges, self.redrive.caller).await?;
+        let rest = self.cut_at_late_letter(&mut page.entries);
+        let topics = self.destinations(&page.entries).await?;
         progress.put(&ranges[0].messages.topic).await?;
         for _ in 0..ATTEMPTS_MAX {
-            match Box::pin(self.attempt(&progress, &page.entries, &origins)).await {
+            match Box::pin(self.attempt(&progress, &page.entries, &topics)).await {
                 Err(problem) if problem.code == ErrorCode::LeaseLost => {}
-                result => return result,
+                result => return result.map(|fates| fates.into_iter().chain(rest).collect()),
             }
         }
         Err(Problem::new(ErrorCode::TooManyRequests, "another redrive of the queue is running: try again"))
+    }
+
+    /// Removes the entries from the first letter on that is newer than the redrive. Returns a fate for the rest of its partition.
+    fn cut_at_late_letter(&self, entries: &mut Vec<Entry>) -> Option<(MessagePosition, Fate)> {
+        let began = self.redrive.began?;
+        let late =
+            entries.iter().position(|entry| entry.record().is_some_and(|letter| letter.timestamp > began))?;
+        let position = entries.drain(late..).next()?.position;
+        Some((MessagePosition { offset: Offset::MAX, ..position }, Fate::NotDead))
     }
 
     async fn attempt(
         &self,
         progress: &Progress<'_>,
         entries: &[Entry],
-        origins: &TopicsByName,
+        topics: &TopicsByName,
     ) -> Result<Vec<(MessagePosition, Fate)>, Problem> {
         let letters: Vec<_> =
-            run_blocking(|| entries.iter().map(|entry| (entry, self.original(entry, origins))).collect());
+            run_blocking(|| entries.iter().map(|entry| (entry, self.original(entry, topics))).collect());
         let mut ranges: Vec<MessageRange> = Vec::new();
         for (Entry { range, .. }, _) in
             letters.iter().filter(|(_, original)| self.finishes_skipped || original.is_ok())
@@ -73,7 +85,7 @@ impl LetterRedrive<'_> {
         for (entry, original) in letters {
             let fate = match original {
                 Ok(record) if containing(&claimed, entry.range).is_some() => {
-                    records.push(record);
+                    records.push((record, self.dead_message(entry)));
                     Fate::Sent
                 }
                 Ok(_) => Fate::NotDead,
@@ -89,18 +101,21 @@ impl LetterRedrive<'_> {
         &self,
         progress: &Progress<'_>,
         claimed: Vec<MessageRange>,
-        records: Vec<AtomicRecord>,
+        records: Vec<(AtomicRecord, Option<MessageId>)>,
     ) -> Result<(), Problem> {
         let Redrive { accept, append_memory, .. } = self.redrive;
         if records.is_empty() {
             return progress.finish(&claimed).await.map(drop);
         }
+        let (records, originals): (Vec<_>, Vec<_>) = records.into_iter().unzip();
         let bytes: usize = records.iter().map(|atomic| atomic.record.bytes()).sum();
         let settlement = UnitSettlement {
             queue: progress.queue.clone(),
             acknowledged: claimed.into_iter().map(|range| (LEASE, range)).collect(),
         };
         let append = AtomicAppend::of_records(records, Vec::new(), None)?.acknowledging(Some(settlement));
+        let follows_jobs = self.redrive.client().has_level(level::JOB_IDENTITY).await?;
+        let append = if follows_jobs { append.copying(originals) } else { append };
         let mut memory = reserve(append_memory, 0)?;
         reserve_more(
             &mut memory,
@@ -116,15 +131,27 @@ impl LetterRedrive<'_> {
         accept.append(request).await.map(drop)
     }
 
-    /// The topics of the queue that the dead letters name. Any writer of the dead-letter topic can name others.
-    async fn origins(&self, entries: &[Entry]) -> Result<TopicsByName, Problem> {
+    /// The topic of the request, or else those of the queue that the dead letters name. Any writer of the dead-letter topic can
+    /// name others.
+    async fn destinations(&self, entries: &[Entry]) -> Result<TopicsByName, Problem> {
         let named: Vec<&str> = entries.iter().filter_map(|entry| self.origin(entry)).collect();
-        let mut origins = TopicsByName::new();
-        for topic in self.queue.topics.iter().filter(|topic| named.contains(&topic.name.as_str())) {
-            self.redrive.caller.check(Operation::Write, Resource::Topic(topic.name.as_str()))?;
-            origins.insert(topic.name.clone(), self.redrive.accept.current_topic(&topic.name).await?);
+        let own =
+            self.queue.topics.iter().map(|topic| &topic.name).filter(|name| named.contains(&name.as_str()));
+        let mut topics = TopicsByName::new();
+        for name in self.redrive.to.map_or_else(|| own.collect(), |to| vec![to]) {
+            self.redrive.caller.check(Operation::Write, Resource::Topic(name.as_str()))?;
+            topics.insert(name.clone(), self.redrive.accept.current_topic(name).await?);
         }
-        Ok(origins)
+        Ok(topics)
+    }
+
+    /// The message that the headers of a letter name. The metadata nodes check that it waits for this redrive.
+    fn dead_message(&self, entry: &Entry) -> Option<MessageId> {
+        let origin = self.origin(entry)?;
+        let topic = self.queue.topics.iter().find(|topic| topic.name.as_str() == origin)?.id?;
+        let partition = PartitionIndex(entry.letter_header(dead_letter_header::PARTITION)?.parse().ok()?);
+        let offset = Offset(entry.letter_header(dead_letter_header::OFFSET)?.parse().ok()?);
+        (offset < Offset::MAX).then_some(MessageId::new(TopicPartition { topic, partition }, offset))
     }
 
     /// `None` unless it is a dead letter of the queue.
@@ -134,21 +161,23 @@ impl LetterRedrive<'_> {
     }
 
     /// The record to append for a dead letter, checked so that it cannot fail the append of the others.
-    fn original(&self, entry: &Entry, origins: &TopicsByName) -> Result<AtomicRecord, Fate> {
+    fn original(&self, entry: &Entry, topics: &TopicsByName) -> Result<AtomicRecord, Fate> {
         let refused = |reason: &str| Fate::Refused(reason.to_owned());
         if matches!(entry.content, Content::Damaged) {
             return Err(refused("the dead letter is damaged"));
         }
         let (record, origin) = entry.record().zip(self.origin(entry)).ok_or(Fate::NotDead)?;
         if entry.letter_header(dead_letter_header::OMITTED).is_some() {
-            return Err(refused("the dead letter does not contain its message"));
+            return Err(Fate::Incomplete);
         }
-        let topic = origins.values().find(|topic| topic.name.as_str() == origin);
+        let destination = self.redrive.to.map_or(origin, TopicName::as_str);
+        let topic = topics.values().find(|topic| topic.name.as_str() == destination);
         let topic = topic.ok_or_else(|| refused("its origin is not a topic of the queue"))?;
         let Record { key, value, mut headers, .. } = record.clone();
         headers.retain(|header| !header.key.starts_with(dead_letter_header::PREFIX.as_bytes()));
         let partition =
-            entry.letter_header(dead_letter_header::PARTITION).and_then(|index| index.parse().ok());
+            entry.letter_header(dead_letter_header::PARTITION).filter(|_| self.redrive.to.is_none());
+        let partition = partition.and_then(|index| index.parse().ok());
         let record =
             ParsedRecord { partition: partition.map(PartitionIndex), timestamp: None, key, value, headers }
                 .into();

@@ -1,4 +1,4 @@
-//! Finds the dead letters of messages by their headers. No index leads to them, so the search has a limit.
+//! Finds the dead letters of messages. The metadata nodes know most; others are searched by their headers, up to a limit.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 
 use super::{Message, Messages};
 use crate::queue::named;
-use crate::queue::page::{Content, Entry, Page};
+use crate::queue::page::{Entry, Page};
 
 /// Pages of unfinished letters that one request reads. Each has up to 1,000 records or 1 MiB.
 const PAGES_MAX: usize = 20;
@@ -26,16 +26,22 @@ const PAGES_MAX: usize = 20;
 /// The result of a search.
 #[derive(Debug, Default)]
 pub struct Letters {
-    /// By the ids of their messages. Their records have no key and no value.
-    pub found: BTreeMap<MessageId, Entry>,
+    /// By the ids of the records that have died.
+    pub found: BTreeMap<MessageId, Letter>,
     /// A message whose letter can be beyond the limit.
     unreached: Option<MessageId>,
+}
+
+#[derive(Debug)]
+pub struct Letter {
+    pub topic: TopicName,
+    pub id: MessageId,
 }
 
 impl Letters {
     /// # Errors
     /// `invalid_value` if the search has ended at its limit.
-    pub fn complete(self) -> Result<BTreeMap<MessageId, Entry>, Problem> {
+    pub fn complete(self) -> Result<BTreeMap<MessageId, Letter>, Problem> {
         let Some(id) = self.unreached else { return Ok(self.found) };
         let detail = format!(
             "dead letter of message {id} not found in the first {PAGES_MAX} pages of dead letters: use the id of the \
@@ -58,6 +64,11 @@ impl<'a> Messages<'a> {
                 return Ok(Letters::default());
             }
             let Some(topic) = self.letter_topic().await? else { return Ok(Letters::default()) };
+            let letter = |message: &&mut Message| {
+                Some((message.id, Letter { topic: topic.clone(), id: message.letter? }))
+            };
+            let known = copied.iter().filter_map(letter).collect();
+            copied.retain(|message| message.letter.is_none());
             let unread = copied.iter_mut().filter(|message| message.is_readable && message.value.is_none());
             let unread: Vec<&mut Message> = unread.map(|message| &mut **message).collect();
             self.read_all(unread).await?;
@@ -67,7 +78,7 @@ impl<'a> Messages<'a> {
                     MessagePosition { topic: topic.clone(), partition: id.on.partition, offset: id.offset };
                 wanted.insert(origin, (*id, *value));
             }
-            self.search(topic, wanted).await
+            self.search(topic, wanted, known).await
         })
     }
 
@@ -88,8 +99,12 @@ impl<'a> Messages<'a> {
         self,
         topic: TopicName,
         mut wanted: BTreeMap<MessagePosition, (MessageId, Option<u64>)>,
+        mut found: BTreeMap<MessageId, Letter>,
     ) -> Result<Letters, Problem> {
-        let (mut found, mut after) = (BTreeMap::new(), None);
+        if wanted.is_empty() {
+            return Ok(Letters { found, unreached: None });
+        }
+        let mut after = None;
         for _ in 0..PAGES_MAX {
             let request = ListMessages {
                 queue: self.queue.clone(),
@@ -101,19 +116,17 @@ impl<'a> Messages<'a> {
             let listed = self.client().query(request).await.map_err(|problem| named(self.queue, problem))?;
             let page = Page::read(&self.queues.components.fetch, &listed.ranges, self.caller).await?;
             after = page.entries.last().filter(|_| page.is_cut || listed.more).map(Entry::last_position);
-            for mut entry in page.entries {
+            for entry in page.entries {
                 let Some(origin) = self.origin(&entry) else { continue };
                 let Some(&(id, value)) = wanted.get(&origin) else { continue };
-                let Content::Record(record) = &mut entry.content else { continue };
+                let Some(record) = entry.record() else { continue };
                 // The headers have no topic id, so the letter can be from an earlier topic of the same name.
                 if value.zip(record.value.as_deref()).is_some_and(|(hash, own)| hash != KeyHashes::hash(own))
                 {
                     continue;
                 }
-                (record.key, record.value) = (None, None);
-                record.headers.retain(|header| header.key.starts_with(dead_letter_header::PREFIX.as_bytes()));
                 wanted.remove(&origin);
-                found.insert(id, entry);
+                found.insert(id, Letter { topic: topic.clone(), id: entry.id() });
             }
             if wanted.is_empty() || after.is_none() {
                 return Ok(Letters { found, unreached: None });

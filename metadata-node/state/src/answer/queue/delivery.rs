@@ -11,8 +11,9 @@ use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_rpc::{
-    DeadLetters, DeadRange, DeadReason, FetchFrom, LeaseId, LeasedRange, MessageRange, MessagesReceived,
-    MessagesSettled, PlanFetch, QueueOrder, ReadableRange, ReceiveMessages, TopicRef,
+    DeadLetters, DeadRange, DeadReason, FetchFrom, JobIds, LeaseId, LeaseRef, LeasedRange, MessageRange,
+    MessagesReceived, MessagesSettled, PlanFetch, QueueOrder, RETURNED_LEASES_MAX, ReadableRange,
+    ReceiveMessages, ReturnLeases, SettleAction, SettleMessages, Settlement, TopicRef,
 };
 
 use super::schedule;
@@ -53,6 +54,7 @@ pub fn received(
         settled,
         leased: Vec::new(),
         lower_priority_from: None,
+        jobs: JobIds::default(),
         lease_ms: request.lease_ms.unwrap_or(lease_ms),
         read_ahead: Vec::new(),
         // If the queue was changed or deleted after the command, the next call reports that.
@@ -71,6 +73,7 @@ pub fn received(
         Some(LeasedRange { messages: planner.plan(range)?, deliveries })
     });
     reply.leased = leased.collect();
+    reply.jobs = queue.copies.job_ids(reply.leased.iter().map(|leased| leased.messages.range));
     let ranks = || reply.leased.iter().map(|leased| rank(leased.messages.range.on));
     reply.lower_priority_from = ranks().next().and_then(|first| ranks().position(|rank| rank > first));
     let count: u64 = reply.leased.iter().map(|leased| leased.messages.range.count()).sum();
@@ -107,6 +110,23 @@ pub fn received(
         reply.refusal = (is_full && reply.due_in_ms != Some(0)).then(|| too_many_unfinished(state, &room));
     }
     reply
+}
+
+/// The commands that give back the messages of some leases: one for each lease that has any.
+pub fn returns(state: &State, ReturnLeases { queue: name, leases }: &ReturnLeases) -> Vec<SettleMessages> {
+    let Some(queue) = state.groups.queues.by_name.get(name) else { return Vec::new() };
+    let command = |lease: &LeaseId| {
+        let (lease, ranges) = (LeaseRef::Id(*lease), queue.runs.of_lease(*lease));
+        let settlement = |(range, _)| Settlement {
+            range,
+            lease: lease.clone(),
+            action: SettleAction::Return,
+            error: None,
+        };
+        SettleMessages { queue: name.clone(), settlements: ranges.map(settlement).collect(), release: None }
+    };
+    let commands = leases.iter().take(RETURNED_LEASES_MAX).map(command);
+    commands.filter(|command| !command.settlements.is_empty()).collect()
 }
 
 /// The queue whose dead messages have been due for the longest time, and since when. Its dead-letter topic exists.

@@ -1,21 +1,23 @@
-//! Lists the messages of a queue by their state, and finds them by their ids.
+//! Lists the messages of a queue by their state, and finds them by their ids and once keys.
 
 use carnax_core::id::{MessageId, TopicPartition};
 use carnax_core::limits;
+use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::{Problem, Reason};
 use carnax_core::time::Timestamp;
 use carnax_core::topic::TopicName;
 use carnax_rpc::{
-    FindMessages, FoundMessage, ListMessages, ListedRange, MessageHistory, MessagePage, MessageRange,
-    MessageSelection, MessageState, MessageStatus, MessagesFound, refused_id,
+    FindMessages, FindOnceKey, FoundMessage, ListMessages, ListedRange, MessageHistory, MessagePage,
+    MessageRange, MessageSelection, MessageState, MessageStatus, MessagesFound, OnceKeyFound, refused_id,
 };
 
 use super::delivery::Planner;
-use super::{letters, schedule};
+use super::schedule;
 use crate::State;
 use crate::answer::page_limit;
-use crate::queue::{Move, Queue, Run, check_ids, partition_of, range_of};
+use crate::feature_level::FeatureLevel;
+use crate::queue::{Extent, Fate, Move, Place, Queue, Run, check_ids, partition_of, range_of};
 
 /// Finds the messages in a range. Each function returns its first parts in order: more than a page, or all.
 struct Search<'a> {
@@ -54,6 +56,11 @@ pub fn list_messages(state: &State, request: &ListMessages, now: Timestamp) -> R
         }
     }
     page.errors = queue.errors.texts(page.ranges.iter().map(|listed| listed.messages.range));
+    page.jobs = queue.copies.job_ids(page.ranges.iter().map(|listed| listed.messages.range));
+    // A letter whose job has lost its topic can be named only by its own id.
+    page.jobs
+        .0
+        .retain(|(_, job)| queue.has_messages_of(&state.topics, queue.copies.place(*job).record.on.topic));
     Ok(page)
 }
 
@@ -69,33 +76,78 @@ pub fn find_messages(
     check_ids(&request.ids)?;
     let queue = state.groups.queues.get(&request.queue)?;
     let find = |id: &MessageId| {
-        let is_letter = letters::topic(state, queue) == Some(id.on.topic);
-        let is_own = is_letter || queue.has_messages_of(&state.topics, id.on.topic);
-        let topic = state.topics.live(id.on.topic).filter(|_| is_own);
-        let topic = topic.ok_or_else(|| refused_id(Reason::ForeignMessage, *id))?.name.clone();
-        let log = partition_of(&state.topics, id.on).filter(|log| id.offset < log.end);
-        let is_readable = log.is_some_and(|log| (log.log_start..log.stable_offset()).contains(&id.offset));
-        let (status, history) = if is_letter {
-            let is_dead =
-                is_readable && letters::unfinished(state, &request.queue, range_of(*id)).next().is_some();
-            let status = if is_dead { MessageStatus::Dead } else { MessageStatus::Finished };
-            (log.map(|_| status), MessageHistory { is_letter, ..MessageHistory::default() })
+        if queue.letter_topic(&state.topics) == Some(id.on.topic) {
+            find_letter(state, &request.queue, *id)
         } else {
-            let status = queue.status(&state.topics, &state.groups.queues.marks, now, *id);
-            let history = match (queue.run_of(*id), queue.moved.get(id.on, id.offset)) {
-                (Some(run), _) if !run.is_cancelled() => run_history(queue, range_of(*id), run, now).1,
-                (_, Some(moved)) => move_history(moved, now).1,
-                _ => MessageHistory {
-                    as_of: (status == Some(MessageStatus::Scheduled)).then_some(now),
-                    ..MessageHistory::default()
-                },
-            };
-            (status, history)
-        };
-        let error = queue.errors.get((id.on, id.offset)).map(|(_, text)| text.to_owned());
-        Ok(FoundMessage { topic, status, is_readable, history, error })
+            find_job(state, &request.queue, *id, now)
+        }
     };
     Ok(MessagesFound { messages: request.ids.iter().map(find).collect::<Result<_, Problem>>()? })
+}
+
+/// Finds the job that holds a once key at a log time.
+///
+/// # Errors
+/// `queue_not_found`.
+pub fn find_once_key(state: &State, request: &FindOnceKey, now: Timestamp) -> Result<OnceKeyFound, Problem> {
+    let (queues, level) = (&state.groups.queues, state.feature_level().unwrap_or(FeatureLevel::CURRENT));
+    let topics = queues.get(&request.queue)?.topics.iter().filter(|(name, _)| request.topics.contains(name));
+    let jobs = topics.filter_map(|(_, topic)| {
+        let topic = (*topic)?;
+        Some(state.once_holder(level, now, (topic, request.digest))?.id(topic))
+    });
+    let job = jobs.min_by_key(|job| queues.fate(&state.topics, now, &request.queue, *job) != Fate::Pending);
+    Ok(OnceKeyFound { job })
+}
+
+fn find_letter(state: &State, queue: &GroupName, id: MessageId) -> Result<FoundMessage, Problem> {
+    let found = find_record(state, id).ok_or_else(|| refused_id(Reason::ForeignMessage, id))?;
+    let mut unfinished = state.groups.queues.unfinished_letters(&state.topics, queue, range_of(id));
+    let is_dead = found.is_readable && unfinished.next().is_some();
+    Ok(FoundMessage {
+        status: if is_dead { Some(MessageStatus::Dead) } else { found.status },
+        history: MessageHistory { is_letter: true, ..MessageHistory::default() },
+        ..found
+    })
+}
+
+fn find_job(state: &State, name: &GroupName, id: MessageId, now: Timestamp) -> Result<FoundMessage, Problem> {
+    let queue = state.groups.queues.get(name)?;
+    let job = queue.copies.job_of(id);
+    let (Place { record, letter }, status) = state.groups.queues.follow(&state.topics, now, name, job);
+    let found = find_record(state, record).filter(|_| queue.has_messages_of(&state.topics, record.on.topic));
+    let history = match (queue.run_of(record), queue.moved.get(record.on, record.offset)) {
+        (Some(run), _) if !run.is_cancelled() => run_history(queue, range_of(record), run, now).1,
+        (_, Some(moved)) => move_history(moved, now).1,
+        _ => MessageHistory {
+            as_of: (status == Some(MessageStatus::Scheduled)).then_some(now),
+            ..MessageHistory::default()
+        },
+    };
+    Ok(FoundMessage {
+        job: (job != id).then_some(job),
+        record: (record != id).then_some(record),
+        letter,
+        status,
+        history,
+        error: queue.errors.get((record.on, record.offset)).map(|(_, text)| text.to_owned()),
+        ..found.ok_or_else(|| refused_id(Reason::ForeignMessage, id))?
+    })
+}
+
+/// A record as a message that no queue has. `None` unless its topic exists.
+fn find_record(state: &State, id: MessageId) -> Option<FoundMessage> {
+    let log = partition_of(&state.topics, id.on).filter(|log| id.offset < log.end);
+    Some(FoundMessage {
+        job: None,
+        record: None,
+        letter: None,
+        topic: state.topics.live(id.on.topic)?.name.clone(),
+        status: log.map(|_| MessageStatus::Finished),
+        is_readable: log.is_some_and(|log| (log.log_start..log.stable_offset()).contains(&id.offset)),
+        history: MessageHistory::default(),
+        error: None,
+    })
 }
 
 /// The messages of a run were settled together, so the first one has the time of the last error of all.
@@ -178,7 +230,7 @@ impl Search<'_> {
             let parts = schedule::candidates(self.state, queue, range, self.now, is_waiting);
             found.extend(parts.take(self.parts_max()).map(|part| (part, history)));
         }
-        if is_waiting && let Some(new) = letters::stored_from(self.state, position.next, range) {
+        if is_waiting && let Some(new) = Extent::stored_from(&self.state.topics, position.next, range) {
             found.extend(
                 schedule::unmarked(self.state, queue, new)
                     .take(self.parts_max())
@@ -192,7 +244,8 @@ impl Search<'_> {
     /// The records of the dead-letter topic that no redrive has finished.
     fn letters(&self, range: MessageRange) -> Vec<(MessageRange, MessageHistory)> {
         let history = MessageHistory { is_letter: true, ..MessageHistory::default() };
-        let parts = letters::unfinished(self.state, &self.request.queue, range);
+        let parts =
+            self.state.groups.queues.unfinished_letters(&self.state.topics, &self.request.queue, range);
         parts.take(self.parts_max()).map(|part| (part, history)).collect()
     }
 

@@ -2,23 +2,24 @@
 
 use std::time::Duration;
 
-use carnax_core::id::{CommitNumber, KafkaProducerId, TopicPartition};
+use carnax_core::id::{CommitNumber, KafkaProducerId, MessageId, TopicPartition};
 use carnax_core::name::ProducerId;
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_core::time::Timestamp;
-use carnax_metadata_state::invariant::Records;
+use carnax_metadata_state::invariant::{Job, Records};
 use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::mirror::{CopiedBatch, UnitCopy};
 use carnax_rpc::schedule::{DeliveryTime, ScheduleBlock};
 use carnax_rpc::{
     BatchStamp, CommitSegments, Condition, ConditionKind, DescribeProducer, GroupOffset, GroupOffsets,
-    IdempotencyStamp, OnceKey, OpenKafkaProducer, OpenSession, ProducerPair, ProducerStamp,
+    IdempotencyStamp, MessageRange, OnceKey, OpenKafkaProducer, OpenSession, ProducerPair, ProducerStamp,
     RaiseProducerEpoch, SegmentCommit, SequenceMode, UnitCommit, UnitSettlement, UnitSlice, UnitTransaction,
     audit_topic_id,
 };
 
-use super::{mirrors, transactions};
+use super::{mirrors, queues, transactions};
 use crate::draw::{Draw, parse};
+use crate::identity::{job_at, source_of};
 use crate::scenario::Feature;
 
 const RECORD_BYTES: u64 = 5;
@@ -70,12 +71,25 @@ fn segment(draw: &Draw) -> Option<SegmentCommit> {
 }
 
 fn unit(draw: &Draw) -> Option<UnitCommit> {
+    if draw.level >= FeatureLevel::V0_6
+        && draw.uses(Feature::Queues, 70)
+        && let Some(unit) = copying_unit(draw)
+    {
+        return Some(unit);
+    }
     let (on, records) = draw.partition()?;
     let audit = on.topic == audit_topic_id();
     let mut unit =
         UnitCommit { slices: vec![slice(draw, on)], audit, token: draw.token(), ..UnitCommit::default() };
+    if draw.level >= FeatureLevel::V0_5 && draw.uses(Feature::Queues, 30) {
+        unit.slices[0].records = 1;
+        unit.once = Some(once_key(draw));
+    }
     if draw.level >= FeatureLevel::V0_4 && draw.uses(Feature::Schedules, 45) {
         unit.scheduled.push((on, scheduled(draw, unit.slices[0].records)));
+    }
+    if unit.once.is_some() && draw.chance(90) {
+        return Some(unit);
     }
     if draw.uses(Feature::Mirrors, 95) && add_copy(draw, &mut unit, on, records).is_some() {
         return Some(unit);
@@ -109,6 +123,44 @@ fn unit(draw: &Draw) -> Option<UnitCommit> {
         unit.settlement = Some(UnitSettlement { queue: leased.queue.clone(), acknowledged });
     }
     Some(unit)
+}
+
+/// The dead letters of leased dead messages, or the records that leased letters are sent back as.
+fn copying_unit(draw: &Draw) -> Option<UnitCommit> {
+    let ids = |range: MessageRange| {
+        (range.from.0..range.to.0).map(move |offset| MessageId::new(range.on, Offset(offset)))
+    };
+    let leased = draw.pick(draw.clients.leases.iter().filter(|leased| {
+        let is_redrive = source_of(draw.ledger, &leased.queue).is_some();
+        ids(leased.range).all(|id| {
+            job_at(draw.ledger, &leased.queue, id) == Some(if is_redrive { Job::Running } else { Job::Dead })
+        })
+    }))?;
+    let (on, originals): (_, Vec<_>) = match source_of(draw.ledger, &leased.queue) {
+        Some(source) => {
+            let on = *draw.pick(draw.ledger.queues[&source].partitions.keys())?;
+            (on, ids(leased.range).map(|letter| draw.clients.letters.get(&letter).copied()).collect())
+        }
+        None => {
+            let topic = queues::letter_topic(draw, leased.queue.clone())?;
+            let partitions = draw
+                .ledger
+                .partitions
+                .iter()
+                .filter(|(_, records)| records.topic == topic && !records.is_deleted);
+            (*draw.pick(partitions)?.0, ids(leased.range).map(Some).collect())
+        }
+    };
+    let slices = vec![UnitSlice { records: originals.len().try_into().ok()?, ..slice(draw, on) }];
+    let settlement =
+        UnitSettlement { queue: leased.queue.clone(), acknowledged: vec![(leased.id, leased.range)] };
+    Some(UnitCommit { slices, settlement: Some(settlement), originals, ..UnitCommit::default() })
+}
+
+fn once_key(draw: &Draw) -> OnceKey {
+    let ends_with_job = draw.level >= FeatureLevel::V0_6 && draw.chance(25);
+    let keep_millis = if ends_with_job { OnceKey::WHILE_PENDING } else { draw.one_of(&[1_000, 600_000]) };
+    OnceKey::new(&draw.within(1..=8).to_string(), keep_millis)
 }
 
 fn slice(draw: &Draw, on: TopicPartition) -> UnitSlice {
@@ -157,7 +209,7 @@ fn add_short_keys(draw: &Draw, unit: &mut UnitCommit) {
     unit.idempotency.iter_mut().for_each(|stamp| stamp.key = parse(&key));
     if unit.scheduled.is_empty() {
         unit.slices[0].records = 1;
-        unit.once = Some(OnceKey::new(draw.one_of(&["a", "b", "c"]), draw.one_of(&[1_000, 600_000])));
+        unit.once = Some(once_key(draw));
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use carnax_core::id::{MessageId, TopicPartition};
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
+use carnax_core::topic::TopicName;
 use carnax_metadata_state::invariant::Job;
 use carnax_metadata_state::{Command, FeatureLevel, answer};
 use carnax_rpc::schedule::DeliveryTime;
@@ -30,6 +31,10 @@ const CONFIG: &[(&str, u32, &[&str])] = &[
 
 fn describe(draw: &Draw, queue: GroupName) -> Option<QueueDescription> {
     answer::describe_queue(draw.state, &DescribeQueue { queue, with_details: false }, draw.now).ok()
+}
+
+pub(super) fn letter_topic(draw: &Draw, queue: GroupName) -> Option<TopicName> {
+    describe(draw, queue)?.config.get("dead.letter.topic")?.parse().ok()
 }
 
 fn start(draw: &Draw) -> QueueStart {
@@ -239,7 +244,33 @@ pub(crate) fn redrive(draw: &Draw) -> Option<Command> {
     Some(Command::RedriveMessages(RedriveMessages { queue, ranges }))
 }
 
+/// The next step of a redrive of the queue `q`: creating its second queue, or claiming a letter there.
+fn redrive_letter(draw: &Draw) -> Option<Command> {
+    let (queue, topic) = (parse("q.redrive"), letter_topic(draw, parse("q"))?);
+    let letters = draw.clients.letters.keys().filter(|letter| {
+        draw.ledger.partitions.get(&letter.on).is_some_and(|records| records.topic == topic)
+    });
+    let MessageId { on, offset, .. } = *draw.pick(letters)?;
+    if !draw.ledger.queues.get(&queue).is_some_and(|jobs| jobs.partitions.contains_key(&on)) {
+        let config = [("order".to_owned(), Some("partition".to_owned()))].into();
+        return Some(Command::PutQueue(PutQueue {
+            queue,
+            topics: Some(vec![topic]),
+            start: None,
+            config,
+            token: None,
+        }));
+    }
+    let ranges = vec![MessageRange { on, from: offset, to: Offset(offset.0 + 1) }];
+    Some(Command::ClaimMessages(ClaimMessages { queue, lease: LeaseId(0), ranges }))
+}
+
 pub(crate) fn claim(draw: &Draw) -> Option<Command> {
+    if draw.level >= FeatureLevel::V0_6
+        && let Some(command) = redrive_letter(draw).filter(|_| draw.chance(90))
+    {
+        return Some(command);
+    }
     let is_ordered =
         |queue: &QueueDescription| queue.config.get("order").is_some_and(|order| order == "partition");
     let queue =

@@ -171,6 +171,7 @@ fn later_examples() -> Vec<Example> {
             &["removed", "queue_endings", "queue_bitmaps", "queue_moved", "queue_letters"],
         ),
         example("-once", crate::once_keys::golden().0, crate::once_keys::golden().1, &["once_keys"]),
+        example("-identity", queues::identity::golden().0, queues::identity::golden().1, &["queue_copies"]),
         example("-mirrors", mirrors::golden().0, mirrors::golden().1, &["mirrors"]),
         example(
             "-mirror-gaps",

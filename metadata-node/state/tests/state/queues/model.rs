@@ -8,13 +8,13 @@ mod naive;
 use carnax_core::offset::Offset;
 use carnax_metadata_state::invariant;
 use carnax_rpc::{
-    KeyHashes, MessageRange, MessageState, QueueOrder, ReceiveMessages, ReceiveScope, SettleAction,
-    Settlement,
+    KeyHashes, MessageRange, MessageState, OnceKey, QueueOrder, ReceiveMessages, ReceiveScope, SettleAction,
+    Settlement, UnitCommit, UnitExtension, UnitOutcome,
 };
 
 use self::naive::{Message, Model};
 use super::{RELEASE, WITH_DEAD_LETTERS, Workers, leased, on, range, settlement};
-use crate::support::trim;
+use crate::support::{slice, topic_id, trim, unit};
 use crate::writer::alter_settings;
 
 const SEEDS: u64 = 72;
@@ -58,7 +58,7 @@ impl Run {
 
     fn step(&mut self) {
         let partition = self.below(self.partitions);
-        match self.below(38) {
+        match self.below(42) {
             kind @ 0..=5 => {
                 let keys: Vec<_> = (0..=self.below(4))
                     .map(|_| Some(u64::from(self.below(4))).filter(|key| *key > 0))
@@ -116,12 +116,26 @@ impl Run {
                 self.workers.set("dead.letter.topic", if self.model.keeps_dead { "dead" } else { "" });
             }
             36 => self.compare_lists(),
+            37..=40 => self.append_once(partition),
             _ => {
                 self.model.deliveries_max = 1 + self.below(4);
                 self.workers.set("deliveries.max", &self.model.deliveries_max.to_string());
             }
         }
         self.model.compare(&self.workers.describe());
+    }
+
+    /// Uses one of two keys that end with their jobs.
+    fn append_once(&mut self, partition: u32) {
+        let key = self.below(2);
+        let once = Some(OnceKey::new(&key.to_string(), OnceKey::WHILE_PENDING));
+        let unit = UnitCommit { once, ..unit(vec![slice(topic_id(1), partition, 0, 10, 1, 5)]) };
+        let outcome = self.workers.commit(unit, UnitExtension::default());
+        assert_eq!(
+            matches!(outcome, UnitOutcome::Accepted { .. }),
+            self.model.append_once(partition, key),
+            "{outcome:?}"
+        );
     }
 
     fn set_paused(&mut self, paused: bool) {

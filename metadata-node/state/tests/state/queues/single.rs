@@ -14,8 +14,7 @@ use carnax_rpc::MessageStatus::{
 use carnax_rpc::UnsettledReason::LeaseLost;
 use carnax_rpc::{
     ChangeMessages, DeclareQueue, DescribeQueue, FindMessages, MessageChange, MessageState, MessageStatus,
-    OnceKey, PurgeQueue, PutQueue, QUEUE_BITMAPS_MAX, QueueReset, QueueStart, SettleAction, Settlement,
-    UnitCommit, UnitExtension, UnitOutcome,
+    PurgeQueue, PutQueue, QUEUE_BITMAPS_MAX, QueueReset, QueueStart, SettleAction, Settlement,
 };
 
 use super::administration::reset;
@@ -197,31 +196,6 @@ fn committed_messages_behind_an_open_transaction_refuse_a_purge_and_a_reset_to_t
         workers.apply(command).unwrap();
         assert_eq!(workers.receive(1, 10), []);
     }
-}
-
-#[test]
-fn a_once_key_is_free_when_its_job_was_cancelled_in_time_in_all_queues() {
-    let mut workers = Workers::new(1, &[]);
-    let is_stored = |workers: &mut Workers| {
-        let once = Some(OnceKey::new("k", 60_000));
-        let unit = UnitCommit { once, ..unit(vec![slice(topic_id(1), 0, 0, 10, 1, 5)]) };
-        matches!(workers.commit(unit, UnitExtension::default()), UnitOutcome::Accepted { .. })
-    };
-    assert!(is_stored(&mut workers) && !is_stored(&mut workers));
-    workers.change(&[0], Cancel).unwrap();
-    assert!(is_stored(&mut workers) && !is_stored(&mut workers));
-    workers
-        .apply(Command::PutQueue(PutQueue { queue: "other".parse().unwrap(), ..put(Some(&["t"]), &[]) }))
-        .unwrap();
-    workers.purge();
-    assert!(!is_stored(&mut workers), "the other queue still has the job");
-    let purge_other = Command::PurgeQueue(PurgeQueue { queue: "other".parse().unwrap() });
-    workers.apply(purge_other.clone()).unwrap();
-    assert!(is_stored(&mut workers));
-    assert_eq!(workers.receive(1, 10), [(0, 2..3, 1)]);
-    workers.purge();
-    workers.apply(purge_other).unwrap();
-    assert!(!is_stored(&mut workers), "a worker had the job");
 }
 
 #[test]

@@ -168,6 +168,7 @@ impl Fetch<'_> {
         interrupt: impl Future<Output = ()> + Send,
     ) -> Result<Option<Received>, Problem> {
         let options = ReceiveOptions {
+            attempt: None,
             queue: self.member.queue.clone(),
             holder: Some(self.member.id.clone()),
             partitions: Some(partitions),

@@ -47,6 +47,8 @@ pub(super) struct Model {
     pub(super) keeps_dead: bool,
     unfinished_max: usize,
     ends: Vec<u64>,
+    /// The last job of each once key.
+    once: BTreeMap<u32, Place>,
     totals: QueueTotals,
 }
 
@@ -74,6 +76,7 @@ impl Model {
             keeps_dead,
             unfinished_max,
             ends,
+            once: BTreeMap::new(),
             totals,
         }
     }
@@ -99,6 +102,17 @@ impl Model {
         }
     }
 
+    /// Returns whether the key was free. The letters of this model name no job, so their keys stay.
+    pub(super) fn append_once(&mut self, partition: u32, key: u32) -> bool {
+        let holder = self.once.get(&key).and_then(|place| self.messages.get(place));
+        if holder.is_some_and(|message| message.stage != Stage::Finished || message.has_died) {
+            return false;
+        }
+        self.once.insert(key, (partition, self.ends[partition as usize]));
+        self.append(partition, &[None], false);
+        true
+    }
+
     pub(super) fn end_transaction(&mut self, commit: bool) {
         self.messages.retain(|_, message| commit || message.stage != Stage::Open);
         for message in self.messages.values_mut().filter(|message| message.stage == Stage::Open) {
@@ -112,6 +126,7 @@ impl Model {
     }
 
     pub(super) fn trim(&mut self, partition: u32, before: u64) {
+        self.once.retain(|_, place| !((partition, 0)..(partition, before)).contains(place));
         for (_, message) in self.messages.range_mut((partition, 0)..(partition, before)) {
             self.totals.expired += u64::from(!message.is_finished());
             self.forgotten += u64::from(message.stage == Stage::Kept);
