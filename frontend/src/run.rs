@@ -232,11 +232,13 @@ impl Frontend {
         let metrics = Arc::new(Metrics::new());
         let usage = usage(&client, &object_store, &metrics, &clock, &*entropy);
         let [draining, closing, abort] = std::array::from_fn(|_| CancellationToken::new());
-        let cache = ReadCache::new(Arc::clone(&object_store), &settings.fetch, Arc::clone(&metrics));
+        let [uploads, appends, connections] = std::array::from_fn(|_| TaskTracker::new());
+        let background = engines::background_reads(settings, &uploads, &draining);
+        let cache =
+            ReadCache::new(Arc::clone(&object_store), &settings.fetch, Arc::clone(&metrics), background);
         let cache = Arc::new(cache);
         let topics = Topics::new(Arc::clone(&client), Arc::clone(&clock), settings.calls.topic_cache);
         let topics = Arc::new(topics);
-        let [uploads, appends, connections] = std::array::from_fn(|_| TaskTracker::new());
         let context = Arc::new(AppendContext {
             settings: AppendSettings {
                 puts_per_second: settings.append.put_rate(&settings.object_store),

@@ -14,6 +14,7 @@
 //!
 //! Design: `docs/dev/design/fetch.md`.
 
+mod background;
 mod buffers;
 mod exact;
 mod footers;
@@ -21,7 +22,7 @@ mod grouped;
 mod state;
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,9 +33,10 @@ use carnax_frontend_base::metrics::Metrics;
 use carnax_object_store::{ObjectStore, ObjectStoreError, Payload};
 use carnax_rpc::PlannedSlice;
 use futures::FutureExt;
-use futures::future::{BoxFuture, Shared};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use futures::future::{BoxFuture, Shared, WeakShared};
+use tokio::sync::Semaphore;
 
+pub use background::Background;
 use buffers::BUFFER_BYTES;
 pub(crate) use buffers::{Buffers, SHARED_BYTES_MIN};
 pub(crate) use footers::FooterCache;
@@ -92,6 +94,7 @@ pub(crate) type ReadFuture = BoxFuture<'static, Result<Buffers, ReadError>>;
 #[derive(Debug)]
 pub struct ReadCache {
     pub(crate) footers: FooterCache,
+    pub(crate) background: Background,
     store: Arc<dyn ObjectStore>,
     bytes_max: u64,
     timeout: Duration,
@@ -116,9 +119,15 @@ struct RunningGet {
 }
 
 impl ReadCache {
-    pub fn new(store: Arc<dyn ObjectStore>, settings: &FetchSettings, metrics: Arc<Metrics>) -> Self {
+    pub fn new(
+        store: Arc<dyn ObjectStore>,
+        settings: &FetchSettings,
+        metrics: Arc<Metrics>,
+        background: Background,
+    ) -> Self {
         Self {
             footers: FooterCache::default(),
+            background,
             store,
             bytes_max: settings.cache_bytes,
             timeout: settings.read_deadline,
@@ -168,7 +177,7 @@ impl ReadCache {
     /// If blocks in the range are missing, the GETs for them also read the missing blocks of `expected` around them:
     /// the bytes that will probably be read soon.
     ///
-    /// Cancellation: aborts the read, unless other calls wait for the same blocks.
+    /// Cancellation: GETs that were sent continue in the background. The others are dropped, unless other calls wait for them.
     ///
     /// # Errors
     /// The error of the object store; `ShortRead` if the range exceeds the object.
@@ -266,7 +275,7 @@ impl ReadCache {
     /// Creates a GET that other readers can join.
     fn start(self: &Arc<Self>, state: &mut State, get: &PlannedGet, kind: ReaderKind) -> Shared<ReadFuture> {
         let running = RunningGet { cache: Arc::clone(self), get: get.clone(), receiving: 0 };
-        let read = running.read(kind).boxed().shared();
+        let read = self.share(running.read(), kind);
         state.start(get, &read.downgrade().expect("not polled yet"));
         read
     }
@@ -276,12 +285,31 @@ impl ReadCache {
         self.bytes_max / 2
     }
 
-    async fn permit(&self, kind: ReaderKind) -> SemaphorePermit<'_> {
-        let limit = match kind {
-            ReaderKind::Tail => &self.tail,
-            ReaderKind::Lagging => &self.lagging,
+    /// Lets readers share a GET, which starts within the limit for their kind.
+    ///
+    /// Once it is sent, it continues without them. A client that reconnects before the store answers would otherwise cancel
+    /// the same GET forever. Only sent GETs continue, so the limit also bounds the work for clients that have left.
+    fn share(
+        self: &Arc<Self>,
+        get: impl Future<Output = Result<Buffers, ReadError>> + Send + 'static,
+        kind: ReaderKind,
+    ) -> Shared<ReadFuture> {
+        let (cache, itself) = (Arc::clone(self), Arc::new(OnceLock::<WeakShared<ReadFuture>>::new()));
+        let known = Arc::clone(&itself);
+        let limited = async move {
+            let limit = match kind {
+                ReaderKind::Tail => &cache.tail,
+                ReaderKind::Lagging => &cache.lagging,
+            };
+            let _permit = limit.acquire().await.expect("the limits are never closed");
+            if let Some(shared) = known.get().and_then(WeakShared::upgrade) {
+                cache.background.spawn(shared.map(drop));
+            }
+            get.await
         };
-        limit.acquire().await.expect("the limits are never closed")
+        let shared = limited.boxed().shared();
+        itself.get_or_init(|| shared.downgrade().expect("not polled yet"));
+        shared
     }
 
     /// Removes entries for a GET, so that they and the GETs do not need more memory than the cache may use.
@@ -303,9 +331,8 @@ impl ReadCache {
 
 impl RunningGet {
     /// Reads the blocks and caches them.
-    async fn read(mut self, kind: ReaderKind) -> Result<Buffers, ReadError> {
+    async fn read(mut self) -> Result<Buffers, ReadError> {
         let cache = Arc::clone(&self.cache);
-        let permit = cache.permit(kind).await;
         let start = self.get.blocks.start * BLOCK_BYTES;
         let range =
             ByteRange { start, length: (self.get.blocks.end * BLOCK_BYTES).min(self.get.size) - start };
@@ -317,7 +344,6 @@ impl RunningGet {
             Ok(result) => result?,
             Err(_) => return Err(ReadError::Timeout(cache.timeout)),
         };
-        drop(permit);
         let buffers_per_block = in_memory(BLOCK_BYTES) / BUFFER_BYTES;
         let blocks = buffers.chunks(buffers_per_block).map(|block| block.iter().cloned().collect());
         self.finish(blocks.collect());

@@ -16,7 +16,7 @@ use carnax_frontend_log::fetch::memory::FetchMemory;
 use carnax_frontend_log::fetch::pages::PageCache;
 use carnax_frontend_log::fetch::read_ahead::ReadAhead;
 use carnax_frontend_log::queue::{QueueComponents, QueueEngine};
-use carnax_frontend_log::read_cache::ReadCache;
+use carnax_frontend_log::read_cache::{Background, ReadCache};
 use carnax_frontend_mirror::Mirrors;
 use carnax_frontend_mirror::source::{SourceFiles, Sources};
 use carnax_frontend_services::Services;
@@ -25,6 +25,7 @@ use carnax_frontend_tables::table::{Tables, Turns};
 use carnax_platform::network::Network;
 use carnax_platform::tls::Certificates;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::error::RunError;
 use crate::console::ASSETS;
@@ -71,14 +72,13 @@ pub(super) fn fetch(
         topics,
         schemas: Schemas::new(Arc::clone(&context.client), Arc::clone(&context.clock)),
         feed,
-        read_ahead: ReadAhead::new(
-            Arc::clone(&cache),
-            context.tasks.clone(),
-            context.draining.clone(),
-            !settings.watch_commits_on_demand,
-        ),
+        read_ahead: ReadAhead::new(Arc::clone(&cache)),
         cache,
-        pages: PageCache::new(Arc::clone(&context.object_store), settings.fetch.read_deadline),
+        pages: PageCache::new(
+            Arc::clone(&context.object_store),
+            settings.fetch.read_deadline,
+            background_reads(settings, &context.tasks, &context.draining),
+        ),
         memory: FetchMemory::new(settings.fetch.fetch_memory_bytes),
         idle_limit: IdleLimit::new(settings.fetch.fetch_memory_bytes),
         stream_memory: FetchMemory::new(settings.fetch.fetch_memory_bytes),
@@ -147,4 +147,16 @@ pub(super) fn api(services: &Arc<Services>, tables: Arc<Tables>, network: Arc<dy
         missing: Default::default(),
         console: ASSETS,
     })
+}
+
+/// A function is suspended between its requests, so it reads nothing in the background.
+pub(super) fn background_reads(
+    settings: &Settings,
+    tasks: &TaskTracker,
+    stop: &CancellationToken,
+) -> Background {
+    match settings.watch_commits_on_demand {
+        true => Background::default(),
+        false => Background::new(tasks.clone(), stop.clone()),
+    }
 }

@@ -14,7 +14,7 @@ use tokio::sync::OnceCell;
 
 use super::failure::ReadFailure;
 use super::resolve::max_timestamp;
-use crate::read_cache::ReadError;
+use crate::read_cache::{Background, ReadError};
 
 /// Maximum number of slices in all cached pages.
 const SLICES_MAX: usize = 400_000;
@@ -23,17 +23,18 @@ const SLICES_MAX: usize = 400_000;
 type PageCell = Arc<OnceCell<Arc<ManifestPage>>>;
 
 /// Reads and caches pages. Concurrent requests for a page share one read.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct PageCache {
     store: Arc<dyn ObjectStore>,
     timeout: Duration,
-    pages: Mutex<Cache<PageKey, PageCell>>,
+    background: Background,
+    pages: Arc<Mutex<Cache<PageKey, PageCell>>>,
 }
 
 impl PageCache {
     /// `timeout`: the maximum time for reading a page.
-    pub fn new(store: Arc<dyn ObjectStore>, timeout: Duration) -> Self {
-        Self { store, timeout, pages: Mutex::new(Cache::new(SLICES_MAX)) }
+    pub fn new(store: Arc<dyn ObjectStore>, timeout: Duration, background: Background) -> Self {
+        Self { store, timeout, background, pages: Arc::new(Mutex::new(Cache::new(SLICES_MAX))) }
     }
 
     /// Adds the slices of the page in which the plan starts, if any: at least one slice and about `max_bytes`.
@@ -70,8 +71,22 @@ impl PageCache {
         Ok(())
     }
 
+    /// Cancellation: the first read of a page continues in the background, as those of the read cache do.
     async fn read(&self, planned: PlannedPage) -> Result<Arc<ManifestPage>, ReadFailure> {
-        let cell = self.pages().get_or_insert_with(planned.key, PageCell::default);
+        let new = PageCell::default();
+        let cell = self.pages().get_or_insert_with(planned.key, || Arc::clone(&new));
+        if Arc::ptr_eq(&cell, &new) {
+            let cache = self.clone();
+            if let Some(task) = self.background.spawn(async move { cache.load(planned, new).await })
+                && let Ok(Some(page)) = task.await
+            {
+                return page;
+            }
+        }
+        self.load(planned, cell).await
+    }
+
+    async fn load(&self, planned: PlannedPage, cell: PageCell) -> Result<Arc<ManifestPage>, ReadFailure> {
         let load = || async {
             let page = self.get(planned).await?;
             // The weight was unknown before the read.

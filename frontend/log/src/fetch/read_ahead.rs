@@ -14,8 +14,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use carnax_core::id::TopicPartition;
 use carnax_core::offset::{ByteRange, Offset};
 use carnax_rpc::PlannedSlice;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::read_cache::{CachedObject, ReadCache, ReaderKind};
 
@@ -25,10 +23,6 @@ const POSITIONS_MAX: usize = 10_000;
 #[derive(Debug)]
 pub struct ReadAhead {
     cache: Arc<ReadCache>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
-    /// Whether bytes are read in the background. Not if the process can be suspended between requests.
-    in_background: bool,
     positions: Mutex<Positions>,
 }
 
@@ -91,13 +85,8 @@ impl Reader {
 }
 
 impl ReadAhead {
-    pub fn new(
-        cache: Arc<ReadCache>,
-        tasks: TaskTracker,
-        stop: CancellationToken,
-        in_background: bool,
-    ) -> Self {
-        Self { cache, tasks, stop, in_background, positions: Mutex::default() }
+    pub fn new(cache: Arc<ReadCache>) -> Self {
+        Self { cache, positions: Mutex::default() }
     }
 
     /// Returns how many bytes to plan for a fetch of `max_bytes` that starts at this offset, so that the plan of a
@@ -136,7 +125,7 @@ impl ReadAhead {
         let Some(last) = slices.iter().rfind(|slice| slice.base_offset < next) else { return };
         let object = CachedObject::of(last);
         self.positions().insert((on, next), LastSlice { object, bytes: last.bytes.length });
-        if reader.expects == Expects::Unknown || !self.in_background {
+        if reader.expects == Expects::Unknown || !self.cache.background.is_enabled() {
             return;
         }
         let mut reads = Vec::new();
@@ -153,9 +142,7 @@ impl ReadAhead {
         }
         if !reads.is_empty() {
             // If a read fails, the fetch that needs its bytes tries again.
-            let reads = futures::future::join_all(reads);
-            let stop = self.stop.clone();
-            self.tasks.spawn(async move { stop.run_until_cancelled(reads).await.map(drop) });
+            self.cache.background.spawn(futures::future::join_all(reads));
         }
     }
 

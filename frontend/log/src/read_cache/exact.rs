@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use carnax_core::offset::ByteRange;
-use futures::FutureExt;
 use futures::future::{Shared, WeakShared};
 
 use super::buffers::BUFFER_BYTES;
@@ -57,17 +56,15 @@ impl ReadCache {
             return Some(get);
         }
         self.metrics.cache_misses.inc();
-        let get =
-            RunningGet { cache: Arc::clone(self), key, receiving: 0 }.read(range, kind).boxed().shared();
+        let get = self.share(RunningGet { cache: Arc::clone(self), key, receiving: 0 }.read(range), kind);
         state.exact_gets.insert(key, get.downgrade().expect("not polled yet"));
         Some(get)
     }
 }
 
 impl RunningGet {
-    async fn read(mut self, range: ByteRange, kind: ReaderKind) -> Result<Buffers, ReadError> {
+    async fn read(mut self, range: ByteRange) -> Result<Buffers, ReadError> {
         let cache = Arc::clone(&self.cache);
-        let _permit = cache.permit(kind).await;
         self.receiving = range.length;
         cache.make_room(range.length);
         let name = self.key.0.to_string();

@@ -5,6 +5,8 @@ use bytes::Bytes;
 use carnax_core::id::{Incarnation, SegmentId};
 use carnax_frontend_base::config::Settings;
 use carnax_object_store::{Failure, Fault, FaultStore, MemoryStore, Verb};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::*;
 
@@ -20,6 +22,10 @@ struct Fixture {
 
 impl Fixture {
     async fn new(bytes_max: u64, size: u64) -> Self {
+        Self::with_background(bytes_max, size, Background::default()).await
+    }
+
+    async fn with_background(bytes_max: u64, size: u64, background: Background) -> Self {
         let store = Arc::new(FaultStore::new(MemoryStore::new()));
         let key = SegmentKey::appended(Incarnation(1), SegmentId::from_bytes([3; 16]));
         let bytes: Bytes = (0..size).map(|at| at.to_le_bytes()[0] ^ at.to_le_bytes()[2]).collect();
@@ -27,7 +33,7 @@ impl Fixture {
         let mut settings = Settings::new(Vec::new(), "memory://x".parse().unwrap()).fetch;
         settings.cache_bytes = bytes_max;
         let shared: Arc<dyn ObjectStore> = Arc::clone(&store) as Arc<_>;
-        let cache = Arc::new(ReadCache::new(shared, &settings, Arc::new(Metrics::new())));
+        let cache = Arc::new(ReadCache::new(shared, &settings, Arc::new(Metrics::new()), background));
         Self { cache, store, object: CachedObject { key, size }, bytes }
     }
 
@@ -80,6 +86,25 @@ async fn errors_are_not_cached_and_a_cancelled_read_does_not_block_others() {
     assert!(tokio::time::timeout(Duration::from_millis(20), abandoned).await.is_err());
     a.read(0, 7, None).await;
     assert_eq!(a.cache.state().counts(), (0, 0, 0), "nothing is being read or was read ahead");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_gives_up_before_the_store_answers_succeeds_later_with_the_same_get() {
+    for is_exact in [false, true] {
+        let background = Background::new(TaskTracker::new(), CancellationToken::new());
+        let a = Fixture::with_background(100 * BLOCK_BYTES, SIZE, background).await;
+        a.store.script(Verb::Get, [Fault::delay(Duration::from_millis(1_000)); 5]);
+        let range = ByteRange { start: 0, length: 7 };
+        let read = async || match is_exact {
+            true => a.cache.read_exact(a.object, range, ReaderKind::Tail).await,
+            false => a.cache.read(a.object, range, None, ReaderKind::Tail).await,
+        };
+        let mut successes = Vec::new();
+        for _ in 0..4 {
+            successes.push(tokio::time::timeout(Duration::from_millis(400), read()).await.is_ok());
+        }
+        assert_eq!((successes, a.gets()), (vec![false, false, true, true], 1));
+    }
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::maintenance::{keys, worker};
-use crate::frontend::support::{Frontend, start};
+use crate::frontend::support::{Frontend, start, wait_until};
 
 const START: i64 = 1_600_000_000_000;
 const RECORDS: i64 = 48;
@@ -60,6 +60,20 @@ async fn values(frontend: &Frontend, from: i64) -> Vec<i64> {
             return values;
         }
     }
+}
+
+#[tokio::test]
+async fn a_reader_that_gives_up_before_the_store_answers_makes_progress() {
+    let writer = start_with_history().await;
+    let cold = writer.start_another().await;
+    cold.store.script(Verb::Get, std::iter::repeat_n(Fault::delay(Duration::from_millis(500)), 10_000));
+    let read = || cold.get("/v1/topics/t/partitions/0/records?offset=0&max_records=1");
+    wait_until("the page and the records are cached", async || {
+        tokio::time::timeout(Duration::from_millis(250), read())
+            .await
+            .is_ok_and(|response| response.ok()["next_offset"] == 1)
+    })
+    .await;
 }
 
 #[tokio::test]
