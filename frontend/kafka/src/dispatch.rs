@@ -282,9 +282,10 @@ impl<'a> Call<'a> {
         let request = Message::decode(body)?;
         let interrupt = self.end_of_long_poll();
         let (response, memory) = match fetch::messages::format(envelope.version) {
-            None => fetch::fetch(server, caller, idle, request, interrupt).await,
+            None => fetch::fetch(server, caller, idle, envelope.version, request, interrupt).await,
             Some(format) => {
-                Box::pin(fetch::messages::fetch(server, caller, format, request, interrupt)).await
+                Box::pin(fetch::messages::fetch(server, caller, envelope.version, format, request, interrupt))
+                    .await
             }
         };
         Ok(envelope.reply(&response).with_records(memory))

@@ -113,6 +113,8 @@ pub struct FetchRequest {
     pub visibility: Visibility,
     pub max_bytes: u64,
     pub max_records: u32,
+    /// Whether the result has no batches without records, and ends in a hole only after a record or at the high watermark.
+    pub skips_holes: bool,
     /// Maximum time to wait for the first record.
     pub wait: Duration,
     /// The access token of the request, for quotas and usage.
@@ -340,6 +342,7 @@ impl FetchRequest {
             visibility: Visibility::Committed,
             max_bytes: 1,
             max_records: 1,
+            skips_holes: false,
             wait: Duration::ZERO,
             token: None,
         }

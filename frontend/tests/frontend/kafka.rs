@@ -10,6 +10,7 @@ mod client;
 mod configs;
 mod consumer_groups;
 mod fetches;
+mod holes;
 mod logins;
 mod many_partitions;
 mod metadata;

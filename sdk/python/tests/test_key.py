@@ -229,8 +229,8 @@ class KeyTest(DevCase):
         kept, replaced, deleted = keys = [topic.key(name) for name in ["kept", "replaced", "deleted"]]
         for key in keys:
             key.append_if_unchanged(Record(1), None)
-        topic.append([Record(2, key="replaced"), Record(None, key="deleted")])
-        wait_for("compaction", lambda: [record.offset for record in topic.read()] == [0, 3])
+        topic.append([Record(2, key="replaced"), Record(None, key="deleted"), Record(1, key="last")])
+        wait_for("compaction", lambda: [record.offset for record in topic.read()] == [0, 3, 5])
         self.assertEqual([self.refusal(replaced, 1).facts["actual"], self.refusal(deleted, 2).facts["actual"]], ["3", "none"])
         for key, since in [(kept, 0), (replaced, 3), (deleted, None)]:
             key.append_if_unchanged(Record(3), since)

@@ -258,6 +258,7 @@ test('compaction hides no change', OPTIONS, async () => {
   await topic.append([
     { key: 'replaced', value: 2 },
     { key: 'deleted', value: null },
+    { key: 'last', value: 1 },
   ]);
   while (await topic.key('deleted').latest()) await sleep(100);
   assert.deepEqual([await conflict(replaced, 1), await conflict(deleted, 2)], ['3', 'none']);

@@ -105,6 +105,7 @@ pub(crate) async fn records(
         key: None,
         from: start(query.offset, query.at.as_deref(), query.last)?,
         visibility: Visibility::Committed,
+        skips_holes: false,
         max_bytes: max_bytes(query.max_bytes, limit)?,
         max_records,
         wait: wait(query.wait_ms, deadline.map(|Extension(deadline)| deadline))?,

@@ -81,6 +81,7 @@ pub(crate) async fn fetch(
                 partition.last,
             )?,
             visibility: Visibility::Committed,
+            skips_holes: false,
             max_bytes,
             max_records,
             wait: Duration::ZERO,

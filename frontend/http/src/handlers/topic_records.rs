@@ -199,6 +199,7 @@ async fn read_key(
         key: Some(key),
         from,
         visibility: Visibility::Committed,
+        skips_holes: false,
         max_bytes: max_bytes(query.max_bytes, limit)?,
         max_records,
         wait: if is_stream { Duration::ZERO } else { wait(query.wait_ms, deadline)? },

@@ -22,8 +22,10 @@ use carnax_kafka::message::fetch::{
 use carnax_kafka::message::{IsolationLevel, Throttled};
 use carnax_rpc::FetchFrom;
 use carnax_rpc::acl::{Operation, Resource};
+use futures::FutureExt;
 use tokio::time::Instant;
 
+use self::hole::FinalHole;
 use super::topic_lookup::{TopicKey, existing_partition};
 use crate::server::{KafkaServer, report};
 use crate::{error, throttle};
@@ -41,11 +43,21 @@ struct Wanted<'a> {
     partitions: Vec<FetchPartition>,
 }
 
+/// The client of a request.
+#[derive(Clone, Copy)]
+struct Reader<'a> {
+    server: &'a KafkaServer,
+    caller: &'a Caller,
+    idle: &'a IdlePartitions,
+    final_hole: FinalHole,
+}
+
 /// Fetches records. A long poll ends early when `interrupt` completes.
 pub(crate) async fn fetch(
     server: &KafkaServer,
     caller: &Caller,
     idle: &IdlePartitions,
+    version: i16,
     request: FetchRequest,
     interrupt: impl Future<Output = ()> + Send,
 ) -> (Throttled<FetchResponse>, Option<MemoryPermit>) {
@@ -67,7 +79,9 @@ pub(crate) async fn fetch(
     let interrupt = async {
         redirecting.run_until_cancelled(interrupt).await;
     };
-    let (results, memory) = fetch_all(server, caller, idle, &request, &wanted, &topics, interrupt).await;
+    let final_hole = FinalHole::of(version, &request);
+    let reader = Reader { server, caller, idle, final_hole };
+    let (results, memory) = reader.fetch_all(&request, &wanted, &topics, interrupt).await;
     // The permissions may have been revoked during a long poll.
     let current = match started.elapsed() >= CACHE_TTL {
         true => server.authenticate_again(Some(caller)).await,
@@ -86,7 +100,7 @@ pub(crate) async fn fetch(
     let response = response(&wanted, |key, index| {
         let result = results.next().unwrap_or(Err(KafkaError::UnknownServerError));
         match result.and_then(|fetched| still_allowed(key).map(|()| fetched)) {
-            Ok(fetched) => with_records(index, fetched),
+            Ok(fetched) => with_records(index, fetched, final_hole),
             Err(error) => empty(index, error),
         }
     });
@@ -146,65 +160,109 @@ async fn find_topics<'a>(server: &KafkaServer, caller: &Caller, wanted: &[Wanted
     topics
 }
 
-/// The result for each partition, in the order of the request.
-async fn fetch_all(
-    server: &KafkaServer,
-    caller: &Caller,
-    idle: &IdlePartitions,
-    request: &FetchRequest,
-    wanted: &[Wanted<'_>],
-    topics: &Topics<'_>,
-    interrupt: impl Future<Output = ()> + Send,
-) -> (Results, Option<MemoryPermit>) {
-    let visibility = match request.isolation_level {
-        IsolationLevel::ReadCommitted => Visibility::CommittedAndEnd,
-        IsolationLevel::ReadUncommitted => Visibility::Uncommitted,
-    };
-    let mut requests = Vec::new();
-    let mut checked = Vec::new();
-    for Wanted { key, partitions, .. } in wanted {
-        let found = topics[key].as_ref().map_err(|error| *error);
-        for partition in partitions {
-            let valid =
-                found.and_then(|topic| partition_request(caller, *key, topic, *partition, visibility));
-            checked.push(valid.map(|valid| requests.push(valid)).map(|()| *key));
+impl Reader<'_> {
+    /// The result for each partition, in the order of the request.
+    async fn fetch_all(
+        self,
+        request: &FetchRequest,
+        wanted: &[Wanted<'_>],
+        topics: &Topics<'_>,
+        interrupt: impl Future<Output = ()> + Send,
+    ) -> (Results, Option<MemoryPermit>) {
+        let Self { server, caller, .. } = self;
+        let visibility = match request.isolation_level {
+            IsolationLevel::ReadCommitted => Visibility::CommittedAndEnd,
+            IsolationLevel::ReadUncommitted => Visibility::Uncommitted,
+        };
+        let mut requests = Vec::new();
+        let mut checked = Vec::new();
+        for Wanted { key, partitions, .. } in wanted {
+            let found = topics[key].as_ref().map_err(|error| *error);
+            for partition in partitions {
+                let valid =
+                    found.and_then(|topic| partition_request(caller, *key, topic, *partition, visibility));
+                checked.push(valid.map(|valid| requests.push(valid)).map(|()| *key));
+            }
+        }
+        let all_fail = |problem: &Problem| -> Results {
+            let error = reported(server, problem);
+            checked.iter().map(|checked| Err(checked.err().unwrap_or(error))).collect()
+        };
+        let fetch = &server.services.fetch;
+        let charge = || {
+            fetch
+                .quotas
+                .charge_fetch_request(caller.account(), topics.values().flatten().map(|topic| &**topic))
+        };
+        if let Err(problem) = throttle::wait(Duration::MAX, charge).await {
+            return (all_fail(&problem), None);
+        }
+        let wait = match requests.len() == checked.len() && request.min_bytes > 0 {
+            true => Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
+            // Errors are reported at once, and no bytes are enough for a minimum of 0.
+            false => Duration::ZERO,
+        };
+        let size = ResponseSize {
+            min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
+            max_bytes: bytes_max(request.max_bytes),
+            strict_max_bytes: Some(u64::try_from(request.max_bytes).unwrap_or(0)),
+        };
+        let wait = wait.min(limits::FETCH_WAIT_MAX);
+        match self.poll(requests, size, wait, interrupt).await {
+            Ok((results, memory)) => {
+                let mut results = results.into_iter();
+                let result = |checked: &Result<TopicKey<'_>, KafkaError>| -> Result<Fetched, KafkaError> {
+                    let key = (*checked)?;
+                    let result = results.next().ok_or(KafkaError::UnknownServerError)?;
+                    result.map_err(|problem| key.error(problem.code, reported(server, &problem)))
+                };
+                (checked.iter().map(result).collect(), memory)
+            }
+            Err(problem) => (all_fail(&problem), None),
         }
     }
-    let all_fail = |problem: &Problem| -> Results {
-        let error = reported(server, problem);
-        checked.iter().map(|checked| Err(checked.err().unwrap_or(error))).collect()
-    };
-    let fetch = &server.services.fetch;
-    let charge = || {
-        fetch.quotas.charge_fetch_request(caller.account(), topics.values().flatten().map(|topic| &**topic))
-    };
-    if let Err(problem) = throttle::wait(Duration::MAX, charge).await {
-        return (all_fail(&problem), None);
-    }
-    let wait = match requests.len() == checked.len() && request.min_bytes > 0 {
-        true => Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
-        // Errors are reported at once, and no bytes are enough for a minimum of 0.
-        false => Duration::ZERO,
-    };
-    let size = ResponseSize {
-        min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
-        max_bytes: bytes_max(request.max_bytes),
-        strict_max_bytes: Some(u64::try_from(request.max_bytes).unwrap_or(0)),
-    };
-    let wait = wait.min(limits::FETCH_WAIT_MAX);
-    match fetch.fetch_partitions(requests, size, wait, Some(idle), Box::pin(interrupt)).await {
-        Ok(fetched) => {
+
+    /// Reads the partitions. A hole at the end of one ends the wait only if the client gets a marker for it.
+    async fn poll(
+        self,
+        mut requests: Vec<fetch::FetchRequest>,
+        size: ResponseSize,
+        wait: Duration,
+        interrupt: impl Future<Output = ()> + Send,
+    ) -> Result<(Vec<Result<Fetched, Problem>>, Option<MemoryPermit>), Problem> {
+        let (fetch, idle) = (&self.server.services.fetch, Some(self.idle));
+        if self.final_hole == FinalHole::Marker {
+            return Ok(fetch
+                .fetch_partitions(requests, size, wait, idle, Box::pin(interrupt))
+                .await?
+                .into_results());
+        }
+        let (end, interrupt) = (Instant::now() + wait, interrupt.shared());
+        loop {
+            let wait = end.saturating_duration_since(Instant::now());
+            let fetched = fetch
+                .fetch_partitions(requests.clone(), size, wait, idle, Box::pin(interrupt.clone()))
+                .await?;
             let (results, memory) = fetched.into_results();
-            let mut results = results.into_iter();
-            let result = |checked: &Result<TopicKey<'_>, KafkaError>| -> Result<Fetched, KafkaError> {
-                let key = (*checked)?;
-                let result = results.next().ok_or(KafkaError::UnknownServerError)?;
-                result.map_err(|problem| key.error(problem.code, reported(server, &problem)))
-            };
-            (checked.iter().map(result).collect(), memory)
+            if wait.is_zero() || !advance_past_holes(&mut requests, &results) {
+                return Ok((results, memory));
+            }
         }
-        Err(problem) => (all_fail(&problem), None),
     }
+}
+
+/// Returns whether the results have nothing but holes, and at least one. The requests then start after them.
+fn advance_past_holes(requests: &mut [fetch::FetchRequest], results: &[Result<Fetched, Problem>]) -> bool {
+    let mut has_advanced = false;
+    for (request, result) in requests.iter_mut().zip(results) {
+        let Some(fetched) = result.as_ref().ok().filter(|fetched| fetched.batches.is_empty()) else {
+            return false;
+        };
+        let next = FetchFrom::Offset(fetched.next_offset);
+        has_advanced |= request.from != next;
+        (request.from, request.topic_id) = (next, Some(fetched.topic_id));
+    }
+    has_advanced
 }
 
 fn partition_request(
@@ -222,6 +280,7 @@ fn partition_request(
         visibility,
         max_bytes: bytes_max(partition_max_bytes),
         max_records: limits::FETCH_RECORDS_MAX,
+        skips_holes: true,
         token: caller.account().cloned(),
         ..fetch::FetchRequest::new(topic.name.clone(), topic_id, partition, FetchFrom::Offset(Offset(offset)))
     })
@@ -249,7 +308,7 @@ fn response<'a>(
     FetchResponse { error: KafkaError::None, topics: topics.collect() }
 }
 
-fn with_records(partition_index: i32, fetched: Fetched) -> FetchedPartition {
+fn with_records(partition_index: i32, fetched: Fetched, final_hole: FinalHole) -> FetchedPartition {
     FetchedPartition {
         partition_index,
         error: KafkaError::None,
@@ -257,7 +316,7 @@ fn with_records(partition_index: i32, fetched: Fetched) -> FetchedPartition {
         last_stable_offset: fetched.stable_offset.as_i64(),
         log_start_offset: fetched.log_start.as_i64(),
         preferred_broker: None,
-        records: hole::batches_with_marker(fetched),
+        records: final_hole.write_batches(fetched),
     }
 }
 

@@ -4,6 +4,7 @@
 //! object locates the requested batch. If a slice is damaged, the footer is used to find the intact batches.
 
 mod all;
+mod holes;
 
 use std::sync::Arc;
 

@@ -209,6 +209,7 @@ impl Page {
             key: None,
             from: FetchFrom::Offset(self.next),
             visibility: Visibility::Committed,
+            skips_holes: false,
             max_bytes,
             max_records: u32::try_from(self.to.since(self.next).max(1)).unwrap_or(u32::MAX),
             wait: Duration::ZERO,

@@ -178,6 +178,7 @@ impl Cursor {
             key: None,
             from: FetchFrom::Offset(Offset(self.next)),
             visibility: Visibility::Committed,
+            skips_holes: false,
             max_bytes,
             max_records: u32::try_from(self.range.end - self.next).unwrap_or(u32::MAX),
             wait: Duration::ZERO,

@@ -80,6 +80,14 @@ async fn compact(frontend: &Frontend) {
     assert_eq!(work.compacted, 1, "{work:?}");
 }
 
+/// Erases a key of the topic `t`.
+pub async fn erase(frontend: &Frontend, key: &str) {
+    let started = frontend.post("/v1/topics/t/erasures", json!({"keys": [key]})).await;
+    assert_eq!(started.status, StatusCode::ACCEPTED, "{started:?}");
+    frontend.metadata.advance(Duration::from_secs(1));
+    worker(frontend).work().await.unwrap();
+}
+
 const CHANGES: [(&str, Option<&str>); 14] = [
     ("a", Some("a0")),
     ("b", Some("b1")),
@@ -166,12 +174,14 @@ async fn tombstones_are_removed_after_their_retention_time() {
     let expected = [("b".to_owned(), (5, json!("b5"))), ("c".to_owned(), (4, json!("c4")))];
     assert_eq!(table(&frontend).await, Table::from(expected));
     assert_eq!(read_from(&frontend, 0).await.len(), 2);
-    // A partition without records is a gap up to its high watermark.
     append(&frontend, &[("b", None), ("c", None)]).await;
     for _ in 0..2 {
         frontend.metadata.advance(PAUSE + TOMBSTONE_RETENTION);
         compact(&frontend).await;
     }
+    assert_eq!(read_from(&frontend, 0).await, [(7, "c".to_owned(), Value::Null)], "the last record stays");
+    // A partition without records is a gap up to its high watermark.
+    erase(&frontend, "c").await;
     let nothing = records(&frontend, 0, 10).await;
     assert_eq!((&nothing["records"], &nothing["next_offset"]), (&json!([]), &json!(8)));
     let mut events = Events::open(&frontend, "/v1/topics/t/records?follow&at=earliest", None).await;
@@ -185,14 +195,30 @@ async fn tombstones_are_removed_after_their_retention_time() {
 }
 
 #[tokio::test]
+async fn a_tombstone_at_the_end_of_a_partition_stays_until_a_record_follows() {
+    for earlier in [&[][..], &[("a", Some("a0")), ("b", None)]] {
+        let frontend = start_with_compacted_topic(json!({})).await;
+        append(&frontend, earlier).await;
+        append(&frontend, &[("a", None)]).await;
+        for rounds in [1, 1, 0, 0] {
+            assert_eq!(worker(&frontend).work().await.unwrap().compacted, rounds);
+            frontend.metadata.advance(PAUSE + TOMBSTONE_RETENTION);
+        }
+        let last = earlier.len() as u64;
+        assert_eq!(read_from(&frontend, 0).await, [(last, "a".to_owned(), Value::Null)]);
+        append(&frontend, &[("c", Some("c"))]).await;
+        compact(&frontend).await;
+        assert_eq!(read_from(&frontend, 0).await, [(last + 1, "c".to_owned(), json!("c"))]);
+        frontend.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn event_streams_report_their_position_after_a_gap_at_the_end() {
     let frontend = start_with_compacted_topic(json!({})).await;
     let topic_id = frontend.get("/v1/topics/t").await.ok()["topic_id"].as_str().unwrap().to_owned();
     append(&frontend, &[("a", Some("a0")), ("b", None)]).await;
-    compact(&frontend).await;
-    // Removes the tombstone, which is the last record.
-    frontend.metadata.advance(PAUSE + TOMBSTONE_RETENTION);
-    compact(&frontend).await;
+    erase(&frontend, "b").await;
     for (path, prefix) in [
         (format!("{PARTITION}/records?offset=0"), String::new()),
         ("/v1/topics/t/records?follow&at=earliest".to_owned(), format!("{topic_id}:")),

@@ -1,6 +1,4 @@
-//! Goal: fetch responses follow Kafka's rules for their size, and lead clients past offsets without records.
-
-use std::time::Duration;
+//! Goal: fetch responses follow Kafka's rules for their size.
 
 use carnax_core::record::{Batch, Compression};
 use http::StatusCode;
@@ -10,7 +8,6 @@ use serde_json::json;
 
 use super::client::{KafkaClient, fetch, produce};
 use super::start;
-use crate::frontend::jobs::maintenance::worker;
 use crate::frontend::support::batch;
 
 const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
@@ -51,34 +48,6 @@ async fn only_the_first_batch_of_a_response_exceeds_the_limits() {
         let fetched = kafka.call(12, &fetch_partitions(&[2, 3, 0, 1], partition_max_bytes, max_bytes)).await;
         let counts: Vec<usize> = batches(&fetched).iter().map(Vec::len).collect();
         assert_eq!(counts, expected, "{partition_max_bytes} {max_bytes}");
-    }
-    frontend.stop().await;
-}
-
-#[tokio::test]
-async fn a_hole_at_the_end_of_a_response_ends_with_a_marker() {
-    let frontend = start().await;
-    let config = json!({"cleanup.policy": "compact", "delete.retention.ms": "60000"});
-    let topic = json!({"partitions": 1, "config": config}).to_string();
-    assert_eq!(frontend.call("PUT", "/v1/topics/t", &[], topic).await.status, StatusCode::CREATED);
-    for (key, value) in [("a", Some("1")), ("b", Some("1")), ("b", None)] {
-        frontend.post("/v1/topics/t/records", json!({"records": [{"key": key, "value": value}]})).await.ok();
-    }
-    // The second compaction removes the tombstone.
-    for _ in 0..2 {
-        assert_eq!(worker(&frontend).work().await.unwrap().compacted, 1);
-        frontend.metadata.advance(Duration::from_secs(3_600));
-    }
-    let mut kafka = KafkaClient::connect(&frontend).await;
-    let (record, marker) = ((0, 1, false), (2, 1, true));
-    for (offset, expected) in [(0, vec![record, marker]), (1, vec![marker]), (2, vec![marker]), (3, vec![])] {
-        let fetched = batches(&kafka.call(12, &fetch("t", offset, 1 << 20, 0)).await).remove(0);
-        let summary = |batch: &Batch| {
-            batch.verify_stored().unwrap();
-            assert_eq!((batch.record_count(), batch.header().producer_id), (1, -1));
-            (batch.header().base_offset, batch.offset_count(), batch.header().attributes.is_control())
-        };
-        assert_eq!(fetched.iter().map(summary).collect::<Vec<_>>(), expected, "from {offset}");
     }
     frontend.stop().await;
 }

@@ -1,16 +1,13 @@
 //! Goal: the oldest versions that Kafka 3 serves work as well.
 //! Method: the crate `kafka-protocol` does not know them, so requests and expected responses are written as bytes.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use http::StatusCode;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::client::KafkaClient;
 use super::start;
-use crate::frontend::jobs::maintenance::worker;
+use crate::frontend::jobs::compacting::erase;
 
 const ONE: &[u8] = &1i32.to_be_bytes();
 const ZERO: &[u8] = &0i32.to_be_bytes();
@@ -113,19 +110,13 @@ async fn messages_of_the_old_formats_are_converted_in_both_directions() {
 #[tokio::test]
 async fn a_reader_of_messages_passes_offsets_without_records() {
     let frontend = start().await;
-    let config = json!({"cleanup.policy": "compact", "delete.retention.ms": "60000"});
-    let topic = json!({"partitions": 1, "config": config}).to_string();
-    assert_eq!(frontend.call("PUT", "/v1/topics/t", &[], topic).await.status, StatusCode::CREATED);
+    frontend.create_topic("t", 1).await;
     let append = async |records: serde_json::Value| {
         frontend.post("/v1/topics/t/records", json!({"records": records})).await.ok()
     };
     append(json!([{"key": "a", "value": "1"}, {"key": "b", "value": "1"}, {"key": "b", "value": null}]))
         .await;
-    // The second compaction removes the tombstone.
-    for _ in 0..2 {
-        assert_eq!(worker(&frontend).work().await.unwrap().compacted, 1);
-        frontend.metadata.advance(Duration::from_secs(3_600));
-    }
+    erase(&frontend, "b").await;
     let mut kafka = KafkaClient::connect(&frontend).await;
     assert_eq!(fetch(&mut kafka, 0, 1, 1).await, message_set(&[], MAGIC_0));
     append(json!([{"key": "k", "value": "v"}])).await;

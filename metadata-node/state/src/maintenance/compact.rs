@@ -55,6 +55,9 @@ impl Default for Compaction {
 
 impl Compaction {
     /// The offset below which tombstones can be removed, and since when; none if there are none.
+    ///
+    /// The last record of a partition stays until another one follows, as in Kafka's active segment: readers such as Goka
+    /// load a partition until they have received the record before its end.
     pub(crate) fn removable_tombstones(
         &self,
         partition: &Partition,
@@ -63,7 +66,14 @@ impl Compaction {
     ) -> Option<(Offset, Timestamp)> {
         let (until, clean_since) = self.mark.filter(|_| partition.pages.all().is_empty())?;
         let due_since = clean_since.saturating_add(delete_retention);
-        (due_since <= now).then_some((until, due_since))
+        if until < partition.stable_offset() {
+            return (due_since <= now).then_some((until, due_since));
+        }
+
+        // Nothing was appended since the mark was set, so a later round can only have removed the other tombstones.
+        // It keeps the mark if the last record is one.
+        let is_done = self.finished.1 > clean_since;
+        (due_since <= now && !is_done).then_some((Offset(until.0.saturating_sub(1)), due_since))
     }
 }
 

@@ -227,6 +227,8 @@ fn a_topic_that_is_changed_to_key_compaction_compacts_its_pages() {
     let mut expected: Vec<Record> = newest.into_values().filter(|record| record.value.is_some()).collect();
     expected.sort_unstable_by_key(|record| record.offset);
     assert_eq!(expected.len(), 2, "the third key ends with a tombstone");
+    // A tombstone stays if it is the last record.
+    expected.extend(simulation.appended[COMPACTED as usize].last().filter(|last| last.value.is_none()));
     assert_eq!(simulation.compact_all(), expected);
     simulation.settle();
 }

@@ -1,8 +1,6 @@
-//! Lets clients pass offsets without records at the end of a response.
+//! Leads clients past a hole at the end of a partition. The fetch path skips all other holes.
 //!
-//! Several clients continue after the last record that they have seen, not after the last offset of its batch. They
-//! would fetch a hole again and again, or report a position before it. So the last offset of the hole becomes the marker
-//! of an aborted transaction, which clients count as a record and do not deliver.
+//! Design: `docs/dev/design/kafka-protocol.md`.
 
 use bytes::{Bytes, BytesMut};
 use carnax_core::checksum;
@@ -11,11 +9,13 @@ use carnax_core::record::{
     BatchBuilder, Compression, NewRecord, set_base_offset, set_leader_epoch, stamp_append_time,
 };
 use carnax_core::time::Timestamp;
-use carnax_frontend_base::cpu_bound::with_records;
 use carnax_frontend_log::fetch::{Fetched, FetchedBatch};
+use carnax_kafka::message::IsolationLevel;
+use carnax_kafka::message::fetch::FetchRequest;
 
 /// Clients do not validate offsets without a leader epoch.
 const NO_LEADER_EPOCH: i32 = -1;
+const NO_SESSION_EPOCH: i32 = -1;
 
 // Positions in the header of a batch. The checksum covers the bytes from the attributes on.
 const CHECKSUM_AT: usize = 17;
@@ -28,52 +28,59 @@ const MARKER_KEY: [u8; 4] = [0; 4];
 /// Version 0, and the epoch of the coordinator.
 const MARKER_VALUE: [u8; 6] = [0; 6];
 
-/// The batches with their offsets, followed by a marker if the last offset has no record.
-pub(super) fn batches_with_marker(mut fetched: Fetched) -> Vec<Bytes> {
-    let mut shortened = None;
-    while let Some(last) = fetched.batches.last() {
-        let end = records_end(last, &fetched);
-        if end == last.end_offset() {
-            break;
-        }
-        shortened = (end > fetched.start.max(last.base_offset)).then(|| (end, shorten(last, end)));
-        fetched.batches.pop();
-        if shortened.is_some() {
-            break;
-        }
-    }
-    let mut parts = fetched.write_batches_with(|header| set_leader_epoch(header, NO_LEADER_EPOCH));
-    let mut end = fetched.batches.last().map_or(fetched.start, FetchedBatch::end_offset);
-    if let Some((shortened_end, batch)) = shortened {
-        end = shortened_end;
-        parts.push(batch);
-    }
-    if end < fetched.next_offset {
-        parts.push(marker(Offset(fetched.next_offset.0 - 1)));
-    }
-    parts
+/// How a client learns of a hole at the end of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FinalHole {
+    /// Its last offset becomes the marker of an aborted transaction, which clients count as a record and do not deliver.
+    /// Several continue after the last record that they have seen, and would otherwise never reach the end.
+    Marker,
+    /// The batch before it is extended over it. A fetch that starts in the hole waits for the next record.
+    LongerBatch,
 }
 
-/// One past the last record of a batch. Returns the end of the batch if the difference has no effect on the client.
-fn records_end(last: &FetchedBatch, fetched: &Fetched) -> Offset {
-    let records = last.batch.record_count();
-    if records == 0 {
-        return last.base_offset;
+impl FinalHole {
+    /// Two libraries deliver markers as records, and fail at a response that has only empty batches. Neither reports its
+    /// name, so they are recognized by their requests.
+    pub(super) fn of(version: i16, request: &FetchRequest) -> Self {
+        let may_deliver_markers = match version {
+            // The formats before Kafka 0.11 have no markers.
+            ..4 => true,
+            // kafka-python up to 2.0.2
+            4 => request.isolation_level == IsolationLevel::ReadUncommitted,
+            // kafka-go
+            10 => request.session_epoch == NO_SESSION_EPOCH,
+            _ => false,
+        };
+        if may_deliver_markers { Self::LongerBatch } else { Self::Marker }
     }
-    // This avoids decompression while a client catches up: it gets records, and the next batch has more.
-    let is_catching_up = fetched.start <= last.base_offset && last.end_offset() < fetched.high_watermark;
-    if is_catching_up || records == last.batch.header().offset_count() {
-        return last.end_offset();
+
+    /// Writes the batches with their offsets. All of them must have records.
+    pub(super) fn write_batches(self, mut fetched: Fetched) -> Vec<Bytes> {
+        let write = |fetched: &Fetched| {
+            fetched.write_batches_with(|header| set_leader_epoch(header, NO_LEADER_EPOCH))
+        };
+        let end = fetched.next_offset;
+        if end < fetched.high_watermark {
+            return write(&fetched);
+        }
+
+        let new_end = |last: &FetchedBatch| match self {
+            Self::Marker => last.records_end(),
+            Self::LongerBatch => end,
+        };
+        let last_end = fetched.batches.last().map_or(fetched.start, new_end);
+        let resized = fetched.batches.pop_if(|last| last.end_offset() != last_end);
+        let mut parts = write(&fetched);
+        parts.extend(resized.map(|last| resize(&last, last_end)));
+        if self == Self::Marker && last_end < end {
+            parts.push(marker(Offset(end.0 - 1)));
+        }
+        parts
     }
-    let last_record = with_records(|budget| {
-        let batch = last.batch.to_batch().ok()?;
-        budget.records(&batch).ok()?.map(|record| record.map(|record| record.offset_delta)).last()?.ok()
-    });
-    last_record.map_or(last.end_offset(), |delta| Offset(last.base_offset.0 + u64::from(delta) + 1))
 }
 
-/// A copy of a batch that ends at `end`.
-fn shorten(fetched: &FetchedBatch, end: Offset) -> Bytes {
+/// A copy of a batch that ends at `end`, or spans as many offsets as a batch can.
+fn resize(fetched: &FetchedBatch, end: Offset) -> Bytes {
     let mut batch = BytesMut::from(fetched.batch.bytes().to_bytes());
     let last_offset_delta = i32::try_from(end.since(fetched.base_offset) - 1).unwrap_or(i32::MAX);
     set_field(&mut batch, LAST_OFFSET_DELTA_AT, &last_offset_delta.to_be_bytes());

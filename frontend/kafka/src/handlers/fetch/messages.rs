@@ -13,21 +13,11 @@ use carnax_frontend_log::fetch::memory::MemoryPermit;
 use carnax_kafka::KafkaError;
 use carnax_kafka::message::Throttled;
 use carnax_kafka::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchedPartition};
-use futures::FutureExt;
 
 use crate::server::KafkaServer;
 
 /// The size of a response, before and after the conversion. Its first batch and its first message can exceed it.
 pub(crate) const RESPONSE_BYTES_MAX: i32 = 2 * 1024 * 1024;
-/// Reads per request. Messages cannot describe offsets without records, so the next read starts after them.
-const READS_MAX: usize = 8;
-
-/// What the batches of a partition have become.
-enum Converted {
-    Messages(Vec<u8>),
-    /// There are no records up to this offset.
-    Hole(i64),
-}
 
 /// The format for a version of Fetch; `None` for record batches.
 pub(crate) fn format(version: i16) -> Option<MessageFormat> {
@@ -42,36 +32,30 @@ pub(crate) fn format(version: i16) -> Option<MessageFormat> {
 pub(crate) async fn fetch(
     server: &KafkaServer,
     caller: &Caller,
+    version: i16,
     format: MessageFormat,
     mut request: FetchRequest,
     interrupt: impl Future<Output = ()> + Send,
 ) -> (Throttled<FetchResponse>, Option<MemoryPermit>) {
     request.max_bytes = request.max_bytes.min(RESPONSE_BYTES_MAX);
-    let interrupt = interrupt.shared();
     // These clients are rare, so their connections remember nothing.
     let idle = IdlePartitions::default();
-    let mut reads = 1;
-    loop {
-        let (mut fetched, memory) =
-            super::fetch(server, caller, &idle, request.clone(), interrupt.clone()).await;
-        let has_advanced = convert_response(format, &mut request, &mut fetched.response);
-        if !has_advanced || reads == READS_MAX {
-            return (fetched, memory);
-        }
-        reads += 1;
-    }
+    let (mut fetched, memory) =
+        super::fetch(server, caller, &idle, version, request.clone(), interrupt).await;
+    convert_response(format, &request, &mut fetched.response);
+    (fetched, memory)
 }
 
-/// Replaces the batches. Where they have no records, advances the offset in the request; returns whether there was any.
-fn convert_response(format: MessageFormat, request: &mut FetchRequest, response: &mut FetchResponse) -> bool {
+/// Replaces the batches with messages.
+fn convert_response(format: MessageFormat, request: &FetchRequest, response: &mut FetchResponse) {
     let response_bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
     let mut wanted = BTreeMap::new();
-    for topic in &mut request.topics {
-        for partition in &mut topic.partitions {
+    for topic in &request.topics {
+        for partition in &topic.partitions {
             wanted.entry((topic.topic.as_str(), partition.partition)).or_insert(partition);
         }
     }
-    let mut pairs: Vec<(&mut FetchPartition, &mut FetchedPartition)> = Vec::new();
+    let mut pairs: Vec<(&FetchPartition, &mut FetchedPartition)> = Vec::new();
     for topic in &mut response.topics {
         for fetched in &mut topic.partitions {
             let asked = wanted.remove(&(topic.topic.as_str(), fetched.partition_index));
@@ -86,23 +70,20 @@ fn convert_response(format: MessageFormat, request: &mut FetchRequest, response:
             let room =
                 Room { bytes: bytes_max.min(response_bytes_max.saturating_sub(used)), is_first: used == 0 };
             let result = convert(format, &fetched.records, asked.fetch_offset, room, budget);
-            if let Ok(Converted::Messages(set)) = &result {
+            if let Ok(set) = &result {
                 used += set.len();
             }
             results.push(result);
         }
         results
     });
-    let mut has_advanced = false;
-    for ((asked, fetched), result) in pairs.into_iter().zip(results) {
+    for ((_, fetched), result) in pairs.into_iter().zip(results) {
         fetched.records.clear();
         match result {
-            Ok(Converted::Messages(set)) => fetched.records.push(set.into()),
-            Ok(Converted::Hole(end)) => (asked.fetch_offset, has_advanced) = (end, true),
+            Ok(set) => fetched.records.push(set.into()),
             Err(_) => fetched.error = KafkaError::CorruptMessage,
         }
     }
-    has_advanced
 }
 
 /// The space for the messages of a partition.
@@ -119,15 +100,10 @@ fn convert(
     start: i64,
     room: Room,
     budget: &mut Budget,
-) -> Result<Converted, BatchError> {
+) -> Result<Vec<u8>, BatchError> {
     let mut set = Vec::new();
-    let mut end = start;
     for batch in Batch::parse_all(parts.concat().into())? {
         let header = batch.header();
-        end = header.base_offset + i64::from(batch.offset_count());
-        if header.attributes.is_control() {
-            continue;
-        }
         for record in budget.records(&batch)? {
             let record = record?;
             let offset = header.base_offset + i64::from(record.offset_delta);
@@ -135,7 +111,7 @@ fn convert(
                 continue;
             }
             if set.len() + format.message_bytes(&record) > room.bytes && !(room.is_first && set.is_empty()) {
-                return Ok(Converted::Messages(set));
+                return Ok(set);
             }
             format.write(
                 &mut set,
@@ -145,5 +121,5 @@ fn convert(
             );
         }
     }
-    Ok(if set.is_empty() && end > start { Converted::Hole(end) } else { Converted::Messages(set) })
+    Ok(set)
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use carnax_core::problem::Problem;
-use carnax_rpc::FetchPlan;
+use carnax_rpc::{FetchFrom, FetchPlan};
 use futures::future::Shared;
 use futures::{FutureExt, StreamExt};
 
@@ -18,6 +18,8 @@ use crate::read_cache::{CachedObject, ReadFuture, ReaderKind, WantedRange};
 
 /// Maximum number of different missing objects for which a partition is planned again.
 const MISSING_OBJECTS_MAX: usize = 4;
+/// The least that is read at once in search of the end of a hole, which can consist of many empty batches.
+const HOLE_READ_BYTES_MIN: u64 = 64 * 1024;
 
 impl Fetch {
     /// Reads about its share of bytes from each target, and nothing from those without one.
@@ -84,14 +86,24 @@ impl Fetch {
     }
 
     async fn read_share(&self, target: &Target, plan: &FetchPlan, share: u64) -> Result<Fetched, Problem> {
-        let request = FetchRequest { max_bytes: share, ..target.request.clone() };
+        let mut request = FetchRequest { max_bytes: share, ..target.request.clone() };
         let mut topic = Arc::clone(&target.topic);
         let mut new_plan = None;
         let mut missing = Vec::new();
         loop {
             let plan = new_plan.as_ref().unwrap_or(plan);
             match self.read(plan, &request, topic.log_append_time, target.is_selective).await {
-                Ok(read) => return Ok(Fetched::new(plan, read)),
+                Ok(read) if !request.skips_holes => return Ok(Fetched::new(plan, read)),
+                Ok(mut read) => {
+                    read.remove_holes(plan.start);
+                    let is_within_hole =
+                        plan.start < read.next_offset && read.next_offset < plan.high_watermark;
+                    if !read.batches.is_empty() || !is_within_hole {
+                        return Ok(Fetched::new(plan, read));
+                    }
+                    request.from = FetchFrom::Offset(read.next_offset);
+                    request.max_bytes = share.max(HOLE_READ_BYTES_MIN);
+                }
                 // The object was merged or deleted after the plan was made, so a new plan refers to another one. This
                 // can happen to a slow reader several times. If the same object is missing again, it is lost.
                 Err(ReadFailure::Missing(error))

@@ -3,7 +3,7 @@
 //!
 //! - A reader that goes from the log start to the end within `delete.retention.ms` knows the newest value of each key.
 //! - Every record keeps its offset.
-//! - When nothing is left to compact, each key has one record, and no tombstones remain.
+//! - When nothing is left to compact, each key has one record, and no tombstone remains but at the end.
 //!
 //! `record_lifecycle` also covers retention, manifest pages and several partitions; this test has more rounds, readers
 //! and tombstones.
@@ -310,7 +310,9 @@ impl CompactionSimulation {
         let job = answer::describe_job(&self.cluster.state, &due, JobKind::CompactKeys, self.now());
         assert_eq!((job.due_since, job.backlog), (None, 0));
         let log_start = self.log_start();
-        let is_kept = |newest: &Record| newest.offset >= log_start && newest.value.is_some();
+        let is_last = |newest: &Record| self.appended.last() == Some(newest);
+        let is_kept =
+            |newest: &Record| newest.offset >= log_start && (newest.value.is_some() || is_last(newest));
         let mut expected: Vec<Record> = self.newest().into_values().filter(is_kept).collect();
         expected.sort_unstable_by_key(|record| record.offset);
         assert_eq!(self.stored(), expected);
