@@ -8,6 +8,7 @@ use carnax_frontend_log::fetch::idle::IdlePartitions;
 use carnax_kafka::message::Message;
 use carnax_kafka::message::cluster::DescribeClientQuotasRequest;
 use carnax_kafka::message::consumer_group::ConsumerGroupHeartbeatRequest;
+use carnax_kafka::message::coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use carnax_kafka::message::producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use carnax_kafka::message::share::group::ShareGroupHeartbeatRequest;
 use carnax_kafka::{ApiKey, DecodeError, KafkaError, Reader};
@@ -113,10 +114,7 @@ pub(crate) fn route(api: ApiKey) -> Route {
         ApiKey::ListTransactions => call!(transaction::admin::list),
 
         // Members of groups
-        ApiKey::FindCoordinator => call!(|c, request| {
-            coordinator::find(c.server, c.caller, c.client.id, c.last_referral, c.envelope.version, request)
-                .await
-        }),
+        ApiKey::FindCoordinator => call!(|c, request| c.find_coordinator(request).await),
         ApiKey::JoinGroup => call!(Membership, |c, request| {
             membership::join(c.server, c.caller, c.client, c.envelope.version, request, c.hung_up).await
         }),
@@ -272,9 +270,22 @@ impl<'a> Call<'a> {
         }
     }
 
+    async fn find_coordinator(self, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+        let Self { server, caller, client, last_referral, envelope, .. } = self;
+        let stays = coordinator::stays_on_connection(&request, envelope.version, self.lanes.software);
+        let mut response =
+            coordinator::find(server, caller, client.id, last_referral, envelope.version, request).await;
+        for found in response.coordinators.iter_mut().filter(|found| stays && found.error == KafkaError::None)
+        {
+            coordinator::keep_on_connection(server, self.transaction_numbers, found).await;
+        }
+        response
+    }
+
     fn of_producer(self) -> ProducerRequest<'a> {
         let Self { server, caller, transaction_numbers: numbers, envelope, .. } = self;
-        ProducerRequest { server, caller, numbers, api: envelope.api, version: envelope.version }
+        let software = self.lanes.software;
+        ProducerRequest { server, caller, numbers, software, api: envelope.api, version: envelope.version }
     }
 
     async fn fetch(self, body: Reader) -> Result<EncodedResponse, DecodeError> {

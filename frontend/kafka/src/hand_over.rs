@@ -5,7 +5,8 @@
 //!
 //! ```text
 //!  0 s   unlisted        Metadata and FindCoordinator name only the others
-//!  3 s   redirecting     the others know as well. Produce and Fetch get NOT_LEADER_OR_FOLLOWER, heartbeats NOT_COORDINATOR
+//!  3 s   redirecting     the others know as well. Produce and Fetch get NOT_LEADER_OR_FOLLOWER,
+//!                        heartbeats and AddPartitionsToTxn NOT_COORDINATOR
 //!  7 s   disconnecting   open connections are closed, which idle clients notice. New ones are served as before
 //! 10 s                   the server closes
 //! ```
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::brokers::Brokers;
+use super::client::software::Software;
 
 /// Time until all frontends have learned that another one leaves. Until then, they would send its clients back.
 const UNLISTED_TIME: Duration = ANNOUNCE_INTERVAL.saturating_add(Duration::from_secs(1));
@@ -87,6 +89,12 @@ impl HandOver {
             }
             _ => response,
         }
+    }
+
+    /// Whether a producer is sent to another coordinator when it adds partitions to a transaction. kafka-python 3.0 loses a
+    /// request to a coordinator that has stopped, and waits forever. Libraries without a name may not retry.
+    pub(crate) fn redirects_producer(&self, software: Software) -> bool {
+        software != Software::Unnamed && self.redirecting.is_cancelled()
     }
 
     /// The response that sends a member with the consumer protocol or of a share group to another coordinator, unless it

@@ -75,7 +75,7 @@ impl ConnectionLanes {
             Software::Librdkafka(version) if version < Some(EQUAL_HOSTS_VERSION) => {
                 Hosts::Distinct { allows_suffix: version.is_some() && settings.https.https_cert.is_none() }
             }
-            Software::Librdkafka(_) | Software::Other => Hosts::Equal,
+            Software::Librdkafka(_) | Software::Other | Software::Unnamed => Hosts::Equal,
         };
         Lanes { count, hosts }
     }

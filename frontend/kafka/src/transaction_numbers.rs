@@ -3,7 +3,8 @@
 //! Before version 5, EndTxn names only a producer and its epoch, which many transactions share. A client that gives up one
 //! sends it again elsewhere and continues, and the first copy may still arrive. So EndTxn is passed on with the number of
 //! the latest transaction that its connection knew. If another one is open, the connection learns its number and the client
-//! is told to ask again, which only a client that still waits will do.
+//! is told to ask again, which only a client that still waits will do. kafkajs never does, so its connection learns the number
+//! from the FindCoordinator that precedes each of its requests.
 //!
 //! Design: `docs/dev/design/transactions.md`.
 

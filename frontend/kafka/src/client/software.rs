@@ -4,8 +4,10 @@
 pub(crate) enum Software {
     /// The major and minor version, unless a binding reports only its own.
     Librdkafka(Option<(u32, u32)>),
-    #[default]
     Other,
+    /// Libraries from before Kafka 2.4 report no name, and neither do kafkajs and kafka-go.
+    #[default]
+    Unnamed,
 }
 
 impl Software {
@@ -17,13 +19,15 @@ impl Software {
             Self::Librdkafka(major_and_minor(version))
         } else if name.contains("rdkafka") || version.contains("rdkafka") {
             Self::Librdkafka(None)
+        } else if name.is_empty() {
+            Self::Unnamed
         } else {
             Self::Other
         }
     }
 
     pub(crate) fn is_librdkafka(self) -> bool {
-        self != Self::Other
+        matches!(self, Self::Librdkafka(_))
     }
 }
 
@@ -48,7 +52,7 @@ mod tests {
             ("rdkafka-binding", "3.1.0", Software::Librdkafka(None)),
             ("librdkafka", "4c3b017", Software::Librdkafka(None)),
             ("apache-kafka-java", "4.3.0", Software::Other),
-            ("", "", Software::Other),
+            ("", "", Software::Unnamed),
         ] {
             assert_eq!(Software::new(name, version), software, "{name} {version}");
         }

@@ -26,6 +26,7 @@ use carnax_rpc::{AddToTransaction, Call, EndTransaction, OpenTransactionalProduc
 
 use super::topic_lookup::TopicKey;
 use super::{producer_id, repeated};
+use crate::client::software::Software;
 use crate::error;
 use crate::server::{KafkaServer, report};
 use crate::transaction_numbers::TransactionNumbers;
@@ -42,6 +43,7 @@ pub(crate) struct ProducerRequest<'a> {
     pub(crate) server: &'a KafkaServer,
     pub(crate) caller: &'a Caller,
     pub(crate) numbers: &'a TransactionNumbers,
+    pub(crate) software: Software,
     pub(crate) api: ApiKey,
     pub(crate) version: i16,
 }
@@ -110,6 +112,9 @@ impl ProducerRequest<'_> {
         producer: &TransactionalProducer,
         topics: &mut Results,
     ) -> Result<(), KafkaError> {
+        if self.server.hand_over.redirects_producer(self.software) {
+            return Err(KafkaError::NotCoordinator);
+        }
         let (id, pair) = self.producer(producer).await?;
         let mut partitions = Vec::new();
         let mut has_failed = false;

@@ -10,11 +10,14 @@ use carnax_kafka::KafkaError;
 use carnax_kafka::message::coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 use carnax_kafka::message::metadata::Broker;
 use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::{DescribeTransaction, TransactionStatus};
 
 use super::super::producer_id;
 use crate::client;
+use crate::client::software::Software;
 use crate::error::Refusal;
 use crate::server::KafkaServer;
+use crate::transaction_numbers::TransactionNumbers;
 
 /// A client that still asks this long after it was referred to another frontend cannot reach it.
 const CONNECT_TIME: Duration = Duration::from_secs(2);
@@ -22,6 +25,10 @@ const CONNECT_TIME: Duration = Duration::from_secs(2);
 const REFERRAL_LIFETIME: Duration = Duration::from_secs(15);
 /// The last version of FindCoordinator that librdkafka sends.
 const LIBRDKAFKA_VERSION: i16 = 2;
+/// The version that kafkajs and kafka-go send.
+const KAFKAJS_VERSION: i16 = 2;
+/// A node id that is in no list of brokers.
+const UNLISTED_NODE_ID: i32 = -1;
 
 /// The frontend that a connection was referred to, and since when by the monotonic clock.
 #[derive(Debug, Default)]
@@ -40,9 +47,6 @@ impl LastReferral {
 
 /// Any frontend serves any group, but all name the same one: librdkafka asks several, and reports an error if the answer
 /// changes while it logs in. A client that keeps asking can stay here, so that its session outlasts a crash.
-///
-/// A transactional id always has the same one: kafkajs asks before each request, and does not repeat an EndTxn that
-/// reaches a connection which [does not know its transaction](crate::transaction_numbers).
 pub(crate) async fn find(
     server: &KafkaServer,
     caller: &Caller,
@@ -85,6 +89,41 @@ pub(crate) async fn find(
         }
     };
     FindCoordinatorResponse { coordinators: request.keys.into_iter().map(coordinator).collect() }
+}
+
+/// Whether the client may be kafkajs or kafka-go. They ask for the coordinator of a transactional id before each request,
+/// and do not repeat an EndTxn that reaches a connection which [does not know its transaction](crate::transaction_numbers).
+pub(crate) fn stays_on_connection(
+    request: &FindCoordinatorRequest,
+    version: i16,
+    software: Software,
+) -> bool {
+    request.key_type == FindCoordinatorRequest::TRANSACTION
+        && version == KAFKAJS_VERSION
+        && software == Software::Unnamed
+}
+
+/// Makes this frontend the coordinator of a transactional id, and lets the connection learn its transaction. kafkajs sends
+/// its next request on the same connection.
+///
+/// A frontend that is no longer listed leaves the address of another one, with an unknown node id. kafkajs then refreshes
+/// its brokers, and asks one of them.
+pub(crate) async fn keep_on_connection(
+    server: &KafkaServer,
+    numbers: &TransactionNumbers,
+    coordinator: &mut Coordinator,
+) {
+    // Without an answer, an EndTxn only has to be repeated.
+    if let Ok(id) = coordinator.key.parse()
+        && let Ok(known) = server.services.client.query(DescribeTransaction { id }).await
+    {
+        numbers.learn(TransactionStatus { pair: known.summary.pair, transaction: known.summary.transaction });
+    }
+    let (brokers, own) = (server.brokers.get().await, server.brokers.node_id());
+    match brokers.nearest(own, &coordinator.key, None) {
+        broker if broker.node_id == own => *coordinator = found(coordinator.key.clone(), broker),
+        _ => coordinator.node_id = UNLISTED_NODE_ID,
+    }
 }
 
 /// Why a transactional id has no coordinator.

@@ -37,6 +37,9 @@ async fn clients_are_sent_to_a_frontend_that_has_just_started() {
     })
     .await;
     assert_eq!(active.call(2, &FindCoordinatorRequest::default().with_key(text("g"))).await.port, port);
+    let transaction =
+        active.call(2, &FindCoordinatorRequest::default().with_key_type(1).with_key(text("x"))).await;
+    assert_eq!((transaction.node_id.0, transaction.port), (-1, port), "kafkajs refreshes its brokers");
     let continued = moved.call(1, &heartbeat).await;
     assert_eq!((continued.error_code, continued.member_epoch), (0, heartbeat.member_epoch));
 

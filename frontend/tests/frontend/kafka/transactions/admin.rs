@@ -122,6 +122,10 @@ async fn each_id_has_one_coordinator_which_alone_lists_it() {
             assert_eq!(kafka.call(3, &request).await.node_id, found);
         }
         coordinators.insert(found);
+        // kafkajs stays on the connection on which it asks.
+        for (kafka, frontend) in clients.iter_mut().zip([&first, &second]) {
+            assert_eq!(kafka.call(2, &request).await.port, i32::from(frontend.kafka.unwrap().port()));
+        }
     }
     assert_eq!(coordinators.len(), 2);
     let mut listed = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::EndTxnRequest;
+use kafka_protocol::messages::{EndTxnRequest, FindCoordinatorRequest};
 
 use super::Protocol::{V1, V2};
 use super::{
@@ -73,6 +73,24 @@ async fn a_delayed_request_does_not_end_the_next_transaction() {
     delayed.end(COMMIT).await;
     assert_eq!(producer.end(ABORT).await, 0);
     assert_eq!(frontend.values("b").await, ["first"]);
+}
+
+#[tokio::test]
+async fn a_connection_that_asks_for_the_coordinator_can_end_only_the_transaction_of_that_time() {
+    let frontend = start_with_topics().await;
+    let mut producer = Producer::open(&frontend, "x", V1).await;
+    producer.send("a", "first").await;
+    let find = FindCoordinatorRequest::default().with_key_type(1).with_key(producer.id.0.clone());
+    let (mut delayed, mut moved) = (producer.elsewhere(&frontend).await, producer.elsewhere(&frontend).await);
+    for connection in [&mut delayed, &mut moved] {
+        assert_eq!(connection.kafka.call(2, &find).await.error_code, 0);
+    }
+    assert_eq!(moved.end(COMMIT).await, 0);
+
+    producer.send("a", "half of the second").await;
+    assert_eq!(delayed.end(COMMIT).await, COORDINATOR_LOAD_IN_PROGRESS);
+    assert_eq!(producer.end(ABORT).await, 0);
+    assert_eq!(frontend.values("a").await, ["first"]);
 }
 
 #[tokio::test]
