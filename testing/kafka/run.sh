@@ -2,7 +2,7 @@
 # Tests a debug build with Kafka clients, which it installs first (testing/kafka/interop/install.sh).
 #
 #   testing/kafka/run.sh                                    all clients, with few records
-#   testing/kafka/run.sh --long                             more records, all Java checks, restarts of frontends, and Debezium, which needs PostgreSQL
+#   testing/kafka/run.sh --long                             more records, all Java checks, the differences from Kafka, restarts, and Debezium, which needs PostgreSQL
 #   testing/kafka/run.sh --test restarts --client java      a part of testing/kafka/interop/main.py; --help lists its options
 #
 #   CARNAX_BIN_DIR=target/debug                     the folder with carnax, the servers and carnax-s3-test-server
@@ -10,7 +10,7 @@ set -euo pipefail
 # shellcheck source=.ci/shared.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../.ci/shared.sh"
 
-# On `carnax dev` without tokens: groups whose members join, leave and are killed, readers of transactions, and kafka-go, which cannot log in.
+# On `carnax dev` without tokens: groups whose members join, leave and are killed, and readers of transactions.
 groups_on_dev() {
   start_dev
   export PYTHONPATH=$target/ci-clients/python NODE_PATH=$target/ci-clients/node/node_modules
@@ -19,7 +19,6 @@ groups_on_dev() {
   consumer_protocol=$!
   python3 testing/kafka/clients/kafka_groups.py "$kafka_servers" "$@"
   python3 testing/kafka/clients/kafka_transactions.py "$kafka_servers" "$programs/carnax"
-  [[ ! -f $target/ci-clients/go/installed ]] || "$target/ci-clients/go/kafka-go" "$kafka_servers"
   wait "$consumer_protocol"
 }
 

@@ -25,11 +25,13 @@ if [[ -f $clients/go/installed ]]; then
   export GO111MODULE=off GOENV=off GOFLAGS="'-gcflags=all=-N -l -dwarf=false'" CGO_ENABLED=0
   "$GOROOT/bin/gofmt" -d "$here/go" | diff /dev/null -
   for program in sarama kafka-go; do
-    "$GOROOT/bin/go" vet "$here/go/$program/main.go"
-    "$GOROOT/bin/go" build -o "$clients/go/$program" "$here/go/$program/main.go"
+    "$GOROOT/bin/go" -C "$here/go/$program" vet
+    "$GOROOT/bin/go" -C "$here/go/$program" build -o "$clients/go/$program"
   done
-  sed 's|github.com/IBM/|github.com/Shopify/|' "$here/go/sarama/main.go" >"$clients/go/old.go"
-  "$GOROOT/bin/go" build -o "$clients/go/sarama-old" "$clients/go/old.go"
+  rm -rf "$clients/go/old"
+  cp -R "$here/go/sarama" "$clients/go/old"
+  sed --in-place 's|github.com/IBM/|github.com/Shopify/|' "$clients"/go/old/*.go
+  "$GOROOT/bin/go" -C "$clients/go/old" build -tags old -o "$clients/go/sarama-old"
 fi
 
 if [[ -f $clients/node/installed ]]; then

@@ -1,11 +1,13 @@
 """The Kafka clients, as programs with one interface. Fields of lines are separated by tabs, and NULL stands for a missing value.
 
     PROGRAM produce TOPIC CODEC    appends lines `TIMESTAMP KEY VALUE` with the headers source=test and source=, until its input ends
+    PROGRAM session TOPIC ID       takes the steps `send PARTITION KEY VALUE`, `begin`, `commit` and `abort`, and prints `done` after each.
+                                   ID is the transactional id. If it is empty, the producer is only idempotent, if it can be
     PROGRAM consume TOPIC GROUP    prints `record PARTITION OFFSET TIMESTAMP KEY VALUE HEADERS` until its input ends, then commits and leaves.
                                    Java and librdkafka also print `assigned PARTITIONS` in each rebalance
 
-Each error that the library passes to the application ends the program with a status other than 0. The programs use TLS and the variables
-KAFKA_SERVERS, KAFKA_CA, KAFKA_MECHANISM, KAFKA_USER and KAFKA_PASSWORD; consumers also KAFKA_ZONE and KAFKA_GROUP_PROTOCOL, if they can.
+Each error that the library passes to the application ends the program with a status other than 0. The programs connect to KAFKA_SERVERS.
+With KAFKA_CA, they use TLS, KAFKA_MECHANISM, KAFKA_USER and KAFKA_PASSWORD. Consumers also use KAFKA_ZONE and KAFKA_GROUP_PROTOCOL, if they can.
 """
 
 import contextlib
@@ -46,6 +48,9 @@ class Client:
     variables: dict[str, str] = dataclasses.field(default_factory=dict)
     codecs: tuple[str, ...] = CODECS
     sets_timestamps: bool = True
+    has_transactions: bool = True
+    # Whether a consumer commits the end of a partition even if no record is directly before it.
+    commits_holes: bool = True
     # What it reports after a failed login.
     refusal: str = "access token unknown or revoked"
 
@@ -66,26 +71,33 @@ def python(name: str, library: str, *parts: str) -> Client:
     return Client(name, list(parts), [sys.executable, str(HERE / "python_client.py"), library], {"PYTHONPATH": path})
 
 
+def go(name: str, program: str) -> Client:
+    return Client(name, ["go"], [f"{INSTALLED}/go/{program}"], commits_holes=False)
+
+
 JAVA_3 = Client("java-3.9", ["java"], java("3.9", "Client"))
 JAVA_4 = Client("java-4.3", ["java"], java("4.3", "Client"))
 LIBRDKAFKA = python("librdkafka-2.16", "librdkafka", "python")
 OLD_LIBRDKAFKA = python("librdkafka-2.3", "librdkafka", "python_old")
+OLD_KAFKA_PYTHON = python("kafka-python-2.0", "kafka-python", "python_old", "python")
+# The clients that can log in.
 CLIENTS = [
     JAVA_3,
     JAVA_4,
     OLD_LIBRDKAFKA,
     LIBRDKAFKA,
     LIBRDKAFKA.with_consumer_protocol(),
-    Client("kcat", ["kcat"], [str(HERE / "kcat.sh")], sets_timestamps=False),
+    Client("kcat", ["kcat"], [str(HERE / "kcat.sh")], sets_timestamps=False, has_transactions=False),
     # Its version of SASL has no errors: the connection closes.
-    dataclasses.replace(python("kafka-python-2.0", "kafka-python", "python_old", "python"), refusal="<authenticating>"),
+    dataclasses.replace(OLD_KAFKA_PYTHON, refusal="<authenticating>", has_transactions=False, commits_holes=False),
     python("kafka-python-3.0", "kafka-python", "python"),
     python("aiokafka", "aiokafka", "python"),
     Client("kafkajs", ["node"], ["node", str(HERE / "node/client.js")], {"NODE_PATH": f"{INSTALLED}/node/node_modules"}, CODECS[:2]),
     # Debian's LZ4 library for Go rejects the valid block checksums of aiokafka. Sarama 1.22 lacks the version of Produce for zstd.
-    Client("sarama-1.22", ["go"], [f"{INSTALLED}/go/sarama-old"], codecs=CODECS[:3], refusal="SASL Authentication failed"),
-    Client("sarama-1.45", ["go"], [f"{INSTALLED}/go/sarama"], codecs=CODECS[:4]),
+    dataclasses.replace(go("sarama-1.22", "sarama-old"), codecs=CODECS[:3], refusal="SASL Authentication failed", has_transactions=False),
+    dataclasses.replace(go("sarama-1.45", "sarama"), codecs=CODECS[:4]),
 ]
+ALL_CLIENTS = [*CLIENTS, dataclasses.replace(go("kafka-go-0.2", "kafka-go"), has_transactions=False)]
 
 
 class Program:
@@ -94,6 +106,7 @@ class Program:
     def __init__(self, client: Client, variables: dict[str, str], folder: pathlib.Path, *arguments: str) -> None:
         self.records: list[Record] = []
         self.assignments: list[int] = []
+        self.steps_done = 0
         with tempfile.NamedTemporaryFile(dir=folder, prefix=f"{client.name}-{arguments[0]}-", suffix=".log", delete=False) as log:
             self.log = pathlib.Path(log.name)
             environment = {**os.environ, "PYTHONUTF8": "1", **variables, **client.variables}
@@ -116,15 +129,23 @@ class Program:
                 match line.rstrip("\n").split("\t"):
                     case ["assigned", partitions]:
                         self.assignments.append(int(partitions))
+                    case ["done"]:
+                        self.steps_done += 1
                     case ["record", partition, offset, timestamp, key, value, headers]:
                         self.records.append(Record(int(partition), int(offset), int(timestamp), key, value, headers))
 
-    def write(self, rows: Iterable[tuple[int, str, str]]) -> None:
+    def write(self, rows: Iterable[tuple[object, ...]]) -> None:
         assert self.process.stdin is not None
         # A program that has failed is reported with its log when it is awaited.
         with contextlib.suppress(BrokenPipeError):
-            self.process.stdin.writelines(f"{timestamp}\t{key}\t{value}\n" for timestamp, key, value in rows)
+            self.process.stdin.writelines("\t".join(map(str, row)) + "\n" for row in rows)
             self.process.stdin.flush()
+
+    def step(self, *fields: object) -> None:
+        """Takes a step of a session, and waits until it is done."""
+        done = self.steps_done
+        self.write([fields])
+        wait_for(f"{fields[0]} ({self.log.name})", lambda: self.steps_done > done or not self.is_running())
 
     def is_running(self) -> bool:
         """Fails if it is not."""

@@ -15,6 +15,7 @@ from typing import Any
 NULL = "NULL"
 HEADERS: list[Any] = [("source", b"test"), ("source", b"")]
 POLL_MS = 100
+TRANSACTION_TIMEOUT_MS = 600_000
 
 
 def produce_with_librdkafka(topic: str, codec: str) -> None:
@@ -26,6 +27,21 @@ def produce_with_librdkafka(topic: str, codec: str) -> None:
         producer.poll(0)
     while producer.flush(POLL_MS / 1000):
         pass
+
+
+def session_with_librdkafka(topic: str, transactional_id: str) -> None:
+    import confluent_kafka
+
+    transactions = {"transactional.id": transactional_id, "transaction.timeout.ms": TRANSACTION_TIMEOUT_MS} if transactional_id else {}
+    producer = confluent_kafka.Producer({**librdkafka_settings(), "enable.idempotence": True, **transactions})
+    if transactional_id:
+        producer.init_transactions()
+    for step, partition, key, value in input_steps():
+        if step == "send":
+            producer.produce(topic, value, key, partition, on_delivery=lambda error, _: fail_on(error))
+            producer.flush()
+        else:
+            getattr(producer, f"{step}_transaction")()
 
 
 def consume_with_librdkafka(topic: str, group: str) -> None:
@@ -54,7 +70,7 @@ def consume_with_librdkafka(topic: str, group: str) -> None:
         message: Any = consumer.poll(POLL_MS / 1000)
         if message is not None:
             fail_on(message.error())
-            show(message.partition(), message.offset(), message.timestamp()[1], message.key(), message.value(), message.headers())
+            show(message.partition(), message.offset(), message.timestamp()[1], message.key(), message.value(), message.headers() or [])
     consumer.close()
 
 
@@ -90,14 +106,15 @@ def librdkafka_settings() -> dict[str, Any]:
         if error.name() not in ["_TRANSPORT", "_SSL", "_ALL_BROKERS_DOWN"] and "Broker transport failure" not in error.str():
             fail_on(error)
 
-    return {
-        "bootstrap.servers": os.environ["KAFKA_SERVERS"],
+    settings = {"bootstrap.servers": os.environ["KAFKA_SERVERS"], "error_cb": on_error}
+    if "KAFKA_CA" not in os.environ:
+        return settings
+    return settings | {
         "security.protocol": "SASL_SSL",
         "ssl.ca.location": os.environ["KAFKA_CA"],
         "sasl.mechanism": os.environ["KAFKA_MECHANISM"],
         "sasl.username": os.environ["KAFKA_USER"],
         "sasl.password": os.environ["KAFKA_PASSWORD"],
-        "error_cb": on_error,
     }
 
 
@@ -107,6 +124,21 @@ def produce_with_kafka_python(topic: str, codec: str) -> None:
     producer = kafka.KafkaProducer(**python_settings(), compression_type=None if codec == "none" else codec)
     for result in [producer.send(topic, value, key, HEADERS, timestamp_ms=timestamp) for timestamp, key, value in input_records()]:
         result.get()
+    producer.close()
+
+
+def session_with_kafka_python(topic: str, transactional_id: str) -> None:
+    import kafka
+
+    # Version 2.0 does not retry by default.
+    producer = kafka.KafkaProducer(**python_settings(), **transaction_settings(transactional_id), retries=100)
+    if transactional_id:
+        producer.init_transactions()
+    for step, partition, key, value in input_steps():
+        if step == "send":
+            producer.send(topic, value, key, partition=partition).get()
+        else:
+            getattr(producer, f"{step}_transaction")()
     producer.close()
 
 
@@ -131,6 +163,19 @@ def produce_with_aiokafka(topic: str, codec: str) -> None:
     asyncio.run(produce())
 
 
+def session_with_aiokafka(topic: str, transactional_id: str) -> None:
+    import aiokafka
+
+    async def follow() -> None:
+        steps = input_steps()
+        async with aiokafka.AIOKafkaProducer(**python_settings(), **transaction_settings(transactional_id), enable_idempotence=True) as producer:
+            while line := await asyncio.to_thread(next, steps, None):
+                step, partition, key, value = line
+                await (producer.send_and_wait(topic, value, key, partition) if step == "send" else getattr(producer, f"{step}_transaction")())
+
+    asyncio.run(follow())
+
+
 def consume_with_aiokafka(topic: str, group: str) -> None:
     import aiokafka
 
@@ -145,14 +190,30 @@ def consume_with_aiokafka(topic: str, group: str) -> None:
 
 def python_settings() -> dict[str, Any]:
     """For kafka-python and aiokafka."""
-    return {
-        "bootstrap_servers": os.environ["KAFKA_SERVERS"].split(","),
+    settings: dict[str, Any] = {"bootstrap_servers": os.environ["KAFKA_SERVERS"].split(",")}
+    if "KAFKA_CA" not in os.environ:
+        return settings
+    return settings | {
         "security_protocol": "SASL_SSL",
         "ssl_context": ssl.create_default_context(cafile=os.environ["KAFKA_CA"]),
         "sasl_mechanism": os.environ["KAFKA_MECHANISM"],
         "sasl_plain_username": os.environ["KAFKA_USER"],
         "sasl_plain_password": os.environ["KAFKA_PASSWORD"],
     }
+
+
+def transaction_settings(transactional_id: str) -> dict[str, Any]:
+    """For kafka-python and aiokafka."""
+    return {"transactional_id": transactional_id, "transaction_timeout_ms": TRANSACTION_TIMEOUT_MS} if transactional_id else {}
+
+
+def input_steps() -> Iterator[tuple[str, int, bytes, bytes]]:
+    """Reports a step as done when the next one is requested."""
+    for line in sys.stdin:
+        step, *fields = line.rstrip("\n").split("\t")
+        partition, key, value = fields or ["0", "", ""]
+        yield step, int(partition), key.encode(), value.encode()
+        print("done", flush=True)
 
 
 def input_records() -> Iterator[tuple[int, bytes, bytes | None]]:
@@ -190,9 +251,14 @@ def fail_on(error: object) -> None:
 
 
 COMMANDS = {
-    "librdkafka": {"produce": produce_with_librdkafka, "consume": consume_with_librdkafka, "share": share_with_librdkafka},
-    "kafka-python": {"produce": produce_with_kafka_python, "consume": consume_with_kafka_python},
-    "aiokafka": {"produce": produce_with_aiokafka, "consume": consume_with_aiokafka},
+    "librdkafka": {
+        "produce": produce_with_librdkafka,
+        "session": session_with_librdkafka,
+        "consume": consume_with_librdkafka,
+        "share": share_with_librdkafka,
+    },
+    "kafka-python": {"produce": produce_with_kafka_python, "session": session_with_kafka_python, "consume": consume_with_kafka_python},
+    "aiokafka": {"produce": produce_with_aiokafka, "session": session_with_aiokafka, "consume": consume_with_aiokafka},
 }
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ class Report:
     def __init__(self) -> None:
         self.passed = self.failed = self.skipped = 0
 
-    def for_each(self, title: str, clients: Iterable[Client], check: Callable[[Client], None], at_once: int = 6) -> list[Client]:
+    def for_each(self, title: str, clients: Iterable[Client], check: Callable[[Client], object], at_once: int = 6) -> list[Client]:
         """Runs a check for each client, and returns those that passed."""
         started, passed = time.monotonic(), []
         with concurrent.futures.ThreadPoolExecutor(at_once) as threads:

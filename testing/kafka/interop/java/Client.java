@@ -16,8 +16,11 @@ public class Client {
     static final PrintStream OUT = new PrintStream(System.out, true, UTF_8);
 
     public static void main(String[] args) throws Exception {
-        if (args[0].equals("produce")) produce(args[1], args[2]);
-        else consume(args[1], args[2]);
+        switch (args[0]) {
+            case "produce" -> produce(args[1], args[2]);
+            case "session" -> session(args[1], args[2]);
+            default -> consume(args[1], args[2]);
+        }
     }
 
     static void produce(String topic, String codec) throws Exception {
@@ -33,6 +36,27 @@ public class Client {
                 while (!sent.isEmpty() && sent.peek().isDone()) sent.remove().get();
             }
             for (var result : sent) result.get();
+        }
+    }
+
+    static void session(String topic, String transactionalId) throws Exception {
+        Properties settings = Connection.settings();
+        if (!transactionalId.isEmpty()) {
+            settings.put("transactional.id", transactionalId);
+            settings.put("transaction.timeout.ms", "600000");
+        }
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            if (!transactionalId.isEmpty()) producer.initTransactions();
+            for (String line = IN.readLine(); line != null; line = IN.readLine()) {
+                String[] fields = line.split("\t");
+                switch (fields[0]) {
+                    case "begin" -> producer.beginTransaction();
+                    case "commit" -> producer.commitTransaction();
+                    case "abort" -> producer.abortTransaction();
+                    default -> producer.send(new ProducerRecord<>(topic, Integer.valueOf(fields[1]), fields[2], fields[3])).get();
+                }
+                OUT.println("done");
+            }
         }
     }
 

@@ -5,10 +5,12 @@ final class Connection {
     private Connection() {}
 
     static Properties settings() {
-        String mechanism = System.getenv("KAFKA_MECHANISM");
-        String module = "org.apache.kafka.common.security." + (mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule");
         Properties settings = new Properties();
         settings.put("bootstrap.servers", System.getenv("KAFKA_SERVERS"));
+        if (System.getenv("KAFKA_CA") == null) return settings;
+
+        String mechanism = System.getenv("KAFKA_MECHANISM");
+        String module = "org.apache.kafka.common.security." + (mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule");
         settings.put("security.protocol", "SASL_SSL");
         settings.put("ssl.truststore.type", "PEM");
         settings.put("ssl.truststore.location", System.getenv("KAFKA_CA"));

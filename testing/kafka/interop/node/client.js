@@ -1,6 +1,7 @@
 // kafkajs as a client of ../clients.py, which describes the arguments and the lines.
 const { once } = require('node:events');
 const fs = require('node:fs');
+const readline = require('node:readline');
 const { text } = require('node:stream/consumers');
 const { CompressionTypes, Kafka, logLevel } = require('kafkajs');
 
@@ -10,8 +11,10 @@ const { env } = process;
 
 const kafka = new Kafka({
   brokers: env.KAFKA_SERVERS.split(','),
-  ssl: { ca: fs.readFileSync(env.KAFKA_CA) },
-  sasl: { mechanism: env.KAFKA_MECHANISM.toLowerCase(), username: env.KAFKA_USER, password: env.KAFKA_PASSWORD },
+  ...(env.KAFKA_CA && {
+    ssl: { ca: fs.readFileSync(env.KAFKA_CA) },
+    sasl: { mechanism: env.KAFKA_MECHANISM.toLowerCase(), username: env.KAFKA_USER, password: env.KAFKA_PASSWORD },
+  }),
   logLevel: logLevel.ERROR,
   logCreator: () => entry => console.error(JSON.stringify(entry.log)),
 });
@@ -27,6 +30,25 @@ async function produce(topic, codec) {
   });
   while (messages.length > 0) {
     await producer.send({ topic, compression, messages: messages.splice(0, BATCH_RECORDS) });
+  }
+  await producer.disconnect();
+}
+
+async function session(topic, transactionalId) {
+  const transactions = transactionalId && { transactionalId, transactionTimeout: 600_000 };
+  const producer = kafka.producer({ idempotent: true, maxInFlightRequests: 1, ...transactions });
+  await producer.connect();
+  let sender = producer;
+  for await (const line of readline.createInterface({ input: process.stdin })) {
+    const [step, partition, key, value] = line.split('\t');
+    if (step === 'begin') {
+      sender = await producer.transaction();
+    } else if (step === 'send') {
+      await sender.send({ topic, messages: [{ partition: Number(partition), key, value }] });
+    } else {
+      await sender[step]();
+    }
+    console.log('done');
   }
   await producer.disconnect();
 }
@@ -53,4 +75,4 @@ function fail(error) {
 }
 
 const [command, ...rest] = process.argv.slice(2);
-({ produce, consume })[command](...rest).catch(fail);
+({ produce, session, consume })[command](...rest).catch(fail);

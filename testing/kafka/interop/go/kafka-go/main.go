@@ -1,11 +1,14 @@
-// kafka-go produces, consumes in a group, commits and resumes: kafka-go SERVERS
+// kafka-go as a client of ../../clients.py, which describes the arguments and the lines.
 //
-// Debian's version has no SASL, so it needs a server without tokens. It uses the message format from before Kafka 0.11.
+// Debian's version has no SASL, headers or transactions, and uses the message format from before Kafka 0.11. This program also compiles
+// with current versions.
 package main
 
 import (
+	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"log"
 	"os"
 	"strconv"
@@ -15,42 +18,57 @@ import (
 	kafka "github.com/segmentio/kafka-go"
 )
 
-const (
-	name    = "kafka-go"
-	records = 50
-)
+const null = "NULL"
 
 func main() {
-	servers := strings.Split(os.Args[1], ",")
-	deadline, cancel := context.WithTimeout(context.Background(), 150*time.Second)
-	defer cancel()
-	for _, first := range []int{0, records} {
-		produce(deadline, servers, first)
-		consume(deadline, servers, first)
+	servers := strings.Split(os.Getenv("KAFKA_SERVERS"), ",")
+	if os.Args[1] == "session" {
+		session(servers, os.Args[2])
+	} else {
+		consume(servers, os.Args[2], os.Args[3])
 	}
-	fmt.Printf("kafka-go: %d records\n", 2*records)
 }
 
-func produce(deadline context.Context, servers []string, first int) {
-	writer := kafka.NewWriter(kafka.WriterConfig{Brokers: servers, Topic: name, BatchSize: records})
-	var messages []kafka.Message
-	for number := first; number < first+records; number++ {
-		messages = append(messages, kafka.Message{Key: []byte("key"), Value: []byte(strconv.Itoa(number))})
+func session(servers []string, topic string) {
+	var partition int
+	balancer := kafka.BalancerFunc(func(kafka.Message, ...int) int { return partition })
+	writer := kafka.NewWriter(kafka.WriterConfig{Brokers: servers, Topic: topic, BatchSize: 1, Balancer: balancer})
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		fields := strings.Split(lines.Text(), "\t")
+		var err error
+		partition, err = strconv.Atoi(fields[1])
+		check(err)
+		check(writer.WriteMessages(context.Background(), kafka.Message{Key: []byte(fields[2]), Value: []byte(fields[3])}))
+		fmt.Println("done")
 	}
-	check(writer.WriteMessages(deadline, messages...))
 	check(writer.Close())
 }
 
-func consume(deadline context.Context, servers []string, first int) {
-	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: servers, Topic: name, GroupID: name, MinBytes: 1, MaxBytes: 1 << 20, MaxWait: time.Second})
-	for number := first; number < first+records; number++ {
-		// Also commits the offset.
-		message, err := reader.ReadMessage(deadline)
+func consume(servers []string, topic, group string) {
+	// The reader reconnects if a response takes longer than MaxWait.
+	config := kafka.ReaderConfig{Brokers: servers, Topic: topic, GroupID: group, MinBytes: 1, MaxBytes: 1 << 20, MaxWait: 500 * time.Millisecond}
+	// Debian's version does not leave its group, so its successor waits this long.
+	config.SessionTimeout = 10 * time.Second
+	config.ErrorLogger = log.Default()
+	reader := kafka.NewReader(config)
+	running, stop := context.WithCancel(context.Background())
+	go func() {
+		defer stop()
+		_, err := io.Copy(io.Discard, os.Stdin)
 		check(err)
-		found, expected := fmt.Sprintf("%d %s %s", message.Offset, message.Key, message.Value), fmt.Sprintf("%d key %d", number, number)
-		if found != expected {
-			log.Fatalf("received %q, expected %q", found, expected)
+	}()
+	for {
+		message, err := reader.FetchMessage(running)
+		if running.Err() != nil {
+			break
 		}
+		check(err)
+		check(reader.CommitMessages(context.Background(), message))
+		value := null
+		if len(message.Value) > 0 {
+			value = string(message.Value)
+		}
+		fmt.Printf("record\t%d\t%d\t%d\t%s\t%s\t\n", message.Partition, message.Offset, message.Time.UnixMilli(), message.Key, value)
 	}
 	check(reader.Close())
 }

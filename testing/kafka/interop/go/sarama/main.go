@@ -32,21 +32,27 @@ func main() {
 	// The error of a failed login is only "client has run out of available brokers" in old versions; the log has the reason.
 	sarama.Logger = log.Default()
 	servers := strings.Split(os.Getenv("KAFKA_SERVERS"), ",")
-	if os.Args[1] == "produce" {
+	switch os.Args[1] {
+	case "produce":
 		produce(servers, os.Args[2], os.Args[3])
-	} else {
+	case "session":
+		session(servers, os.Args[2], os.Args[3])
+	default:
 		consume(servers, os.Args[2], os.Args[3])
 	}
 }
 
 func configure() *sarama.Config {
+	config := sarama.NewConfig()
+	config.Version = sarama.MaxVersion
+	if os.Getenv("KAFKA_CA") == "" {
+		return config
+	}
+
 	authority, err := os.ReadFile(os.Getenv("KAFKA_CA"))
 	check(err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(authority)
-
-	config := sarama.NewConfig()
-	config.Version = sarama.MaxVersion
 	config.Net.TLS.Enable = true
 	config.Net.TLS.Config = &tls.Config{RootCAs: roots}
 	config.Net.SASL.Enable = true
@@ -94,6 +100,8 @@ func consume(servers []string, topic, name string) {
 	config := configure()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Return.Errors = true
+	// As in Java and librdkafka. Sarama's heartbeats wait behind its other requests, which can take 10 s on a busy machine.
+	config.Consumer.Group.Session.Timeout = 45 * time.Second
 	group, err := sarama.NewConsumerGroup(servers, name, config)
 	check(err)
 	running, stop := context.WithCancel(context.Background())
