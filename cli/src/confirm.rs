@@ -11,6 +11,7 @@ use indicatif::HumanBytes;
 use serde_json::json;
 
 use crate::output::{Output, message, printable};
+use crate::words::number;
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Confirmation {
@@ -100,7 +101,7 @@ fn is_about_the_call(code: &str) -> bool {
 fn describe(DryRun { removes, note, .. }: &DryRun) -> String {
     let count = |(name, count): (&String, &u64)| match name.as_str() {
         "bytes" => format!("size: {}", HumanBytes(*count)),
-        name => format!("{}: {count}", printable(&name.replace('_', " "))),
+        name => format!("{}: {}", printable(&name.replace('_', " ")), number(count)),
     };
     let counts: Vec<_> = removes.iter().filter(|(_, count)| **count > 0).map(count).collect();
     let counts = if counts.is_empty() { "nothing".to_owned() } else { counts.join(", ") };

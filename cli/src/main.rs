@@ -16,6 +16,7 @@ mod percentiles;
 mod records;
 mod saved_login;
 mod wait_notice;
+mod words;
 
 use std::process::ExitCode;
 

@@ -97,13 +97,18 @@ pub(crate) fn table(heading: &[&str], rows: impl IntoIterator<Item = Vec<String>
     text
 }
 
-/// Escapes control characters, which a terminal would execute.
+/// Escapes control characters, which a terminal would execute, and those that change the direction of the text after them.
 pub(crate) fn printable(text: &str) -> String {
-    let escape = |character: char| match character.is_control() {
+    let escape = |character: char| match character.is_control() || sets_direction(character) {
         true => character.escape_default().to_string(),
         false => character.to_string(),
     };
     text.chars().map(escape).collect()
+}
+
+/// Unicode's property `Bidi_Control`.
+fn sets_direction(character: char) -> bool {
+    matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// The value, or a dash if there is none.
@@ -118,5 +123,10 @@ mod tests {
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
         assert_eq!(table(&["a", "bb"], [vec!["ccc".to_owned(), "d".to_owned()]]), "a    bb\nccc  d\n");
+    }
+
+    #[test]
+    fn control_and_direction_characters_are_escaped() {
+        assert_eq!(printable("ä\u{1b}[2J\u{202e}b"), r"ä\u{1b}[2J\u{202e}b");
     }
 }

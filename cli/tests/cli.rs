@@ -156,7 +156,7 @@ fn doctor_waits_while_a_cluster_forms() {
     std::thread::spawn(move || serve_forming_cluster(&listener));
     let output = carnax(&["--endpoint", &endpoint, "--timeout", "5", "doctor", "--read-only"]);
     let stdout = text(&output.stdout);
-    assert!(stdout.contains("ok    metadata quorum: node 1 leads 1 voters"), "{stdout}");
+    assert!(stdout.contains("ok    metadata quorum: node 1 leads 1 voter\n"), "{stdout}");
     assert_eq!(output.status.code(), Some(0), "{stdout}{}", text(&output.stderr));
 }
 

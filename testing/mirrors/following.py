@@ -142,4 +142,4 @@ def run(programs: pathlib.Path, source: clusters.Source, short: bool) -> None:
         if source.cluster is None:
             check_truncation(source, cluster)
         check_skipped_offsets(cluster)
-        assert "have read.only=true" in cluster.carnax("mirror", "delete", MIRROR)
+        assert "read.only=true is now set" in cluster.carnax("mirror", "delete", MIRROR)

@@ -10,6 +10,7 @@ use carnax::{Client, ConsumedRecord, Offset, PartitionIndex, Record, Start};
 use clap::Args;
 
 use crate::embedded::{Embedded, FrontendOptions, Storage};
+use crate::words::number;
 
 /// Flights that departed from New York in January 2013.
 const SAMPLE: &str = include_str!("../../samples/flights.ndjson");
@@ -55,11 +56,18 @@ async fn write_and_read(client: &Client) -> Result<()> {
     write(client, &flights).await?;
     let seconds = started.elapsed().as_secs_f64();
     let count = flights.len();
-    print(&format!("written    {count} records to {PARTITIONS} partitions, key: carrier, in {seconds:.2} s"));
+    print(&format!(
+        "written    {} records to {PARTITIONS} partitions, key: carrier, in {seconds:.2} s",
+        number(count)
+    ));
 
     let started = Instant::now();
     let records = read(client, &starts, count).await?;
-    print(&format!("read       {} records in {:.2} s", records.len(), started.elapsed().as_secs_f64()));
+    print(&format!(
+        "read       {} records in {:.2} s",
+        number(records.len()),
+        started.elapsed().as_secs_f64()
+    ));
     check(&starts, &records, &flights)?;
     for (partition, end) in high_watermarks(client).await? {
         let first = starts[&partition];

@@ -26,6 +26,7 @@ use crate::clock::now;
 use crate::object_store::S3Options;
 use crate::options::GlobalOptions;
 use crate::output::Output;
+use crate::words::{counted, duration};
 use findings::Findings;
 
 const PROBE: &str = "carnax doctor was here";
@@ -159,7 +160,7 @@ impl Doctor {
         match tokio::time::timeout(READY_TIMEOUT_MAX, store.noncurrent_versions()).await {
             Ok(Ok(NoncurrentVersions::None)) => findings.pass(CHECK, "are not kept: the bucket has no versioning"),
             Ok(Ok(NoncurrentVersions::ExpireAfterDays(days))) => {
-                findings.pass(CHECK, &format!("are kept as noncurrent versions for {days} days"))
+                findings.pass(CHECK, &format!("are kept as noncurrent versions for {}", counted(days, "day")))
             }
             Ok(Ok(NoncurrentVersions::KeptForever)) => findings.warn(
                 CHECK,
@@ -263,7 +264,7 @@ async fn check_ready(global: &GlobalOptions, endpoint: &str) -> anyhow::Result<S
 fn check_quorum(cluster: &ClusterResponse) -> anyhow::Result<String> {
     let voters = voters(cluster);
     let Some(leader) = cluster.metadata.leader else {
-        bail!("no leader among {voters} voters: {}", cluster.reasons.join("; "))
+        bail!("no leader among {}: {}", counted(voters, "voter"), cluster.reasons.join("; "))
     };
     let expected = expected_voters(cluster);
     ensure!(expected > 0, "the cluster is forming");
@@ -271,7 +272,7 @@ fn check_quorum(cluster: &ClusterResponse) -> anyhow::Result<String> {
         voters >= expected,
         "{voters} of {expected} voters have joined; a new cluster rejects appends until all have"
     );
-    Ok(format!("node {leader} leads {voters} voters"))
+    Ok(format!("node {leader} leads {}", counted(voters, "voter")))
 }
 
 fn check_same_store(cluster: &ClusterResponse, url: &ObjectStoreUrl) -> anyhow::Result<String> {
@@ -327,7 +328,8 @@ fn check_clock(before: Timestamp, append_time: Timestamp, after: Timestamp) -> a
     let skew = before.since(append_time).max(append_time.since(after));
     ensure!(
         skew <= CLOCK_SKEW_MAX,
-        "the log time of the cluster and the clock of this machine differ by {skew:?}"
+        "the log time of the cluster and the clock of this machine differ by {}",
+        duration(skew)
     );
     Ok("agrees with the log time of the cluster".to_owned())
 }

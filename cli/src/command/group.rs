@@ -14,6 +14,7 @@ use serde_json::json;
 use crate::confirm::Confirmation;
 use crate::options::GlobalOptions;
 use crate::output::{Output, or_dash, table};
+use crate::words::counted;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
@@ -94,7 +95,7 @@ impl Group {
                 let count = offsets.len();
                 let commit = CommitOffsetsRequest { member: None, epoch: None, number: None, offsets };
                 let committed = admin.commit_group_offsets(&group, &commit).await?;
-                out.document(&committed, |_| format!("committed {count} offsets of {group}\n"))?;
+                out.document(&committed, |_| format!("committed {} of {group}\n", counted(count, "offset")))?;
             }
             Self::Reset(reset) => reset.run(&admin, out).await?,
             Self::RemoveMember { group, member } => {
@@ -118,7 +119,9 @@ impl Group {
                 }
                 let deleted = admin.delete_group(&group).await?;
                 let document = json!({ "group": group, "offsets": deleted.offsets });
-                out.document(&document, |_| format!("deleted {group} with {} offsets\n", deleted.offsets))?;
+                out.document(&document, |_| {
+                    format!("deleted {group} with {}\n", counted(deleted.offsets, "offset"))
+                })?;
             }
         }
         Ok(())
@@ -142,12 +145,12 @@ fn offset_entry(text: &str) -> anyhow::Result<OffsetEntry> {
 fn description(details: &GroupDetailsResponse) -> String {
     let group = &details.description;
     let summary = format!(
-        "{}: {}, {} members, epoch {}, {} offsets{}\n",
+        "{}: {}, {}, epoch {}, {}{}\n",
         group.group,
         phase(group.phase),
-        group.members.len(),
+        counted(group.members.len(), "member"),
         group.epoch,
-        group.offsets,
+        counted(group.offsets, "offset"),
         details
             .classic_assignor
             .as_ref()

@@ -38,6 +38,7 @@ use crate::options::GlobalOptions;
 use crate::output::Output;
 use crate::parse;
 use crate::wait_notice::WaitNotice;
+use crate::words::{counted, number, size};
 
 use clusters::Clusters;
 use groups::{GroupTranslator, TranslatedGroup};
@@ -152,7 +153,10 @@ impl Mirror {
         summary.bytes = meter.bytes();
         summary.seconds = started.elapsed().as_secs_f64();
         if let (Err(_), copied @ 1..) = (&result, summary.records) {
-            let context = format!("stopped after {copied} records; run the same command again to continue");
+            let context = format!(
+                "stopped after {}; run the same command again to continue",
+                counted(copied, "record")
+            );
             return result.context(context);
         }
         result?;
@@ -276,10 +280,15 @@ impl Summary {
         let Self { topics, partitions, records, bytes, seconds, groups, .. } = self;
         let rate = *records as f64 / seconds.max(0.001);
         let mut text = format!(
-            "{records} records, {bytes} bytes, {rate:.0} records/s from {partitions} partitions of {topics} topics\n"
+            "{}, {}, {} records/s from {} of {}\n",
+            counted(records, "record"),
+            size(*bytes),
+            number(rate.round()),
+            counted(partitions, "partition"),
+            counted(topics, "topic")
         );
         for TranslatedGroup { group, offsets, .. } in groups {
-            text.push_str(&format!("group {group}: {offsets} offsets translated\n"));
+            text.push_str(&format!("group {group}: {} translated\n", counted(offsets, "offset")));
         }
         text
     }

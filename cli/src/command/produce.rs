@@ -29,6 +29,7 @@ use crate::options::GlobalOptions;
 use crate::output::{Output, message};
 use crate::parse;
 use crate::records::{CsvOptions, Encoding, Input, InputOptions, LineFormat, Splitting, TimeOptions};
+use crate::words::{counted, number, size};
 
 use confirm::Confirmation;
 use send::LineSender;
@@ -184,8 +185,10 @@ impl Produce {
             };
             let id = summary.id.map(|id| format!(", id {id}")).unwrap_or_default();
             format!(
-                "{} records, {} bytes, {rate:.0} records/s{without_key}{id}\n",
-                summary.records, summary.bytes
+                "{}, {}, {} records/s{without_key}{id}\n",
+                counted(summary.records, "record"),
+                size(summary.bytes),
+                number(rate.round())
             )
         })?;
         Ok(())

@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::confirm::Confirmation;
 use crate::options::GlobalOptions;
 use crate::output::{Output, or_dash, printable, table};
+use crate::words::{counted, duration, number, setting};
 
 pub(super) const TAKE_OVER_ADVICE: &str = "take them over with `carnax queue alter`; if that principal may still read \
     the dead-letter topic but not its source, first remove that permission";
@@ -185,7 +186,7 @@ fn topics(queue: &QueueResponse) -> String {
 
 /// The age of the oldest unfinished message.
 fn oldest(queue: &QueueResponse) -> Option<String> {
-    queue.oldest_age_ms.map(|millis| format!("{} s", Duration::from_millis(millis).as_secs()))
+    queue.oldest_age_ms.map(|millis| duration(Duration::from_millis(millis)))
 }
 
 fn summary(details: &QueueDetails) -> String {
@@ -208,11 +209,19 @@ fn description(details: &QueueDetails) -> String {
     let QueueTotals { delivered, acknowledged, dead_lettered, dropped, expired } = queue.totals;
     let mut text = summary(details);
     text.push_str(&format!(
-        "in total: {delivered} deliveries, {acknowledged} acknowledged, {dead_lettered} dead letters, {dropped} dropped, \
-         {expired} expired, {forgotten} forgotten, {cancelled} cancelled, {discarded} discarded\n"
+        "in total: {}, {} acknowledged, {}, {dropped} dropped, {expired} expired, {forgotten} forgotten, \
+         {cancelled} cancelled, {discarded} discarded\n",
+        counted(delivered, "delivery"),
+        number(acknowledged),
+        counted(dead_lettered, "dead letter")
     ));
+    if *forgotten > 0 {
+        text.push_str(
+            "forgotten: dead messages that retention, a trim or a limit removed before a redrive\n",
+        );
+    }
     for (name, value) in &queue.config {
-        text.push_str(&format!("  {name}={value}\n"));
+        text.push_str(&format!("  {}\n", setting(name, value)));
     }
     let rows = queue.partitions.iter().map(|position| {
         vec![

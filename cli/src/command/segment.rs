@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use crate::object_store::S3Options;
 use crate::output::{Output, table};
+use crate::words::counted;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Segment {
@@ -112,7 +113,7 @@ fn examine(name: &str, object: &Bytes) -> Report {
     } else if let Err(error) = Footer::verify_object(object) {
         Some(error.to_string())
     } else {
-        (damaged > 0).then(|| format!("{damaged} damaged batches"))
+        (damaged > 0).then(|| counted(damaged, "damaged batch"))
     };
     Report { object: name.to_owned(), bytes: object.len(), slices, problem }
 }
@@ -173,7 +174,8 @@ fn byte_range(object: &Bytes, start: u64, length: u64) -> Option<Bytes> {
 }
 
 fn description(report: &Report) -> String {
-    let mut text = format!("{}: {} bytes, {} slices\n", report.object, report.bytes, report.slices.len());
+    let mut text =
+        format!("{}: {} bytes, {}\n", report.object, report.bytes, counted(report.slices.len(), "slice"));
     for slice in &report.slices {
         let SliceReport { topic_id, partition, position, length, crc32c, .. } = slice;
         let state = if slice.verified { "ok" } else { "WRONG" };

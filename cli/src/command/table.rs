@@ -4,6 +4,8 @@ pub(crate) mod condition;
 mod readers;
 mod repair;
 
+use std::time::Duration;
+
 use carnax::admin::{Destruction, ListedTable, TableDescription};
 use carnax::{RebuildPreview, TableDetailsResponse, TableResponse, TableRewrite};
 use carnax_core::time::Utc;
@@ -14,6 +16,7 @@ use serde_json::json;
 use crate::confirm::Confirmation;
 use crate::options::GlobalOptions;
 use crate::output::{Output, message, printable, table};
+use crate::words::{counted, duration, number};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Table {
@@ -121,7 +124,7 @@ impl Table {
                     ))?;
                 }
                 out.document(&admin.rebuild_table(&topic).await?, |table| match table.summary.backlog {
-                    0 => format!("rebuilt table {topic}: {} rows\n", table.rows),
+                    0 => format!("rebuilt table {topic}: {}\n", counted(table.rows, "row")),
                     backlog => {
                         format!(
                             "rebuilding table {topic}: `carnax table list` shows its backlog, now {backlog}\n"
@@ -144,7 +147,8 @@ impl Table {
                 out.document(&admin.skip_damaged_table_records(&topic).await?, |table| {
                     let skipped = table.gap.saturating_sub(gap);
                     format!(
-                        "skipped {skipped} offsets of table {topic}; backlog: {}\n",
+                        "skipped {} of table {topic}; backlog: {}\n",
+                        counted(skipped, "offset"),
                         backlog(&table.summary)
                     )
                 })?;
@@ -172,18 +176,19 @@ impl Table {
 fn progress(topic: &str, rewrite: &TableRewrite, ended: &str) -> String {
     let TableRewrite { copied_files, files, rows, errors, .. } = rewrite;
     if rewrite.running {
-        format!("rewriting table {topic}: {copied_files} of {files} files copied\n")
+        format!("rewriting table {topic}: {copied_files} of {} copied\n", counted(files, "file"))
     } else {
-        format!("{ended} table {topic}: {rows} rows, {errors} with _error\n")
+        format!("{ended} table {topic}: {}, {errors} with _error\n", counted(rows, "row"))
     }
 }
 
 fn loss(&RebuildPreview { rows, lost_rows_max, .. }: &RebuildPreview) -> String {
     match lost_rows_max {
-        0 => format!("the topic has the records of all {rows} rows"),
+        0 => format!("the topic has the records of all {}", counted(rows, "row")),
         lost => format!(
-            "a rebuild deletes up to {lost} of {rows} rows for good: the topic no longer has their records. \
-             `carnax table rewrite` changes types and keeps them"
+            "a rebuild deletes up to {lost} of {} for good: the topic no longer has their records. \
+             `carnax table rewrite` changes types and keeps them",
+            counted(rows, "row")
         ),
     }
 }
@@ -191,7 +196,7 @@ fn loss(&RebuildPreview { rows, lost_rows_max, .. }: &RebuildPreview) -> String 
 fn backlog(table: &TableResponse) -> String {
     match table.backlog {
         0 => "0".to_owned(),
-        records => format!("{records} for {} s", table.backlog_ms / 1_000),
+        records => format!("{} for {}", number(records), duration(Duration::from_millis(table.backlog_ms))),
     }
 }
 
@@ -207,13 +212,16 @@ fn description(TableDescription { details, condition, .. }: &TableDescription) -
     let exported = details.updated.map_or("not yet".to_owned(), |time| Utc(time).to_string());
     let mut lines = vec![
         format!("{}: table.mode={}, table.reads={reads}{compacted}", summary.topic, summary.mode),
-        format!("  rows: {rows}, {errors} with _error"),
+        format!("  rows: {}, {} with _error", number(rows), number(errors)),
         format!("  backlog: {}", backlog(summary)),
         format!("  exported: {exported}"),
         format!("  files: {files} with {} in {}", HumanBytes(details.bytes), details.location),
     ];
     if *gap > 0 {
-        lines.push(format!("  missing: {gap} offsets were damaged, or deleted while the export was paused"));
+        lines.push(format!(
+            "  missing: {}, damaged or deleted while the export was paused",
+            counted(gap, "offset")
+        ));
     }
     lines.extend(condition.iter().flat_map(condition::lines));
     let mut text = lines.join("\n") + "\n";

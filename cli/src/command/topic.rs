@@ -12,6 +12,7 @@ use crate::exit::UsageError;
 use crate::options::GlobalOptions;
 use crate::output::{Output, message, table};
 use crate::parse;
+use crate::words::{counted, setting};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Topic {
@@ -169,13 +170,14 @@ fn explain_table(topic: &str, config: &[(String, String)]) {
 }
 
 fn summary(topic: &TopicResponse) -> String {
-    format!("{}: {} partitions, id {}\n", topic.name, topic.partitions, topic.topic_id)
+    format!("{}: {}, id {}\n", topic.name, counted(topic.partitions, "partition"), topic.topic_id)
 }
 
 fn description(topic: &TopicDetailsResponse) -> String {
-    let mut text = format!("{}: {} partitions, id {}\n", topic.name, topic.partitions, topic.topic_id);
+    let mut text =
+        format!("{}: {}, id {}\n", topic.name, counted(topic.partitions, "partition"), topic.topic_id);
     for (name, value) in &topic.config {
-        text.push_str(&format!("  {name}={value}\n"));
+        text.push_str(&format!("  {}\n", setting(name, value)));
     }
     let rows = topic.partition_offsets.iter().map(|PartitionDetailsResponse { bounds, .. }| {
         vec![

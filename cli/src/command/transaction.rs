@@ -1,6 +1,7 @@
 //! `carnax transaction`: list, describe, abort.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use anyhow::ensure;
 use carnax::admin::Destruction;
@@ -11,6 +12,7 @@ use serde_json::json;
 use crate::confirm::Confirmation;
 use crate::options::GlobalOptions;
 use crate::output::{Output, message, or_dash, table};
+use crate::words::duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Transaction {
@@ -129,5 +131,8 @@ fn state(state: TransactionState) -> &'static str {
 }
 
 fn seconds(millis: u64) -> String {
-    format!("{}.{} s", millis / 1_000, millis % 1_000 / 100)
+    match millis {
+        ..120_000 => format!("{}.{} s", millis / 1_000, millis % 1_000 / 100),
+        _ => duration(Duration::from_millis(millis)),
+    }
 }

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::options::GlobalOptions;
 use crate::output::{Output, or_dash};
+use crate::words::counted;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Wakeup {
@@ -88,5 +89,8 @@ impl Wakeup {
 fn summary(details: &QueueWakeupResponse) -> String {
     let WakeupDescription { name, queue, window_ms, pending_records, .. } = &details.wakeup;
     let for_queue = details.for_queue.as_ref().map(|name| format!(", for queue {name}")).unwrap_or_default();
-    format!("{name}: queue {queue}, window {window_ms} ms, {pending_records} records pending{for_queue}\n")
+    format!(
+        "{name}: queue {queue}, window {window_ms} ms, {} pending{for_queue}\n",
+        counted(pending_records, "record")
+    )
 }

@@ -202,4 +202,22 @@ mod external {
         assert_eq!(output.status.code(), Some(1));
         assert!(server.run(&["topic", "list"]).contains("kept"));
     }
+
+    #[test]
+    #[ignore = "needs the program script of util-linux"]
+    fn settings_have_units_only_at_a_terminal() {
+        let folder = tempfile::tempdir().expect("temporary folder");
+        let server = Server::start(&folder.path().join("data"), &[]);
+        server.run(&["topic", "create", "week"]);
+        let command =
+            format!("{} --endpoint {} topic describe week", env!("CARGO_BIN_EXE_carnax"), server.url);
+        let shown =
+            Command::new("script").args(["-qec", &command, "/dev/null"]).output().expect("script runs");
+        assert!(text(&shown.stdout).contains("  retention.ms=7d\r\n"), "{}", text(&shown.stdout));
+        let piped = server.run(&["topic", "describe", "week"]);
+        assert!(
+            piped.starts_with("week: 1 partition, ") && piped.contains("  retention.ms=604800000\n"),
+            "{piped}"
+        );
+    }
 }

@@ -146,7 +146,7 @@ fn single_jobs_are_managed_by_their_ids() {
     assert!(
         server
             .fail(&words(&format!("queue cancel work {b}")), b"")
-            .contains("1 of 1 messages not cancelled in time")
+            .contains("1 of 1 message not cancelled in time")
     );
     succeed(&format!(
         "queue settle work --reject {} --reject {}",
@@ -284,7 +284,7 @@ fn refused_and_forged_dead_letters_are_skipped_and_named() {
     server.succeed(&words("produce dead --input json"), letters.concat().as_bytes());
 
     let errors = server.fail(&words("queue redrive work"), b"");
-    for expected in ["dead/0/1 was not sent", "dead/0/2 was not sent", "2 dead letters were refused"] {
+    for expected in ["dead/0/1 was not sent", "dead/0/2 was not sent", "2 dead letters refused"] {
         assert!(errors.contains(expected), "{errors}");
     }
     let values: Vec<Value> = server.records("keyed").iter().map(|record| record["value"].clone()).collect();

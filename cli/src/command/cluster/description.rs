@@ -8,8 +8,8 @@ use carnax::{
 };
 use carnax_core::metadata::{DiskUsage, NodeRole, StateComparison};
 
-use super::usage::bytes;
 use crate::output::{or_dash, printable, table};
+use crate::words::{bytes, counted, duration, number, setting};
 
 pub(super) fn cluster(cluster: &ClusterResponse, standby: Option<&StandbyAge>) -> String {
     let metadata = &cluster.metadata;
@@ -24,23 +24,23 @@ pub(super) fn cluster(cluster: &ClusterResponse, standby: Option<&StandbyAge>) -
         text.push_str(&format!("standby       {}, {age} behind{state}\n", printable(location)));
     }
     let unknown = || "unknown".to_owned();
-    let slices_max = metadata.slices_max.map(|max| format!(" (limit {max})")).unwrap_or_default();
+    let slices_max = metadata.slices_max.map(|max| format!(" (limit {})", number(max))).unwrap_or_default();
     text.push_str(&format!(
         "cluster       {}\n\
          leader        {}\n\
          term          {}\n\
          applied       {}\n\
          object store  {}\n\
-         holds         {} topics, {} partitions, {} slices{slices_max}, {} segments\n\n",
+         holds         {}, {}, {}{slices_max}, {}\n\n",
         metadata.cluster.map_or_else(unknown, |id| id.to_string()),
         metadata.leader.map_or_else(unknown, |id| format!("node {id}")),
         metadata.term,
         metadata.applied,
         cluster.object_store,
-        metadata.topics,
-        metadata.partitions,
-        metadata.slices,
-        metadata.segments
+        counted(metadata.topics, "topic"),
+        counted(metadata.partitions, "partition"),
+        counted(metadata.slices, "slice"),
+        counted(metadata.segments, "segment")
     ));
     if let Some(level) = metadata.feature_level {
         text.push_str(&format!("feature level {level}\n\n"));
@@ -119,10 +119,10 @@ pub(super) fn maintenance(maintenance: &MaintenanceDescription) -> String {
             (None, None, _) => "not due".to_owned(),
         };
         let backlog = match job.job {
-            JobKind::CollectDead => format!("{} dead objects", job.backlog),
-            JobKind::Merge => format!("{} partitions with small slices", job.backlog),
-            JobKind::CompactKeys => format!("{} partitions with old keys", job.backlog),
-            JobKind::PageOut => format!("{} partitions with many slices", job.backlog),
+            JobKind::CollectDead => counted(job.backlog, "dead object"),
+            JobKind::Merge => format!("{} with small slices", counted(job.backlog, "partition")),
+            JobKind::CompactKeys => format!("{} with old keys", counted(job.backlog, "partition")),
+            JobKind::PageOut => format!("{} with many slices", counted(job.backlog, "partition")),
             JobKind::CollectOrphans => {
                 format!("objects younger than {}", duration(now.since(job.done_until)))
             }
@@ -135,16 +135,5 @@ pub(super) fn maintenance(maintenance: &MaintenanceDescription) -> String {
 }
 
 pub(super) fn settings(response: &SettingsResponse) -> String {
-    response.settings.iter().map(|(name, value)| format!("{name}={value}\n")).collect()
-}
-
-/// A duration in the largest unit of which it has at least two.
-fn duration(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} d", seconds / 86_400),
-    }
+    response.settings.iter().map(|(name, value)| setting(name, value) + "\n").collect()
 }

@@ -4,6 +4,7 @@ use carnax::{Admin, TokenUsageResponse, TopicUsageResponse, UsageMonth, UsageRes
 use clap::Args;
 
 use crate::output::{Output, table};
+use crate::words::{bytes, counted};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example: carnax cluster usage --last-month --output json")]
@@ -28,8 +29,8 @@ fn description(usage: &UsageResponse) -> String {
         "month     {}\n\
          requests  {} PUT, {} GET, {} HEAD, {} LIST, {} DELETE: ${:.4}\n\
          storage   {} and {} to be deleted: ${:.4} per month\n\
-         in        {} records, {}\n\
-         out       {} records, {}\n",
+         in        {}, {}\n\
+         out       {}, {}\n",
         usage.month,
         requests.put,
         requests.get,
@@ -40,9 +41,9 @@ fn description(usage: &UsageResponse) -> String {
         bytes(usage.stored_bytes),
         bytes(usage.dead_bytes),
         cost.storage_dollars_per_month,
-        traffic.records_in,
+        counted(traffic.records_in, "record"),
         bytes(traffic.bytes_in),
-        traffic.records_out,
+        counted(traffic.records_out, "record"),
         bytes(traffic.bytes_out),
     );
     if !usage.topics.is_empty() {
@@ -82,27 +83,4 @@ fn token_row(usage: &TokenUsageResponse) -> Vec<String> {
         usage.object_store_requests.total().to_string(),
         format!("{:.4}", usage.requests_dollars),
     ]
-}
-
-/// A size with one decimal place, in the largest unit that it reaches.
-pub(super) fn bytes(bytes: u64) -> String {
-    let units = [(1_u64 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    match units.into_iter().find(|(unit, _)| bytes >= *unit) {
-        Some((unit, name)) => {
-            let tenths = u128::from(bytes) * 10 / u128::from(unit);
-            format!("{}.{} {name}", tenths / 10, tenths % 10)
-        }
-        None => format!("{bytes} B"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_are_shown_in_the_largest_unit_that_they_reach() {
-        assert_eq!([0, 1_023, 1_024, 1_536].map(bytes), ["0 B", "1023 B", "1.0 KiB", "1.5 KiB"]);
-        assert_eq!(bytes(u64::MAX), "16777215.9 TiB");
-    }
 }

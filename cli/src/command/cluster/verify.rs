@@ -16,6 +16,7 @@ use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use crate::object_store::S3Options;
 use crate::options::GlobalOptions;
 use crate::output::Output;
+use crate::words::counted;
 
 /// Problems in the text output. The JSON output has up to 10,000.
 const PRINTED_PROBLEMS_MAX: usize = 50;
@@ -79,7 +80,7 @@ impl Verify {
         out.flush()?;
         match report.problem_count {
             0 => Ok(()),
-            count => bail!("{count} problems found"),
+            count => bail!("{} found", counted(count, "problem")),
         }
     }
 
@@ -136,7 +137,7 @@ impl StepBars {
         }
         bar.set_position(progress.done);
         if progress.problems > 0 {
-            bar.set_message(format!("{} problems", progress.problems));
+            bar.set_message(counted(progress.problems, "problem"));
         }
     }
 
@@ -167,22 +168,28 @@ fn description(report: &Report) -> String {
     let checked = &report.checked;
     let depth = match report.depth {
         Depth::Listing => "listed".to_owned(),
-        Depth::Footers => format!("{} slices compared with footers", checked.slices),
-        Depth::Records => format!("{} records in {} batches decoded", checked.records, checked.batches),
+        Depth::Footers => format!("{} compared with footers", counted(checked.slices, "slice")),
+        Depth::Records => {
+            format!("{} in {} decoded", counted(checked.records, "record"), counted(checked.batches, "batch"))
+        }
     };
     let bucket = &report.bucket;
     let mut text = format!(
-        "checked       {} segments, {}: {depth}\n\
-         bucket        {} objects, {}, of which {} are for a restore\n",
-        checked.segments,
+        "checked       {}, {}: {depth}\n\
+         bucket        {}, {}, of which {} are for a restore\n",
+        counted(checked.segments, "segment"),
         HumanBytes(checked.bytes),
-        bucket.objects,
+        counted(bucket.objects, "object"),
         HumanBytes(bucket.bytes),
         report.backup.objects
     );
     let tables = &report.tables;
     if tables.objects > 0 {
-        text.push_str(&format!("tables        {} files, {}\n", tables.objects, HumanBytes(tables.bytes)));
+        text.push_str(&format!(
+            "tables        {}, {}\n",
+            counted(tables.objects, "file"),
+            HumanBytes(tables.bytes)
+        ));
     }
     for (reason, objects) in &report.unreferenced {
         text.push_str(&format!("unreferenced  {}\n", unreferenced_line(*reason, objects)));
@@ -207,7 +214,7 @@ fn unreferenced_line(reason: Unreferenced, objects: &ObjectTotals) -> String {
         Unreferenced::NotOurs => "foreign: not written by Carnax",
     };
     let example = objects.keys.first().map(|key| format!(", such as {key}")).unwrap_or_default();
-    format!("{} objects, {}: {meaning}{example}", objects.objects, HumanBytes(objects.bytes))
+    format!("{}, {}: {meaning}{example}", counted(objects.objects, "object"), HumanBytes(objects.bytes))
 }
 
 fn problem_line(problem: &Problem) -> String {
@@ -218,7 +225,7 @@ fn problem_line(problem: &Problem) -> String {
         line.push_str(&format!("; {topic}/{partition} offsets {base_offset} to {end_offset}"));
     }
     if problem.records.len() > PRINTED_RANGES_MAX {
-        line.push_str(&format!(" and {} more ranges", problem.records.len() - PRINTED_RANGES_MAX));
+        line.push_str(&format!(" and {}", counted(problem.records.len() - PRINTED_RANGES_MAX, "more range")));
     }
     line
 }

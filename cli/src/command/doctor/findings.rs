@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::output::Output;
+use crate::words::counted;
 
 /// Prints each finding at once and counts the failures.
 pub(super) struct Findings<'a> {
@@ -71,7 +72,9 @@ impl<'a> Findings<'a> {
     pub(super) fn finish(self) -> anyhow::Result<()> {
         match self.first_failure {
             None => Ok(()),
-            Some(error) => Err(error.context(format!("{} checks failed, first failure", self.failures))),
+            Some(error) => {
+                Err(error.context(format!("{} failed, first failure", counted(self.failures, "check"))))
+            }
         }
     }
 

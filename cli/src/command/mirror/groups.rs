@@ -14,6 +14,7 @@ use super::meter::Meter;
 use super::partition::PartitionCopy;
 use super::selection::{self, GroupPattern};
 use super::session::Session;
+use crate::words::counted;
 
 /// Marks offsets that a mirror has committed, unless they are final and the consumer has its own metadata. A consumer or an
 /// administrator replaces it.
@@ -57,7 +58,9 @@ impl GroupTranslator<'_> {
             let notice = match result {
                 TranslatedGroup { active: true, .. } => Some("it has members in the destination".to_owned()),
                 TranslatedGroup { kept: 0, .. } => None,
-                TranslatedGroup { kept, .. } => Some(format!("{kept} offsets in the destination are newer")),
+                TranslatedGroup { kept, .. } => {
+                    Some(format!("{} newer in the destination", counted(kept, "offset")))
+                }
             };
             let group = &result.group;
             if let Some(notice) = notice.filter(|_| self.reported.insert(group.clone())) {

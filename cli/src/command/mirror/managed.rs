@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::confirm::Confirmation;
 use crate::options::GlobalOptions;
 use crate::output::Output;
+use crate::words::counted;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
@@ -172,7 +173,7 @@ impl Action {
                 }
                 admin.delete_mirror(&name).await?;
                 let rest = if following > 0 {
-                    format!("; {following} topics now have read.only=true")
+                    format!("; read.only=true is now set for {}", counted(following, "topic"))
                 } else {
                     String::new()
                 };

@@ -15,6 +15,7 @@ use super::origins::{self, Origins};
 use super::partition::PartitionCopy;
 use super::suspensions::{SourceChanged, TakenOver};
 use super::{progress, restrictions};
+use crate::words::counted;
 
 /// The partitions whose failures one message names.
 const FAILURES_SHOWN_MAX: usize = 10;
@@ -132,7 +133,7 @@ impl MirroredTopic {
         let mut texts: Vec<_> =
             failures.values().take(FAILURES_SHOWN_MAX).map(|error| format!("{error:#}")).collect();
         if failures.len() > texts.len() {
-            texts.push(format!("and {} more partitions", failures.len() - texts.len()));
+            texts.push(format!("and {}", counted(failures.len() - texts.len(), "more partition")));
         }
         bail!("{}", texts.join("\n  "))
     }

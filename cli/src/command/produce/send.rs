@@ -12,6 +12,7 @@ use super::times::Times;
 use crate::interrupt::Interrupts;
 use crate::output::message;
 use crate::records::{Chunk, Input, LineFormat, LineRecord, ReadError, existing_names, other_format};
+use crate::words::counted;
 
 /// The number of lines of which at least one must have the key field.
 const KEY_FIELD_LINES: usize = 500;
@@ -101,7 +102,7 @@ impl LineSender<'_> {
                 *next_line = number + 1;
             }
             self.progress.set_position(chunk.file_position);
-            self.progress.set_message(format!("{records} records"));
+            self.progress.set_message(counted(records, "record"));
         }
     }
 

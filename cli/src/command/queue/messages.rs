@@ -9,8 +9,9 @@ use carnax_platform::quantity;
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 
-use crate::output::{Output, message, or_dash, table};
+use crate::output::{Output, message, or_dash, printable, table};
 use crate::records::Encoding;
+use crate::words::counted;
 
 #[derive(Debug, Args)]
 pub(crate) struct Receive {
@@ -112,8 +113,8 @@ impl Settle {
         let lost = results.iter().filter(|settled| settled.result == SettleResult::LeaseLost).count();
         ensure!(
             lost == 0,
-            "{lost} of {} messages not settled: the receipt is wrong, or its lease has ended",
-            results.len()
+            "{lost} of {} not settled: the receipt is wrong, or its lease has ended",
+            counted(results.len(), "message")
         );
         Ok(())
     }
@@ -153,13 +154,5 @@ fn row(message: &ReceivedMessage) -> Vec<String> {
 
 /// Text with its control characters escaped.
 pub(super) fn one_line(bytes: &[u8]) -> String {
-    let mut line = String::new();
-    for character in String::from_utf8_lossy(bytes).chars() {
-        if character.is_control() {
-            line.extend(character.escape_default());
-        } else {
-            line.push(character);
-        }
-    }
-    line
+    printable(&String::from_utf8_lossy(bytes))
 }

@@ -23,6 +23,7 @@ use serde::Serialize;
 
 use super::listing::{parse_position, position_name};
 use crate::output::{Output, message};
+use crate::words::counted;
 
 /// How long a run waits for the dead letters that an interrupted one has leased. An append may take longer.
 const LEASE_MS: u32 = 5_000;
@@ -111,7 +112,8 @@ impl Redrive {
             }
             if kept > 0 && self.to.is_some() {
                 message(&format!(
-                    "warning: {kept} messages have no dead letter, and need a run without --to"
+                    "warning: run again without --to for {} without a dead letter",
+                    counted(kept, "message")
                 ));
             }
         } else {
@@ -126,12 +128,12 @@ impl Redrive {
             counts.add_redriven(&admin.redrive(&self.queue, Some(&positions)).await?);
         }
         out.document(&counts, |counts| {
-            format!("sent back {} dead letters of {}\n", counts.sent, self.queue)
+            format!("sent back {} of {}\n", counted(counts.sent, "dead letter"), self.queue)
         })?;
         ensure!(
             counts.refused == 0,
-            "{} dead letters were refused and skipped; they stay in their topic",
-            counts.refused
+            "{} refused and skipped; skipped letters stay in their topic",
+            counted(counts.refused, "dead letter")
         );
         Ok(())
     }
@@ -148,8 +150,8 @@ impl Redrive {
         put_progress(&admin, &progress, topic).await?;
         if queue.dead > 0 {
             message(&format!(
-                "warning: {} dead messages are not in {topic} yet, and need another run",
-                queue.dead
+                "warning: run again for {} not yet in {topic}",
+                counted(queue.dead, "dead message")
             ));
         }
 
@@ -170,7 +172,10 @@ impl Redrive {
             let letters = letters.into_iter().map(|letter| self.letter(letter, &queue.topics)).collect();
             let result = send_all(client, &progress, letters, counts).await;
             result.with_context(|| {
-                format!("stopped after {} dead letters; run the same command again to continue", counts.sent)
+                format!(
+                    "stopped after {}; run the same command again to continue",
+                    counted(counts.sent, "dead letter")
+                )
             })?;
         }
         Ok(())

@@ -11,6 +11,7 @@ use super::listing::{HEADING, line, row};
 use crate::output::{Output, table};
 use crate::parse;
 use crate::records::Encoding;
+use crate::words::counted;
 
 #[derive(Debug, Args)]
 pub(crate) struct Show {
@@ -111,6 +112,6 @@ fn report(out: &mut Output, results: &[JobChange], wanted: &[JobState], action: 
     })?;
     out.flush()?;
     let failed = results.iter().filter(|result| !wanted.contains(&result.state)).count();
-    ensure!(failed == 0, "{failed} of {} messages not {action}", results.len());
+    ensure!(failed == 0, "{failed} of {} not {action}", counted(results.len(), "message"));
     Ok(())
 }

@@ -17,6 +17,7 @@ use crate::interrupt::{Interrupted, Interrupts};
 use crate::options::GlobalOptions;
 use crate::output::{Output, message};
 use crate::parse;
+use crate::words::counted;
 
 const CREDENTIALS_VARIABLE: &str = "CARNAX_FROM_CREDENTIALS";
 const PARALLEL_REQUESTS: usize = 4;
@@ -70,7 +71,7 @@ impl Import {
         let present = wanted.versions.keys().filter(|key| existing.versions.contains_key(key)).count();
         let imported = wanted.versions.len() - present;
         Ok(out.document(&json!({ "imported": imported, "present": present }), |_| {
-            format!("imported {imported} versions; {present} were already present\n")
+            format!("imported {}; {present} were already present\n", counted(imported, "version"))
         })?)
     }
 

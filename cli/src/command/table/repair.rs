@@ -6,6 +6,7 @@ use clap::Args;
 
 use crate::confirm::Confirmation;
 use crate::output::Output;
+use crate::words::counted;
 
 #[derive(Debug, Args)]
 pub(crate) struct Repair {
@@ -58,7 +59,7 @@ impl Repair {
                 TableRepairStep::Undo => format!(
                     "undid the last repair of table {topic}: rows: {rows}; queries see them when `carnax table list` shows no backlog\n"
                 ),
-                _ => format!("accepted the {rows} rows of table {topic}; failed values are still reported\n"),
+                _ => format!("accepted the {} of table {topic}; failed values are still reported\n", counted(rows, "row")),
             })?);
         }
         ensure!(

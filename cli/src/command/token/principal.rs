@@ -1,6 +1,7 @@
 //! `carnax principal`: locks out users, groups and access tokens.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use carnax::Admin;
@@ -14,6 +15,7 @@ use super::warn_about_dead_letters;
 use crate::exit::UsageError;
 use crate::options::GlobalOptions;
 use crate::output::{Output, message, printable};
+use crate::words::duration;
 
 /// The open transactions that are named.
 const TRANSACTIONS_MAX: usize = 5;
@@ -91,9 +93,10 @@ async fn warn_about_transactions(admin: &Admin) {
     open.sort_by_key(|transaction| Reverse(transaction.open_ms));
     for transaction in open.iter().take(TRANSACTIONS_MAX) {
         let id = printable(transaction.transactional_id.as_str());
-        let left = transaction.timeout_ms.saturating_sub(transaction.open_ms.unwrap_or(0)) / 1_000;
+        let left = transaction.timeout_ms.saturating_sub(transaction.open_ms.unwrap_or(0));
+        let left = duration(Duration::from_millis(left));
         message(&format!(
-            "warning: transactional id {id} has an open transaction. If it is this principal's, readers wait for another {left} s, \
+            "warning: transactional id {id} has an open transaction. If it is this principal's, readers wait for another {left}, \
              unless you run `carnax transaction abort {id}`"
         ));
     }

@@ -12,6 +12,7 @@ use clap::{Args, ValueEnum};
 use crate::confirm::Confirmation;
 use crate::exit::UsageError;
 use crate::output::{Output, message, printable};
+use crate::words::counted;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const NO_MATCH: &str = "no record or row has these keys. Unless they were deleted before, compare them with the keys that \
@@ -71,8 +72,7 @@ impl Erase {
             let counted = admin.erase_keys(topic, &keys.clone().dry_run(true)).await?;
             let counted = wait_for(admin, topic, counted, Wait::Unreadable).await?;
             let Erasure { records, rows, .. } = counted;
-            self.confirmation
-                .ask(&format!("erase {records} records and {rows} rows from {topic} for good?"))?;
+            self.confirmation.ask(&format!("erase {} from {topic} for good?", amounts(records, rows)))?;
         }
         let erasure = admin.erase_keys(topic, &keys.dry_run(self.confirmation.dry_run)).await?;
         message(&format!(
@@ -132,7 +132,8 @@ async fn watch(
     );
     ensure!(
         skipped == 0,
-        "{skipped} offsets were skipped: restore their objects and erase again, or delete their records"
+        "{} skipped: restore the objects and erase again, or delete the records",
+        counted(skipped, "offset")
     );
     ensure!(!is_without_match(&erasure) || erasure.dry_run, NO_MATCH);
     if is_without_match(&erasure) {
@@ -188,7 +189,7 @@ fn state(erasure: &Erasure) -> String {
 }
 
 fn progress(erasure: &Erasure) -> String {
-    let mut text = format!("{} records and {} rows: {}", erasure.records, erasure.rows, state(erasure));
+    let mut text = format!("{}: {}", amounts(erasure.records, erasure.rows), state(erasure));
     text.extend(erasure.waits_for.iter().map(|wait| format!("\n  waiting for {wait}")));
     text.extend(erasure.error.iter().map(|error| format!("\n  last error: {}", printable(error))));
     text
@@ -201,7 +202,7 @@ fn name(names: &[String], position: usize) -> String {
 fn summary(erasure: &Erasure, names: &[String]) -> String {
     let mut text = progress(erasure) + "\n";
     for (position, key) in erasure.keys.iter().enumerate().filter(|_| erasure.keys.len() > 1) {
-        text += &format!("  key {}: {} records and {} rows\n", name(names, position), key.records, key.rows);
+        text += &format!("  key {}: {}\n", name(names, position), amounts(key.records, key.rows));
     }
     text.extend(
         erasure.expected_by.map(Utc).map(|time| format!("  the last copy is due for deletion by {time}\n")),
@@ -210,4 +211,8 @@ fn summary(erasure: &Erasure, names: &[String]) -> String {
     text += "not reached:\n";
     text.extend(erasure.not_reached.iter().map(|place| format!("  {place}\n")));
     text
+}
+
+fn amounts(records: u64, rows: u64) -> String {
+    format!("{} and {}", counted(records, "record"), counted(rows, "row"))
 }

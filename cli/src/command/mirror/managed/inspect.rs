@@ -8,6 +8,7 @@ use carnax::{Admin, MirrorFinding, MirrorOptions, MirrorSeverity};
 use serde_json::json;
 
 use crate::output::{Output, message, printable};
+use crate::words::counted;
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(15);
 const SUBJECTS_SHOWN: usize = 10;
@@ -38,12 +39,14 @@ pub(super) async fn verify(
     let findings = loop {
         match tokio::time::timeout(PROGRESS_EVERY, &mut verifying).await {
             Ok(result) => break result?,
-            Err(_) => message(&format!("compared {} records", count.load(Ordering::Relaxed))),
+            Err(_) => message(&format!("compared {}", counted(count.load(Ordering::Relaxed), "record"))),
         }
     };
     let records = count.load(Ordering::Relaxed);
-    let success =
-        format!("{records} records are equal in both clusters; the warnings name what is not compared");
+    let success = format!(
+        "{} equal in both clusters; the warnings name what is not compared",
+        counted(records, "record")
+    );
     out.document(&json!({ "findings": findings, "records": records }), |_| text(&findings, &success))?;
     out.flush()?;
     ensure!(passes(&findings), "mirror {name} differs from its source");

@@ -1,8 +1,11 @@
 //! Mirrors as text.
 
+use std::time::Duration;
+
 use carnax::{Mirror, MirrorState, MirroredTopic};
 
 use crate::output::{printable, table};
+use crate::words::duration;
 
 pub(super) const HEADING: [&str; 7] =
     ["mirror", "state", "topics", "lag s", "lag offsets", "stopped partitions", "problems"];
@@ -17,7 +20,8 @@ pub(super) fn row(mirror: &Mirror) -> Vec<String> {
 }
 
 pub(super) fn describe(mirror: &Mirror) -> String {
-    let mut text = format!("mirror {}: {}, lag {} s\n", mirror.name, word(mirror.state), mirror.lag_seconds);
+    let lag = duration(Duration::from_secs(mirror.lag_seconds));
+    let mut text = format!("mirror {}: {}, lag {lag}\n", mirror.name, word(mirror.state));
     let rows = mirror.topics.iter().map(|topic| {
         let MirroredTopic { name, phase, lag_seconds, lag_offsets, .. } = topic;
         vec![name.clone(), word(*phase), lag_seconds.to_string(), lag_offsets.to_string(), notes(topic)]
