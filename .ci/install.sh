@@ -84,6 +84,7 @@ install_node() {
   # Version 4 needs Node.js 22.
   npm install --prefix "$tools/schemas" --no-save --no-audit --no-fund --loglevel error @kafkajs/confluent-schema-registry@3.9.0
   npm install --prefix "$tools/identity" --no-save --no-audit --no-fund --loglevel error --ignore-scripts oidc-provider@9.16.1
+  npm install --prefix "$tools/axe" --no-save --no-audit --no-fund --loglevel error --ignore-scripts axe-core@4.14.1
   npm install --prefix "$tools/azurite" --no-save --no-audit --no-fund --loglevel error --ignore-scripts azurite@3.37.0
   ln --symbolic --force "$tools/azurite/node_modules/.bin/azurite-blob" "$tools/bin/"
 }

@@ -1,4 +1,4 @@
-"""The lists of a queue, the actions on its messages, its counts, and the form that appends a job."""
+"""The lists of a queue, the actions on its jobs, its counts, the search, and the form that appends a job."""
 
 import time
 from typing import Any
@@ -37,7 +37,7 @@ class Queue:
         return [self.find(id)["state"] for id in ids]
 
     def expect_counts(self, page: Page, waiting: int = 0, scheduled: int = 0, leased: int = 0, dead: int = 0) -> None:
-        """Compares the API, and the overview, which stays open."""
+        """Compares the API, and the summary, which stays open."""
         found = self.server.call("GET", self.path)
         assert found["counts"] == {"waiting": waiting, "scheduled": scheduled, "leased": leased, "dead": dead}, found
         page.open(f"queues/{self.name}")
@@ -53,6 +53,7 @@ def run(server: Server, page: Page) -> None:
     redrive_and_discard_letters(Queue(server, "copied", {"dead.letter.topic": "letters"}), page)
     purge_and_reset(Queue(server, "bulk"), page)
     refuse_restricted_token(Queue(server, "guarded"), page)
+    shorten_retention(Queue(server, "short"), page)
 
 
 def days_ahead(days: int) -> int:
@@ -64,8 +65,8 @@ def select(page: Page, *ids: str) -> None:
 
 
 def look_up(page: Page, id: str) -> None:
-    page.fill({"Job id": id})
-    page.click("Find")
+    page.search(id)
+    page.expect_part(".scan .state", "Search finished.")
 
 
 def produce_and_reschedule(queue: Queue, page: Page) -> None:
@@ -84,9 +85,8 @@ def produce_and_reschedule(queue: Queue, page: Page) -> None:
     page.expect("[data-status]", "no workers")
 
     page.click("Scheduled")
-    page.expect("tbody .id, tbody [data-title=Key], main img", id, HTML)
-    page.click("Run now")
-    page.expect(".problem", "Error: no message is selected")
+    page.expect("tbody .id, tbody [data-title=Key], main img", "…0-0", HTML)
+    page.expect(".selection button")
     select(page, id)
     page.click("Run at…")
     page.set_time("Delivery time", days_ahead(400))
@@ -94,9 +94,12 @@ def produce_and_reschedule(queue: Queue, page: Page) -> None:
     page.expect_part("dialog .problem", "invalid_value")
     page.set_time("Delivery time", later)
     page.click("Reschedule")
-    page.expect_part(".success", "1 message was rescheduled to ")
+    page.expect_part(".success", "1 job was rescheduled to ")
     assert queue.find(id)["due_at"] == later
-    page.click(id)
+    look_up(page, id)
+    page.expect_column("State", "scheduled")
+    page.open(f"topics/{queue.name}/records")
+    page.click("first", f"Show its job in {queue.name}")
     page.expect("dl > :first-child dd", "scheduled")
     page.click("Run now")
     page.expect("dl > :first-child dd", "waiting")
@@ -111,21 +114,24 @@ def cancel(queue: Queue, page: Page) -> None:
     select(page, done, leased, waiting)
     # A worker is faster than the user.
     queue.server.call("POST", f"{queue.path}/settle", {"ack": [queue.receive(2)[0]["receipt"]]})
-    page.click("Cancel…", "Cancel 3 messages")
-    page.expect(".outcome .notice p", "1 of 3 messages were cancelled in time.")
+    page.click("Cancel…", "Cancel 3 jobs")
+    page.expect(".outcome .notice p", "1 of 3 jobs were cancelled in time.")
     page.expect_part(".outcome li", f"{done} is done.")
     page.expect_part(".outcome li", f"{leased} is interrupted.")
     page.expect_column("Key", "d")
 
-    page.click("Find by id")
     for wrong, reason in [("nonsense", "invalid_value"), (f"{alone}00", "unknown_message"), (f"{'0' * 26}-0-0", "foreign_message")]:
         look_up(page, wrong)
+        page.expect_part(".empty", "No job was found.")
+        page.open(f"queues/{queue.name}/message?id={wrong}")
         page.expect_part(".problem", reason)
+    look_up(page, done)
+    page.expect_column("State", "done")
     look_up(page, f" {alone} ")
-    page.click("Cancel…", "Close")
+    page.click(f"Details of {alone}", "Cancel…", "Close")
     assert queue.states(alone) == ["waiting"]
-    page.click("Cancel…", "Cancel this message")
-    page.expect(".success, dl > :first-child dd", "1 message was cancelled in time.", "cancelled")
+    page.click(f"Cancel {alone}", "Cancel this job")
+    page.expect(".success, [data-title=State]", "1 job was cancelled in time.", "cancelled")
     assert queue.states(*ids) == ["done", "interrupted", "cancelled", "cancelled"]
     queue.expect_counts(page)
 
@@ -137,7 +143,9 @@ def redrive_and_discard(queue: Queue, page: Page) -> None:
     page.expect_column("Error", *[HTML] * 4)
     # The browser is five and a half hours ahead.
     failed = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(queue.find(ids[0])["failed_at"] // 1_000 + 19_800))
-    page.expect_part("[data-title=Failed]", failed)
+    page.click(f"Details of {ids[0]}")
+    page.expect_part("dialog dl", f"Died{failed} +05:30")
+    page.click("Close")
     select(page, ids[0])
     page.click("Redrive")
     page.expect_column("Key", "b", "c", "d")
@@ -147,10 +155,10 @@ def redrive_and_discard(queue: Queue, page: Page) -> None:
 
     page.click(queue.name, "Dead")
     select(page, ids[1])
-    page.click("Discard…", "Discard this message")
+    page.click("Discard…", "Discard this job")
     page.expect_column("Key", "c", "d")
     page.click("Redrive all…", "Redrive all")
-    page.expect(".success", "2 messages were sent back.")
+    page.expect(".success", "2 jobs were sent back.")
     assert queue.states(*ids) == ["waiting", "discarded", "waiting", "waiting"]
 
 
@@ -160,13 +168,13 @@ def redrive_and_discard_letters(queue: Queue, page: Page) -> None:
     page.open(f"queues/{queue.name}")
     page.expect("[data-count='totals.dead_lettered']", "4")
     letters = [it["id"] for it in queue.server.call("GET", f"{queue.path}/messages?state=dead")["messages"]]
-    page.click("Dead", letters[0])
+    page.click("Dead", f"Details of {letters[0]}")
     page.expect("dl > :first-child dd", "dead")
     page.click("Redrive")
-    page.expect(".success", "1 message was sent back.")
+    page.expect(".success", "1 job was sent back.")
     queue.expect_counts(page, waiting=1, dead=3)
-    page.click("Dead", "Select all on this page", "Discard…", "Discard 3 messages")
-    page.expect(".success", "3 messages were discarded.")
+    page.click("Dead", "Select all", "Discard…", "Discard 3 jobs")
+    page.expect(".success", "3 jobs were discarded.")
     queue.expect_counts(page, waiting=1)
 
 
@@ -178,8 +186,8 @@ def purge_and_reset(queue: Queue, page: Page) -> None:
     page.open(f"queues/{queue.name}/messages?state=waiting")
     page.click("Next page")
     page.expect_column("Key", "53")
-    page.click("Overview", "Purge…")
-    page.expect("dialog strong", "This cancels 51 waiting, 1 scheduled and 2 leased messages, and discards 1 dead message.")
+    page.click("Summary", "Purge…")
+    page.expect(".removal li", "51 waiting jobs", "1 scheduled job", "2 leased jobs", "1 dead job")
     page.fill({"Name of the queue": "other"})
     page.click("Purge the queue")
     page.expect_part("dialog .problem", "wrong name")
@@ -188,11 +196,11 @@ def purge_and_reset(queue: Queue, page: Page) -> None:
     page.click("Purge the queue")
     page.expect(".success", "The queue was purged.")
     queue.expect_counts(page)
-    resets = [("the log start: run all messages again", "cancelled", (54, 1)), ("the end: skip all messages", "54 waiting", (0, 0))]
+    resets = [("the log start: run all jobs again", "cancelled", (54, 1)), ("the end: skip all jobs", "54 waiting", (0, 0))]
     for position, loss, counts in resets:
         page.click("Reset…")
         page.fill({"New position": position, "Name of the queue": queue.name})
-        page.expect_part("dialog strong", loss)
+        page.expect_part(".removal", loss)
         page.click("Reset the queue")
         page.expect(".success", "The queue was reset.")
         queue.expect_counts(page, *counts)
@@ -206,8 +214,44 @@ def refuse_restricted_token(queue: Queue, page: Page) -> None:
     page.expect_column("Queue", queue.name)
     page.click(queue.name, "Waiting")
     select(page, id)
-    page.click("Cancel…", "Cancel this message")
+    page.click("Cancel…", "Cancel this job")
     page.expect_part("dialog .problem", "status 403")
     assert queue.states(id) == ["waiting"]
     page.click("Close")
     page.sign_in(TOKEN)
+
+
+def continue_search(server: Server, page: Page) -> None:
+    """Each queue needs a request for the once key, so the search reaches its limit before the lists."""
+    queue = Queue(server, "hidden")
+    queue.append("a\u202eb")
+    queue.server.call("POST", f"{queue.path}/settle", {"reject": [{"receipt": queue.receive(1)[0]["receipt"], "error": "rare\x07\u2066"}]})
+    for number in range(200):
+        Queue(queue.server, f"idle-{number}")
+    page.open("jobs?q=rare")
+    page.expect(".scan .state", "Paused. 0 matches.")
+    with page.disconnected():
+        page.click("Continue")
+        page.expect_part(".scan .problem", "unreachable")
+    page.click("Try again")
+    page.expect_part(".scan .state", "Search finished. 1 match in")
+    page.expect(".jobs tbody :is(.key, .content)", "aU+202Eb", "rareU+0007U+2066")
+
+
+def shorten_retention(queue: Queue, page: Page) -> None:
+    queue.append("a", "b")
+    path = f"/v1/topics/{queue.name}"
+    page.open(f"topics/{queue.name}")
+    page.expect_part("tbody tr", "retention.ms7 days")
+    page.click("Edit the configuration")
+    page.fill({"retention.ms": "1ms"})
+    page.click("Save")
+    page.expect(".removal li", "up to 2 records")
+    page.click("Close")
+    assert queue.server.call("GET", path)["config"]["retention.ms"] == "604800000"
+    page.fill({"retention.ms": "36h"})
+    page.click("Save")
+    page.expect_part("tbody tr", "retention.ms1 day 12 h")
+    assert queue.server.call("GET", path)["config"]["retention.ms"] == "129600000"
+    page.click("Delete the topic")
+    page.expect_part(".removal li", "up to 2 records")

@@ -1,4 +1,4 @@
-"""Operates the console's pages for access and jobs in Chromium, and checks each effect through the API of `carnax dev`."""
+"""Operates the console's pages in Chromium, and checks each effect through the API of `carnax dev`."""
 
 import argparse
 import contextlib
@@ -9,6 +9,8 @@ from collections.abc import Iterator
 
 import access
 import jobs
+import layout
+import overview
 from harness.browser import Browser
 from harness.network import Loopback
 from harness.process import Process
@@ -16,7 +18,14 @@ from harness.servers import TOKEN, Server
 from harness.waiting import wait_for
 from page import Page
 
-PARTS = {"access": access.run, "jobs": jobs.run}
+PARTS = {
+    "access": access.run,
+    "jobs": jobs.run,
+    "overview": overview.run,
+    "layout": layout.run,
+    "scan": jobs.continue_search,
+    "scale": overview.run_at_scale,
+}
 
 
 def printed(process: Process, pattern: str) -> str:
@@ -50,9 +59,11 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/debug")
     parser.add_argument("--only", action="append", choices=PARTS, help="run this part; repeatable")
+    parser.add_argument("--pictures", type=pathlib.Path, help="folder for a picture of each page of the part layout")
     arguments = parser.parse_args()
-    with started(arguments.programs.resolve()) as (server, page):
-        for part in arguments.only or PARTS:
+    for part in arguments.only or PARTS:
+        with started(arguments.programs.resolve()) as (server, page):
+            page.pictures = arguments.pictures
             page.sign_in(TOKEN)
             PARTS[part](server, page)
             page.check_no_script_failed()

@@ -1,6 +1,11 @@
 """The console as a user operates it: controls are found by their labels, and get real clicks and keys."""
 
-from collections.abc import Callable
+import base64
+import contextlib
+import os
+import pathlib
+import re
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from harness.browser import Browser
@@ -9,25 +14,63 @@ from harness.waiting import Result, wait_for
 Element = dict[str, str]
 
 STEP_SECONDS = 60
+LAPTOP, PHONE = (1280, 800), (390, 844)
+AXE = pathlib.Path(__file__).parents[2] / os.environ.get("CARGO_TARGET_DIR", "target") / "ci-tools/axe/node_modules/axe-core/axe.min.js"
+TAB, ENTER = "\ue004", "\ue007"
+TABS_MAX = 400
 # WebDriver needs a body, and `Browser.call` sends none for an empty one.
 NO_PARAMETERS = {"unused": None}
 # The visible control with a label, in the open dialog if there is one. Of several, the last is chosen. A closed dialog that is still in
-# the page has not delivered its result yet.
+# the page has not delivered its result yet. The count on a tab is not part of its label.
 FIND = """
     if (document.querySelector("dialog:not([open])")) return null;
-    const label = (it) => (it.getAttribute("aria-label") ?? it.labels?.[0]?.textContent ?? it.textContent).trim();
-    const controls = (document.querySelector("dialog[open]") ?? document).querySelectorAll(arguments[1]);
+    const text = (it) => (it.querySelector(".badge") ? it.firstChild : it).textContent;
+    const label = (it) => (it.getAttribute("aria-label") ?? it.labels?.[0]?.textContent ?? text(it)).trim();
+    const controls = ([...document.querySelectorAll("dialog[open]")].at(-1) ?? document).querySelectorAll(arguments[1]);
     return [...controls].findLast((it) => it.checkVisibility() && label(it) === arguments[0] && !it.closest("[aria-busy]"));
 """
 # A link or a search changes the address at once, but the page only in a later task.
 BEFORE_CLICK = "window.before = arguments[0].matches('a, [role=search] *') && { hash: location.hash, heading: document.querySelector('h1') }"
 IS_REPLACED = "return !before || location.hash === before.hash || !before.heading.isConnected"
+RUN_AXE = """
+    return axe.run({ resultTypes: ["violations"] }).then(({ violations }) => violations
+        .filter((it) => ["serious", "critical"].includes(it.impact))
+        .map((it) => [it.id, it.nodes.slice(0, 3).map((node) => node.html + node.failureSummary)]));
+"""
+# Notes the controls that get the focus. The arrow keys reach the values of a list of records.
+WATCH_FOCUS = """
+    const scope = document.querySelector("dialog[open]") ?? document;
+    const controls = scope.querySelectorAll("a[href], button:not(.value), input, select, textarea, summary");
+    window.unreached = new Set([...controls].filter((it) => it.checkVisibility() && !it.disabled));
+    unreached.delete(document.activeElement);
+    for (const control of unreached) control.addEventListener("focus", () => unreached.delete(control));
+"""
+UNREACHED = "return [...unreached].filter((it) => it.isConnected).map((it) => it.outerHTML)"
 
 
 class Page:
     def __init__(self, browser: Browser, url: str) -> None:
         self.browser, self.url = browser, url
-        browser.call("POST", "/window/rect", {"width": 1280, "height": 900})
+        self.pictures: pathlib.Path | None = None
+        self.emulate(LAPTOP, "light")
+
+    def devtools(self, command: str, **parameters: object) -> None:
+        self.browser.call("POST", "/goog/cdp/execute", {"cmd": command, "params": parameters})
+
+    def emulate(self, size: tuple[int, int], scheme: str) -> None:
+        self.devtools("Emulation.setDeviceMetricsOverride", width=size[0], height=size[1], deviceScaleFactor=1, mobile=False)
+        self.devtools("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
+
+    @contextlib.contextmanager
+    def disconnected(self) -> Iterator[None]:
+        self.devtools("Network.enable")
+        self.devtools("Network.setBlockedURLs", urls=["*/v1/*"])
+        yield
+        self.devtools("Network.setBlockedURLs", urls=[])
+
+    def save_picture(self, name: str) -> None:
+        if self.pictures:
+            (self.pictures / f"{re.sub(r'[^a-z0-9]+', '-', name)}.png").write_bytes(base64.b64decode(self.browser.call("GET", "/screenshot")))
 
     def run(self, script: str, *arguments: object) -> Any:
         return self.browser.call("POST", "/execute/sync", {"script": script, "args": arguments})
@@ -39,7 +82,7 @@ class Page:
             self.click("Sign out")
         self.fill({"Access token": token})
         self.click("Sign in")
-        self.expect("h1", "Topics")
+        self.expect("h1", "Overview")
 
     def open(self, address: str) -> None:
         """Returns when the previous page is gone, even if it had the same address."""
@@ -67,6 +110,24 @@ class Page:
             else:
                 self.command(element, "clear")
                 self.command(element, "value", text=value)
+
+    def search(self, text: str) -> None:
+        self.run("window.before = { heading: document.querySelector('h1') }")
+        self.fill({"Find a job": text + ENTER})
+        self.wait_for("the page of the search", lambda: self.run("return !before.heading.isConnected"))
+
+    def press(self, keys: str) -> None:
+        actions = [{"type": kind, "value": key} for key in keys for kind in ["keyDown", "keyUp"]]
+        self.browser.call("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
+
+    def press_on(self, label: str) -> None:
+        """As `click`, with the keyboard only."""
+        element = self.find(label, "a, button")
+        for _ in range(TABS_MAX):
+            if self.run("return arguments[0] === document.activeElement", element):
+                return self.press(ENTER)
+            self.press(TAB)
+        raise AssertionError(f"the tab key does not reach {label!r}")
 
     def set_time(self, label: str, millis: int) -> None:
         """The keys of a date field depend on the language of the browser."""
@@ -104,6 +165,19 @@ class Page:
 
     def expect_column(self, title: str, *texts: str) -> None:
         self.expect(f"main tbody [data-title='{title}']", *texts)
+
+    def check_accessibility(self) -> None:
+        if not self.run("return 'axe' in window"):
+            self.run(AXE.read_text())
+        assert not (violations := self.run(RUN_AXE)), (self.run("return location.hash"), violations)
+
+    def check_keyboard(self) -> None:
+        self.run(WATCH_FOCUS)
+        for _ in range(TABS_MAX // 10):
+            if not (unreached := self.run(UNREACHED)):
+                return
+            self.press(TAB * 10)
+        raise AssertionError(f"the tab key does not reach {unreached}")
 
     def check_no_script_failed(self) -> None:
         """The log also has the refused requests, which the tests provoke."""

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from commands import PROGRAMS, RELEASES, ROOT, leave_out, need_clients, need_modules, need_namespaces, need_programs, released_servers, run
+from commands import PROGRAMS, RELEASES, ROOT, TARGET, leave_out, need_clients, need_modules, need_namespaces, need_programs, released_servers, run
 
 VERSIONS = list(RELEASES)
 KAFKA_CLIENTS = ["aiokafka", "confluent_kafka", "kafka"]
@@ -196,10 +196,12 @@ def test_serverless(case: str) -> None:
     run("testing/serverless/run.sh", *case.split())
 
 
-@cases("jobs", long=["access"])
+@cases("jobs", "overview", long=["access", "layout", "scan", "scale"])
 def test_console(case: str) -> None:
-    """Operates the console's pages for jobs in Chromium; with --long, also those for users and ACLs."""
-    need_programs("chromedriver")
+    """Operates the console's overview and jobs in Chromium; with --long, also users, ACLs, the layout of each page, and a large cluster."""
+    need_programs("chromedriver", "curl")
+    if not (TARGET / "ci-tools/axe/node_modules/axe-core").exists():
+        leave_out("there is no axe-core")
     run("testing/console/main.py", PROGRAMS, "--only", case)
 
 

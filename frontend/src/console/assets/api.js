@@ -135,7 +135,8 @@ async function send(method, target, { headers, body, signal, pageSignal }) {
   if (response.ok) return response;
   const document = await response.json().catch(() => ({}));
   const problem = new Problem(response.status, document, response.headers.get("carnax-request-id"));
-  if (problem.status === 401 && target !== LOGIN) unauthorized(problem);
+  // The first refusal leaves the page, so its other requests do not replace the sign-in form.
+  if (problem.status === 401 && target !== LOGIN && !pageSignal?.aborted) unauthorized(problem);
   throw problem;
 }
 

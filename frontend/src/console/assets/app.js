@@ -9,15 +9,19 @@ import { get, onUnauthorized, signOut, token } from "./api.js";
 import { announce, failure, h } from "./dom.js";
 import { cluster } from "./cluster.js";
 import { group, groups } from "./groups.js";
-import { messages } from "./jobs/list.js";
-import { message } from "./jobs/message.js";
+import { jobList } from "./jobs/list.js";
+import { jobPage } from "./jobs/message.js";
+import { jobSearch } from "./jobs/search.js";
 import { showNotices } from "./notices.js";
+import { overview } from "./overview/page.js";
 import { records } from "./records.js";
 import { listen } from "./shortcuts.js";
 import { tokens } from "./tokens.js";
 import { topic } from "./topic.js";
 import { topics } from "./topics.js";
 import { usage } from "./usage.js";
+import { visibleText } from "./values/text.js";
+import { markHealth, markSection } from "./views/menu.js";
 import { mirror, mirrors } from "./views/mirrors.js";
 import { queue, queues } from "./views/queues.js";
 import { subject, subjects } from "./views/schemas.js";
@@ -30,6 +34,7 @@ let current = new AbortController();
 
 // Pattern of the address, title, function; `*` matches a name.
 const PAGES = [
+  [[], "Overview", overview],
   [["topics"], "Topics", topics],
   [["topics", "*"], "Topic", topic],
   [["topics", "*", "records"], "Records of", records],
@@ -37,8 +42,10 @@ const PAGES = [
   [["groups", "*"], "Group", group],
   [["queues"], "Queues", queues],
   [["queues", "*"], "Queue", queue],
-  [["queues", "*", "messages"], "Messages of", messages],
-  [["queues", "*", "message"], "Message of", message],
+  [["queues", "*", "messages"], "Queue", jobList],
+  [["queues", "*", "message"], "Queue", jobPage],
+  [["queues", "*", "search"], "Queue", jobSearch],
+  [["jobs"], "Find a job", jobSearch],
   [["tables"], "Tables", tables],
   [["tables", "*"], "Table", table],
   [["schemas"], "Schemas", subjects],
@@ -81,16 +88,12 @@ async function show({ first } = {}) {
   leave();
   const { signal } = current;
   const { parts, query } = parse(location.hash);
-  if (parts.length === 0) {
-    location.replace("#/topics");
-    return;
-  }
   const found = find(parts);
   const name = parts.length > 1 ? parts[1] : null;
   const title = found ? found[1] : "Page not found";
   const heading = h("h1", { tabindex: "-1" }, title, name && found ? [" ", h("span", { class: "name" }, name)] : null);
-  document.title = `${[title, found ? name : null].filter(Boolean).join(" ")} – Carnax`;
-  markSection(isAboutAccess(parts[0]) ? "tokens" : parts[0]);
+  document.title = visibleText(`${[title, found ? name : null].filter(Boolean).join(" ")} – Carnax`);
+  markSection(isAboutAccess(parts[0]) ? "tokens" : (parts[0] ?? ""));
   showUser(signal);
   main.append(heading);
   if (!first) {
@@ -98,11 +101,11 @@ async function show({ first } = {}) {
     heading.focus({ preventScroll: true });
   }
   if (!found) {
-    main.append(h("p", null, h("a", { href: "#/topics" }, "Show topics")));
+    main.append(h("p", null, h("a", { href: "#/" }, "Show the overview")));
     return;
   }
-  // The page of the cluster keeps its notices current.
-  if (found[2] !== cluster) showNotices(heading, signal);
+  // These pages keep their notices current.
+  if (found[2] !== cluster && found[2] !== overview) showNotices(heading, signal);
   const content = h("div", { class: "content" });
   if (isAboutAccess(parts[0])) main.append(accessSections(parts[0]));
   main.append(content);
@@ -113,13 +116,6 @@ async function show({ first } = {}) {
   }
 }
 
-function markSection(section) {
-  for (const link of document.querySelectorAll("header nav a")) {
-    if (link.getAttribute("href") === `#/${section}`) link.setAttribute("aria-current", "page");
-    else link.removeAttribute("aria-current");
-  }
-}
-
 /** Shows the button that signs out, and the name of a user from an identity provider. */
 async function showUser(signal) {
   document.getElementById("sign-out").hidden = !token();
@@ -127,7 +123,7 @@ async function showUser(signal) {
   if (!token() || token().startsWith("carnax_")) user.textContent = "";
   else if (user.textContent === "") {
     const identity = await get(["whoami"], null, signal).catch(() => null);
-    if (identity) user.textContent = `Signed in as ${identity.principal.replace(/^User:/, "")}`;
+    if (identity) user.textContent = visibleText(`Signed in as ${identity.principal.replace(/^User:/, "")}`);
   }
 }
 
@@ -135,6 +131,7 @@ function askForToken(problem) {
   leave();
   signOut();
   showUser();
+  markHealth(false);
   document.title = "Sign in – Carnax";
   const done = () => {
     announce("You are signed in.");

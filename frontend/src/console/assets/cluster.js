@@ -3,15 +3,18 @@
 import { get } from "./api.js";
 import { Table, definitions, failure, h, loadInto, repeat } from "./dom.js";
 import { bytes, count, duration, time } from "./format.js";
-import { noticeCard } from "./notices.js";
+import { showHealth } from "./notices.js";
+import { flagIf } from "./values/words.js";
 
 const REFRESH_INTERVAL = 2_000;
+// After this time, the leader reports a node as unreachable.
+const SILENCE_MAX = 5_000;
 
 export async function cluster({ main, signal }) {
   const problem = h("div");
   const health = h("div", null, h("p", { class: "waiting" }, "Loading…"));
   const nodes = new Table("Metadata nodes", nodeColumns(), (node) => node.node);
-  const jobs = new Table("Maintenance", jobColumns(), (job) => job.job, "No maintenance jobs.");
+  const jobs = new Table("Maintenance", jobColumns(), (job) => job.job, "No maintenance tasks.");
   const frontends = new Table("Frontends", frontendColumns(), (frontend) => frontend.position, "No frontend serves Kafka clients.");
   const sizes = h("div");
   const below = h("div", { hidden: true }, sizes, h("h2", null, "Metadata nodes"), nodes.element, h("h2", null, "Frontends with a Kafka port"), frontends.element, h("h2", null, "Maintenance"), jobs.element);
@@ -26,38 +29,26 @@ export async function cluster({ main, signal }) {
     sizes.replaceChildren(definitions([
       ["Topics", count(metadata.topics)],
       ["Partitions", count(metadata.partitions)],
-      ["Segments", count(metadata.segments)],
-      ["Slices", count(metadata.slices)],
-      ["Log time", time(metadata.log_time)],
-      ["Cluster", h("span", { class: "mono" }, metadata.cluster ?? "not started")],
-      ["Incarnation", metadata.incarnation ?? "–"],
+      ["Segments", count(metadata.segments), "Objects with records"],
+      ["Slices", count(metadata.slices), "Parts of segments, indexed in memory"],
+      ["Log time", time(metadata.log_time), "The time of the last change"],
+      ["Cluster id", h("span", { class: "mono" }, metadata.cluster ?? "not started")],
       ["Object store", h("span", { class: "mono" }, status.object_store)],
-      ["Frontend", status.frontend_version],
-    ].map(([name, value]) => [name, value instanceof Node ? value : String(value)])));
+      ["Version of this frontend", status.frontend_version],
+    ]));
     nodes.update(metadata.nodes.map((node) => ({ ...node, isLeader: node.node === metadata.leader })));
     if (maintenance) jobs.update(maintenance.jobs.map((job) => ({ ...job, now: maintenance.log_time })));
     below.hidden = false;
   }, (error) => {
-    health.querySelector(".waiting")?.remove();
+    if (error) health.replaceChildren();
     problem.replaceChildren(...(error ? [failure(error)] : []));
   });
 }
 
-/** Shows the reasons why the cluster is unhealthy, and the notices for its operator. */
-function showHealth(health, { reasons, notices = [] }) {
-  const text = [...reasons, "", ...notices].join("\n");
-  if (health.dataset.shown === text && health.hasChildNodes()) return;
-  health.dataset.shown = text;
-  const list = h("ul", null, reasons.map((reason) => h("li", null, reason)));
-  const healthy = h("p", { class: "health well" }, "✓ The cluster is healthy.");
-  const unhealthy = h("div", { class: "health ill" }, h("p", null, "⚠ The cluster is unhealthy:"), list);
-  health.replaceChildren(h("div", { role: "status" }, reasons.length === 0 ? healthy : unhealthy, ...notices.map(noticeCard)));
-}
-
 function nodeColumns() {
   const lastContact = ({ isLeader, last_heard_millis: millis }) => {
-    if (isLeader) return "leader";
-    return millis === null || millis === undefined ? "–" : `${duration(millis)} ago`;
+    if (isLeader) return "–";
+    return millis === null || millis === undefined ? "–" : flagIf(millis >= SILENCE_MAX, `${duration(millis)} ago`);
   };
   return [
     { title: "Node", head: true, mono: true, cell: (node) => String(node.node) },
@@ -80,9 +71,9 @@ function frontendColumns() {
 function jobColumns() {
   const ago = (job, at) => (at === null || at === undefined ? "–" : `${duration(Math.max(0, job.now - at))} ago`);
   return [
-    { title: "Job", head: true, cell: (job) => String(job.job).replaceAll("_", " ") },
+    { title: "Task", head: true, cell: (job) => String(job.job).replaceAll("_", " ") },
     { title: "Last finished", cell: (job) => (job.last_success === null ? "never" : ago(job, job.last_success)) },
-    { title: "Due", cell: (job) => (job.due_since === null ? "no" : `since ${ago(job, job.due_since).replace(" ago", "")}`) },
+    { title: "Due", cell: (job) => (job.due_since === null ? "no" : `for ${ago(job, job.due_since).replace(" ago", "")}`) },
     { title: "Backlog", number: true, cell: (job) => count(job.backlog) },
     { title: "Progress", number: true, cell: (job) => (job.progress_percent === null ? "–" : `${job.progress_percent} %`) },
     { title: "Worker", mono: true, cell: (job) => job.worker ?? "–" },

@@ -1,8 +1,12 @@
 // Builds pages from elements and text, never from HTML.
 
 import { sorted } from "./values/order.js";
+import { visible, visibleText } from "./values/text.js";
 
-/** Creates an element. A function as attribute becomes an event listener; `true` sets an attribute, `false` and `null` omit it. */
+/**
+ * Creates an element. A function as attribute becomes an event listener; `true` sets an attribute, `false` and `null` omit it.
+ * Control and direction characters in its text are made visible, except in a field for editing.
+ */
 export function h(tag, attributes, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes ?? {})) {
@@ -12,7 +16,8 @@ export function h(tag, attributes, ...children) {
       element.setAttribute(name, value === true ? "" : String(value));
     }
   }
-  element.append(...children.flat().filter((child) => child !== null && child !== undefined && child !== false));
+  const present = children.flat(2).filter((child) => child !== null && child !== undefined && child !== false);
+  element.append(...present.flatMap((child) => (typeof child === "string" && tag !== "textarea" ? visible(child) : child)));
   return element;
 }
 
@@ -23,7 +28,7 @@ export function pageHref(...parts) {
 
 /** Announces a change to screen readers. */
 export function announce(text) {
-  document.getElementById("status").textContent = text;
+  document.getElementById("status").textContent = visibleText(text ?? "");
 }
 
 let ids = 0;
@@ -61,6 +66,7 @@ export function options(pairs, selected) {
  * A table that is updated in place, which preserves focus and selection. The title of a column sorts it.
  *
  * A column is `{ title, cell, number, head, fixed }`: `cell` returns text or, in a `fixed` column, an element that is created once per row.
+ * It can have a class as `kind`, a function or `false` as `sort`, and `untitled` to show its title only to screen readers.
  */
 export class Table {
   constructor(caption, columns, key, empty = "No entries.") {
@@ -111,13 +117,14 @@ export class Table {
       this.update(this.shown ?? []);
     };
     const button = h("button", { type: "button", class: "sort", "aria-label": `Sort by ${column.title}`, click }, column.title);
-    const head = h("th", { scope: "col", class: column.number ? "number" : null }, button);
+    const title = column.untitled ? h("span", { class: "hidden" }, column.title) : column.sort === false ? column.title : button;
+    const head = h("th", { scope: "col", class: [column.number ? "number" : "", column.kind ?? ""].join(" ").trim() || null }, title);
     return head;
   }
 
   #createRow() {
-    const cell = ({ head, number, title, mono }) => {
-      const classes = [number ? "number" : "", mono ? "mono" : ""].join(" ").trim();
+    const cell = ({ head, number, title, mono, kind }) => {
+      const classes = [number ? "number" : "", mono ? "mono" : "", kind ?? ""].join(" ").trim();
       return h(head ? "th" : "td", { scope: head ? "row" : null, class: classes || null, "data-title": title });
     };
     return h("tr", null, this.columns.map(cell));
@@ -128,15 +135,16 @@ export class Table {
       const cell = element.children[index];
       if (column.fixed && cell.hasChildNodes()) return;
       const content = column.cell(row);
-      if (content instanceof Node) cell.replaceChildren(content);
-      else if (cell.textContent !== String(content)) cell.textContent = String(content);
+      if (!(content instanceof Node)) {
+        if (cell.firstElementChild || cell.textContent !== String(content)) cell.replaceChildren(...visible(String(content)));
+      } else if (!content.isEqualNode(cell.firstChild)) cell.replaceChildren(content);
     });
   }
 }
 
-/** A list of names and values. */
+/** A list of names and values, with optional explanations. */
 export function definitions(pairs) {
-  return h("dl", null, pairs.map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, value))));
+  return h("dl", null, pairs.map(([name, value, hint]) => h("div", null, h("dt", null, name), h("dd", null, value, hint ? h("small", null, hint) : null))));
 }
 
 /** Shows an error with its code and request id, which identify it in the server's logs. */
@@ -191,9 +199,9 @@ export function onSubmit(form, outcome, action) {
 
 /** Opens a dialog that is removed when it is closed. */
 export function dialog(title, ...children) {
-  const heading = h("h2", { id: "dialog-title" }, title);
+  const heading = h("h2", { id: `dialog-${(ids += 1)}` }, title);
   const close = h("button", { type: "button", class: "close", click: () => element.close() }, "Close");
-  const element = h("dialog", { "aria-labelledby": "dialog-title", close: () => element.remove() });
+  const element = h("dialog", { "aria-labelledby": heading.id, close: () => element.remove() });
   element.append(h("div", { class: "dialog-head" }, heading, close), ...children.flat());
   document.body.append(element);
   element.showModal();

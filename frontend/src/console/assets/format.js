@@ -38,8 +38,8 @@ export function money(amount, currency) {
   }
 }
 
-/** A timestamp in the browser's time zone, to the millisecond, with the offset of the zone. */
-export function time(millis) {
+/** A timestamp in the browser's time zone, with the offset of the zone. */
+export function time(millis, hasMillis = false) {
   if (millis === null || millis === undefined) return "–";
   const date = new Date(millis);
   if (Number.isNaN(date.getTime())) return `${millis} ms`;
@@ -48,21 +48,23 @@ export function time(millis) {
   const clock = `${two(date.getHours())}:${two(date.getMinutes())}:${two(date.getSeconds())}`;
   const minutes = Math.round(Math.abs(date.getTimezoneOffset()));
   const zone = minutes === 0 ? "UTC" : `${date.getTimezoneOffset() > 0 ? "-" : "+"}${two(Math.floor(minutes / 60))}:${two(minutes % 60)}`;
-  return `${day} ${clock}.${String(date.getMilliseconds()).padStart(3, "0")} ${zone}`;
+  return `${day} ${clock}${hasMillis ? `.${String(date.getMilliseconds()).padStart(3, "0")}` : ""} ${zone}`;
 }
 
-export function duration(millis) {
+/** A duration in its largest units, such as `3 min 49 s`. Only a small count of the first unit gets a second one. */
+export function duration(millis, unitsMax = 2) {
   if (millis === null || millis === undefined) return "–";
-  const parts = [
-    [86_400_000, "d"],
-    [3_600_000, "h"],
-    [60_000, "min"],
-    [1_000, "s"],
-  ];
-  for (const [unit, name] of parts) {
-    if (Math.abs(millis) >= unit) return `${short.format(millis / unit)} ${name}`;
-  }
-  return `${whole.format(millis)} ms`;
+  const units = [[86_400_000, "day", "days"], [3_600_000, "h"], [60_000, "min"], [1_000, "s"], [1, "ms"]];
+  const first = units.findIndex(([unit]) => millis >= unit);
+  if (first < 0) return "0 s";
+  const isRough = unitsMax === 2 && (millis >= 10 * units[first][0] || millis < 60_000);
+  let left = Math.round(millis);
+  const parts = units.slice(first, first + (isRough ? 1 : unitsMax)).map(([unit, one, many = one]) => {
+    const number = Math.floor(left / unit);
+    left -= number * unit;
+    return number > 0 ? counted(number, one, many) : null;
+  });
+  return parts.filter(Boolean).join(" ");
 }
 
 /** Partitions as ranges: `0–3, 7`. */

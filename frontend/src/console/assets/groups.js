@@ -3,12 +3,15 @@
 import { get } from "./api.js";
 import { resetButton } from "./reset.js";
 import { Table, definitions, failure, h, nameFilter, pageHref, repeat } from "./dom.js";
-import { count, ranges, time } from "./format.js";
+import { count, ranges } from "./format.js";
+import { flagIf, moment } from "./values/words.js";
 import { Chart, charts } from "./views/chart.js";
 
 const REFRESH_INTERVAL = 2_000;
 const PAGE_SIZE = 200;
 const OFFSET_PAGES_MAX = 20;
+// Consumers that choose their partitions themselves are not members, and usually have a small lag.
+const LARGE_LAG = 1_000;
 
 export async function groups({ main, query, signal }) {
   const contains = query.get("contains") ?? "";
@@ -33,14 +36,19 @@ export async function groups({ main, query, signal }) {
 
 /** A table of groups with their lag, in all topics or in one. */
 export function groupTable(empty, isForTopic = false) {
-  const offsets = { title: "Partitions with an offset", number: true, cell: (group) => count(group.offsets) };
+  const offsets = { title: "Partitions with an offset", number: true, kind: "minor", cell: (group) => count(group.offsets) };
   return new Table("Groups", [
     { title: "Group", head: true, fixed: true, cell: (group) => h("a", { href: pageHref("groups", group.group) }, group.group) },
-    { title: "State", cell: (group) => phase(group.phase) },
-    { title: "Members", number: true, cell: (group) => count(group.members) },
+    { title: "State", cell: groupState },
+    { title: "Members", number: true, kind: "minor", cell: (group) => count(group.members) },
     ...(isForTopic ? [] : [offsets]),
     { title: isForTopic ? "Lag in this topic" : "Lag", number: true, cell: (group) => count(group.lag) },
   ], (group) => group.group, empty);
+}
+
+/** A group that is far behind and has no members does not catch up. */
+export function groupState(group) {
+  return flagIf(group.phase === "empty" && group.lag >= LARGE_LAG, phase(group.phase));
 }
 
 function phase(name) {
@@ -62,12 +70,12 @@ export async function group({ main, name, signal }) {
     const [group, all] = await Promise.all([get(["groups", name], null, signal), allOffsets(name, signal)]);
     const lag = `${count(all.lag)}${all.isTruncated ? " or more" : ""}`;
     const shown = definitions([
-      ["Lag", h("strong", { id: "lag" }, lag)],
-      ["State", phase(group.phase)],
+      ["Lag", h("strong", { id: "lag" }, lag), "Records after the committed offsets"],
+      ["State", groupState({ ...group, lag: all.lag })],
       ["Members", count(group.members.length)],
       ["Assignor", group.protocol ? (group.classic_assignor ?? "–") : group.assignor],
       ["Epoch", count(group.epoch)],
-      ["Last active", time(group.last_active)],
+      ["Last active", moment(group.last_active)],
     ]);
     summary.replaceChildren(shown);
     members.update(group.members);
@@ -111,10 +119,10 @@ function offsetColumns() {
   return [
     { title: "Topic", head: true, fixed: true, cell: (row) => h("a", { href: pageHref("topics", row.topic) }, row.topic) },
     { title: "Partition", number: true, cell: (row) => count(row.partition) },
-    { title: "Committed offset", number: true, cell: (row) => (row.offset === null ? "none" : count(row.offset)) },
-    { title: "End offset", number: true, cell: (row) => count(row.high_watermark) },
+    { title: "Committed offset", number: true, kind: "minor", cell: (row) => (row.offset === null ? "none" : count(row.offset)) },
+    { title: "End offset", number: true, kind: "minor", cell: (row) => count(row.high_watermark) },
     { title: "Lag", number: true, cell: (row) => count(row.lag) },
     { title: "Member", mono: true, cell: (row) => row.owner ?? "–" },
-    { title: "Committed at", cell: (row) => time(row.committed) },
+    { title: "Committed", cell: (row) => moment(row.committed), sort: (row) => row.committed ?? 0 },
   ];
 }

@@ -11,7 +11,9 @@ const COLUMNS_MAX = 40;
 
 /** The list of records. The oldest are removed when a limit is reached. */
 export class List {
-  constructor() {
+  /** `links` returns an element for the dialog of a record. */
+  constructor(links) {
+    this.links = links;
     this.rows = [];
     this.bytes = 0;
     this.dropped = 0;
@@ -118,7 +120,7 @@ export class List {
   #row(record) {
     const values = this.fields.length > 0 ? fieldsOf(record.value) : new Map();
     const label = values.size > 0 ? h("span", { class: "open" }, "Open") : preview(record.value, this.text);
-    const button = h("button", { type: "button", class: "value", tabindex: "-1", click: () => open(record, button) }, label);
+    const button = h("button", { type: "button", class: "value", tabindex: "-1", click: () => open(record, button, this.links(record)) }, label);
     const column = (json) => h("td", { role: "cell", class: json?.kind === "number" ? "number" : null }, json ? excerpt(plainText(json), 0) : "");
     const isWide = this.fields.length > 0 && values.size === 0;
     return h(
@@ -126,7 +128,7 @@ export class List {
       { role: "row" },
       h("td", { role: "cell", class: "number", "data-short": "partition" }, String(record.partition)),
       h("td", { role: "cell", class: "number", "data-short": "offset" }, count(record.offset)),
-      h("td", { role: "cell", class: "time" }, time(record.timestamp)),
+      h("td", { role: "cell", class: "time" }, time(record.timestamp, true)),
       h("td", { role: "cell", class: "key", "data-short": "key" }, h("span", null, preview(record.key))),
       h("td", { role: "cell", colspan: isWide ? this.fields.length + 1 : null }, button),
       isWide ? null : this.fields.map((name) => column(values.get(name))),

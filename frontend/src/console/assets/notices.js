@@ -1,53 +1,69 @@
-// Notices for the operator, such as writers that the PUT budget slows down.
+// The health of the cluster, and notices for the operator, such as writers that the PUT budget slows down.
 
 import { path, token } from "./api.js";
-import { h } from "./dom.js";
+import { h, pageHref } from "./dom.js";
+import { counted } from "./format.js";
+import { capitalized, withCode } from "./values/words.js";
+import { isRestricted, markHealth, restrict } from "./views/menu.js";
 
 /**
- * The token that may not read the status of the cluster, so that it is refused only once.
- * @type {string | null | undefined}
+ * Shows the concerns of the cluster and its notices in an element, unless it already has them.
+ * @param {HTMLElement} element
+ * @param {{ reasons: string[], notices?: string[] }} status
  */
-let refusedToken;
+export function showHealth(element, { reasons, notices = [] }) {
+  const title = h("p", null, `⚠ The cluster is unhealthy: ${counted(reasons.length, "concern", "concerns")}`);
+  const unhealthy = h("div", { class: "health ill" }, title, h("ul", null, reasons.map(concern)));
+  const health = reasons.length > 0 ? unhealthy : h("p", { class: "health well" }, "✓ The cluster is healthy.");
+  const content = h("div", { role: "status" }, health, notices.map(noticeCard));
+  if (!content.isEqualNode(element.firstChild)) element.replaceChildren(content);
+  markHealth(reasons.length > 0);
+}
+
+/**
+ * Shows a concern of the form `topic NAME: problem; remedy`, in which the resource and the remedy are optional.
+ * @param {string} reason
+ * @returns {HTMLElement}
+ */
+function concern(reason) {
+  const [, problem = reason, remedy] = /^(.*); (?!or )(.*)$/s.exec(reason) ?? [];
+  const advice = remedy ? h("span", { class: "remedy" }, "What to do: ", withCode(remedy)) : null;
+  const [, noun, name = "", rest = ""] = /^(topic|queue) (\S+): (.*)$/s.exec(problem) ?? [];
+  const section = noun === "topic" && /\btable\b/.test(rest) ? "tables" : `${noun}s`;
+  const subject = noun && [`${capitalized(noun)} `, h("a", { href: pageHref(section, name) }, name), ": "];
+  return h("li", null, h("strong", null, subject, withCode(noun ? rest : capitalized(problem))), advice);
+}
 
 /**
  * Shows a notice of the form `finding: advice; or other advice`.
  * @param {string} notice
  * @returns {HTMLElement}
  */
-export function noticeCard(notice) {
+function noticeCard(notice) {
   const [finding = "", ...advice] = notice.split(": ");
   const remedies = advice.length > 0 ? advice.join(": ").split("; or ") : [];
-  const title = h("p", null, finding.charAt(0).toUpperCase(), finding.slice(1), remedies.length > 1 ? ". Any of these helps:" : "");
+  const title = h("p", null, capitalized(finding), remedies.length > 1 ? ". Any of these helps:" : "");
   return h("div", { class: "notice" }, title, h("ul", null, remedies.map((remedy) => h("li", null, withCode(remedy)))));
 }
 
 /**
- * Puts the current notices behind the heading of a page. The page works without them, so failures are ignored; unlike
- * its own requests, this one never leads to the sign-in form.
+ * Puts the current notices behind the heading of a page, and the health into the menu. The page works without them, so failures are
+ * ignored; unlike its own requests, this one never leads to the sign-in form.
  * @param {HTMLElement} heading
  * @param {AbortSignal} signal
  * @returns {Promise<void>}
  */
 export async function showNotices(heading, signal) {
-  const bearer = token();
-  if (bearer === refusedToken) return;
-  const headers = new Headers(bearer ? { authorization: `Bearer ${bearer}` } : {});
+  if (isRestricted()) return;
+  const headers = new Headers(token() ? { authorization: `Bearer ${token()}` } : {});
   try {
     const response = await fetch(path(["cluster"], null), { headers, signal, credentials: "omit", cache: "no-store", redirect: "error" });
-    if (response.status === 403) refusedToken = bearer;
-    /** @type {{ notices?: string[] }} */
-    const { notices = [] } = await response.json();
+    /** @type {{ notices?: string[], healthy?: boolean }} */
+    const { notices = [], healthy } = await response.json();
+    if (response.status === 403) restrict();
+    markHealth(healthy === false || response.status >= 500);
     heading.after(...notices.map(noticeCard));
   } catch {
     // The page reports an unreachable server.
   }
-}
-
-/**
- * Turns the parts of a text in backticks into code.
- * @param {string} text
- * @returns {(string | HTMLElement)[]}
- */
-function withCode(text) {
-  return text.split("`").map((part, index) => (index % 2 === 1 ? h("code", null, part) : part));
 }

@@ -3,15 +3,22 @@
 import { call, path } from "./api.js";
 import { Outcome, checkbox, field, h, onSubmit } from "./dom.js";
 import { count } from "./format.js";
+import { jobLinks } from "./jobs/message.js";
 import { copyText } from "./record.js";
 
 const HEADERS_MAX = 100;
 
-export function produceForm(topic) {
+export function produceForm(topic, signal) {
   const key = h("input", { autocomplete: "off", spellcheck: "false" });
   const value = h("textarea", { rows: "4", spellcheck: "false" });
   const tombstone = h("input", { type: "checkbox", change: () => (value.disabled = tombstone.checked) });
   const withSchema = h("input", { type: "checkbox" });
+  const schemaChoice = checkbox(`Encode the value from JSON with the latest schema of ${topic}-value`, withSchema);
+  // If the registry does not answer, the user decides.
+  const schemaKnown = call("GET", `registry/subjects?${new URLSearchParams({ subjectPrefix: `${topic}-value` })}`, { signal }).then((subjects) => {
+    withSchema.checked = subjects.includes(`${topic}-value`);
+    schemaChoice.hidden = !withSchema.checked;
+  }, () => {});
   const headers = h("textarea", { rows: "2", spellcheck: "false" });
   const partition = h("input", { type: "number", min: "0", step: "1" });
   const deliverAt = h("input", { type: "datetime-local", step: "1" });
@@ -22,7 +29,7 @@ export function produceForm(topic) {
     { autocomplete: "off" },
     h("div", { class: "fields" }, field("Key", key, "Leave empty for no key."), field("Partition", partition, "Leave empty to select by key.")),
     field("Value", value),
-    checkbox(`Encode the value from JSON with the latest schema of ${topic}-value`, withSchema),
+    schemaChoice,
     checkbox("No value (tombstone)", tombstone),
     field("Headers", headers, "One per line, as name: value"),
     h(
@@ -37,6 +44,7 @@ export function produceForm(topic) {
   // A retry after an unknown outcome sends the same idempotency key, so that the record is stored only once.
   let sent = { body: null, idempotencyKey: null };
   onSubmit(form, outcome, async () => {
+    await schemaKnown;
     const record = { headers: parseHeaders(headers.value) };
     if (key.value !== "") record.key = key.value;
     if (partition.value !== "") record.partition = Number(partition.value);
@@ -51,7 +59,7 @@ export function produceForm(topic) {
     const id = h("code", null, `${response.topic_id}-${to}-${offset}`);
     const copy = h("button", { type: "button", click: () => copyText(id.textContent, id) }, "Copy the id");
     const written = response.duplicate ? "Nothing new was stored. The record was already written" : "Record written";
-    outcome.succeeded(`${written} to partition ${to} at offset ${count(offset)}.`, h("p", { class: "job" }, "Job id: ", id, " ", copy));
+    outcome.succeeded(`${written} to partition ${to} at offset ${count(offset)}.`, h("p", { class: "job" }, "Job id: ", id, " ", copy), jobLinks(topic, { partition: to, offset }, signal));
   });
   return h("details", { class: "card", id: "produce" }, h("summary", null, "Produce a record"), form);
 }
@@ -62,7 +70,7 @@ function checkedJson(text) {
     JSON.parse(text);
     return text;
   } catch (error) {
-    throw new Error(`the value is not JSON: ${error.message}`);
+    throw new Error(`the value is not JSON, which the schema needs: ${error.message}`);
   }
 }
 

@@ -4,13 +4,13 @@ import { announce, definitions, dialog, h } from "./dom.js";
 import { bytes, count, time } from "./format.js";
 import { hexDump, isBinary, octetsOf } from "./values/bytes.js";
 import { parseJson } from "./values/json.js";
+import { visible } from "./values/text.js";
 import { tree } from "./values/tree.js";
 
 const PREVIEW = 160;
 const HEX_PREVIEW = 32;
 // Longer values are shown as a whole only on request.
 const SHOWN = 64 * 1024;
-const CONTROLS_MAX = 10_000;
 
 /** A record with its key and values in base64. The API writes bytes that are not UTF-8 to separate fields, and in headers as `{ base64 }`. */
 export function normalized({ key_base64: key, value_base64: value, ...record }) {
@@ -78,26 +78,15 @@ export function preview(base64, text = "") {
 export function excerpt(text, start, isLong = false) {
   const characters = Array.from(text.slice(start, start + 2 * PREVIEW + 2));
   const isCut = isLong || characters.length > PREVIEW;
-  const shown = characters.slice(0, PREVIEW).join("").replace(/\s+/g, " ");
+  const shown = characters.slice(0, PREVIEW).join("").replace(/[ \t\r\n]+/g, " ");
   // JSON has no spaces at which a line could break.
-  const parts = shown.split(/(?<=,)(?=["{[])/).flatMap((part) => [...visible(part), h("wbr")]);
-  return h("span", { class: "text" }, start > 0 ? "…\u2060" : "", parts, isCut ? "…" : "");
+  const parts = shown.split(/(?<=,)(?=["{[])/).flatMap((part) => [part, h("wbr")]);
+  return h("span", { class: "text" }, start > 0 ? new Text("…\u2060") : "", parts, isCut ? "…" : "");
 }
 
 /** A text that is not shortened, such as a name. */
 export function wholeText(text) {
-  return h("span", { class: "text" }, visible(text));
-}
-
-/** Replaces control and formatting characters, which may hide or reorder text, by their code points, or by U+FFFD if there are many. */
-function visible(text) {
-  const parts = text.split(/([\p{Cc}\p{Cf}])/u);
-  const isKept = (character) => character === "\n" || character === "\t";
-  if (parts.length > CONTROLS_MAX) return [parts.map((part, index) => (index % 2 === 0 || isKept(part) ? part : "\uFFFD")).join("")];
-  return parts.map((part, index) => {
-    if (index % 2 === 0 || isKept(part)) return part;
-    return h("span", { class: "control" }, `U+${part.codePointAt(0).toString(16).toUpperCase().padStart(4, "0")}`);
-  });
+  return h("span", { class: "text" }, text);
 }
 
 /** Decodes text whose last character may be incomplete. */
@@ -118,15 +107,18 @@ export function memorySize(record) {
   return 200 + headers + (record.key?.length ?? 0) + (record.value?.length ?? 0) + (record.stored?.length ?? 0);
 }
 
+export function headerList(headers) {
+  return h("ul", { class: "headers" }, headers.map(([name, value]) => h("li", null, h("code", null, name), ": ", preview(value))));
+}
+
 /** Opens a dialog with the whole record; closing it returns the focus to `opener`. */
 export function open(record, opener, ...more) {
-  const headers = record.headers.map(([name, value]) => h("li", null, h("code", null, name), ": ", preview(value)));
   const shown = dialog(
     `Partition ${record.partition}, offset ${count(record.offset)}`,
     definitions([
-      ["Time", time(record.timestamp)],
-      ["Timestamp", `${record.timestamp} ms`],
-      ["Headers", record.headers.length > 0 ? h("ul", { class: "headers" }, headers) : "none"],
+      ["Time", time(record.timestamp, true)],
+      ["Milliseconds since 1970", String(record.timestamp)],
+      ["Headers", record.headers.length > 0 ? headerList(record.headers) : "none"],
       ...(record.schemaId === undefined ? [] : [["Schema id", String(record.schemaId)]]),
     ]),
     ...more,
@@ -147,7 +139,7 @@ export function part(title, base64, preferred) {
   const isText = found.kind === "text";
   const json = parseJson(base64);
   const views = [
-    ...(json ? [["Tree", () => [tree(json, visible)]]] : []),
+    ...(json ? [["Tree", () => [tree(json)]]] : []),
     ...(isText ? [["Text", () => block(title, found.size, SHOWN, (length) => visible(length < found.size ? found.text.slice(0, length) : pretty(found)))]] : []),
     ["Hex", () => block(title, found.size, SHOWN / 16, (length) => [h("span", { class: "hex" }, hexDump(octetsOf(base64).subarray(0, length), innerWidth < 700 ? 8 : 16))])],
   ];
@@ -167,7 +159,7 @@ export function part(title, base64, preferred) {
 
 /** Shows the first bytes of a value, and all of them on request. */
 function block(title, size, shownMax, render) {
-  const element = h("pre", { tabindex: "0", "aria-label": title }, render(Math.min(size, shownMax)));
+  const element = h("pre", { tabindex: "0", role: "group", "aria-label": title }, render(Math.min(size, shownMax)));
   const click = () => {
     element.replaceChildren(...render(size));
     all.remove();

@@ -2,6 +2,7 @@
 
 import { announce, checkbox, failure, field, h, options } from "./dom.js";
 import { LAST } from "./cursor.js";
+import { jobLinks } from "./jobs/message.js";
 import { List } from "./list.js";
 import { browse } from "./pages.js";
 import { produceForm } from "./produce.js";
@@ -23,10 +24,10 @@ const STARTS = [
 
 export async function records({ main, name, query, signal }) {
   const form = new Form(name, query);
-  const list = new List();
+  const list = new List((record) => jobLinks(name, record, signal));
   const bar = h("div", { class: "bar" });
   const problem = h("div");
-  main.append(sections(name, "records"), produceForm(name), form.element, problem, bar, listTools(name, list), list.element);
+  main.append(sections(name, "records"), produceForm(name, signal), form.element, problem, bar, listTools(name, list), list.element);
   let current = new AbortController();
   const view = { name, list, bar, problem, form };
   /** Starts the mode that fits the form. With `page`, shows the page that begins or ends at these offsets. */

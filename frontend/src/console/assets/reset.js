@@ -13,7 +13,7 @@ const POSITIONS = [
 ];
 
 export function resetButton(group) {
-  return h("button", { type: "button", class: "danger", click: () => open(group) }, "Reset the offsets");
+  return h("button", { type: "button", click: () => open(group) }, "Reset the offsets");
 }
 
 function open(group) {

@@ -3,8 +3,10 @@
 import { announce, checkbox, dialog, h } from "./dom.js";
 
 const OFF = "carnax-shortcuts-off";
-const GO = { t: "topics", g: "groups", q: "queues", b: "tables", s: "schemas", x: "transactions", c: "cluster", u: "usage", k: "tokens", a: "acls" };
+const GO = { o: "", j: "jobs", t: "topics", g: "groups", q: "queues", b: "tables", s: "schemas", x: "transactions", c: "cluster", u: "usage", k: "tokens", a: "acls" };
 const KEYS = [
+  [["g", "o"], "Overview"],
+  [["g", "j"], "Find a job"],
   [["g", "t"], "Topics"],
   [["g", "g"], "Groups"],
   [["g", "q"], "Queues"],
@@ -17,8 +19,8 @@ const KEYS = [
   [["g", "a"], "ACLs"],
   [["/"], "Focus the first field of the page"],
   [["p"], "Pause or resume the live view or a search"],
-  [["↑", "↓", "Home", "End"], "Move between records in the list"],
-  [["Enter"], "Show the whole record"],
+  [["↑", "↓", "Home", "End"], "Move between the records or jobs of a list"],
+  [["Enter"], "Show the whole record or job"],
   [["Esc"], "Close the dialog"],
   [["?"], "Show this list"],
 ];
@@ -50,7 +52,7 @@ function press(event) {
   if (document.querySelector("dialog[open]")) return;
   const followsPrefix = performance.now() - prefixPressed < 1_500;
   prefixPressed = 0;
-  if (followsPrefix && GO[event.key]) location.hash = `#/${GO[event.key]}`;
+  if (followsPrefix && event.key in GO) location.hash = `#/${GO[event.key]}`;
   else if (event.key === "g") prefixPressed = performance.now();
   else if (event.key === "?") help();
   else if (event.key === "/") firstField()?.focus();

@@ -50,7 +50,7 @@ async function all(signal) {
 function columns(remove) {
   return [
     { title: "Token", head: true, mono: true, cell: (token) => token.id },
-    { title: "Description", cell: (token) => token.description || "–" },
+    { title: "Description", kind: "prose", cell: (token) => token.description || "–" },
     { title: "Permissions", cell: (token) => token.grants.map(describe).join("; ") },
     { title: "Created", cell: (token) => time(token.created) },
     { title: "Expires", cell: (token) => (token.expires ? time(token.expires) : "never") },
@@ -156,7 +156,7 @@ function read(fieldset) {
  * created, the response may require one, and the sign-in form would close the dialog.
  */
 function showSecret(created) {
-  const secret = h("pre", { class: "secret", tabindex: "0", "aria-label": "The token" }, created.token);
+  const secret = h("pre", { class: "secret", tabindex: "0", role: "group", "aria-label": "The token" }, created.token);
   const shown = dialog(
     "The new token",
     h("p", null, "Copy the token now. It is not stored and cannot be shown again."),

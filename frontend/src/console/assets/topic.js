@@ -5,6 +5,7 @@ import { Table, definitions, failure, h, loadInto, pageHref, repeat } from "./do
 import { Rates, bytes, count, rate, time } from "./format.js";
 import { groupTable } from "./groups.js";
 import { topicActions } from "./settings.js";
+import { settingText } from "./values/words.js";
 import { Chart, charts } from "./views/chart.js";
 
 const REFRESH_INTERVAL = 2_000;
@@ -16,7 +17,7 @@ export function sections(name, current) {
   return h(
     "nav",
     { class: "sections", "aria-label": `Topic ${name}` },
-    link("Overview", pageHref("topics", name), "overview"),
+    link("Summary", pageHref("topics", name), "overview"),
     link("Records", pageHref("topics", name, "records"), "records"),
   );
 }
@@ -28,7 +29,7 @@ export async function topic({ main, name, signal }) {
   const partitions = new Table("Partitions", columns(name), ({ partition }) => partition);
   const config = new Table("Configuration", [
     { title: "Setting", head: true, mono: true, cell: ([key]) => key },
-    { title: "Value", mono: true, cell: ([, value]) => value },
+    { title: "Value", cell: ([key, value]) => settingText(key, String(value)) },
   ], ([key]) => key);
   const groups = groupTable("No group reads this topic.", true);
   const moreGroups = h("p", { hidden: true }, `Only the first ${GROUPS_MAX} groups are shown.`);

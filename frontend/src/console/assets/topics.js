@@ -72,12 +72,12 @@ function columns() {
   };
   return [
     { title: "Topic", head: true, fixed: true, cell: (topic) => h("a", { href: pageHref("topics", topic.name) }, topic.name) },
-    { title: "Partitions", number: true, cell: (topic) => count(topic.partitions) },
+    { title: "Partitions", number: true, kind: "minor", cell: (topic) => count(topic.partitions) },
     { title: "Records", number: true, cell: (topic) => count(topic.records) },
     { title: "Size", number: true, cell: (topic) => bytes(topic.size) },
-    { title: "Record rate", number: true, cell: (topic) => rate(topic.recordRate) },
-    { title: "Retention", cell: retention },
-    { title: "Records", fixed: true, cell: (topic) => h("a", { href: pageHref("topics", topic.name, "records"), "aria-label": `Records of ${topic.name}` }, "View") },
+    { title: "Record rate", number: true, kind: "minor", cell: (topic) => rate(topic.recordRate) },
+    { title: "Retention", number: true, kind: "minor", cell: retention },
+    { title: "Browse", untitled: true, kind: "minor", fixed: true, cell: (topic) => h("a", { href: pageHref("topics", topic.name, "records"), "aria-label": `View records of ${topic.name}` }, "View records") },
   ];
 }
 

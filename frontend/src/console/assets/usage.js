@@ -39,7 +39,7 @@ function totals({ month, log_time: until, traffic = {}, object_store_requests: s
     null,
     h("p", null, `Usage in ${month ?? "this month"}, reported until ${time(until)}. Costs are estimates based on the configured prices.`),
     definitions([
-      ["Requests", money(requests)],
+      ["Requests this month", money(requests)],
       ["Storage per month", money(storage)],
       ["Total", h("strong", null, money(total))],
       ["Stored", bytes(stored)],

@@ -27,7 +27,8 @@ pub(super) async fn run(settings: &Settings) -> Result<Report> {
     let browser = Browser::start().await?;
     let api = cluster.api();
     browser.open(&format!("http://{}/console", cluster.frontends[0].address)).await?;
-    wait_for_heading(&browser, "Topics").await?;
+    wait_for_heading(&browser, "Overview").await?;
+    open_page(&browser, "t", "Topics").await?;
     for round in 0..settings.rounds {
         let topic = format!("topic-{round}");
         create_topic(&browser, &topic).await?;
@@ -164,7 +165,7 @@ async fn reset_offsets(browser: &Browser) -> Result<()> {
 async fn browse_and_search(browser: &Browser, topic: &str) -> Result<()> {
     open_page(browser, "t", "Topics").await?;
     browser.wait_for("list of topics", "return document.querySelector('tbody tr')").await?;
-    press_button(browser, &format!("Records of {topic}")).await?;
+    press_button(browser, &format!("View records of {topic}")).await?;
     wait_for_heading(browser, &format!("Records of {topic}")).await?;
     wait_for_state(browser, "Live. 20 records.").await?;
     press_button(browser, "Earlier records").await?;
@@ -187,7 +188,7 @@ async fn wait_for_state(browser: &Browser, text: &str) -> Result<()> {
 
 /// Deletes a topic on its page, which shows the lag of the group.
 async fn delete_topic(browser: &Browser, topic: &str, group: &str) -> Result<()> {
-    press_button(browser, "Overview").await?;
+    press_button(browser, "Summary").await?;
     wait_for_heading(browser, &format!("Topic {topic}")).await?;
     let row = format!("{group}no members0{}", RECORDS + 1);
     let script = format!("return document.querySelector('main').textContent.includes({})", json!(row));

@@ -2,8 +2,9 @@
 
 import { call, get, path } from "../api.js";
 import { Outcome, dialog, field, h, nameFilter, onSubmit } from "../dom.js";
-import { bytes, time } from "../format.js";
+import { bytes } from "../format.js";
 import { copyText, excerpt, wholeText } from "../record.js";
+import { moment } from "../values/words.js";
 import { ask, rowButton } from "../views/dialogs.js";
 import { PagedTable } from "../views/paged.js";
 import { forAdministrators, reporter } from "./admin.js";
@@ -65,7 +66,7 @@ function columns(report) {
     { title: "Status", cell: state },
     { title: "Password", cell: (user) => (hasPassword(user) ? "set" : "none") },
     { title: "Groups", cell: ({ groups }) => excerpt(groups.join(", ") || "–", 0) },
-    { title: "Last used", cell: (user) => (user.last_used ? time(user.last_used).replace(/:\d\d\.\d+/, "") : "never") },
+    { title: "Last used", cell: (user) => (user.last_used ? moment(user.last_used) : "never"), sort: (user) => user.last_used ?? 0 },
     { title: "Written (month)", number: true, cell: (user) => bytes(user.this_month.bytes_in) },
     { title: "Read (month)", number: true, cell: (user) => bytes(user.this_month.bytes_out) },
     { title: "Actions", fixed: true, cell: (user) => h("div", { class: "actions" }, actions(user, report)) },
@@ -156,7 +157,7 @@ function passwordField(label) {
   };
   const showIfGenerated = async () => {
     if (generated === "") return;
-    const secret = h("pre", { class: "secret", tabindex: "0", "aria-label": "The password" }, generated);
+    const secret = h("pre", { class: "secret", tabindex: "0", role: "group", "aria-label": "The password" }, generated);
     generated = "";
     const copy = h("button", { type: "button", class: "main", click: () => copyText(secret.textContent, secret) }, "Copy");
     const advice = h("p", null, "Copy the password now. It is not stored and cannot be shown again.");

@@ -1,11 +1,14 @@
-// Cancels, reschedules, discards and redrives messages of a queue, and says what became of each.
+// Cancels, reschedules, discards and redrives jobs, and says what became of each.
 
 import { call, path } from "../api.js";
 import { Outcome, announce, failure, field, h } from "../dom.js";
 import { count, counted, time } from "../format.js";
+import { preview } from "../record.js";
+import { spaced } from "../values/words.js";
 import { ask } from "../views/dialogs.js";
+import { stateOf } from "./job.js";
 
-/** Maximum number of messages that a result names. */
+/** Maximum number of jobs that a result names. */
 const NOTES_MAX = 50;
 /** @type {Record<string, string | undefined>} */
 export const MEANINGS = {
@@ -17,95 +20,100 @@ export const MEANINGS = {
   done: "A worker has acknowledged it.",
   cancelled: "No worker had it when it was cancelled.",
   interrupted: "It was cancelled while a worker had it. It is not delivered again, but the worker may have done the work.",
-  dead_lettered: "It died, and was copied to the dead-letter topic, where it has another id.",
-  discarded: "It was dead, and was discarded or forgotten.",
+  dead_lettered: "It died, and was copied to the dead-letter topic.",
+  discarded: "It was dead, and was discarded, or removed by retention or a limit.",
   finished: "It has already left the queue.",
 };
 
-/** @typedef {{ id: string, topic: string, partition: number, offset: number }} Target */
-/** @typedef {{ text: string, notes: string[] }} Report The notes name the messages for which the action has not worked. */
-/** @typedef {(queue: string, targets: Target[], signal: AbortSignal) => Promise<Report | null>} Action Returns null if the user declines. */
+/** @typedef {import("./job.js").Job} Job */
+/** @typedef {{ text: string, notes: string[] }} Report The notes name the jobs for which the action has not worked. */
+/** @typedef {(jobs: Job[], signal: AbortSignal) => Promise<Report | null>} Run Returns null if the user declines. */
+/** @typedef {{ label: string, states: string[], run: Run }} Action */
 
-/** @type {[string, Action][]} */
-const UNLEASED_ACTIONS = [["Run now", runNow], ["Run at…", runAt], ["Cancel…", cancel]];
-/** @type {Record<string, [string, Action][] | undefined>} */
-const ACTIONS = {
-  waiting: UNLEASED_ACTIONS,
-  scheduled: UNLEASED_ACTIONS,
-  leased: [["Cancel…", cancel]],
-  dead: [["Redrive", redrive], ["Discard…", discard]],
-};
+/** @type {Action[]} */
+export const ACTIONS = [
+  { label: "Run now", states: ["waiting", "scheduled"], run: runNow },
+  { label: "Run at…", states: ["waiting", "scheduled"], run: runAt },
+  { label: "Cancel…", states: ["waiting", "scheduled", "leased"], run: cancel },
+  { label: "Redrive", states: ["dead"], run: redrive },
+  { label: "Discard…", states: ["dead"], run: discard },
+];
+
+/** @type {(job: Job) => Action[]} */
+export const actionsOf = (job) => ACTIONS.filter(({ states }) => states.includes(stateOf(job)));
 
 /** The buttons of a page, and the result of the last action. */
 export class Actions {
   outcome = new Outcome();
   #isBusy = false;
-  #page;
+  #signal;
   #reload;
 
   /**
-   * @param {import("../views/refresh.js").Page} page
-   * @param {() => Promise<void>} reload is called after an action
+   * @param {AbortSignal} signal
+   * @param {(changed: Job[]) => Promise<void>} reload is called after an action
    */
-  constructor(page, reload) {
-    this.#page = page;
+  constructor(signal, reload) {
+    this.#signal = signal;
     this.#reload = reload;
+    this.outcome.element.tabIndex = -1;
   }
 
   /**
-   * @param {string} state of the messages
-   * @param {() => Target[]} selected
-   * @returns {HTMLElement[]}
-   */
-  buttons(state, selected) {
-    return (ACTIONS[state] ?? []).map(([text, action]) =>
-      this.#button(text, async () => {
-        const targets = selected();
-        if (targets.length === 0) throw new Error("no message is selected");
-        return action(this.#page.name, targets, this.#page.signal);
-      }),
-    );
-  }
-
-  /** @returns {HTMLElement} */
-  redriveAllButton() {
-    return this.#button("Redrive all…", async () => {
-      const { name, signal } = this.#page;
-      const content = [
-        h("p", null, "All dead messages of the queue are delivered again, also those on other pages."),
-        h("p", null, "Dead letters are appended to their original topics, so other queues and consumers get them too."),
-      ];
-      const isConfirmed = await ask({ title: "Redrive all dead messages?", content, button: "Redrive all", isHarmless: true, action: async () => {} });
-      const progress = (/** @type {string} */ text) => this.outcome.element.replaceChildren(h("p", { class: "state" }, text));
-      return isConfirmed ? sendBack(name, { all: true }, signal, progress) : null;
-    });
-  }
-
-  /**
-   * @param {string} text
-   * @param {() => Promise<Report | null>} action
+   * @param {Action} action
+   * @param {() => Job[]} selected the action skips those in other states
    * @returns {HTMLElement}
    */
-  #button(text, action) {
-    const click = async () => {
-      if (this.#isBusy) return;
-      this.#isBusy = true;
-      this.outcome.clear();
-      try {
-        const report = await action();
-        if (!report) return;
-        const problem = await this.#reload().then(() => null, failure);
-        this.#show(report);
-        if (problem) this.outcome.element.append(problem);
-      } catch (error) {
-        // A long redrive keeps its progress on the page.
-        this.outcome.element.append(failure(error));
-      } finally {
-        this.#isBusy = false;
-        if (this.outcome.element.hasChildNodes()) this.outcome.element.scrollIntoView({ block: "nearest" });
-      }
+  button({ label, states, run }, selected) {
+    const click = () => {
+      const jobs = selected().filter((job) => states.includes(stateOf(job)));
+      if (jobs.length > 0) this.#perform(jobs, () => run(jobs, this.#signal));
     };
-    return h("button", { type: "button", click }, text);
+    return h("button", { type: "button", click }, label);
+  }
+
+  /**
+   * @param {string} queue
+   * @param {() => number | undefined} dead their current number
+   * @returns {HTMLElement}
+   */
+  redriveAllButton(queue, dead) {
+    const run = async () => {
+      const content = [
+        h("p", null, "All dead jobs of the queue are delivered again, also those on other pages. ", h("strong", null, `It has ${counted(dead(), "dead job", "dead jobs")}.`)),
+        h("p", null, "Dead letters are appended to their original topics, so other queues and consumers get them too."),
+      ];
+      const isConfirmed = await ask({ title: "Redrive all dead jobs?", content, button: "Redrive all", isHarmless: true, action: async () => {} });
+      const progress = (/** @type {string} */ text) => this.outcome.element.replaceChildren(h("p", { class: "state" }, text));
+      return isConfirmed ? sendBack([[queue, { all: true }]], this.#signal, progress) : null;
+    };
+    return h("button", { type: "button", click: () => this.#perform([], run) }, "Redrive all…");
+  }
+
+  /**
+   * @param {Job[]} jobs
+   * @param {() => Promise<Report | null>} run
+   * @returns {Promise<void>}
+   */
+  async #perform(jobs, run) {
+    if (this.#isBusy) return;
+    this.#isBusy = true;
+    this.outcome.clear();
+    try {
+      const report = await run();
+      if (!report) return;
+      const problem = await this.#reload(jobs).then(() => null, failure);
+      this.#show(report);
+      if (problem) this.outcome.element.append(problem);
+    } catch (error) {
+      // A long redrive keeps its progress on the page.
+      this.outcome.element.append(failure(error));
+    } finally {
+      this.#isBusy = false;
+      if (this.outcome.element.hasChildNodes()) this.outcome.element.scrollIntoView({ block: "nearest" });
+      // The button may have left the page with its job.
+      if (document.activeElement === document.body || document.activeElement?.closest("[hidden]")) this.outcome.element.focus({ preventScroll: true });
+    }
   }
 
   /** @param {Report} report */
@@ -118,25 +126,37 @@ export class Actions {
 }
 
 /** @type {(number: number) => string} */
-const messagesWere = (number) => counted(number, "message was", "messages were");
+const jobsWere = (number) => counted(number, "job was", "jobs were");
 
-/** @type {(targets: Target[]) => string} */
-const these = ({ length }) => (length === 1 ? "this message" : `${count(length)} messages`);
+/** @type {(jobs: Job[]) => string} */
+const these = ({ length }) => (length === 1 ? "this job" : `${count(length)} jobs`);
+
+/** @type {(jobs: Job[]) => [string, Job[]][]} */
+const byQueue = (jobs) => [...new Set(jobs.map(({ queue }) => queue))].map((queue) => [queue, jobs.filter((job) => job.queue === queue)]);
 
 /**
- * @param {string} queue
- * @param {Target[]} targets
+ * Names a single job in a question, because the list is hidden behind it.
+ * @type {(jobs: Job[]) => HTMLElement | null}
+ */
+const named = ([job, other]) => (other ? null : h("p", { class: "subject" }, job.key ? [preview(job.key), " "] : null, preview(job.value)));
+
+/**
+ * @param {Job[]} jobs
  * @param {{ route: string, body?: object, wanted: string[], done: string }} change with the states that mean success, and their wording
  * @returns {Promise<Report>}
  */
-async function apply(queue, targets, { route, body, wanted, done }) {
-  /** @type {{ results: { id: string, state: string }[] }} */
-  const { results } = await call("POST", path(["queues", queue, route], null), { body: { ...body, ids: targets.map(({ id }) => id) } });
+async function apply(jobs, { route, body, wanted, done }) {
+  /** @type {{ id: string, state: string }[]} */
+  const results = [];
+  for (const [queue, own] of byQueue(jobs)) {
+    const ids = own.map(({ id, letter_id }) => letter_id ?? id);
+    results.push(...(await call("POST", path(["queues", queue, route], null), { body: { ...body, ids } })).results);
+  }
   const others = results.filter(({ state }) => !wanted.includes(state));
-  const notes = others.map(({ id, state }) => `${id} is ${state.replaceAll("_", " ")}. ${MEANINGS[state] ?? ""}`);
-  if (others.length === 0) return { text: `${messagesWere(results.length)} ${done}.`, notes };
+  const notes = others.map(({ id, state }) => `${id} is ${spaced(state)}. ${MEANINGS[state] ?? ""}`);
+  if (others.length === 0) return { text: `${jobsWere(results.length)} ${done}.`, notes };
   const worked = results.length - others.length;
-  return { text: results.length === 1 ? `The message was not ${done}.` : `${count(worked)} of ${messagesWere(results.length)} ${done}.`, notes };
+  return { text: results.length === 1 ? `The job was not ${done}.` : `${count(worked)} of ${jobsWere(results.length)} ${done}.`, notes };
 }
 
 /**
@@ -150,57 +170,63 @@ async function confirmed(question, action) {
   return report;
 }
 
-/** @type {Action} */
-function cancel(queue, targets) {
-  const effect = "This queue never delivers a cancelled message. A worker that already has it is not stopped at once, but cannot acknowledge it.";
-  const question = { title: `Cancel ${these(targets)}?`, content: [h("p", null, effect)], button: `Cancel ${these(targets)}` };
-  return confirmed(question, () => apply(queue, targets, { route: "cancel", wanted: ["cancelled"], done: "cancelled in time" }));
+/** @type {Run} */
+function cancel(jobs) {
+  const effect = "This queue never delivers a cancelled job. A worker that already has it is not stopped at once, but cannot acknowledge it.";
+  const question = { title: `Cancel ${these(jobs)}?`, content: [named(jobs), h("p", null, effect)], button: `Cancel ${these(jobs)}` };
+  return confirmed(question, () => apply(jobs, { route: "cancel", wanted: ["cancelled"], done: "cancelled in time" }));
 }
 
-/** @type {Action} */
-function discard(queue, targets) {
-  const effect = "A discarded message cannot be redriven. Its record stays in its topic.";
-  const question = { title: `Discard ${these(targets)}?`, content: [h("p", null, effect)], button: `Discard ${these(targets)}` };
-  return confirmed(question, () => apply(queue, targets, { route: "discard", wanted: ["discarded"], done: "discarded" }));
+/** @type {Run} */
+function discard(jobs) {
+  const effect = "A discarded job cannot be redriven. Its record stays in its topic.";
+  const question = { title: `Discard ${these(jobs)}?`, content: [named(jobs), h("p", null, effect)], button: `Discard ${these(jobs)}` };
+  return confirmed(question, () => apply(jobs, { route: "discard", wanted: ["discarded"], done: "discarded" }));
 }
 
-/** @type {Action} */
-function runNow(queue, targets) {
-  return apply(queue, targets, { route: "reschedule", wanted: ["waiting", "scheduled"], done: "rescheduled to run now" });
+/** @type {Run} */
+function runNow(jobs) {
+  return apply(jobs, { route: "reschedule", wanted: ["waiting", "scheduled"], done: "rescheduled to run now" });
 }
 
-/** @type {Action} */
-function runAt(queue, targets) {
+/** @type {Run} */
+function runAt(jobs) {
   const input = h("input", { type: "datetime-local", step: "1", required: true });
-  const content = [field("Delivery time", input, "In the time zone of this browser, at most 366 days ahead.")];
-  return confirmed({ title: `Reschedule ${these(targets)}`, content, button: "Reschedule", isHarmless: true }, () => {
+  const content = [named(jobs), field("Delivery time", input, "In the time zone of this browser, at most 366 days ahead.")];
+  return confirmed({ title: `Reschedule ${these(jobs)}`, content, button: "Reschedule", isHarmless: true }, () => {
     const deliver_at = new Date(input.value).getTime();
-    return apply(queue, targets, { route: "reschedule", body: { deliver_at }, wanted: ["waiting", "scheduled"], done: `rescheduled to ${time(deliver_at)}` });
+    return apply(jobs, { route: "reschedule", body: { deliver_at }, wanted: ["waiting", "scheduled"], done: `rescheduled to ${time(deliver_at)}` });
   });
 }
 
 /**
- * Names the messages by their positions, which every feature level accepts.
- * @type {Action}
+ * Names the jobs by their positions, which every feature level accepts, unless the position may not be that of the dead letter.
+ * @type {Run}
  */
-function redrive(queue, targets, signal) {
-  return sendBack(queue, { messages: targets.map(({ topic, partition, offset }) => ({ topic, partition, offset })) }, signal, () => {});
+function redrive(jobs, signal) {
+  /** @type {(job: Job) => object} */
+  const position = ({ topic, partition, offset }) => ({ topic, partition, offset });
+  /** @type {(own: Job[]) => object} */
+  const selection = (own) => (own.some((job) => job.letter_id) ? { ids: own.map((job) => job.letter_id ?? job.id) } : { messages: own.map(position) });
+  return sendBack(byQueue(jobs).map(([queue, own]) => [queue, selection(own)]), signal, () => {});
 }
 
 /**
- * @param {string} queue
- * @param {object} selection
+ * @param {[string, object][]} selections with their queues
  * @param {AbortSignal} signal
  * @param {(text: string) => void} progress
  * @returns {Promise<Report>}
  */
-async function sendBack(queue, selection, signal, progress) {
+async function sendBack(selections, signal, progress) {
   const notes = [];
-  for (let sent = 0, after; ; ) {
-    const result = await call("POST", path(["queues", queue, "redrive"], null), { body: { ...selection, after }, headers: {}, signal });
-    [sent, after] = [sent + result.redriven, result.next_after];
-    for (const it of result.skipped) notes.push(`Skipped ${it.topic}/${it.partition} at ${it.offset}: ${it.reason}`);
-    if (!result.more) return { text: `${messagesWere(sent)} sent back.`, notes };
-    progress(`${messagesWere(sent)} sent back so far.`);
+  let sent = 0;
+  for (const [queue, selection] of selections) {
+    for (let more = true, after; more; ) {
+      const result = await call("POST", path(["queues", queue, "redrive"], null), { body: { ...selection, after }, headers: {}, signal });
+      [sent, more, after] = [sent + result.redriven, result.more, result.next_after];
+      for (const it of result.skipped) notes.push(`Skipped ${it.topic}/${it.partition} at ${it.offset}: ${it.reason}`);
+      progress(`${jobsWere(sent)} sent back so far.`);
+    }
   }
+  return { text: `${jobsWere(sent)} sent back.`, notes };
 }

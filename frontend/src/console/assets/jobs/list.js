@@ -1,109 +1,107 @@
-// The messages of a queue by state, with their errors, and the actions on those that are selected.
+// The jobs of a queue in one state. A list reads records, so it does not refresh itself.
 
-import { get } from "../api.js";
-import { Table, checkbox, h } from "../dom.js";
-import { count, time } from "../format.js";
-import { encode, excerpt, normalized, open, part, preview } from "../record.js";
-import { rowButton } from "../views/dialogs.js";
-import { Actions } from "./actions.js";
-import { STATES, listHref, messageHref, queueSections } from "./sections.js";
+import { h } from "../dom.js";
+import { count, counted } from "../format.js";
+import { COLUMNS } from "./columns.js";
+import { STATES } from "./counts.js";
+import { readPage } from "./job.js";
+import { Scan } from "./scan.js";
+import { QueueHead, listHref } from "./sections.js";
+import { JobTable } from "./table.js";
 
 const PAGE_SIZE = 50;
+const SOONEST_MAX = 500;
+const SCAN_PAGE_SIZE = 1_000;
+
+/** @typedef {import("./job.js").Job} Job */
+/** @typedef {import("./scan.js").Step} Step */
+/** @typedef {{ jobs: Job[], read: number, requests: number, after?: string }} Found */
 
 /**
- * @typedef {{ id: string, topic: string, deliveries: number, due_at?: number, failed_at?: number }} Delivery
- * @typedef {{ reason?: string, error?: string, omitted?: string }} Failure
- * @typedef {import("../values/bytes.js").StoredRecord & Delivery & Failure} Message
- */
-
-/** @type {(message: Message) => string} */
-const position = ({ topic, partition, offset }) => `${topic} ${partition} ${offset}`;
-
-/**
- * The list reads records, so it does not refresh itself.
  * @param {import("../views/refresh.js").Page} page
  * @returns {Promise<void>}
  */
-export async function messages(page) {
+export async function jobList(page) {
   const { main, name, query, signal } = page;
-  const { state, due } = STATES.find((it) => it.state === query.get("state")) ?? STATES[0];
-  const table = new Table("Messages", columns(name, due), position, `There are no ${state} messages here.`);
+  const { state } = STATES.find((it) => it.state === query.get("state")) ?? STATES[0];
+  const isByTime = state === "scheduled" && query.get("order") !== "id";
+  const wanted = query.has("more") ? SOONEST_MAX : PAGE_SIZE;
+  const head = new QueueHead(page, state);
   const pages = h("p", { class: "pages" });
-  /** @type {(isChecked: boolean) => void} */
-  const selectAll = (isChecked) => {
-    for (const box of [all, ...table.element.querySelectorAll("input")]) box.checked = isChecked;
+
+  /** @type {Found} */
+  let found;
+  const scan = new Scan(signal, (phase) => {
+    const isComplete = phase === "finished";
+    if (isComplete || found.jobs.length > 0) table.show(found.jobs, `There are no ${query.has("after") ? "further " : ""}${state} jobs.`);
+    if (isComplete) pages.replaceChildren(...(isByTime ? scheduleLinks(name, found, wanted) : pageLinks(page, state, found)));
+    if (isComplete || (phase === "running" && found.requests === 0)) return null;
+    if (!isByTime || found.read === 0) return { text: phase === "running" ? `Looking for ${state} jobs…` : "The list is not loaded yet." };
+    const read = `${counted(found.read, "job", "jobs")} read`;
+    return { text: phase === "running" ? `Sorting by time: ${read}…` : `Paused with ${read}. Others may be due earlier.`, fraction: found.read / head.counts.scheduled };
+  });
+  const load = () => {
+    found = { jobs: [], read: 0, requests: 0 };
+    return scan.start([isByTime ? soonestStep(page, found, wanted, {}) : pageStep(page, state, found, query.get("after"))]);
   };
-  const all = h("input", { type: "checkbox", change: () => selectAll(all.checked) });
-  const bar = h("div", { class: "bar list-tools selection" }, checkbox("Select all on this page", all));
-  /** @type {Message[]} */
-  let shown = [];
-  const load = async () => {
-    const found = await get(["queues", name, "messages"], { state, after: query.get("after"), max: PAGE_SIZE, encoding: "base64" }, signal);
-    shown = found.messages.map(normalized);
-    table.update(shown);
-    selectAll(false);
-    bar.hidden = shown.length === 0 && !found.next_after;
-    const first = query.has("after") ? [h("a", { href: listHref(name, { state }) }, "First page")] : [];
-    const next = found.next_after ? [h("a", { href: listHref(name, { state, after: found.next_after }) }, "Next page")] : [];
-    pages.replaceChildren(...first, ...next);
-  };
-  const selected = () => {
-    const positions = new Set([...table.element.querySelectorAll("input:checked")].map((box) => box.value));
-    return shown.filter((message) => positions.has(position(message)));
-  };
-  const actions = new Actions(page, load);
-  bar.append(...actions.buttons(state, selected), ...(state === "dead" ? [actions.redriveAllButton()] : []));
-  main.append(queueSections(name, state));
+  const table = new JobTable(COLUMNS[state], signal, async () => void (await Promise.all([load(), head.refresh()])));
+
+  if (state === "dead") table.bar.append(table.actions.redriveAllButton(name, () => head.counts.dead));
+  main.append(scan.element, table.element, pages);
+  main.querySelector(".sections")?.append(h("button", { type: "button", click: load }, "Refresh"));
+  head.keepCurrent();
   await load();
-  main.append(bar, actions.outcome.element, table.element, pages);
+}
+
+/**
+ * Reads up to the first page that has jobs. The server can return empty ones, for example of the dead letters of other queues.
+ * @type {(page: import("../views/refresh.js").Page, state: string, found: Found, after: string | null) => Step}
+ */
+const pageStep = (page, state, found, after) => async () => {
+  const read = await readPage(page.name, { state, after, max: PAGE_SIZE }, page.signal);
+  Object.assign(found, { jobs: read.jobs, after: read.after, requests: found.requests + 1 });
+  return read.jobs.length === 0 && read.after ? [pageStep(page, state, found, read.after)] : [];
+};
+
+/**
+ * Reads all scheduled jobs, and keeps those that are due first.
+ * @type {(page: import("../views/refresh.js").Page, found: Found, wanted: number, query: { after?: string }) => Step}
+ */
+const soonestStep = (page, found, wanted, query) => async () => {
+  const { jobs, after } = await readPage(page.name, { state: "scheduled", max: SCAN_PAGE_SIZE, ...query }, page.signal);
+  found.jobs = [...found.jobs, ...jobs].sort((a, b) => (a.due_at ?? 0) - (b.due_at ?? 0)).slice(0, wanted);
+  Object.assign(found, { read: found.read + jobs.length, requests: found.requests + 1 });
+  return after ? [soonestStep(page, found, wanted, { after })] : [];
+};
+
+/**
+ * @param {import("../views/refresh.js").Page} page
+ * @param {string} state
+ * @param {Found} found
+ * @returns {HTMLElement[]}
+ */
+function pageLinks({ name, query }, state, { after }) {
+  /** @type {Record<string, string>} */
+  const list = state === "scheduled" ? { state, order: "id" } : { state };
+  return [
+    query.has("after") && h("a", { href: listHref(name, list) }, "First page"),
+    after && h("a", { href: listHref(name, { ...list, after }) }, "Next page"),
+    state === "scheduled" && h("a", { href: listHref(name, { state }) }, "Show the next jobs first"),
+  ].filter(Boolean);
 }
 
 /**
  * @param {string} queue
- * @param {string | null} due the title of the time; dead messages have none
- * @returns {import("../views/refresh.js").Columns<Message>}
+ * @param {Found} found
+ * @param {number} wanted
+ * @returns {HTMLElement[]}
  */
-function columns(queue, due) {
+function scheduleLinks(queue, { jobs }, wanted) {
+  if (jobs.length === 0) return [];
+  const hasMore = jobs.length === wanted && wanted < SOONEST_MAX;
   return [
-    { title: "Id", head: true, fixed: true, cell: (row) => h("div", { class: "tick" }, selector(row), idLink(queue, row)) },
-    { title: "Topic", cell: (row) => row.topic },
-    { title: "Key", cell: (row) => preview(row.key) },
-    { title: "Deliveries", number: true, cell: (row) => count(row.deliveries) },
-    due ? { title: due, cell: (row) => moment(row.due_at) } : { title: "Reason", cell: (row) => row.reason?.replace("_", " ") ?? "–" },
-    { title: "Failed", cell: (row) => moment(row.failed_at) },
-    { title: "Error", cell: (row) => (row.error ? excerpt(row.error, 0) : "–") },
-    { title: "Value", cell: (row) => row.omitted?.replace("_", " ") ?? preview(row.value) },
-    { title: "Details", fixed: true, cell: detailsButton },
-  ];
+    h("span", { class: "soft" }, `The next ${jobs.length === 1 ? "job" : `${count(jobs.length)} jobs`}, by time.`),
+    hasMore && h("a", { href: listHref(queue, { state: "scheduled", more: "" }) }, `Show the next ${SOONEST_MAX}`),
+    h("a", { href: listHref(queue, { state: "scheduled", order: "id" }) }, "List all by id"),
+  ].filter(Boolean);
 }
-
-/** @type {(message: Message) => HTMLElement} */
-const selector = (message) => h("input", { type: "checkbox", value: position(message), "aria-label": `Select ${message.id ?? position(message)}` });
-
-/**
- * During an upgrade, an older frontend may send no id.
- * @type {(queue: string, message: Message) => HTMLElement | string}
- */
-const idLink = (queue, message) => (message.id ? h("a", { class: "id", href: messageHref(queue, message.id) }, message.id) : position(message));
-
-/**
- * A time that can wrap only after its date.
- * @param {number | undefined} millis
- * @returns {HTMLElement}
- */
-function moment(millis) {
-  const [day, ...clock] = time(millis).split(" ");
-  return h("span", { class: "moment" }, h("span", null, day), clock.length > 0 ? [" ", h("span", null, clock.join(" "))] : null);
-}
-
-/**
- * @param {Message} message
- * @returns {HTMLElement}
- */
-function detailsButton(message) {
-  const button = rowButton("Open", `Open ${message.id ?? position(message)}`, () => open(message, button, errorPart(message)));
-  return button;
-}
-
-/** @type {(message: Failure) => HTMLElement[]} */
-export const errorPart = ({ error }) => (error ? part("Error", encode(error), "Text") : []);

@@ -1,30 +1,80 @@
-// The links between the pages of a queue.
+// What the pages of a queue have in common: tabs with counts, the search field, and their addresses.
 
-import { h, pageHref } from "../dom.js";
+import { get } from "../api.js";
+import { h, pageHref, repeat } from "../dom.js";
+import { count, counted } from "../format.js";
+import { flag, flagIf } from "../values/words.js";
+import { STATES, countsOf, isStalled, statusOf } from "./counts.js";
 
-/** The states with their titles, and what `due_at` means in them. */
-export const STATES = [
-  { state: "waiting", title: "Waiting", due: "Due" },
-  { state: "scheduled", title: "Scheduled", due: "Due" },
-  { state: "leased", title: "Leased", due: "End of lease" },
-  { state: "dead", title: "Dead", due: null },
-];
+const REFRESH_INTERVAL = 2_000;
+/** The limit of a once key. */
+const SEARCH_LENGTH_MAX = 1_024;
 
 /** @type {(queue: string, query: Record<string, string>) => string} */
 export const listHref = (queue, query) => `${pageHref("queues", queue, "messages")}?${new URLSearchParams(query)}`;
 
 /** @type {(queue: string, id: string) => string} */
-export const messageHref = (queue, id) => `${pageHref("queues", queue, "message")}?${new URLSearchParams({ id })}`;
+export const jobHref = (queue, id) => `${pageHref("queues", queue, "message")}?${new URLSearchParams({ id })}`;
 
 /**
- * @param {string} queue
- * @param {string} current `overview`, `message`, or the state that is shown
+ * @param {string | null} queue null searches all queues
+ * @param {string} text
  * @returns {HTMLElement}
  */
-export function queueSections(queue, current) {
-  /** @type {(href: string, title: string, section: string) => HTMLElement} */
-  const link = (href, title, section) => h("a", { href, "aria-current": section === current && "page" }, title);
-  const lists = STATES.map(({ state, title }) => link(listHref(queue, { state }), title, state));
-  const [overview, find] = [link(pageHref("queues", queue), "Overview", "overview"), link(pageHref("queues", queue, "message"), "Find by id", "message")];
-  return h("nav", { class: "sections", "aria-label": "Queue" }, overview, lists, find);
+export function searchForm(queue, text) {
+  const placeholder = "Id, once key, key or text";
+  const input = h("input", { type: "search", value: text, placeholder, "aria-label": "Find a job", required: true, maxlength: SEARCH_LENGTH_MAX, autocomplete: "off" });
+  const submit = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    const before = location.hash;
+    location.hash = `${queue === null ? pageHref("jobs") : pageHref("queues", queue, "search")}?${new URLSearchParams({ q: input.value.trim() })}`;
+    // The same search starts again.
+    if (location.hash === before) dispatchEvent(new HashChangeEvent("hashchange", { newURL: location.href }));
+  };
+  return h("form", { class: "job-search", role: "search", submit }, input, h("button", null, queue === null ? "Find a job" : "Find"));
+}
+
+/** The head of a page of a queue. */
+export class QueueHead {
+  /** @type {Record<string, number>} */
+  counts = {};
+  #page;
+  #badges = new Map(STATES.map(({ state }) => [state, h("span", { class: "badge", hidden: true })]));
+  #warning = h("p", { class: "warning", hidden: true });
+
+  /**
+   * @param {import("../views/refresh.js").Page} page
+   * @param {string | null} current `summary`, or the state that is listed
+   */
+  constructor(page, current) {
+    const { main, name, query } = page;
+    this.#page = page;
+    /** @type {(href: string, section: string, ...content: unknown[]) => HTMLElement} */
+    const link = (href, section, ...content) => h("a", { href, "aria-current": section === current && "page" }, content);
+    const lists = STATES.map(({ state, title }) => link(listHref(name, { state }), state, title, " ", this.#badges.get(state)));
+    const tabs = h("nav", { class: "sections", "aria-label": "Queue" }, link(pageHref("queues", name), "summary", "Summary"), lists);
+    main.append(h("div", { class: "beside-heading" }, searchForm(name, query.get("q") ?? "")), tabs, this.#warning);
+  }
+
+  /** @param {import("./counts.js").Queue} queue */
+  show(queue) {
+    this.counts = countsOf(queue);
+    for (const [state, badge] of this.#badges) {
+      badge.replaceChildren(flagIf(state === "dead" && this.counts.dead > 0, count(this.counts[state])));
+      badge.hidden = false;
+    }
+    const cause = statusOf(queue) === "paused" ? "the queue is paused" : "no worker has asked for jobs in the last minute";
+    this.#warning.replaceChildren(flag(`${counted(this.counts.waiting, "job is", "jobs are")} waiting, but ${cause}.`));
+    this.#warning.hidden = !isStalled(queue);
+  }
+
+  /** @returns {Promise<void>} */
+  async refresh() {
+    this.show(await get(["queues", this.#page.name], null, this.#page.signal));
+  }
+
+  /** For a page that does not describe the queue itself. Its own requests report failures. */
+  keepCurrent() {
+    repeat(REFRESH_INTERVAL, this.#page.signal, () => this.refresh(), () => {});
+  }
 }

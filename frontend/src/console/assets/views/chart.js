@@ -26,15 +26,24 @@ export class Chart {
     this.element = h("figure", { class: "chart" }, h("figcaption", null, h("span", null, title), this.#latest), this.#canvas, this.#scale);
   }
 
-  /** @param {number | null | undefined} value ignored if it is unknown */
-  add(value) {
+  /** @param {string} reason why there is no current value */
+  explain(reason) {
+    this.#latest.textContent = "–";
+    this.#scale.textContent = reason;
+  }
+
+  /**
+   * @param {number | null | undefined} value ignored if it is unknown
+   * @param {string} [note] replaces the scale
+   */
+  add(value, note) {
     if (value === null || value === undefined) return;
     const now = performance.now();
     this.#readings = [...this.#readings.slice(1 - READINGS_MAX), { at: now, value: Math.max(0, value) }];
     const highest = Math.max(...this.#readings.map((reading) => reading.value));
     const span = Math.max(SPAN_MIN, now - (this.#readings[0]?.at ?? now));
     this.#latest.textContent = this.#format(value);
-    this.#scale.textContent = `Last ${duration(span)}; highest: ${this.#format(highest)}`;
+    this.#scale.textContent = note ?? `Last ${duration(span)}; highest: ${this.#format(highest)}`;
     this.#draw(now - span, span, highest || 1);
   }
 
@@ -56,6 +65,8 @@ export class Chart {
     const x = (at) => ((at - start) / span) * width;
     for (const { at, value } of this.#readings) context.lineTo(x(at), height - margin - (value / highest) * (height - 2 * margin));
     context.stroke();
+    // A single reading has no line.
+    context.fillRect(width - 4, height - margin - ((this.#readings.at(-1)?.value ?? 0) / highest) * (height - 2 * margin) - 2, 4, 4);
     context.lineTo(width, height);
     context.lineTo(x(this.#readings[0]?.at ?? start), height);
     context.globalAlpha = 0.15;

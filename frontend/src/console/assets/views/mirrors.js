@@ -2,7 +2,8 @@
 
 import { get } from "../api.js";
 import { Table, definitions, h, pageHref } from "../dom.js";
-import { count } from "../format.js";
+import { count, counted, duration } from "../format.js";
+import { flagIf } from "../values/words.js";
 import { keepCurrent } from "./refresh.js";
 
 /**
@@ -15,7 +16,7 @@ import { keepCurrent } from "./refresh.js";
 
 /** @type {import("./refresh.js").Columns<Progress>} */
 const LAG = [
-  { title: "Lag in seconds", number: true, cell: (row) => count(row.lag_seconds) },
+  { title: "Lag", number: true, cell: (row) => duration(row.lag_seconds * 1_000) },
   { title: "Offsets behind", number: true, cell: (row) => count(row.lag_offsets) },
 ];
 
@@ -33,10 +34,10 @@ export async function mirrors(page) {
     { title: "State", cell: (row) => row.state },
     { title: "Topics", number: true, cell: (row) => count(row.topic_count) },
     ...LAG,
-    { title: "Stopped partitions", number: true, cell: (row) => count(row.stopped_partitions) },
-    { title: "Problems", number: true, cell: (row) => count(row.problems.length) },
+    { title: "Stopped partitions", number: true, cell: (row) => flagIf(row.stopped_partitions > 0, count(row.stopped_partitions)) },
+    { title: "Problems", number: true, cell: (row) => flagIf(row.problems.length > 0, count(row.problems.length)) },
   ];
-  const table = new Table("Mirrors", columns, byName, "There are no mirrors. Create one with `carnax mirror create`.");
+  const table = new Table("Mirrors", columns, byName, "There are no mirrors. Create one with the command carnax mirror create.");
   const introduction = h("p", null, "A mirror copies the topics of another cluster, at the same offsets, until they are promoted.");
   await keepCurrent(page, [introduction, table.element], async () => table.update((await get(["mirrors"], null, page.signal)).mirrors));
 }
@@ -56,7 +57,7 @@ export async function mirror(page) {
   /** @type {import("./refresh.js").Columns<{ name: string, stopped: string }>} */
   const stopColumns = [
     { title: "Partition", head: true, cell: byName },
-    { title: "Cause and next step", cell: (row) => row.stopped },
+    { title: "Cause and next step", kind: "prose", cell: (row) => row.stopped },
   ];
   const topics = new Table("Topics", topicColumns, byName, "No topic is copied yet.");
   const stops = new Table("Stopped partitions", stopColumns, byName, "No partition is stopped.");
@@ -65,7 +66,7 @@ export async function mirror(page) {
     /** @type {Mirror} */
     const found = await get(["mirrors", page.name], null, page.signal);
     summary.replaceChildren(
-      definitions([["State", found.state], ["Lag in seconds", count(found.lag_seconds)], ["Workers", count(found.workers.length)]]),
+      definitions([["State", found.state], ["Lag", duration(found.lag_seconds * 1_000)], ["Workers", count(found.workers.length)]]),
       ...found.problems.map((problem) => h("p", { class: "notice" }, problem)),
     );
     topics.update(found.topics);
@@ -85,7 +86,7 @@ function remarks(topic) {
     topic.fence_pending && "a change of the fence at the source is pending",
     topic.diverged && "the source has other records at these offsets",
     topic.partitions.some((one) => one.skipped_to) && "the source deleted some records before they were copied",
-    topic.surplus_offsets > 0 && `${count(topic.surplus_offsets)} offsets of the source are missing here`,
+    topic.surplus_offsets > 0 && `${counted(topic.surplus_offsets, "offset of the source is", "offsets of the source are")} missing here`,
     topic.failure && `promotion failed: ${topic.failure}`,
   ];
   return all.filter(Boolean).join("; ");

@@ -1,59 +1,48 @@
-// Queues with their counts, the age of their oldest message, and their dead letters.
+// Queues with their counts, the age of their oldest job, and their dead letters.
 
 import { call, get, path } from "../api.js";
 import { Outcome, Table, definitions, field, h, onSubmit, pageHref } from "../dom.js";
-import { Rates, count, duration, rate } from "../format.js";
+import { Rates, count, counted, duration, rate } from "../format.js";
 import { clearButtons } from "../jobs/clear.js";
-import { STATES, queueSections } from "../jobs/sections.js";
+import { STATES, countsOf, isStalled, statusOf } from "../jobs/counts.js";
+import { QueueHead, listHref } from "../jobs/sections.js";
+import { flag, flagIf, settingText, spaced } from "../values/words.js";
 import { Chart, charts } from "./chart.js";
 import { keepCurrent, nextPage } from "./refresh.js";
 
 const PAGE_SIZE = 200;
 
-/**
- * @typedef {{ topic: string, partition: number, start_offset: number, next_offset: number, high_watermark: number }} Partition
- * @typedef {object} Queue
- * @property {string} name
- * @property {string[]} topics
- * @property {Record<string, string>} config
- * @property {number} backlog
- * @property {number} leased
- * @property {number} waiting
- * @property {number} dead
- * @property {number} [kept]
- * @property {number} [forgotten]
- * @property {number} [cancelled]
- * @property {number} [discarded]
- * @property {number} [scheduled]
- * @property {number} [retention_overdue_ms]
- * @property {boolean} [paused]
- * @property {number} [oldest_age_ms]
- * @property {string} [status]
- * @property {string} [dead_letters_stopped]
- * @property {Record<string, number>} [counts]
- * @property {{ acknowledged: number, dead_lettered: number, expired: number }} totals
- * @property {Partition[]} [partitions]
- */
+/** @typedef {import("../jobs/counts.js").Queue} Queue */
+/** @typedef {import("../jobs/counts.js").Partition} Partition */
 /** @template Row @typedef {import("./refresh.js").Columns<Row>} Columns */
 
-/**
- * During an upgrade, an older frontend may send no counts and no status.
- * @type {(queue: Queue) => Record<string, number>}
- */
-const countsOf = ({ counts, backlog, waiting, scheduled = 0, leased, dead, kept = 0 }) =>
-  counts ?? { waiting: backlog + waiting, scheduled, leased, dead: dead + kept };
+/** @type {(queue: Queue) => HTMLElement | string} */
+const status = (queue) => flagIf(isStalled(queue), spaced(statusOf(queue)));
 
-/** @type {(queue: Queue) => string} */
-const statusOf = ({ status, paused }) => status ?? (paused ? "paused" : "unknown");
+/**
+ * A count that leads to its jobs.
+ * @param {Queue} queue
+ * @param {string} state
+ * @returns {HTMLElement}
+ */
+function countLink(queue, state) {
+  const number = countsOf(queue)[state];
+  if (number === 0) return h("span", { class: "soft" }, "0");
+  const label = `${counted(number, `${state} job`, `${state} jobs`)} of ${queue.name}`;
+  return h("a", { href: listHref(queue.name, { state }), "aria-label": label }, flagIf(state === "dead", count(number)));
+}
 
 /** @type {Columns<Queue>} */
-const QUEUE_COLUMNS = [
+export const QUEUE_COLUMNS = [
   { title: "Queue", head: true, fixed: true, cell: ({ name }) => h("a", { href: pageHref("queues", name) }, name) },
-  { title: "Status", cell: (queue) => statusOf(queue).replaceAll("_", " ") },
-  ...STATES.map(({ state, title }) => ({ title, number: true, cell: (/** @type {Queue} */ queue) => count(countsOf(queue)[state]) })),
-  { title: "Oldest message", number: true, cell: (queue) => duration(queue.oldest_age_ms) },
-  { title: "Expired", number: true, cell: ({ totals }) => count(totals.expired) },
-  { title: "Forgotten", number: true, cell: ({ forgotten }) => count(forgotten) },
+  { title: "Status", cell: status },
+  ...STATES.map(({ state, title }) => ({
+    title,
+    number: true,
+    kind: state === "scheduled" || state === "leased" ? "minor" : undefined,
+    cell: (/** @type {Queue} */ queue) => countLink(queue, state),
+  })),
+  { title: "Oldest job", number: true, kind: "minor", cell: (queue) => duration(queue.oldest_age_ms) },
 ];
 
 /** @type {Columns<Partition>} */
@@ -117,12 +106,13 @@ export async function queue(page) {
   const [waiting, done, rates] = [new Chart("Waiting", count), new Chart("Acknowledged", (value) => rate(value, "messages")), new Rates()];
   const partitions = new Table("Partitions", PARTITION_COLUMNS, (/** @type {Partition} */ row) => `${row.topic} ${row.partition}`);
   const controls = controlForm(page);
-  page.main.append(queueSections(page.name, "overview"));
+  const head = new QueueHead(page, "summary");
   const content = [summary, controls.element, charts(waiting, done), h("h2", null, "Totals"), totals, h("h2", null, "Dead letters"), deadLetters];
   let shownDeadLetters = "";
   await keepCurrent(page, [...content, h("h2", null, "Partitions"), partitions.element, h("h2", null, "Configuration"), settings], async () => {
     /** @type {Queue} */
     const found = await get(["queues", page.name], null, page.signal);
+    head.show(found);
     summary.replaceChildren(currentCounts(found));
     totals.replaceChildren(totalCounts(found));
     controls.show(found.paused ?? false);
@@ -133,7 +123,7 @@ export async function queue(page) {
     if (advice.textContent !== shownDeadLetters) deadLetters.replaceChildren(advice);
     shownDeadLetters = advice.textContent;
     partitions.update(found.partitions ?? []);
-    settings.replaceChildren(definitions(Object.entries(found.config)));
+    settings.replaceChildren(definitions(Object.entries(found.config).map(([name, value]) => [name, settingText(name, value)])));
   });
 }
 
@@ -142,13 +132,12 @@ export async function queue(page) {
  * @returns {HTMLElement}
  */
 function currentCounts(queue) {
-  const status = statusOf(queue);
   return definitions([
-    ["Status", h("span", { "data-status": status }, status.replaceAll("_", " "))],
+    ["Status", h("span", { "data-status": statusOf(queue) }, status(queue))],
     ...STATES.map(({ state, title }) => [title, namedCount(`counts.${state}`, countsOf(queue)[state])]),
-    ["Oldest message", duration(queue.oldest_age_ms)],
+    ["Oldest job", duration(queue.oldest_age_ms)],
     ...(queue.retention_overdue_ms ? [["Retention delayed by", duration(queue.retention_overdue_ms)]] : []),
-    ...(queue.dead_letters_stopped ? [["Dead letters stopped", queue.dead_letters_stopped]] : []),
+    ...(queue.dead_letters_stopped ? [["Dead letters stopped", flag(queue.dead_letters_stopped)]] : []),
   ]);
 }
 
@@ -158,29 +147,28 @@ function currentCounts(queue) {
  */
 function totalCounts({ totals, cancelled, discarded, forgotten }) {
   return definitions([
-    ["Acknowledged", namedCount("totals.acknowledged", totals.acknowledged)],
-    ["Cancelled", namedCount("totals.cancelled", cancelled)],
-    ["Discarded", namedCount("totals.discarded", discarded)],
-    ["Dead-lettered", namedCount("totals.dead_lettered", totals.dead_lettered)],
-    ["Expired", namedCount("totals.expired", totals.expired)],
-    ["Forgotten", namedCount("forgotten", forgotten)],
+    ["Acknowledged", namedCount("totals.acknowledged", totals.acknowledged), "Finished by a worker"],
+    ["Cancelled", namedCount("totals.cancelled", cancelled), "Singly, or by a purge"],
+    ["Discarded", namedCount("totals.discarded", discarded), "Dead, and given up"],
+    ["Dead-lettered", namedCount("totals.dead_lettered", totals.dead_lettered), "Copied to the dead-letter topic"],
+    ["Expired", namedCount("totals.expired", totals.expired, true), "Unfinished, and removed by retention or a trim"],
+    ["Forgotten", namedCount("forgotten", forgotten, true), "Dead, and removed by retention or a limit"],
   ]);
 }
 
 /**
  * A number with a name, by which tests compare it with the API.
- * @type {(name: string, number: number | undefined) => HTMLElement}
+ * @type {(name: string, number: number | undefined, isLoss?: boolean) => HTMLElement}
  */
-const namedCount = (name, number) => h("span", { "data-count": name }, count(number));
+const namedCount = (name, number, isLoss = false) => h("span", { "data-count": name }, flagIf(isLoss && Boolean(number), count(number)));
 
 /**
  * @param {import("./refresh.js").Page} page
  * @returns {{ element: HTMLElement, show: (isPaused: boolean) => void }}
  */
-function controlForm(page) {
-  const { name, signal } = page;
+function controlForm({ name, signal }) {
   const [button, outcome] = [h("button", null), new Outcome()];
-  const form = h("form", { class: "row" }, button, clearButtons(page, outcome));
+  const form = h("form", { class: "row" }, button, clearButtons(name, outcome));
   const show = (/** @type {boolean} */ isPaused) => {
     [button.value, button.textContent] = isPaused ? ["resume", "Resume the queue"] : ["pause", "Pause the queue"];
   };
@@ -198,7 +186,7 @@ function controlForm(page) {
  */
 function deadLetterAdvice({ config }) {
   const topic = config["dead.letter.topic"];
-  if (!topic) return ["The queue has no dead-letter topic: dead messages can be sent back until retention deletes them."];
+  if (!topic) return ["The queue has no dead-letter topic: dead jobs can be sent back until retention deletes them."];
   const link = h("a", { href: pageHref("topics", topic, "records") }, topic);
-  return ["Messages that fail too often are copied to the topic ", link, "."];
+  return ["Jobs that fail too often are copied to the topic ", link, "."];
 }

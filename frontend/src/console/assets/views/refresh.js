@@ -5,7 +5,8 @@ import { failure, h, repeat } from "../dom.js";
 const REFRESH_INTERVAL = 2_000;
 
 /** @typedef {{ main: HTMLElement, name: string, query: URLSearchParams, signal: AbortSignal }} Page */
-/** @template Row @typedef {{ title: string, cell: (row: Row) => string | Node, head?: boolean, fixed?: boolean, number?: boolean }[]} Columns */
+/** @typedef {{ head?: boolean, fixed?: boolean, number?: boolean, untitled?: boolean, kind?: string }} Layout */
+/** @template Row @typedef {(Layout & { title: string, cell: (row: Row) => string | Node, sort?: false | ((row: Row) => number) })[]} Columns */
 
 /**
  * Shows content after its first update, and updates it until the page is left.

@@ -35,7 +35,7 @@ export function changes(before, after) {
   // With its comma, the last field would change when another one follows.
   const lines = difference(readable(before).split(/,?\n/), readable(after).split(/,?\n/));
   if (lines.every(({ sign }) => sign === " ")) return h("p", null, "The texts are equal.");
-  const shown = h("pre", { class: "changes", tabindex: "0", "aria-label": "Changes" });
+  const shown = h("pre", { class: "changes", tabindex: "0", role: "group", "aria-label": "Changes" });
   for (const { sign, text } of lines) shown.append(h({ " ": "span", "-": "del", "+": "ins" }[sign], null, `${sign} ${text}\n`));
   return shown;
 }

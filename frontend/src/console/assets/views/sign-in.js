@@ -2,6 +2,7 @@
 
 import { call, get, logIn, path, signIn } from "../api.js";
 import { Outcome, field, h, onSubmit } from "../dom.js";
+import { withCode } from "../values/words.js";
 
 const ATTEMPT = "carnax-sign-in";
 const redirect_uri = location.origin + location.pathname;
@@ -15,7 +16,7 @@ export async function signInPage({ main, problem, signal, done }) {
   const outcome = new Outcome();
   const hint = "Create a token with `carnax token create`. It is kept only until you close this tab.";
   const submit = h("button", { class: "main" }, "Sign in");
-  const form = h("form", { class: "card narrow", autocomplete: "off" }, field("Access token", input, hint), submit, outcome.element);
+  const form = h("form", { class: "card narrow", autocomplete: "off" }, field("Access token", input, withCode(hint)), submit, outcome.element);
   onSubmit(form, outcome, async () => {
     const text = input.value.trim();
     if (!/^[\x21-\x7e]+$/.test(text)) throw new Error("invalid token: expected carnax_ID_SECRET");

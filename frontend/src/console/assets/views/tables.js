@@ -1,9 +1,12 @@
 // The Iceberg tables of topics, with their backlog and columns.
 
 import { call, get, path } from "../api.js";
-import { Outcome, Table, definitions, dialog, field, h, onSubmit, options, pageHref } from "../dom.js";
-import { bytes, count, duration, time } from "../format.js";
+import { Outcome, Table, definitions, field, h, onSubmit, options, pageHref } from "../dom.js";
+import { bytes, count, counted, duration, time } from "../format.js";
+import { flagIf, withCode } from "../values/words.js";
+import { ask } from "./dialogs.js";
 import { keepCurrent, nextPage } from "./refresh.js";
+import { dryRun, removal } from "./removal.js";
 import { rowPreview } from "./rows.js";
 
 const PAGE_SIZE = 200;
@@ -22,20 +25,26 @@ export const ROWS_OUTLIVE = "Rows of a table outlive deleted and expired records
 /** @type {(table: Summary) => string} */
 const mode = (table) => (table.mode === "off" ? "paused" : table.mode);
 
+/**
+ * A paused table is stopped on purpose.
+ * @type {(table: Summary) => boolean}
+ */
+export const isInDoubt = ({ state = "complete", mode }) => state !== "complete" && mode !== "off";
+
 /** @type {import("./refresh.js").Columns<Summary>} */
-const TABLE_COLUMNS = [
+export const TABLE_COLUMNS = [
   { title: "Table", head: true, fixed: true, cell: ({ topic }) => h("a", { href: pageHref("tables", topic) }, topic) },
   { title: "Mode", cell: mode },
-  { title: "Condition", cell: ({ state }) => state ?? "" },
+  { title: "Condition", cell: (row) => flagIf(isInDoubt(row), row.mode === "off" ? "paused" : (row.state ?? "")) },
   { title: "Backlog", number: true, cell: ({ backlog }) => count(backlog) },
-  { title: "Age", number: true, cell: (row) => duration(row.backlog > 0 ? row.backlog_ms : null) },
+  { title: "Behind by", number: true, cell: (row) => duration(row.backlog > 0 ? row.backlog_ms : null) },
 ];
 
 /** @type {import("./refresh.js").Columns<Cause>} */
 const CAUSE_COLUMNS = [
   { title: "Affects", head: true, cell: ({ column }) => column ?? "all columns" },
-  { title: "Cause", cell: ({ message }) => message },
-  { title: "Repair", cell: ({ repair }) => repair },
+  { title: "Cause", kind: "prose", cell: ({ message }) => message },
+  { title: "Repair", kind: "prose", cell: ({ repair }) => h("span", null, withCode(repair)) },
 ];
 
 /** @type {import("./refresh.js").Columns<Column>} */
@@ -86,8 +95,8 @@ export async function table(page) {
   const columns = new Table("Columns", COLUMN_COLUMNS, (/** @type {Column} */ row) => row.name, "The first export finds the columns.");
   const causes = new Table("Causes", CAUSE_COLUMNS, (/** @type {Cause} */ row) => JSON.stringify(row), "");
   const repairs = h("section", { hidden: true }, h("h2", null, "Why the table is not complete"), causes.element);
-  const query = h("pre", { tabindex: "0", "aria-label": "Query" });
-  const folder = h("pre", { tabindex: "0", "aria-label": "Folder" });
+  const query = h("pre", { tabindex: "0", role: "group", "aria-label": "Query" });
+  const folder = h("pre", { tabindex: "0", role: "group", "aria-label": "Folder" });
   const content = [
     summary,
     repairs,
@@ -125,12 +134,12 @@ function totals(found) {
   const failed = Object.entries(found.condition.failed_values).map(([column, values]) => `${count(values)} in ${column}`);
   return definitions([
     [found.compacted ? "Rows, one per key" : "Rows", count(found.rows)],
-    ["Condition", found.condition.state],
-    ["Rows with errors", count(found.errors)],
+    ["Condition", flagIf(found.condition.state !== "complete", found.condition.state)],
+    ["Rows with errors", flagIf(found.errors > 0, count(found.errors))],
     ...(failed.length > 0 ? [["Failed values", failed.join(", ")]] : []),
-    ["Backlog", found.backlog > 0 ? `${count(found.backlog)} for ${duration(found.backlog_ms)}` : "0"],
+    ["Backlog", found.backlog > 0 ? `${counted(found.backlog, "record", "records")}, for ${duration(found.backlog_ms)}` : "none"],
     ...(found.gap > 0 ? [["Deleted while paused", count(found.gap)]] : []),
-    ["Files", `${count(found.files)} with ${bytes(found.bytes)}`],
+    ["Size", `${bytes(found.bytes)} in ${counted(found.files, "file", "files")}`],
     ["Mode", mode(found)],
     ["Reads", found.reads],
     ["Exported", time(found.updated)],
@@ -158,31 +167,26 @@ function statements(found) {
  */
 function actions({ name, signal }) {
   const outcome = new Outcome();
-  const request = { body: undefined, headers: {}, signal };
-  const rebuild = confirmed("Rebuild the table", "The rows of all deleted and expired records are lost for good.", async () => {
-    const { backlog } = await call("POST", path(["tables", name, "rebuild"], null), request);
+  const loss = "The rows of all deleted and expired records are lost for good.";
+  const rebuild = confirmed("Rebuild the table", loss, { method: "POST", parts: ["tables", name, "rebuild"] }, ({ backlog }) => {
     outcome.succeeded(backlog > 0 ? "The rebuild has started." : "The table is rebuilt.");
   });
-  const drop = confirmed("Drop the table", "All rows are deleted for good. The topic keeps its records.", async () => {
-    await call("DELETE", path(["tables", name], null), request);
-    location.hash = "#/tables";
+  const drop = confirmed("Drop the table", "All rows are deleted for good. The topic keeps its records.", { method: "DELETE", parts: ["tables", name] }, () => {
+    if (!signal.aborted) location.hash = "#/tables";
   });
   return [h("p", { class: "buttons" }, rebuild, drop), outcome.element];
 }
 
 /**
- * A button that asks before it acts.
+ * A button that shows the counts of a dry run, and asks before it sends the request.
  * @param {string} label
  * @param {string} warning
- * @param {() => Promise<void>} action
+ * @param {import("./removal.js").Request} request
+ * @param {(response: any) => void} done
  * @returns {HTMLElement}
  */
-function confirmed(label, warning, action) {
-  const click = () => {
-    const outcome = new Outcome();
-    const form = h("form", null, h("p", null, warning), h("button", { class: "danger" }, label), outcome.element);
-    const shown = dialog(`${label}?`, form);
-    onSubmit(form, outcome, () => action().then(() => shown.close()));
-  };
-  return h("button", { type: "button", class: "danger", click }, label);
+function confirmed(label, warning, request, done) {
+  const action = () => call(request.method, path(request.parts, null)).then(done);
+  const click = () => ask({ title: `${label}?`, content: [h("p", null, warning), removal(dryRun(request))], button: label, action });
+  return h("button", { type: "button", click }, label);
 }

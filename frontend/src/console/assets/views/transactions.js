@@ -4,6 +4,7 @@ import { call, get, path } from "../api.js";
 import { Outcome, Table, dialog, h, onSubmit, pageHref } from "../dom.js";
 import { count, duration, time } from "../format.js";
 import { keepCurrent, nextPage } from "./refresh.js";
+import { dryRun, removal } from "./removal.js";
 
 const PAGE_SIZE = 200;
 
@@ -66,7 +67,8 @@ async function showDetails(id, pageOutcome, signal) {
   partitions.update(found.partitions);
   const outcome = new Outcome();
   const warning = "An abort discards its records, and its producer has to start again. If Flink has made a checkpoint of it, they are lost.";
-  const form = h("form", null, h("p", null, warning), h("button", { class: "danger" }, "Abort the transaction"), outcome.element);
+  const loss = removal(dryRun({ method: "POST", parts: ["transactions", id, "abort"], body: { number: found.number } }));
+  const form = h("form", null, h("p", null, warning), loss, h("button", { class: "danger" }, "Abort the transaction"), outcome.element);
   const groups = h("p", null, found.groups.length > 0 ? `Offsets of the groups: ${found.groups.join(", ")}` : "");
   const shown = dialog("Transaction", h("p", { class: "mono name" }, id), partitions.element, groups, form);
   onSubmit(form, outcome, async () => {

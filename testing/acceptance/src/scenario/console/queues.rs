@@ -35,24 +35,24 @@ pub(super) async fn check(browser: &Browser, api: &Api) -> Result<()> {
         browser.evaluate(&format!("location.hash = '#/queues/mail/messages?state={state}'")).await?;
         expect(browser, VALUES, values).await?;
     }
-    click(browser, "td button").await?;
+    click(browser, "tbody th button").await?;
     let errors = "td[data-title=Error], pre[aria-label=Error], main img, dialog img";
     expect(browser, errors, &[SHOWN_ERROR; 3].join("|")).await?;
     click(browser, "dialog .close").await?;
     for values in ["a|b", "b|a"] {
-        click(browser, "[aria-label='Sort by Id']").await?;
+        click(browser, "[aria-label='Sort by Job']").await?;
         expect(browser, VALUES, values).await?;
     }
     click(browser, "tbody input").await?;
-    click(browser, ".list-tools button").await?;
-    expect(browser, &format!("{VALUES}, .success"), "1 message was sent back.|a").await?;
+    click(browser, ".list-tools button:not([hidden])").await?;
+    expect(browser, &format!("{VALUES}, .success"), "1 job was sent back.|a").await?;
 
     browser.evaluate("location.hash = '#/queues/mail'").await?;
     for (button, state, expected) in
         [("Pause", "paused", json!([])), ("Resume", "running", json!(["b", "d"]))]
     {
-        expect(browser, "form button:first-child", &format!("{button} the queue")).await?;
-        click(browser, "form button").await?;
+        expect(browser, "form.row button:first-child", &format!("{button} the queue")).await?;
+        click(browser, "form.row button").await?;
         expect(browser, "[data-status]", state).await?;
         let received = post(api, "/v1/queues/mail/receive", &json!({"max": 9})).await?;
         let values: Value =

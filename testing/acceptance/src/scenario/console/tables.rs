@@ -70,6 +70,9 @@ async fn check_records(browser: &Browser) -> Result<()> {
     let stored = browser.evaluate("return document.querySelector('dialog .hex').textContent").await?;
     ensure!(stored.to_string().contains("00 00 00 00 03"), "wrong stored bytes: {stored}");
     click(browser, "dialog .close").await?;
+    let has_schema = "return document.querySelector('#produce [type=checkbox]').checked";
+    browser.wait_for("the schema as the default", has_schema).await?;
+    click(browser, "#produce [type=checkbox]").await?;
     fill(browser, "#produce textarea", &["<i>"]).await?;
     click(browser, "#produce .main").await?;
     expect(browser, ".success p:first-child", "Record written to partition 0 at offset 2.").await?;
@@ -88,6 +91,7 @@ async fn check_table(browser: &Browser) -> Result<()> {
     click(browser, "form button").await?;
     expect(browser, "h1", "Table orders").await?;
     click(browser, ".buttons button:first-child").await?;
+    expect(browser, ".removal strong", "This removes nothing at present.").await?;
     click(browser, "dialog .danger").await?;
     expect(browser, "dl > :first-child, .success", "Rows4|The table is rebuilt.").await?;
     expect(browser, "dl > :nth-child(2)", "Conditioncomplete").await?;
@@ -98,6 +102,7 @@ async fn check_table(browser: &Browser) -> Result<()> {
     click(browser, "#rows .main").await?;
     expect(browser, "#rows tr:has(.reason) td[data-title=_offset]", "2").await?;
     click(browser, ".buttons button:last-child").await?;
+    expect(browser, ".removal li:first-child", "4 rows of the table").await?;
     click(browser, "dialog .danger").await?;
     expect(browser, ".empty:not([hidden])", "No topic has a table.").await
 }

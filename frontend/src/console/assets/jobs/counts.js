@@ -1,0 +1,50 @@
+// The description of a queue, and what it says about its jobs and workers.
+
+/**
+ * @typedef {{ topic: string, partition: number, start_offset: number, next_offset: number, high_watermark: number }} Partition
+ * @typedef {object} Queue
+ * @property {string} name
+ * @property {string[]} topics
+ * @property {Record<string, string>} config
+ * @property {number} backlog
+ * @property {number} leased
+ * @property {number} waiting
+ * @property {number} dead
+ * @property {number} [kept]
+ * @property {number} [forgotten]
+ * @property {number} [cancelled]
+ * @property {number} [discarded]
+ * @property {number} [scheduled]
+ * @property {number} [retention_overdue_ms]
+ * @property {boolean} [paused]
+ * @property {number} [oldest_age_ms]
+ * @property {string} [status]
+ * @property {string} [dead_letters_stopped]
+ * @property {Record<string, number>} [counts]
+ * @property {{ acknowledged: number, dead_lettered: number, expired: number }} totals
+ * @property {Partition[]} [partitions]
+ */
+
+/** The states in which jobs are counted and listed. */
+export const STATES = [
+  { state: "waiting", title: "Waiting" },
+  { state: "scheduled", title: "Scheduled" },
+  { state: "leased", title: "Leased" },
+  { state: "dead", title: "Dead" },
+];
+
+/**
+ * During an upgrade, an older frontend may send no counts and no status.
+ * @type {(queue: Queue) => Record<string, number>}
+ */
+export const countsOf = ({ counts, backlog, waiting, scheduled = 0, leased, dead, kept = 0 }) =>
+  counts ?? { waiting: backlog + waiting, scheduled, leased, dead: dead + kept };
+
+/** @type {(queue: Queue) => string} */
+export const statusOf = ({ status, paused }) => status ?? (paused ? "paused" : "unknown");
+
+/**
+ * Whether jobs wait, and none is delivered. An empty queue without workers is normal, for example with Lambda functions.
+ * @type {(queue: Queue) => boolean}
+ */
+export const isStalled = (queue) => ["paused", "no_workers"].includes(statusOf(queue)) && countsOf(queue).waiting > 0;

@@ -1,0 +1,83 @@
+// The first page: whether the cluster is well, and what needs attention.
+//
+// A refresh needs at most nine requests, which the metadata nodes answer. Each part loads on its own, so that a failing cluster
+// still shows its health.
+
+import { get } from "../api.js";
+import { definitions, failure, h, repeat } from "../dom.js";
+import { bytes, count, duration } from "../format.js";
+import { searchForm } from "../jobs/sections.js";
+import { showHealth } from "../notices.js";
+import { flagIf } from "../values/words.js";
+import { isRestricted, markHealth, restrict } from "../views/menu.js";
+import { firstRecord } from "./first-record.js";
+import { groupPanel, queuePanel, tablePanel, topicPanel } from "./lists.js";
+import { REFRESH_INTERVAL } from "./panel.js";
+import { Traffic } from "./traffic.js";
+
+/**
+ * @typedef {object} Status
+ * @property {string[]} reasons
+ * @property {{ kind: string }[]} [concerns]
+ * @property {{ topics: number, partitions: number, backup_waiting_seconds?: number }} metadata
+ * @property {{ age_seconds: number, complete: boolean }} [standby]
+ */
+
+/**
+ * @param {import("../views/refresh.js").Page} page
+ * @returns {Promise<void>}
+ */
+export async function overview({ main, signal }) {
+  const health = h("div", null, h("p", { class: "waiting" }, "Loading…"));
+  const [start, facts, traffic] = [firstRecord(), h("div", null), new Traffic()];
+  const cluster = h("section", { class: "vitals", "aria-label": "Traffic and safety", hidden: true }, traffic.elements, facts);
+  const panels = h("div", { class: "panels" }, queuePanel(signal), groupPanel(signal), tablePanel(signal));
+  const search = searchForm(null, "");
+  main.append(h("div", { class: "beside-heading" }, search), health, start, cluster, panels);
+
+  const showOwnPart = () => {
+    restrict();
+    health.replaceChildren(h("p", { class: "hint" }, "This page shows what your token may describe. The health and the traffic of the cluster need more rights."));
+    cluster.hidden = true;
+    panels.append(topicPanel(signal));
+  };
+  const refresh = async () => {
+    /** @type {Status} */
+    const status = await get(["cluster"], null, signal);
+    showHealth(health, status);
+    start.hidden = status.metadata.topics > 0 || status.reasons.length > 0;
+    panels.hidden = search.hidden = !start.hidden;
+    cluster.hidden = false;
+    const showFacts = () => facts.replaceChildren(clusterFacts(status, traffic.storedBytes));
+    showFacts();
+    traffic.update(signal).then(showFacts);
+  };
+  const failed = (/** @type {Error & { status?: number } | null} */ error) => {
+    if (!error) return;
+    if (error.status === 403) return showOwnPart();
+    health.replaceChildren(h("div", { class: "health ill" }, h("p", null, "⚠ The health of the cluster is unknown."), failure(error)));
+    cluster.hidden = true;
+    markHealth(error.status !== undefined);
+  };
+  if (isRestricted()) showOwnPart();
+  else await repeat(REFRESH_INTERVAL, signal, refresh, failed);
+}
+
+/**
+ * @param {Status} status
+ * @param {number | null} storedBytes
+ * @returns {HTMLElement}
+ */
+function clusterFacts({ metadata, standby, concerns = [] }, storedBytes) {
+  /** @type {(kind: string) => boolean} */
+  const hasConcern = (kind) => concerns.some((concern) => concern.kind === kind);
+  /** @type {(seconds: number | undefined) => string} */
+  const behind = (seconds) => (seconds ? `${duration(seconds * 1_000)} behind` : seconds === 0 ? "up to date" : "unknown");
+  const standbyAge = standby ? `${behind(standby.age_seconds)}${standby.complete ? "" : ", incomplete"}` : "no report";
+  return definitions([
+    ["Topics", h("a", { href: "#/topics", "aria-label": `Topics: ${count(metadata.topics)}` }, count(metadata.topics))],
+    ["Stored", bytes(storedBytes)],
+    ["Backup", flagIf(hasConcern("backup"), behind(metadata.backup_waiting_seconds))],
+    ["Standby", flagIf(hasConcern("standby") || standby?.complete === false, standbyAge)],
+  ]);
+}
