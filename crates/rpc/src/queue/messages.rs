@@ -38,6 +38,9 @@ pub struct ListMessages {
     pub selection: MessageSelection,
     /// Page size, 1 to `RECEIVE_MESSAGES_MAX`.
     pub max: u32,
+    /// Of scheduled messages, only this many of those that are due first are needed. Nodes up to version 0.5 list all.
+    #[serde(default)]
+    pub soonest: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +79,9 @@ pub struct MessagePage {
     #[serde(default, skip_serializing_if = "JobIds::is_empty")]
     pub jobs: JobIds,
     pub more: bool,
+    /// With `soonest`: the list has gaps after this time, so later messages must be dropped.
+    #[serde(default)]
+    pub due_until: Option<Timestamp>,
 }
 
 /// Messages with the same history. Some offsets may have no record.

@@ -74,6 +74,11 @@ impl ScheduleBlock {
         &self.known
     }
 
+    /// No record with an unknown time is due earlier. `None` if all times are known.
+    pub fn unknown_from(&self) -> Option<DeliveryTime> {
+        self.unknown_from
+    }
+
     pub fn count(&self) -> u64 {
         self.marks.iter().map(|word| u64::from(word.count_ones())).sum()
     }

@@ -107,8 +107,10 @@ impl Redrive<'_> {
             });
         }
         topics.iter().try_for_each(|topic| caller.check(Operation::Read, Resource::Topic(topic.as_str())))?;
-        let page =
-            self.client().query(ListMessages { queue: name.clone(), state, topics, selection, max }).await?;
+        let page = self
+            .client()
+            .query(ListMessages { queue: name.clone(), state, topics, selection, max, soonest: None })
+            .await?;
         let letters = LetterRedrive { redrive: self, queue: &queue, finishes_skipped: chosen.is_empty() };
         let fates = match page.ranges.chunk_by(|a, b| a.history.is_letter == b.history.is_letter).next() {
             Some(ranges) if ranges[0].history.is_letter => letters.send(ranges).await?,

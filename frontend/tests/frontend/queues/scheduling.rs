@@ -158,3 +158,55 @@ async fn urgent_jobs_get_the_response_before_a_scattered_backlog() {
     }
     assert_eq!(topics, [["urgent"; 20], ["jobs"; 20]].concat());
 }
+
+/// The ids and the minutes of the jobs on all pages, by time.
+async fn soonest(frontend: &Frontend, count: usize) -> Vec<(i64, String)> {
+    let (mut jobs, mut after) = (Vec::new(), String::new());
+    loop {
+        let path = format!("/v1/queues/work/messages?state=scheduled&max=1000&soonest={count}{after}");
+        let page = frontend.get(&path).await.ok();
+        for job in page["messages"].as_array().unwrap() {
+            let minutes = (job["due_at"].as_i64().unwrap() - START) / MINUTE;
+            jobs.push((minutes, job["id"].as_str().unwrap().to_owned()));
+        }
+        let Some(next) = page["next_after"].as_str() else { break };
+        after = format!("&after={next}");
+    }
+    jobs.sort();
+    jobs
+}
+
+#[tokio::test]
+async fn the_soonest_jobs_are_found_without_listing_all() {
+    let orders: [fn(i64) -> i64; 4] =
+        [|index| 10 + index * 1_237 % 4_000, |index| 10 + index, |index| 4_010 - index, |_| 500];
+    for minutes in orders {
+        let frontend = start_with_queue(json!({})).await;
+        for first in (0..4_000).step_by(500) {
+            append(&frontend, (first..first + 500).map(|index| job(minutes(index)))).await.ok();
+        }
+        let mut expected: Vec<i64> = (0..4_000).map(minutes).collect();
+        expected.sort_unstable();
+
+        let first = soonest(&frontend, 2).await;
+        frontend.post("/v1/queues/work/cancel", json!({"ids": [first[0].1]})).await.ok();
+        let moved = json!({"ids": [first[1].1], "deliver_at": START + 5 * MINUTE});
+        frontend.post("/v1/queues/work/reschedule", moved).await.ok();
+        expected.splice(..2, [5]);
+
+        // After the wait, all known times of some blocks have passed.
+        for waited in [0, 200] {
+            wait(&frontend, waited);
+            expected.retain(|minutes| *minutes > i64::try_from(waited).unwrap());
+            for count in [1, 50, 300] {
+                let found: Vec<i64> = soonest(&frontend, count).await.into_iter().map(|job| job.0).collect();
+                assert_eq!(found, expected[..found.len()]);
+                assert!(found.len() >= count, "{} of {count}", found.len());
+                assert!(waited > 0 || count > 50 || found.len() <= 1_024, "{} for {count}", found.len());
+            }
+        }
+        for query in ["state=dead&soonest=1", "state=scheduled&soonest=0", "state=scheduled&soonest=1001"] {
+            frontend.get(&format!("/v1/queues/work/messages?{query}")).await.problem("invalid_value");
+        }
+    }
+}

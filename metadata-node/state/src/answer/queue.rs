@@ -4,6 +4,7 @@ mod delivery;
 mod letters;
 mod messages;
 mod schedule;
+mod soonest;
 mod uncopied;
 
 use std::ops::Bound;

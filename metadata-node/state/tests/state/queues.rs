@@ -247,7 +247,7 @@ impl Workers {
     fn list(&self, topic: &str, state: MessageState, max: u32) -> Vec<((u32, u64), u32, Option<String>)> {
         let (topics, selection) = (vec![topic.parse().unwrap()], MessageSelection::After(None));
         let (mut request, mut all) =
-            (ListMessages { queue: name(), state, topics, selection, max }, Vec::new());
+            (ListMessages { queue: name(), state, topics, selection, max, soonest: None }, Vec::new());
         loop {
             let page = answer::list_messages(&self.writer.cluster.state, &request, self.now()).unwrap();
             for listed in page.ranges {

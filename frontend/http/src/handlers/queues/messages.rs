@@ -9,6 +9,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{content_type, dead_letter_header};
 use carnax_core::id::MessageId;
 use carnax_core::json_record::StoredRecord;
+use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -44,6 +45,7 @@ struct MessagesQuery {
     state: Option<MessageState>,
     max: Option<u32>,
     after: Option<String>,
+    soonest: Option<u32>,
     once: Option<String>,
     topic: Option<TopicName>,
     #[serde(default)]
@@ -116,6 +118,8 @@ struct ListedMessage {
         ("once" = Option<String>, Query, description = "The once key of a job"),
         ("topic" = Option<String>, Query, description = "With once: the only topic to search"),
         ("max" = Option<u32>, Query, description = "1 to 1,000; default 100"), ("after" = Option<String>, Query),
+        ("soonest" = Option<u32>, Query, description = "With state=scheduled: list this many of the messages that are due first, 1 to 1,000. \
+            The pages can have further ones, and are not sorted by time"),
         ("encoding" = Option<RecordEncoding>, Query, description = "Representation of keys and values in JSON")),
     responses((status = 200, description = "A page of messages", body = MessagesResponse))
 )]
@@ -127,11 +131,11 @@ pub(crate) async fn list(
     uri: Uri,
 ) -> Result<Response, Failure> {
     let queue = parameters::group(&queue)?;
-    let MessagesQuery { state, max, after, once, topic, encoding } = parameters::query(&uri)?;
+    let MessagesQuery { state, max, after, soonest, once, topic, encoding } = parameters::query(&uri)?;
     let space = JsonSpace::of(limit.map(|Extension(limit)| limit));
     let state = match (state, once_key(once.as_deref(), None)?) {
         (Some(state), None) if topic.is_none() => state,
-        (None, Some(once)) if max.is_none() && after.is_none() => {
+        (None, Some(once)) if max.is_none() && after.is_none() && soonest.is_none() => {
             let messages = Messages { queues: &services.queues, queue: &queue, caller: &caller };
             return Box::pin(find_once(&services, messages, once, topic, encoding, space)).await;
         }
@@ -143,13 +147,16 @@ pub(crate) async fn list(
         }
     };
     let max = max_messages(max.or(Some(100)))?;
+    let soonest = soonest.map(|count| soonest_count(count, state)).transpose()?;
     let selection = selection_after(after.as_deref())?;
     services.client.check_level(level::QUEUE_OPERATION, "listing messages").await?;
     let description =
         services.client.query(DescribeQueue { queue: queue.clone(), with_details: false }).await;
     let topics = readable_topics(&description.map_err(|problem| named(&queue, problem))?, state, &caller)?;
-    let listed =
-        services.client.query(ListMessages { queue: queue.clone(), state, topics, selection, max }).await;
+    let listed = services
+        .client
+        .query(ListMessages { queue: queue.clone(), state, topics, selection, max, soonest })
+        .await;
     let listed = listed.map_err(|problem| named(&queue, problem))?;
     let Page { entries, is_cut, memory } = Page::read(&services.fetch, &listed.ranges, &caller).await?;
     let writer = RecordWriter::new(encoding, &services.fetch, |_, used| {
@@ -166,7 +173,8 @@ pub(crate) async fn list(
         let Some(now) = entry.history.as_of else { return Some(status) };
         let Some(record) = entry.record() else { return Some(status) };
         let due_at = delivery_time(&record.headers).ok().flatten().filter(|time| *time > now);
-        (due_at.is_some() == (state == MessageState::Scheduled))
+        let is_too_late = listed.due_until.is_some_and(|until| due_at > Some(until));
+        (due_at.is_some() == (state == MessageState::Scheduled) && !is_too_late)
             .then_some(MessageDetails { due_at, ..status })
     };
     let body = writer.with_records(|_| write_page(&writer, &entries, statuses, space, is_cut || listed.more));
@@ -297,6 +305,13 @@ impl MessageDetails {
         let deliveries = self.deliveries.filter(|count| *count > 0 || !has_ended);
         Self { id, state, deliveries, due_at: message.history.due, ..self }
     }
+}
+
+fn soonest_count(count: u32, state: MessageState) -> Result<u32, Problem> {
+    if state != MessageState::Scheduled {
+        return Err(parameters::invalid("invalid soonest: it needs state=scheduled"));
+    }
+    parameters::in_range("soonest", count.into(), 1, limits::RECEIVE_MESSAGES_MAX)
 }
 
 /// The value of `next_after`.

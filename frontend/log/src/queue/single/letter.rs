@@ -112,6 +112,7 @@ impl<'a> Messages<'a> {
                 topics: vec![topic.clone()],
                 selection: MessageSelection::After(after.take()),
                 max: limits::RECEIVE_MESSAGES_MAX,
+                soonest: None,
             };
             let listed = self.client().query(request).await.map_err(|problem| named(self.queue, problem))?;
             let page = Page::read(&self.queues.components.fetch, &listed.ranges, self.caller).await?;

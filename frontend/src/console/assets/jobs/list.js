@@ -42,7 +42,7 @@ export async function jobList(page) {
   });
   const load = () => {
     found = { jobs: [], read: 0, requests: 0 };
-    return scan.start([isByTime ? soonestStep(page, found, wanted, {}) : pageStep(page, state, found, query.get("after"))]);
+    return scan.start([isByTime ? soonestStep(page, found, wanted, { soonest: wanted }) : pageStep(page, state, found, query.get("after"))]);
   };
   const table = new JobTable(COLUMNS[state], signal, async () => void (await Promise.all([load(), head.refresh()])));
 
@@ -64,14 +64,20 @@ const pageStep = (page, state, found, after) => async () => {
 };
 
 /**
- * Reads all scheduled jobs, and keeps those that are due first.
- * @type {(page: import("../views/refresh.js").Page, found: Found, wanted: number, query: { after?: string }) => Step}
+ * Keeps the jobs that are due first. With `soonest`, the server leaves out most of the others.
+ * @type {(page: import("../views/refresh.js").Page, found: Found, wanted: number, query: { soonest?: number, after?: string }) => Step}
  */
 const soonestStep = (page, found, wanted, query) => async () => {
-  const { jobs, after } = await readPage(page.name, { state: "scheduled", max: SCAN_PAGE_SIZE, ...query }, page.signal);
-  found.jobs = [...found.jobs, ...jobs].sort((a, b) => (a.due_at ?? 0) - (b.due_at ?? 0)).slice(0, wanted);
-  Object.assign(found, { read: found.read + jobs.length, requests: found.requests + 1 });
-  return after ? [soonestStep(page, found, wanted, { after })] : [];
+  try {
+    const { jobs, after } = await readPage(page.name, { state: "scheduled", max: SCAN_PAGE_SIZE, ...query }, page.signal);
+    found.jobs = [...found.jobs, ...jobs].sort((a, b) => (a.due_at ?? 0) - (b.due_at ?? 0)).slice(0, wanted);
+    Object.assign(found, { read: found.read + jobs.length, requests: found.requests + 1 });
+    return after ? [soonestStep(page, found, wanted, { ...query, after })] : [];
+  } catch (error) {
+    // During an upgrade, an older frontend refuses the parameter.
+    if (!query.soonest || ![400, 422].includes(/** @type {{ status: number }} */ (error).status)) throw error;
+    return [soonestStep(page, found, wanted, { after: query.after })];
+  }
 };
 
 /**

@@ -14,6 +14,7 @@ use carnax_rpc::{
 
 use super::delivery::Planner;
 use super::schedule;
+use super::soonest::{self, Due};
 use crate::State;
 use crate::answer::page_limit;
 use crate::feature_level::FeatureLevel;
@@ -24,16 +25,23 @@ struct Search<'a> {
     state: &'a State,
     request: &'a ListMessages,
     now: Timestamp,
+    /// Later scheduled messages are not wanted.
+    bound: Option<Due>,
 }
 
-/// Lists messages at a log time. The time grows with the partitions and runs of the queue.
+/// Lists messages at a log time. The time grows with the partitions and runs of the queue, and with `soonest`
+/// with its scheduled blocks and moved messages.
 ///
 /// # Errors
 /// `queue_not_found`, and `invalid_value` for a page size outside 1 to 1,000.
 pub fn list_messages(state: &State, request: &ListMessages, now: Timestamp) -> Result<MessagePage, Problem> {
     let mut left = page_limit(request.max, limits::RECEIVE_MESSAGES_MAX)? as u64;
     let queue = state.groups.queues.get(&request.queue)?;
-    let search = &Search { state, request, now };
+    let soonest = request.soonest.filter(|_| request.state == MessageState::Scheduled);
+    let soonest = soonest.map(|count| page_limit(count, limits::RECEIVE_MESSAGES_MAX)).transpose()?;
+    let all = request.topics.iter().flat_map(|topic| selected(state, topic, &MessageSelection::After(None)));
+    let bound = soonest.and_then(|count| soonest::bound(state, queue, all, count, now));
+    let search = &Search { state, request, now, bound };
     let found = request.topics.iter().flat_map(|topic| {
         let has_letters =
             request.state == MessageState::Dead && queue.config.dead_letter_topic.as_ref() == Some(topic);
@@ -43,7 +51,7 @@ pub fn list_messages(state: &State, request: &ListMessages, now: Timestamp) -> R
         )
     });
     let mut planner = Planner { state, inline_bytes: 0 };
-    let mut page = MessagePage::default();
+    let mut page = MessagePage { due_until: bound.map(|bound| bound.time), ..MessagePage::default() };
     for (range, history) in found {
         let part = MessageRange { to: Offset(range.from.0 + range.count().min(left)), ..range };
         if left > 0 {
@@ -220,13 +228,19 @@ impl Search<'_> {
             let parts = parts.filter_map(|(part, run)| wanted(part, run_history(queue, part, run, self.now)));
             found.extend(parts.take(self.parts_max()));
         }
-        let moved = queue.moved.within(range.on, range.from..range.to).filter_map(|(offset, moved)| {
+        let moved = queue.moved.within(range.on, range.from..range.to).filter(|&(offset, moved)| {
+            self.bound.is_none_or(|bound| Due { time: moved.time, on: range.on, offset } <= bound)
+        });
+        let moved = moved.filter_map(|(offset, moved)| {
             wanted(range_of(MessageId::new(range.on, offset)), move_history(moved, self.now))
         });
         found.extend(moved.take(self.parts_max()));
         let is_waiting = self.request.state == MessageState::Waiting;
-        if is_waiting || self.request.state == MessageState::Scheduled {
-            let history = MessageHistory { as_of: Some(self.now), ..MessageHistory::default() };
+        let history = MessageHistory { as_of: Some(self.now), ..MessageHistory::default() };
+        if let Some(bound) = self.bound {
+            let parts = soonest::candidates(self.state, queue, range, bound, self.now);
+            found.extend(parts.take(self.parts_max()).map(|part| (part, history)));
+        } else if is_waiting || self.request.state == MessageState::Scheduled {
             let parts = schedule::candidates(self.state, queue, range, self.now, is_waiting);
             found.extend(parts.take(self.parts_max()).map(|part| (part, history)));
         }

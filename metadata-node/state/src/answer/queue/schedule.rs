@@ -1,6 +1,7 @@
 //! Scheduled messages in descriptions, lists and the replies to receives.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use carnax_core::id::TopicPartition;
@@ -93,18 +94,23 @@ pub(super) fn candidates(
     now: Timestamp,
     are_due: bool,
 ) -> impl Iterator<Item = MessageRange> {
-    let MessageRange { on, from, to } = range;
-    let next = queue.positions.get(&on).map_or(to, |position| position.next);
-    let blocks = queue.schedule.parts(on, from..to).chain(queue.marked(
-        &state.groups.queues.marks,
-        on,
-        from.max(next)..to,
-    ));
-    let ranges = blocks.flat_map(move |block| match are_due {
+    let MessageRange { on, from, .. } = range;
+    let ranges = blocks(state, queue, range).flat_map(move |block| match are_due {
         true => block.maybe_due(now),
         false => block.ranges(from).filter(|_| block.latest() > now).collect(),
     });
     ranges.map(move |Range { start, end }| MessageRange { on, from: start, to: end })
+}
+
+/// The scheduled messages in a range that were neither delivered nor moved, ascending.
+pub(super) fn blocks(
+    state: &State,
+    queue: &Queue,
+    MessageRange { on, from, to }: MessageRange,
+) -> impl Iterator<Item = Arc<ScheduleBlock>> {
+    let next = queue.positions.get(&on).map_or(to, |position| position.next);
+    let new = queue.marked(&state.groups.queues.marks, on, from.max(next)..to);
+    queue.schedule.parts(on, from..to).chain(new)
 }
 
 /// The parts of some new offsets without scheduled and withdrawn records, ascending.
