@@ -96,8 +96,9 @@ def produce_and_reschedule(queue: Queue, page: Page) -> None:
     page.click("Reschedule")
     page.expect_part(".success", "1 job was rescheduled to ")
     assert queue.find(id)["due_at"] == later
-    look_up(page, id)
-    page.expect_column("State", "scheduled")
+    for text in ["order 7&x", f"{queue.name}/0/0"]:
+        look_up(page, text)
+        page.expect_column("State", "scheduled")
     page.open(f"topics/{queue.name}/records")
     page.click("first", f"Show its job in {queue.name}")
     page.expect("dl > :first-child dd", "scheduled")

@@ -12,6 +12,8 @@ import { QueueHead, searchForm } from "./sections.js";
 import { JobTable } from "./table.js";
 
 const ID = /^[0-9A-Z]{26}-\d+-\d+$/i;
+/** Names a job too, but can also be a key or a text. */
+const POSITION = /^[\w.-]+\/\d+\/\d+$/;
 const PAGE_SIZE = 1_000;
 /** The limits of the exact matches that are shown, and again of the others. */
 const SHOWN_MAX = 200;
@@ -42,8 +44,11 @@ export async function jobSearch(page) {
     for (const job of changed) search.replace(await readJob(job.queue, job.id, signal));
     table.show(search.jobs, "");
   });
+  let shown = 0;
   const scan = new Scan(signal, (phase) => {
-    table.show(search.jobs, phase === "finished" ? `No job was found. ${HELP}` : "");
+    const { jobs } = search;
+    if (phase !== "running" || jobs.length > shown) table.show(jobs, phase === "finished" ? `No job was found. ${HELP}` : "");
+    shown = jobs.length;
     return { text: `${{ running: "Searching…", paused: "Paused.", finished: "Search finished." }[phase]} ${search.summary}`, fraction: search.read / search.total };
   });
   main.append(scan.element, table.element);
@@ -136,7 +141,7 @@ class Search {
   #plan(queues) {
     const isId = ID.test(this.#text);
     const lookups = queues.flatMap(({ name }) => [
-      ...(isId ? [this.#lookup(name, async () => [await readJob(name, this.#text, this.#signal)])] : []),
+      ...(isId || POSITION.test(this.#text) ? [this.#lookup(name, async () => [await readJob(name, this.#text, this.#signal)])] : []),
       this.#lookup(name, async () => (await readPage(name, { once: this.#text }, this.#signal)).jobs),
     ]);
     if (isId) return lookups;
