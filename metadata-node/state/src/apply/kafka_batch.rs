@@ -8,7 +8,7 @@
 
 use carnax_core::id::TopicId;
 use carnax_core::problem::Problem;
-use carnax_rpc::{AppendedSlice, UnitOutcome};
+use carnax_rpc::UnitOutcome;
 
 use super::State;
 use crate::feature_level::FeatureLevel;
@@ -22,7 +22,7 @@ impl State {
         if self.feature_level() < Some(FeatureLevel::SEQUENCES_FOLLOW_NAMES) {
             return Ok(first);
         }
-        Ok(first.filter(|first| self.is_retry(batch, first)))
+        Ok(first.filter(|_| self.is_retry(batch)))
     }
 
     /// Checks the sequence of a batch that is no duplicate, and that there is room for it.
@@ -52,16 +52,12 @@ impl State {
     }
 
     /// Whether a batch with stored sequence numbers is the stored one. The producer may have restarted at 0 in a namesake.
-    fn is_retry(&self, batch: Batch<'_>, first: &UnitOutcome) -> bool {
+    fn is_retry(&self, batch: Batch<'_>) -> bool {
         // A frontend may still use the id of a deleted topic for a batch that is meant for its successor.
         let Some(topic) = self.topics.live(batch.slice.topic) else { return false };
         let Some(interruption) = interruption_before(topic, batch) else { return true };
-        if interruption.includes_undeletion && self.may_have_moved(topic, batch) {
-            return false;
-        }
-        // Only the last batches can still be in flight, and only these have an offset.
-        let UnitOutcome::Duplicate { slices, .. } = first else { return false };
-        slices.first().is_some_and(|stored| may_contain(topic, stored, batch))
+        // Only the last batches can still be in flight.
+        batch.is_recent_copy() && !(interruption.includes_undeletion && self.may_have_moved(topic, batch))
     }
 
     /// Whether a batch for an undeleted topic may belong to a sequence in another topic.
@@ -114,14 +110,4 @@ fn interruption_before<'a>(topic: &'a Topic, batch: Batch<'_>) -> Option<&'a Int
     let interruption = topic.interruption.as_deref()?;
     let end = interruption.ends.get(batch.slice.partition.0 as usize)?;
     (batch.known?.batches.last()?.base_offset < *end).then_some(interruption)
-}
-
-/// A retry has the timestamps of the stored batch, so a batch with a later one is new.
-fn may_contain(topic: &Topic, stored: &AppendedSlice, batch: Batch<'_>) -> bool {
-    let Ok(partition) = topic.partition(stored.partition) else { return false };
-    let newest = match partition.pages.first_ending_after(stored.base_offset) {
-        Some(page) => Some(page.max_timestamp),
-        None => partition.slices.some_from(stored.base_offset, 1).first().map(|slice| slice.max_timestamp),
-    };
-    newest.is_some_and(|newest| batch.slice.max_timestamp <= newest)
 }

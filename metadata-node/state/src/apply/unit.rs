@@ -279,13 +279,7 @@ impl State {
     /// Stores the answer to an accepted unit for its retries.
     fn remember(&mut self, at: Moment, unit: &UnitCommit, slices: &[AppendedSlice]) {
         if let (Some((stamp, slice)), [appended]) = (batch_of(unit), slices) {
-            return self.kafka_producers.record(
-                stamp,
-                slice,
-                appended.base_offset,
-                &self.settings.typed,
-                at.time,
-            );
+            return self.kafka_producers.record(stamp, slice, appended.base_offset, &self.settings.typed, at);
         }
         let reply = |body_hash| Remembered { body_hash, append_time: at.time, slices: slices.into() };
         match (&unit.producer, &unit.idempotency) {

@@ -42,7 +42,7 @@ use imbl::{OrdMap, OrdSet};
 pub(crate) use batch::Batch;
 pub(crate) use ids::is_foreign;
 use partitions::{PartitionKey, Partitions};
-use sequences::{Position, SEQUENCES};
+use sequences::{Position, SEQUENCES, fingerprint};
 pub(crate) use sequences::{Sequences, StoredBatch};
 
 use crate::budget::Budget;
@@ -283,9 +283,9 @@ impl KafkaProducers {
         slice: &UnitSlice,
         base_offset: Offset,
         settings: &ClusterSettings,
-        now: Timestamp,
+        at: Moment,
     ) {
-        let id = stamp.producer;
+        let (id, now) = (stamp.producer, at.time);
         match self.by_id.get_mut(&id) {
             Some(producer) if producer.last_seen == now => {}
             Some(producer) => {
@@ -302,6 +302,7 @@ impl KafkaProducers {
             first: stamp.sequence.unsigned_abs(),
             records: slice.records,
             base_offset: base_offset.0,
+            fingerprint: (at.level >= FeatureLevel::SEQUENCES_FOLLOW_NAMES).then(|| fingerprint(slice)),
         };
         // Only mirrors, restores and undeletions leave gaps.
         let follows = |known: &Sequences| {

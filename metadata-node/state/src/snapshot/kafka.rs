@@ -1,8 +1,11 @@
 //! Idempotent Kafka producers in a snapshot, after the topics that they refer to.
 
+use std::num::NonZeroU32;
+
 use carnax_core::id::{KafkaProducerId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::time::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use super::check::{Checked, require};
 use crate::State;
@@ -14,8 +17,14 @@ pub(super) type KafkaProducerRow = (KafkaProducerId, Timestamp, Timestamp);
 /// Producer, topic, partition, epoch, accepted records, the last batches.
 pub(super) type KafkaBatchesRow = (KafkaProducerId, TopicId, u32, i16, u32, Vec<BatchRow>);
 
-/// First sequence number, records, base offset.
-type BatchRow = (u32, u32, u64);
+/// First sequence number, records, base offset, and from level 15 the fingerprint.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct BatchRow(
+    u32,
+    u32,
+    u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")] Option<NonZeroU32>,
+);
 
 pub(super) fn producer_rows(producers: &KafkaProducers) -> impl Iterator<Item = KafkaProducerRow> {
     producers.producers().map(|(id, producer)| (id, producer.opened, producer.last_seen))
@@ -24,7 +33,9 @@ pub(super) fn producer_rows(producers: &KafkaProducers) -> impl Iterator<Item = 
 pub(super) fn batch_rows(producers: &KafkaProducers) -> impl Iterator<Item = KafkaBatchesRow> {
     producers.partitions().map(|((producer, on), sequences)| {
         let stored = sequences.batches.iter().filter(|batch| batch.records > 0);
-        let batches = stored.map(|batch| (batch.first, batch.records, batch.base_offset)).collect();
+        let batches = stored
+            .map(|batch| BatchRow(batch.first, batch.records, batch.base_offset, batch.fingerprint))
+            .collect();
         (producer, on.topic, on.partition.0, sequences.epoch, sequences.accepted, batches)
     })
 }
@@ -54,8 +65,8 @@ pub(super) fn add_batches(state: &mut State, row: KafkaBatchesRow) -> Checked {
     require(state.may_refer_to(on), "batches of a partition that does not exist")?;
     let free = limits::KAFKA_BATCHES.checked_sub(rows.len()).ok_or("too many batches of a Kafka producer")?;
     let mut batches = [StoredBatch::default(); limits::KAFKA_BATCHES];
-    for (place, (first, records, base_offset)) in batches[free..].iter_mut().zip(rows) {
-        *place = StoredBatch { first, records, base_offset };
+    for (place, BatchRow(first, records, base_offset, fingerprint)) in batches[free..].iter_mut().zip(rows) {
+        *place = StoredBatch { first, records, base_offset, fingerprint };
     }
     let added =
         state.kafka_producers.restore_partition((producer, on), Sequences { epoch, accepted, batches });

@@ -15,7 +15,7 @@ use carnax_rpc::{
 use crate::support::{Cluster, code, read_snapshot, slice, snapshot_bytes, topic_id, topic_ref, unit};
 use crate::writer::{Writer, offsets};
 
-mod interruptions;
+pub(crate) mod interruptions;
 mod model;
 
 const HOUR: i64 = 60 * 60 * 1_000;

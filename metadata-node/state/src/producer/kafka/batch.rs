@@ -4,7 +4,7 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_rpc::{BatchStamp, UnitSlice};
 
-use super::sequences::{Position, Sequences};
+use super::sequences::{Position, Sequences, fingerprint};
 use crate::deliberate_bugs::{self, DeliberateBug};
 
 /// A batch with the earlier ones of its producer in its partition, which all checks share.
@@ -35,6 +35,13 @@ impl Batch<'_> {
         let first = self.stamp.sequence.unsigned_abs();
         let position = self.same_epoch().map(|known| known.position(first, self.slice.records));
         matches!(position, Some(Position::Next | Position::Stored(_)))
+    }
+
+    /// Whether it has the sequence numbers and the fingerprint of one of the last batches.
+    pub(crate) fn is_recent_copy(&self) -> bool {
+        let own = (self.stamp.sequence.unsigned_abs(), self.slice.records, Some(fingerprint(self.slice)));
+        let mut stored = self.same_epoch().into_iter().flat_map(|known| known.batches);
+        stored.any(|batch| (batch.first, batch.records, batch.fingerprint) == own)
     }
 
     fn same_epoch(&self) -> Option<&Sequences> {

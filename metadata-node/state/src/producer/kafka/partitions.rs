@@ -140,7 +140,10 @@ mod tests {
             let (id, topic) = (KafkaProducerId((producer % 2).into()), TopicId::from_bytes([topic % 2; 16]));
             let partition = PartitionIndex(u32::from(partition % 132).wrapping_sub(2));
             let key = (id, TopicPartition { topic, partition });
-            let sequences = Sequences::new(0, StoredBatch { first: 0, records: 1, base_offset: step });
+            let sequences = Sequences::new(
+                0,
+                StoredBatch { first: 0, records: 1, base_offset: step, ..StoredBatch::default() },
+            );
             let is_same = |(other, on): &PartitionKey| (*other, on.topic) == (id, topic);
             assert_eq!(table.get(key), model.get(&key));
             if action == 0 {

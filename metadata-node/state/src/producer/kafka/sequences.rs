@@ -1,7 +1,10 @@
 //! The sequence numbers of a Kafka producer in one partition.
 
+use std::num::NonZeroU32;
+
 use carnax_core::limits;
 use carnax_core::offset::Offset;
+use carnax_rpc::UnitSlice;
 
 /// Sequence numbers run from 0 to 2³¹ − 1, and then start again.
 pub(super) const SEQUENCES: u32 = 1 << 31;
@@ -19,11 +22,22 @@ pub(crate) struct Sequences {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[repr(C, packed(4))]
 pub(crate) struct StoredBatch {
     /// The sequence number of the first record.
     pub(crate) first: u32,
     pub(crate) records: u32,
     pub(crate) base_offset: u64,
+    /// None if the batch was stored below level 15.
+    pub(crate) fingerprint: Option<NonZeroU32>,
+}
+
+/// A hash of the size and the largest timestamp of a batch, which a retry repeats. It is part of the snapshot format.
+pub(super) fn fingerprint(slice: &UnitSlice) -> NonZeroU32 {
+    // 2⁶⁴ divided by the golden ratio: the high half of a product depends on all bits of the other factor.
+    const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+    let both = slice.max_timestamp.millis().cast_unsigned() ^ slice.bytes.length.rotate_right(24);
+    NonZeroU32::new((both.wrapping_mul(MULTIPLIER) >> 32) as u32).unwrap_or(NonZeroU32::MAX)
 }
 
 /// A batch compared with the accepted ones of the same epoch.

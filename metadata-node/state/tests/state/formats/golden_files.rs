@@ -12,6 +12,7 @@ use carnax_metadata_state::{Command, Entry, FeatureLevel, invariant};
 
 pub(crate) use self::levels_1_to_4::{cluster_with_jobs, cluster_with_producers, log_entry};
 pub(crate) use self::maintenance::cluster_with_maintenance;
+use crate::kafka_producers::interruptions;
 use crate::levels::{
     acls, ended_access, feature_level_7, feature_level_8, feature_level_9, feature_level_10,
     feature_level_11, shares,
@@ -172,6 +173,12 @@ fn later_examples() -> Vec<Example> {
         ),
         example("-once", crate::once_keys::golden().0, crate::once_keys::golden().1, &["once_keys"]),
         example("-identity", queues::identity::golden().0, queues::identity::golden().1, &["queue_copies"]),
+        example(
+            "-interruptions",
+            interruptions::golden().0,
+            interruptions::golden().1,
+            &["includes_restore", "last_kafka_producer_at_rename", "kafka_batches"],
+        ),
         example("-mirrors", mirrors::golden().0, mirrors::golden().1, &["mirrors"]),
         example(
             "-mirror-gaps",

@@ -2,19 +2,22 @@
 
 use carnax_core::id::{ClusterId, Incarnation, KafkaProducerId};
 use carnax_metadata_state::restore::{self, NewCluster};
-use carnax_metadata_state::{Command, FeatureLevel};
+use carnax_metadata_state::{Command, Entry, FeatureLevel};
 
 use super::{batch, describe};
-use crate::support::{Cluster, purge, read_snapshot, snapshot_bytes, topic_id, undelete};
+use crate::support::{Cluster, purge, read_snapshot, snapshot_bytes, topic_id, trim, undelete};
 use crate::writer::{Writer, at};
 
 const GAP: &str = "sequence_gap";
+/// Timestamps and sizes that differ from those of the first batches.
+const OTHER_CONTENTS: [(i64, u64); 4] = [(6, 10), (4, 10), (5, 9), (5, 11)];
 
 struct Client {
     writer: Writer,
     id: KafkaProducerId,
     epoch: i16,
     timestamp: i64,
+    bytes: u64,
 }
 
 impl Client {
@@ -24,7 +27,7 @@ impl Client {
         writer.cluster.create("t", 1, 1);
         writer.wait(1);
         let id = writer.open_kafka_producer().unwrap();
-        let mut client = Self { writer, id, epoch: 0, timestamp: 5 };
+        let mut client = Self { writer, id, epoch: 0, timestamp: 5, bytes: 10 };
         for sequence in 0..count {
             assert_eq!(client.send(1, [sequence]), [format!("accepted {sequence}")]);
         }
@@ -37,6 +40,7 @@ impl Client {
             *state = read_snapshot(&snapshot_bytes(state)).unwrap();
             let mut unit = batch(self.id, (topic_id(topic), 0), self.epoch, sequence, 1);
             unit.slices[0].max_timestamp = at(self.timestamp);
+            unit.slices[0].bytes.length = self.bytes;
             describe(self.writer.append(unit))
         })
     }
@@ -72,6 +76,17 @@ impl Client {
     }
 }
 
+/// A renamed topic with batches, after a restore.
+pub(crate) fn golden() -> (Entry, Cluster) {
+    let mut client = Client::new(FeatureLevel::V0_6, 2);
+    let rename = undelete("t", topic_id(1), "old");
+    client.restore();
+    client.id = client.writer.open_kafka_producer().unwrap();
+    client.recreate();
+    client.apply(rename.clone());
+    (Entry { level: FeatureLevel::V0_6, log_time: at(1), commands: vec![rename] }, client.writer.cluster)
+}
+
 #[test]
 fn a_restore_recognizes_retries_and_allows_one_gap() {
     for (epoch, next) in [(0, 8), (0, 20), (3, 20)] {
@@ -94,12 +109,22 @@ fn only_producers_from_before_a_restore_begin_with_any_sequence() {
 
 #[test]
 fn a_producer_that_has_restarted_in_the_lost_tail_loses_nothing() {
-    for next in 0..8 {
-        let mut client = Client::new(FeatureLevel::CURRENT, 8);
-        client.restore();
-        client.timestamp += 1;
-        assert_eq!(client.send(1, [next, next + 1]), ["accepted 8", "accepted 9"]);
+    for (timestamp, bytes) in OTHER_CONTENTS {
+        for next in 0..8 {
+            let mut client = Client::new(FeatureLevel::CURRENT, 8);
+            client.restore();
+            (client.timestamp, client.bytes) = (timestamp, bytes);
+            assert_eq!(client.send(1, [next, next + 1]), ["accepted 8", "accepted 9"]);
+        }
     }
+}
+
+#[test]
+fn a_retry_is_recognized_after_its_records_were_removed() {
+    let mut client = Client::new(FeatureLevel::CURRENT, 2);
+    client.apply(trim("t", 0, 2));
+    client.restore();
+    assert_eq!(client.send(1, [1]), ["duplicate 1"]);
 }
 
 #[test]
@@ -156,11 +181,13 @@ fn a_restore_after_a_replacement_does_not_turn_a_new_batch_into_a_retry() {
 
 #[test]
 fn a_plain_undeletion_keeps_retries_and_order_and_allows_a_restart() {
-    let mut client = Client::new(FeatureLevel::CURRENT, 3);
-    client.replace();
-    assert_eq!(client.send(1, [0, 2, 4]), ["duplicate 0", "duplicate 2", GAP]);
-    client.timestamp += 1;
-    assert_eq!(client.send(1, [0, 1]), ["accepted 3", "accepted 4"]);
+    for (timestamp, bytes) in OTHER_CONTENTS {
+        let mut client = Client::new(FeatureLevel::CURRENT, 3);
+        client.replace();
+        assert_eq!(client.send(1, [0, 2, 4]), ["duplicate 0", "duplicate 2", GAP]);
+        (client.timestamp, client.bytes) = (timestamp, bytes);
+        assert_eq!(client.send(1, [0, 1]), ["accepted 3", "accepted 4"]);
+    }
 }
 
 #[test]

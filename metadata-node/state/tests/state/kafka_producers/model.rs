@@ -210,7 +210,8 @@ impl Simulation {
     fn append(&mut self, request: Request) -> bool {
         let Request { producer, partition, epoch, sequence, records, payload } = request;
         let mut unit = batch(producer, (topic_id(self.topic), partition), epoch, sequence, records);
-        unit.slices[0].max_timestamp = at(payload.cast_signed());
+        // Applications can set timestamps in any order.
+        unit.slices[0].max_timestamp = at((payload * 7_919 % 1_009).cast_signed());
         let stored = self.stored.entry(partition).or_default();
         match self.writer.append(unit) {
             UnitOutcome::Accepted { slices, .. } => {
