@@ -264,8 +264,12 @@ fn a_group_without_members_expires_after_its_retention() {
     let restored = read_snapshot(&snapshot_bytes(&cluster.state)).unwrap();
     cluster.now += DAY;
     assert!(due(&restored, now(&cluster)) && due(&cluster.state, now(&cluster)));
-    cluster.apply(Command::ExpireSessions).unwrap();
-    assert!(!exists(&cluster));
+    let paused_at = (cluster.now - DAY).to_string();
+    for pause in [Some(paused_at.as_str()), None] {
+        cluster.apply(crate::writer::alter_settings(&[("delete.paused.at.ms", pause)])).unwrap();
+        cluster.apply(Command::ExpireSessions).unwrap();
+        assert_eq!(exists(&cluster), pause.is_some());
+    }
     assert_eq!(cluster.committed_offsets("flights"), [None, None]);
 
     cluster.commit_offsets(commit_request(None, offsets)).unwrap();

@@ -246,6 +246,22 @@ fn key_compaction_is_not_due_for_the_tombstones_of_a_hole() {
 }
 
 #[test]
+fn tombstones_stay_while_deletions_are_paused() {
+    let mut fixture = Fixture::with_config(&[("cleanup.policy", "compact"), ("delete.retention.ms", "1000")]);
+    fixture.cluster.apply(Command::RaiseLevel { to: FeatureLevel::DELETION_PAUSE }).unwrap();
+    fixture.cluster.level = FeatureLevel::DELETION_PAUSE;
+    fixture.write("ppp", false);
+    let round = fixture.compaction().unwrap();
+    fixture.finish_compaction(&round, 3).unwrap();
+    let paused_at = fixture.cluster.now.to_string();
+    fixture.cluster.now += 60 * 60 * 1_000;
+    for (pause, removable_until) in [(Some(paused_at.as_str()), None), (None, Some(Offset(3)))] {
+        fixture.cluster.apply(alter_settings(&[("delete.paused.at.ms", pause)])).unwrap();
+        assert_eq!(fixture.compaction().map(|round| round.tombstones_until), removable_until);
+    }
+}
+
+#[test]
 fn neither_retention_nor_a_trim_passes_the_stable_offset() {
     let mut fixture = Fixture::with_config(&[("retention.ms", "1000")]);
     let producer = fixture.write("pxap", false);

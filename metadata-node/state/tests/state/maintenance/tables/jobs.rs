@@ -81,6 +81,10 @@ fn merges_expiry_and_pauses_follow_the_schedule() {
     commit(&mut fixture, TableSchedule { expires_from: Some(at(START)), ..none });
     fixture.alter("table.retention.ms", Some("999")).unwrap();
     fixture.assert_due_after(1_000);
+    for pause in [Some(START.to_string().as_str()), None] {
+        fixture.cluster.apply(alter_settings(&[("delete.paused.at.ms", pause)])).unwrap();
+        assert_eq!(fixture.is_export_due(), pause.is_none());
+    }
     commit(&mut fixture, TableSchedule { not_before: Some(at(START + 20 * MINUTE)), ..none });
     fixture.append(0, 1);
     fixture.assert_due_after(20 * MINUTE - 1_000);
