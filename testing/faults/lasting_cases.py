@@ -4,7 +4,10 @@ import dataclasses
 import errno
 import functools
 import itertools
+import json
+import signal
 import time
+import urllib.error
 from collections.abc import Callable, Iterator
 
 from harness.machines import Machine
@@ -67,6 +70,8 @@ def cases() -> Iterator[Case]:
     for role in ["leader", "follower"]:
         yield Case(f"disk of the {role} hangs", change(role, sync_seconds=DAY_SECONDS), [role], "sync|reach", deadline_seconds=60, ends_process=True)
         yield Case(f"disk of the {role} fails", change(role, sync_error=errno.EIO), [role], "sync|reach", ends_process=True)
+        stop = functools.partial(stop_on_hanging_disk, role)
+        yield Case(f"disk of the {role} hangs, and it is told to stop", stop, [role], "sync|reach", deadline_seconds=60, ends_process=True)
 
     for seconds in [5, 1]:
         name, slow = f"syncs of {seconds} s", functools.partial(Case, symptom="sync", deadline_seconds=35 + 20 * seconds)
@@ -78,6 +83,7 @@ def cases() -> Iterator[Case]:
         name = f"cut from {source} to {target}, {'refused' if refuses else 'dropped'}"
         yield Case(name, functools.partial(block, source, target, refuses), faulty, "reach", cuts_network=True)
     yield Case("cut between leader and follower", cut_one_link, ["leader", "follower"], "reach", cuts_network=True)
+    yield Case("cut from follower to all nodes, transfer to it", transfer_to_blocked_node, ["follower"], "reach", cuts_network=True)
     yield Case("cut among five voters, one killed", leave_one_follower, ["leader"], "reach", cuts_network=True, nodes=5)
 
     for role, (offset, seconds) in itertools.product(["leader", "follower", "frontend"], CLOCK_OFFSETS.items()):
@@ -95,9 +101,30 @@ def elect_on_slow_disks(seconds: int, targets: Targets) -> None:
     targets.leader.kill()
 
 
+def stop_on_hanging_disk(role: str, targets: Targets) -> None:
+    [node] = targets.roles[role]
+    targets.machines[node].set(sync_seconds=DAY_SECONDS)
+    # The writers cause a sync meanwhile.
+    time.sleep(2)
+    node.signal(signal.SIGTERM)
+
+
 def block(source: str, target: str, refuses: bool, targets: Targets) -> None:
     for node in targets.roles[target]:
         targets.network().block(node.name, NODE_PORT, [server.name for server in targets.roles[source] if server is not node], refuses)
+
+
+def transfer_to_blocked_node(targets: Targets) -> None:
+    """The node hears the leader, but cannot ask for votes. The operator must get a final error."""
+    [follower] = targets.roles["follower"]
+    ids = {node["address"]: node["node"] for node in targets.cluster.wait_for_voters()}
+    for role in ["leader", "other follower"]:
+        block("follower", role, False, targets)
+    try:
+        response = targets.cluster.frontends[0].call("POST", "/v1/cluster/leader", {"to": ids[f"{follower.address}:{NODE_PORT}"]})
+    except urllib.error.HTTPError as error:
+        response = json.load(error)
+    assert response.get("code") == "conflict", response
 
 
 def cut_one_link(targets: Targets) -> None:
