@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use carnax_core::error_code::ErrorCode;
 use carnax_core::problem::Problem;
 use carnax_frontend_base::access::Evidence;
@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
+use super::handlers::operations;
 use super::problem;
 use super::unread_body::UnreadBody;
 
@@ -149,16 +150,20 @@ impl Server {
         Ok(response)
     }
 
-    /// Responds to the first request with 503.
+    /// Responds to the first request with 503. The liveness probe succeeds, because a restart would move the load to the other frontends.
     async fn reject(&self, connection: Connection) {
         let service = service_fn(|request: Request<Incoming>| {
             let (request, unread) = UnreadBody::of(request);
+            let mut response = if request.uri().path() == "/healthz" {
+                operations::alive().into_response()
+            } else {
+                let detail = "too many connections; try another frontend";
+                problem::write(&Problem::new(ErrorCode::Unavailable, detail), None)
+            };
             drop(request);
             if let Some(discard) = unread.discard(REJECTION_TIMEOUT) {
                 self.tasks.spawn(discard);
             }
-            let detail = "too many connections; try another frontend";
-            let mut response = problem::write(&Problem::new(ErrorCode::Unavailable, detail), None);
             response.headers_mut().insert(http::header::CONNECTION, HeaderValue::from_static("close"));
             std::future::ready(Ok::<_, Infallible>(response))
         });

@@ -40,7 +40,7 @@ async fn silent_connections_are_closed_but_event_streams_without_events_stay_ope
         let _ = tokio::time::timeout(DEADLINE, socket.read_to_end(&mut rest)).await.unwrap();
     }
     wait_until("new connections are accepted", async || {
-        frontend.call("GET", "/healthz", &[CLOSE], "").await.status == StatusCode::OK
+        frontend.call("GET", "/readyz", &[CLOSE], "").await.status == StatusCode::OK
     })
     .await;
     let body = "{\"records\":[{\"value\":\"late\"}]}";

@@ -278,10 +278,15 @@ async fn connections_beyond_the_limit_are_rejected_with_503() {
         frontend.metric("connections").await == connections_max as u64
     })
     .await;
-    let mut rejected = TcpStream::connect(&frontend.address).await.unwrap();
-    rejected.write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
-    let mut response = String::new();
-    tokio::time::timeout(DEADLINE, rejected.read_to_string(&mut response)).await.unwrap().unwrap();
+    let get_beyond_limit = async |path: &str| {
+        let mut rejected = TcpStream::connect(&frontend.address).await.unwrap();
+        rejected.write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes()).await.unwrap();
+        let mut response = String::new();
+        tokio::time::timeout(DEADLINE, rejected.read_to_string(&mut response)).await.unwrap().unwrap();
+        response
+    };
+    assert!(get_beyond_limit("/healthz").await.starts_with("HTTP/1.1 200"), "a full frontend is alive");
+    let response = get_beyond_limit("/readyz").await;
     assert!(response.starts_with("HTTP/1.1 503"), "{response}");
     assert!(response.contains("retry-after") && response.contains("unavailable"), "{response}");
     frontend.append("t", "valid").await.unwrap();
@@ -289,7 +294,7 @@ async fn connections_beyond_the_limit_are_rejected_with_503() {
     wait_until("connections are accepted again", async || {
         let mut other = TcpStream::connect(&frontend.address).await.unwrap();
         let mut response = String::new();
-        other.write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
+        other.write_all(b"GET /readyz HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
         other.read_to_string(&mut response).await.is_ok() && response.starts_with("HTTP/1.1 200")
     })
     .await;

@@ -24,6 +24,10 @@ pub(crate) struct Health {
 /// Reports that the process is running.
 #[utoipa::path(get, path = "/healthz", operation_id = "health", tag = "operations", responses((status = 200, description = "The process is running", body = Health)))]
 pub(crate) async fn health() -> Json<Health> {
+    alive()
+}
+
+pub(crate) fn alive() -> Json<Health> {
     Json(Health { status: "alive" })
 }
 
