@@ -23,7 +23,7 @@ async fn main() -> anyhow::Result<()> {
         // With the same key, all lines are stored in order, regardless of the number of partitions.
         last = Some(producer.send(Record::new(line).with_key("line")).await?);
     }
-    producer.close().await;
+    producer.try_close().await?;
     if let Some(delivery) = last {
         let stored = delivery.await?;
         eprintln!("last line: partition {}, offset {}", stored.partition, stored.offset);

@@ -122,6 +122,11 @@ impl Client {
         &self.shared.queue_topics
     }
 
+    /// Whether any server has responded to this client.
+    pub(crate) fn has_response(&self) -> bool {
+        self.shared.transport.first_contact.has_response()
+    }
+
     pub(crate) fn random(&self) -> u64 {
         self.shared.transport.random()
     }

@@ -35,8 +35,8 @@ pub use start::{OffsetReset, Start};
 /// Reads partitions of one topic as a [`Stream`] of records. The records of a partition are in order of their offsets;
 /// those of different partitions are interleaved.
 ///
-/// After an error, the consumer stops reading the affected partition and continues with the others. The stream ends
-/// when all partitions have failed. Positions are not stored: save the [`position`](Self::position) together with your
+/// The consumer outlasts outages. After an error, it stops reading the affected partition and continues with the others.
+/// The stream ends when all partitions have failed. Positions are not stored: save the [`position`](Self::position) together with your
 /// results.
 ///
 /// Dropping a consumer stops its fetches.

@@ -71,7 +71,7 @@ pub enum RequestError {
         reason: String,
     },
     /// Several attempts failed.
-    #[error("request failed after {attempts} attempts")]
+    #[error("{} after {attempts} attempts", last.summary())]
     GaveUp {
         /// The number of attempts.
         attempts: u32,
@@ -178,7 +178,24 @@ impl RequestError {
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Refused { retry_after, .. } => *retry_after,
+            Self::GaveUp { last, .. } => last.retry_after(),
             _ => None,
+        }
+    }
+
+    /// The endpoint and the kind of the failure, for programs that print an error without its sources.
+    fn summary(&self) -> String {
+        match self {
+            Self::Refused { document, endpoint, .. } => format!("{} from {endpoint}", document.code),
+            Self::Connect { endpoint, .. } | Self::Untrusted { endpoint, .. } => {
+                format!("no connection to {endpoint}")
+            }
+            Self::Lost { endpoint, .. } | Self::TimedOut { endpoint, .. } => {
+                format!("no result from {endpoint}")
+            }
+            Self::Answer { endpoint, status, .. } => format!("status {status} from {endpoint}"),
+            Self::GaveUp { last, .. } => last.summary(),
+            Self::Invalid { .. } => "request failed".to_owned(),
         }
     }
 

@@ -69,6 +69,7 @@ pub mod topic;
 mod batches;
 mod environment;
 mod held_lease;
+mod persist;
 mod queue_topics;
 mod retry;
 mod root_names;

@@ -67,7 +67,7 @@ pub use error::ProduceError;
 /// is disabled. The order is kept only with one request in flight per partition.
 ///
 /// **Dropping.** When the last clone is dropped, accepted records are still sent while the runtime exists.
-/// [`close`](Self::close) waits for them.
+/// [`try_close`](Self::try_close) waits for them.
 #[derive(Debug)]
 pub struct Producer {
     handle: Arc<Handle>,
@@ -155,9 +155,22 @@ impl Producer {
     }
 
     /// Rejects new records from all clones, and waits until all deliveries are complete. If the future is dropped, the
-    /// producer stays closed, and accepted records are still sent. [`try_flush`](Self::try_flush) reports their failures,
-    /// also afterwards.
+    /// producer stays closed, and accepted records are still sent.
+    ///
+    /// # Errors
+    /// As for [`try_flush`](Self::try_flush).
+    pub async fn try_close(&self) -> Result<(), ProduceError> {
+        self.end().await;
+        self.try_flush().await
+    }
+
+    /// Like [`try_close`](Self::try_close), but does not report failures. [`try_flush`](Self::try_flush) still does afterwards.
+    #[deprecated(note = "use `try_close`")]
     pub async fn close(&self) {
+        self.end().await;
+    }
+
+    async fn end(&self) {
         self.handle.shared.close();
         self.handle.sender.wait().await;
     }

@@ -11,10 +11,13 @@
 // | `outcome` | what a handler returns, and how its message is then settled |
 // | `settlement` | the body of a settlement |
 // | `failure` | the text that is stored with a failed message |
+// | `settler` | the settlements of a worker, divided or reduced as the cluster needs them |
+// | `caller` | one call of a handler, with its order and its time limits |
 // | `running` | a message whose handler runs, and the loss of its lease |
 // | `worker` | the loop that calls a handler for each message |
 // | `lambda` | a worker for each invocation of a Lambda function |
 
+mod caller;
 mod declare;
 mod enqueue;
 mod failure;
@@ -26,6 +29,7 @@ mod outcome;
 mod requests;
 mod running;
 mod settlement;
+mod settler;
 mod worker;
 
 pub use carnax_core::http::{

@@ -83,10 +83,14 @@ impl FirstContact {
         Self { timeout, has_response: AtomicBool::new(false), has_warned: AtomicBool::new(false) }
     }
 
+    pub(crate) fn has_response(&self) -> bool {
+        self.has_response.load(Ordering::Relaxed)
+    }
+
     /// The end of the retries of a request.
     fn deadline(&self, operation: &Operation, started: Instant) -> Instant {
         match self.timeout {
-            Some(timeout) if !self.has_response.load(Ordering::Relaxed) => {
+            Some(timeout) if !self.has_response() => {
                 started.checked_add(timeout).map_or(operation.deadline, |end| end.min(operation.deadline))
             }
             _ => operation.deadline,
@@ -101,7 +105,7 @@ impl FirstContact {
 
     /// Logs the first failure, because an application would otherwise wait silently for its servers.
     fn warn_once(&self, error: &RequestError) {
-        if !self.has_response.load(Ordering::Relaxed) && !self.has_warned.swap(true, Ordering::Relaxed) {
+        if !self.has_response() && !self.has_warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(error = error as &dyn Error, "no server has responded yet, retrying");
         }
     }

@@ -25,18 +25,38 @@ pub(crate) struct Route {
 /// Routes can be outdated. Requests therefore carry the topic id and the partition count, so that the server can reject
 /// them.
 #[derive(Debug, Default)]
-pub(crate) struct RouteCache(Mutex<BTreeMap<TopicName, Route>>);
+pub(crate) struct RouteCache {
+    routes: Mutex<BTreeMap<TopicName, Route>>,
+    /// By topic id and partition count: whether the topic once had fewer partitions.
+    growth: Mutex<BTreeMap<(TopicId, u32), bool>>,
+}
 
 impl RouteCache {
     pub(crate) fn get(&self, topic: &TopicName) -> Option<Route> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(topic).copied()
+        get(&self.routes, topic)
     }
 
     pub(crate) fn insert(&self, topic: TopicName, route: Route) {
-        let mut routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if routes.len() >= CACHED_ROUTES_MAX {
-            routes.clear();
-        }
-        routes.insert(topic, route);
+        insert(&self.routes, topic, route);
     }
+
+    pub(crate) fn has_grown(&self, route: &Route) -> Option<bool> {
+        get(&self.growth, &(route.topic_id, route.partition_count))
+    }
+
+    pub(crate) fn set_has_grown(&self, route: &Route, has_grown: bool) {
+        insert(&self.growth, (route.topic_id, route.partition_count), has_grown);
+    }
+}
+
+fn get<K: Ord, V: Copy>(cache: &Mutex<BTreeMap<K, V>>, key: &K) -> Option<V> {
+    cache.lock().unwrap_or_else(PoisonError::into_inner).get(key).copied()
+}
+
+fn insert<K: Ord, V>(cache: &Mutex<BTreeMap<K, V>>, key: K, value: V) {
+    let mut entries = cache.lock().unwrap_or_else(PoisonError::into_inner);
+    if entries.len() >= CACHED_ROUTES_MAX {
+        entries.clear();
+    }
+    entries.insert(key, value);
 }

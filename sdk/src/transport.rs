@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use carnax_core::http::header::REQUEST_ID;
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -47,6 +48,8 @@ pub(crate) struct Transport {
     /// One for each endpoint.
     signers: Vec<Signer>,
     has_succeeded: AtomicBool,
+    /// For each endpoint, whether its gateway passes request ids on. A response without one is then not from Carnax.
+    has_request_ids: Vec<AtomicBool>,
 }
 
 impl Transport {
@@ -63,7 +66,9 @@ impl Transport {
             .pool_idle_timeout(IDLE_CONNECTION_TIMEOUT)
             .build(connector);
         let signers = endpoints.all().iter().map(|endpoint| Signer::new(endpoint, sign)).collect();
-        Self { client, proxies, endpoints, authorization, signers, has_succeeded: AtomicBool::new(false) }
+        let has_request_ids = endpoints.all().iter().map(|_| AtomicBool::new(false)).collect();
+        let has_succeeded = AtomicBool::new(false);
+        Self { client, proxies, endpoints, authorization, signers, has_succeeded, has_request_ids }
     }
 
     pub(crate) fn endpoints(&self) -> &Endpoints {
@@ -77,24 +82,19 @@ impl Transport {
         request: &ApiRequest,
         timeout: Duration,
     ) -> Result<ApiResponse, RequestError> {
-        let (endpoint, signer) = (self.endpoints.get(endpoint), &self.signers[endpoint]);
-        let exchange = Box::pin(self.send(endpoint, signer, request));
+        let exchange = Box::pin(self.send(endpoint, request));
         match tokio::time::timeout(timeout, exchange).await {
             Ok(result) => result,
             Err(_) => {
                 // The rest of a deadline, such as 4.999996 s, is shown in whole milliseconds.
                 let timeout = Duration::from_secs_f64((timeout.as_secs_f64() * 1_000.0).round() / 1_000.0);
-                Err(RequestError::TimedOut { endpoint: endpoint.to_string(), timeout })
+                Err(RequestError::TimedOut { endpoint: self.endpoints.get(endpoint).to_string(), timeout })
             }
         }
     }
 
-    async fn send(
-        &self,
-        endpoint: &Endpoint,
-        signer: &Signer,
-        request: &ApiRequest,
-    ) -> Result<ApiResponse, RequestError> {
+    async fn send(&self, index: usize, request: &ApiRequest) -> Result<ApiResponse, RequestError> {
+        let (endpoint, signer) = (self.endpoints.get(index), &self.signers[index]);
         let (mut response, unsigned) = self.exchange(endpoint, signer, request).await?;
         if response.status == StatusCode::UNAUTHORIZED && unsigned.is_none() && signer.suspend() {
             let (second, unsigned) = self.exchange(endpoint, signer, request).await?;
@@ -106,6 +106,11 @@ impl Transport {
         }
         if !response.is_success() {
             return Err(response.into_error(request));
+        }
+        let has_id = response.has_request_id();
+        if request.is_main_api() && self.has_request_ids[index].fetch_or(has_id, Ordering::Relaxed) && !has_id
+        {
+            return Err(response.unexpected(format_args!("the header {REQUEST_ID} is missing")));
         }
         self.has_succeeded.store(true, Ordering::Relaxed);
         Ok(response)

@@ -1,15 +1,25 @@
 //! The Rust SDK in the scenarios of `testing/sdks/`, whose `sdk.py` describes the commands and jobs.
 
+#[path = "driver/admin_calls.rs"]
+mod admin_calls;
+#[path = "driver/calls.rs"]
+mod calls;
+#[path = "driver/data_calls.rs"]
+mod data_calls;
+
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::bail;
 use carnax::{
-    Admin, Client, ListedMessage, MessageState, Outcome, ReceivedMessage, Record, Reject, Timestamp,
-    WorkOptions,
+    Admin, Client, ClientBuilder, ConsumedRecord, ListedMessage, MessageState, OffsetReset, Outcome,
+    ReceivedMessage, Record, Reject, RequestError, Timestamp, Topic, WorkOptions,
 };
+use futures::TryStreamExt;
 use serde::Deserialize;
 use serde_json::json;
+
+const PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Deserialize)]
 struct Job {
@@ -19,20 +29,37 @@ struct Job {
     delay_ms: u64,
 }
 
-#[tokio::main(flavor = "current_thread")]
+#[tokio::main(worker_threads = 2)]
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [command, name, argument] = arguments.as_slice() else { bail!("expected COMMAND NAME ARGUMENT") };
-    let client = Client::from_env()?;
+    let mut builder = ClientBuilder::from_env()?;
+    if let Ok(millis) = std::env::var("TIMEOUT_MS") {
+        builder = builder.operation_timeout(Duration::from_millis(millis.parse()?));
+    }
+    let client = builder.build()?;
     let admin = client.admin();
     let result = match command.as_str() {
         "work" => {
-            let mut options = WorkOptions::default();
+            let mut options = WorkOptions::default()
+                .concurrency(std::env::var("CONCURRENCY").map_or(Ok(1), |text| text.parse())?);
             if !argument.is_empty() {
                 options = options.time_limit(Duration::from_millis(argument.parse()?));
             }
             json!(client.queue(name).run(move |message| handle(client.clone(), message), options).await?)
         }
+        "serve" => {
+            let parts = argument.split(',').map(|part| Box::pin(serve(&client, name, part)));
+            json!(futures::future::select_all(parts).await.0?)
+        }
+        "accounts" => {
+            let mut accounts = Vec::new();
+            for number in 0..argument.parse()? {
+                accounts.push(Box::pin(account(&client.topic(name), number)).await);
+            }
+            json!(accounts)
+        }
+        "calls" => json!(calls::make(client, name, argument).await?),
         "invoke" => {
             let (queue, options) = (client.queue(name), WorkOptions::default().concurrency(2));
             let handler = queue.handler(move |message| handle(client.clone(), message), options);
@@ -63,13 +90,49 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
+async fn serve(client: &Client, name: &str, part: &str) -> anyhow::Result<()> {
+    let report = |record: ConsumedRecord| print(format!("followed {part} {}", record.offset));
+    match part {
+        "worker" => {
+            let (queue, client) = (client.queue(name), client.clone());
+            queue.work(move |message| handle(client.clone(), message), WorkOptions::default()).await?;
+        }
+        "topic" => client.consumer(name).build().await?.map_ok(report).try_collect().await?,
+        "key" => client.topic(name).key("key").follow().map_ok(report).try_collect().await?,
+        _ => {
+            let builder =
+                client.group(format!("{name}-group")).topics([name]).offset_reset(OffsetReset::Earliest);
+            let mut member = builder.auto_commit(Duration::from_secs(1)).build().await?;
+            loop {
+                member.poll(100, Duration::from_secs(5)).await?.into_iter().for_each(report);
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn account(topic: &Topic, number: u32) -> [String; 3] {
+    let key = || topic.key(format!("account-{number}"));
+    let read = |record: Option<ConsumedRecord>| if record.is_some() { "found" } else { "empty" };
+    let text = |result: Result<&str, RequestError>| match result {
+        Ok(outcome) => outcome.to_owned(),
+        Err(error) => error.code().map_or_else(|| error.to_string(), str::to_owned),
+    };
+    [
+        text(key().latest().await.map(read)),
+        text(key().records().try_next().await.map(read)),
+        text(key().append_if_unchanged([Record::new("1")], None).await.map(|_| "stored")),
+    ]
+}
+
 async fn handle(client: Client, message: ReceivedMessage) -> anyhow::Result<Outcome> {
     print(format!("started {} {} {}", message.offset, message.deliveries, UNIX_EPOCH.elapsed()?.as_millis()));
     let Some(value) = &message.value else { return Ok(Outcome::Ack) };
     let job: Job = serde_json::from_slice(value)?;
     while job.obstacle.exists() {
         match job.action.as_str() {
-            "wait" => tokio::time::sleep(Duration::from_millis(50)).await,
+            "wait" => tokio::time::sleep(PAUSE).await,
+            "hang" => tokio::task::block_in_place(|| std::thread::sleep(PAUSE)),
             "reject" => bail!(Reject::new(job.text)),
             "postpone" => return Ok(Outcome::Postpone(Duration::from_millis(job.delay_ms))),
             "store" => {

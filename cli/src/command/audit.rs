@@ -61,8 +61,12 @@ impl Audit {
             topic.name
         );
         let end = &topic.partition_offsets.first().context("the audit log has no partition")?.bounds;
-        let mut consumer =
-            client.consumer(topic.name.as_str()).start(Start::Timestamp(self.since)).build().await?;
+        let mut consumer = client
+            .consumer(topic.name.as_str())
+            .stop_at_outage(true)
+            .start(Start::Timestamp(self.since))
+            .build()
+            .await?;
         // By id, so that an outcome replaces its attempt, and a record that was written twice is shown once.
         let mut rows = BTreeMap::new();
         while consumer.position(end.partition).is_some_and(|position| position < end.high_watermark) {

@@ -10,7 +10,8 @@ use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use carnax::{
-    Client, ConsumedRecord, Consumer, Offset, PartitionIndex, Start, Timestamp, TopicDetailsResponse,
+    Client, ConsumedRecord, Consumer, Offset, PartitionIndex, RequestError, Start, Timestamp,
+    TopicDetailsResponse,
 };
 use carnax_core::json_record;
 use clap::{Args, ValueEnum};
@@ -163,7 +164,7 @@ impl Consume {
             (None, None) if self.follow => Start::Latest,
             (None, None) => Start::Earliest,
         };
-        let mut builder = client.consumer(&self.topic).start(start);
+        let mut builder = client.consumer(&self.topic).start(start).stop_at_outage(!follows);
         if !self.partition.is_empty() {
             builder = builder.partitions(self.partition.iter().copied().map(PartitionIndex));
         }
@@ -214,31 +215,36 @@ async fn read(
         if let Some((client, topic)) =
             followed.filter(|_| partitions_checked.elapsed() >= PARTITIONS_INTERVAL)
         {
-            consumer = with_new_partitions(client, topic, consumer).await?;
+            match with_new_partitions(client, topic, &consumer).await {
+                Ok(new) => consumer = new.unwrap_or(consumer),
+                // The next check follows.
+                Err(error) if error.retryable() => {}
+                Err(error) => return Err(error.into()),
+            }
             partitions_checked = Instant::now();
         }
     }
     Ok(())
 }
 
-/// Returns a consumer with the same positions that also reads new partitions, from their first records.
+/// Returns a consumer with the same positions that also reads new partitions, from their first records, if there are any.
 async fn with_new_partitions(
     client: &Client,
     topic: &TopicDetailsResponse,
-    consumer: Consumer,
-) -> anyhow::Result<Consumer> {
+    consumer: &Consumer,
+) -> Result<Option<Consumer>, RequestError> {
     let current = client.admin().topic_details(topic.name.as_str()).await?;
     // The next fetch reports a topic that was created again.
     if current.topic_id != topic.topic_id || current.partition_offsets.len() <= consumer.partitions().count()
     {
-        return Ok(consumer);
+        return Ok(None);
     }
     let mut builder = client.consumer(topic.name.as_str()).start(Start::Earliest);
     for partition in consumer.partitions() {
         builder =
             builder.start_of(partition, consumer.position(partition).map_or(Start::Earliest, Start::Offset));
     }
-    Ok(builder.build().await?)
+    builder.build().await.map(Some)
 }
 
 fn remove_finished(limits: &mut Limits, consumer: &Consumer) {

@@ -87,7 +87,7 @@ async fn write(client: &Client, flights: &[Flight]) -> Result<()> {
     for delivery in deliveries {
         delivery.await.context("record not stored")?;
     }
-    producer.close().await;
+    producer.try_close().await?;
     Ok(())
 }
 
@@ -96,7 +96,7 @@ async fn read(
     starts: &BTreeMap<PartitionIndex, Offset>,
     count: usize,
 ) -> Result<Vec<ConsumedRecord>> {
-    let mut builder = client.consumer(TOPIC);
+    let mut builder = client.consumer(TOPIC).stop_at_outage(true);
     for (partition, offset) in starts {
         builder = builder.start_of(*partition, Start::Offset(*offset));
     }

@@ -317,7 +317,7 @@ async fn append_and_fetch(
     let stored = producer.send(Record::new(PROBE)).await?.await.context("cannot append")?;
     let duration = started.elapsed();
     *clock = Some(check_clock(before, stored.append_time, now()));
-    let mut consumer = client.consumer(topic).start(Start::Earliest).build().await?;
+    let mut consumer = client.consumer(topic).stop_at_outage(true).start(Start::Earliest).build().await?;
     let records = consumer.poll(1, FETCH_TIMEOUT).await.context("cannot fetch")?;
     let value = records.first().and_then(|record| record.value.as_deref());
     ensure!(value == Some(PROBE.as_bytes()), "acknowledged record not found");

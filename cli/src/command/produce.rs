@@ -161,7 +161,8 @@ impl Produce {
         }
         tokio::select! {
             biased;
-            () = producer.close() => {}
+            // The confirmations report the failures.
+            _ = producer.try_close() => {}
             () = interrupts.next() => abandoned.cancel(),
         }
         let confirmed = confirmation.await.context("confirmation task failed")?;

@@ -33,6 +33,7 @@ pub struct ConsumerBuilder {
     reset: OffsetReset,
     prefetch_bytes: u64,
     wait: Duration,
+    stops_at_outage: bool,
 }
 
 impl Client {
@@ -47,6 +48,7 @@ impl Client {
             reset: OffsetReset::Error,
             prefetch_bytes: 32 * 1024 * 1024,
             wait: Duration::from_secs(5),
+            stops_at_outage: false,
         }
     }
 }
@@ -96,6 +98,14 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Sets whether a partition fails if its fetches do not succeed within the operation timeout of the client (default:
+    /// no, they are logged and repeated). This suits programs that read up to an end.
+    #[must_use]
+    pub fn stop_at_outage(mut self, stop: bool) -> Self {
+        self.stops_at_outage = stop;
+        self
+    }
+
     /// Determines the start offsets and starts to fetch.
     ///
     /// # Errors
@@ -127,6 +137,7 @@ impl ConsumerBuilder {
             fetch_bytes: Arc::clone(&fetch_bytes),
             wait: self.wait,
             reset: self.reset,
+            stops_at_outage: self.stops_at_outage,
         };
         let fetchers: Vec<_> = partitions.into_iter().map(fetcher).collect();
         let offsets = self.start_offsets(&topic, &fetchers).await?;

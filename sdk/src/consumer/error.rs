@@ -12,7 +12,7 @@ use crate::error::RequestError;
 /// [`resume`](crate::Consumer::resume) is called.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ConsumeError {
-    /// A fetch failed, and retries did not help within the operation timeout of the client.
+    /// The cluster refused a fetch, or had an outage at which the consumer [stops](super::ConsumerBuilder::stop_at_outage).
     #[error("cannot fetch partition {partition} of {topic} at offset {offset}")]
     Fetch {
         /// The topic.

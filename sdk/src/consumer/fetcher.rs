@@ -27,6 +27,7 @@ pub(crate) struct Fetcher {
     pub(crate) fetch_bytes: Arc<AtomicU64>,
     pub(crate) wait: Duration,
     pub(crate) reset: OffsetReset,
+    pub(crate) stops_at_outage: bool,
 }
 
 impl Fetcher {
@@ -49,7 +50,12 @@ impl Fetcher {
                     high_watermark.store(response.high_watermark.0, Ordering::Relaxed);
                     Chunk::parse(source, generation, position, &response)
                 }
-                Err(error) => Chunk::failed(source, generation, position, self.failure(position, error)),
+                Err(error) => {
+                    let result =
+                        if self.stops_at_outage { Err(error) } else { self.client.outlast(error).await };
+                    let Err(error) = result else { continue };
+                    Chunk::failed(source, generation, position, self.failure(position, error))
+                }
             };
             // After an offset reset, the reader needs the new position even without records.
             if chunk.is_empty() && chunk.next_offset == requested {

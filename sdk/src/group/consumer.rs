@@ -203,10 +203,12 @@ impl GroupConsumer {
             }
             match self.next_event(deadline).await {
                 Event::Record(Ok(record)) => records.push(record),
-                Event::Record(Err(error)) => {
-                    self.handle_failure(error)?;
+                // The next assignment will not include a missing topic.
+                Event::Record(Err(error)) if is_topic_missing(&error) => {
+                    tracing::warn!(group = %self.member.group, %error, "topic is missing");
                     continue;
                 }
+                Event::Record(Err(error)) => return Err(error.into()),
                 Event::Housekeeping => continue,
                 Event::Deadline => return Ok(records),
             }
@@ -296,24 +298,6 @@ impl GroupConsumer {
         }
     }
 
-    /// Resumes partitions after a temporary failure. Ignores missing topics, because the next assignment will not
-    /// include them.
-    fn handle_failure(&mut self, error: ConsumeError) -> Result<(), GroupError> {
-        let ConsumeError::Fetch { source, .. } = &error else { return Err(error.into()) };
-        let is_topic_missing = source.is(ErrorCode::TopicNotFound) || source.is(ErrorCode::TopicRecreated);
-        if !is_topic_missing && !error.retryable() {
-            return Err(error.into());
-        }
-        tracing::warn!(group = %self.member.group, %error, cause = %source, "fetch failed");
-        if !is_topic_missing {
-            let failed: Vec<_> = self.reader.failed().collect();
-            for id in failed {
-                self.reader.resume_failed(id);
-            }
-        }
-        Ok(())
-    }
-
     fn auto_commit(&mut self) {
         let now = Instant::now();
         if let Some(interval) = self.settings.auto_commit.filter(|_| self.next_auto_commit <= now) {
@@ -339,6 +323,7 @@ impl GroupConsumer {
             fetch_bytes: self.reader.fetch_bytes(),
             wait: self.settings.wait,
             reset: self.settings.reset,
+            stops_at_outage: false,
         }
     }
 
@@ -359,4 +344,9 @@ async fn sleep_until(instant: Option<Instant>) {
         Some(instant) => tokio::time::sleep_until(instant).await,
         None => future::pending().await,
     }
+}
+
+fn is_topic_missing(error: &ConsumeError) -> bool {
+    let ConsumeError::Fetch { source, .. } = error else { return false };
+    source.is(ErrorCode::TopicNotFound) || source.is(ErrorCode::TopicRecreated)
 }

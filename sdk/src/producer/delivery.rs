@@ -23,9 +23,8 @@ pub struct RecordMetadata {
 }
 
 /// A future that completes when a record is durable and readable through every frontend, and returns its position.
-/// Dropping it does not affect the record.
+/// Dropping it does not affect the record: a [flush](crate::Producer::try_flush) also reports its failure.
 #[derive(Debug)]
-#[must_use = "only the delivery shows whether the record was stored"]
 pub struct Delivery(pub(super) oneshot::Receiver<Result<(TopicId, RecordMetadata), ProduceError>>);
 
 impl Delivery {

@@ -13,10 +13,11 @@ use futures::future::{BoxFuture, Shared};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::caller::{Handler, Invocation};
 use super::options::{Settings, WorkOptions};
 use super::outcome::Outcome;
 use super::requests::Queue;
-use super::worker::{Handler, boxed};
+use super::worker::boxed;
 use crate::error::RequestError;
 
 /// For the last settlement and the response.
@@ -40,7 +41,7 @@ impl Queue {
         O: Into<Outcome> + 'static,
         E: Into<Box<dyn Error + Send + Sync>> + 'static,
     {
-        let WorkOptions { settings, stop } = options;
+        let WorkOptions { settings, stop, .. } = options;
         LambdaHandler { queue: self.clone(), handler: boxed(handler), settings, stop: stop.shared() }
     }
 }
@@ -49,19 +50,20 @@ impl LambdaHandler {
     /// Handles one invocation, whose event can be from SQS or anything else, and returns its response.
     ///
     /// It ends when the queue has nothing to deliver, and takes no messages in the last quarter of its time. Shortly
-    /// before the deadline, it cancels the unfinished calls and gives their messages back; these deliveries do not count.
-    /// If messages may remain, the response returns a wake-up to SQS. Dropping the future is like dropping that of
+    /// before the deadline, it cancels the unfinished calls. Those that had half of its time have failed; the others are
+    /// given back, and do not count. If messages may remain, the response returns a wake-up to SQS. Dropping the future is like dropping that of
     /// [`Queue::work`].
     ///
     /// # Errors
     /// As for `work`. If the function then fails, SQS delivers its wake-ups again.
     pub async fn invoke(&self, event: Value, deadline: SystemTime) -> Result<Value, RequestError> {
         let time = deadline.duration_since(SystemTime::now()).unwrap_or_default();
-        let give_back = Instant::now() + time - (time / 8).min(RESERVE_MAX);
+        let times =
+            Invocation { deadline: Instant::now() + time - (time / 8).min(RESERVE_MAX), ample: time / 2 };
         let stops = [self.stop.clone().boxed(), tokio::time::sleep(time - time / 4).boxed()];
         let stop = futures::future::select_all(stops).map(drop).boxed();
-        let options = WorkOptions { settings: self.settings.clone(), stop };
-        let is_empty = self.queue.work_with(Arc::clone(&self.handler), options, Some(give_back)).await?;
+        let options = WorkOptions { settings: self.settings.clone(), stop, ..WorkOptions::default() };
+        let is_empty = self.queue.work_with(Arc::clone(&self.handler), options, Some(times)).await?;
         // One wake-up is enough for another invocation. A FIFO queue allows that only for the last one.
         let last = event["Records"].as_array().and_then(|records| records.last()?["messageId"].as_str());
         let failure = last.filter(|_| !is_empty).map(|id| json!({ "itemIdentifier": id }));

@@ -13,6 +13,8 @@ use crate::retry::RetrySettings;
 pub struct WorkOptions {
     pub(super) settings: Settings,
     pub(super) stop: BoxFuture<'static, ()>,
+    /// Cancels the handlers, and gives their messages back.
+    pub(super) interrupt: BoxFuture<'static, ()>,
 }
 
 #[derive(Clone)]
@@ -28,6 +30,7 @@ impl Default for WorkOptions {
         Self {
             settings: Settings { concurrency: 1, lease: None, time_limit: None, retry: None },
             stop: std::future::pending().boxed(),
+            interrupt: std::future::pending().boxed(),
         }
     }
 }

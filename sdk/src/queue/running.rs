@@ -29,6 +29,10 @@ impl Running {
         (!self.is_lost).then_some(&self.message.receipt)
     }
 
+    pub(super) fn cancel(&self) {
+        self.task.abort();
+    }
+
     /// Cancels the handler if the renewal shows that its lease is lost.
     pub(super) fn renewed(&mut self, queue: &str, lease: Duration, result: SettleResult) {
         if result == SettleResult::Done {

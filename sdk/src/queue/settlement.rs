@@ -36,9 +36,38 @@ pub(super) enum Rejection {
 }
 
 impl Settlement {
+    pub(super) fn len(&self) -> usize {
+        self.ack.len() + self.release.len() + self.renew.len() + self.reject.len() + self.postpone.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        let Self { ack, release, renew, reject, postpone, .. } = self;
-        ack.is_empty() && release.is_empty() && renew.is_empty() && reject.is_empty() && postpone.is_empty()
+        self.len() == 0
+    }
+
+    /// Adds all but the renewals.
+    pub(super) fn add_outcomes(&mut self, other: Self) {
+        self.ack.extend(other.ack);
+        self.release.extend(other.release);
+        self.reject.extend(other.reject);
+        self.postpone.extend(other.postpone);
+    }
+
+    pub(super) fn halves(mut self) -> [Self; 2] {
+        fn take<T>(entries: &mut Vec<T>, wanted: &mut usize) -> Vec<T> {
+            let count = entries.len().min(*wanted);
+            *wanted -= count;
+            entries.drain(..count).collect()
+        }
+        let wanted = &mut (self.len() / 2);
+        let other = Self {
+            ack: take(&mut self.ack, wanted),
+            release: take(&mut self.release, wanted),
+            renew: take(&mut self.renew, wanted),
+            reject: take(&mut self.reject, wanted),
+            postpone: take(&mut self.postpone, wanted),
+            lease_ms: self.lease_ms,
+        };
+        [self, other]
     }
 
     /// The receipts whose leases it ends.

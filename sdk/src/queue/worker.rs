@@ -7,6 +7,7 @@
 //! At most one receive and one settlement are in flight, so both carry more messages as the load grows. A message
 //! occupies one of the `concurrency` places until its outcome is sent, and a receive asks only for the free places.
 //! Acknowledgements travel in a receive that starts anyway, so a worker with a backlog needs one request for each job.
+//! Outcomes that could not be sent occupy places again, so an outage does not let them accumulate.
 //!
 //! Design: `docs/dev/design/sdks.md`.
 
@@ -15,8 +16,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carnax_core::error_code::ErrorCode;
-use carnax_core::http::{ReceiptResult, ReceivedMessage, SettleResponse, SettleResult};
+use carnax_core::http::{ReceiptResult, ReceivedMessage};
 use carnax_core::limits;
 use carnax_core::metadata::{QueueConfig, QueueOrder};
 use carnax_core::time::Backoff;
@@ -26,10 +26,13 @@ use tokio::task::{self, JoinError, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
+use super::caller::{Caller, Handler, Invocation};
 use super::options::{Settings, WorkOptions};
 use super::outcome::{DELAY_MAX, HandlerResult, Outcome};
 use super::requests::{Queue, Settle};
 use super::running::Running;
+use super::settlement::Settlement;
+use super::settler::{self, warn_of_lost_leases};
 use crate::error::RequestError;
 use crate::held_lease::HeldLease;
 
@@ -37,27 +40,32 @@ use crate::held_lease::HeldLease;
 const RECEIVE_WAIT: Duration = Duration::from_secs(2);
 /// How long a worker that stops waits for its last receive, which is repeated while no frontend responds.
 const LAST_RECEIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an interrupted worker waits for its handlers and its last settlement.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// One renewal can fail without an effect.
 const RENEWALS_PER_LEASE: u32 = 3;
 const LEASE_MIN: Duration = Duration::from_millis(limits::QUEUE_LEASE_MS_MIN as u64);
 const LEASE_MAX: Duration = Duration::from_millis(limits::QUEUE_LEASE_MS_MAX as u64);
-/// The errors of a server that is too old for a settlement.
-const REFUSALS: [ErrorCode; 4] =
-    [ErrorCode::TooLarge, ErrorCode::Malformed, ErrorCode::InvalidValue, ErrorCode::FeatureLevelTooLow];
 
-pub(super) type Handler = dyn Fn(ReceivedMessage) -> BoxFuture<'static, HandlerResult> + Send + Sync;
 type Request<T> = BoxFuture<'static, Result<T, RequestError>>;
 
 /// The result of a receive.
 enum Received {
     Messages(Vec<ReceivedMessage>),
-    /// It has failed or was too slow, so a settlement must repeat its acknowledgements.
+    /// It has failed or was too slow, so a settlement must repeat its acknowledgements, if it had any.
     Unacknowledged(Vec<String>),
 }
 
+/// The result of a settlement.
+enum Settled {
+    Results(Vec<ReceiptResult>),
+    /// It has failed, and may succeed later.
+    Unsent(Settlement, RequestError),
+}
+
 impl Queue {
-    /// Like [`work`](Self::work), but also stops at SIGTERM and Ctrl-C. These signals then no longer end the process, so
-    /// this is for programs that end when it returns.
+    /// Like [`work`](Self::work), but also stops at SIGTERM. At Ctrl-C, it cancels the handlers and gives their messages
+    /// back. These signals then no longer end the process, so this is for programs that end when it returns.
     ///
     /// # Errors
     /// As for `work`.
@@ -68,8 +76,8 @@ impl Queue {
         O: Into<Outcome> + 'static,
         E: Into<Box<dyn Error + Send + Sync>> + 'static,
     {
-        let stops = [options.stop, sigterm()?, tokio::signal::ctrl_c().map(drop).boxed()];
-        options.stop = futures::future::select_all(stops).map(drop).boxed();
+        options.stop = futures::future::select(options.stop, sigterm()?).map(drop).boxed();
+        options.interrupt = tokio::signal::ctrl_c().map(drop).boxed();
         self.work(handler, options).await
     }
 
@@ -95,8 +103,8 @@ impl Queue {
     /// handlers are cancelled, and their messages are delivered again when their leases end.
     ///
     /// # Errors
-    /// `Invalid` for invalid options; any [`RequestError`] at the start and while the worker stops. In between, only
-    /// errors that are not [retryable](RequestError::retryable), such as `queue_not_found`: they stop the worker.
+    /// `Invalid` for invalid options; errors that are not [retryable](RequestError::retryable), such as `queue_not_found`.
+    /// Other errors only if no server has ever responded, or if a stopped worker cannot settle its messages within their leases.
     ///
     /// ```no_run
     /// # async fn send_mail(_: &[u8]) -> std::io::Result<()> { Ok(()) }
@@ -119,15 +127,18 @@ impl Queue {
         self.work_with(boxed(handler), options, None).await.map(drop)
     }
 
-    /// With a deadline, the worker does not wait for messages, and postpones those that are unfinished at that time.
-    /// Returns whether it has ended because the queue had nothing to deliver.
+    /// In an invocation, the worker does not wait for messages. Returns whether it has ended because the queue had nothing to deliver.
     pub(super) async fn work_with(
         &self,
         handler: Arc<Handler>,
         options: WorkOptions,
-        deadline: Option<Instant>,
+        invocation: Option<Invocation>,
     ) -> Result<bool, RequestError> {
-        let WorkOptions { settings: Settings { concurrency, lease, time_limit, retry }, mut stop } = options;
+        let WorkOptions {
+            settings: Settings { concurrency, lease, time_limit, retry },
+            mut stop,
+            mut interrupt,
+        } = options;
         if !(1..=limits::RECEIVE_MESSAGES_MAX).contains(&concurrency) {
             let max = limits::RECEIVE_MESSAGES_MAX;
             return Err(RequestError::invalid(format_args!(
@@ -146,36 +157,48 @@ impl Queue {
                 retry.backoff_min
             )));
         }
-        let admin = self.client.admin();
         let config = tokio::select! {
             biased;
             () = &mut stop => return Ok(false),
-            described = Box::pin(admin.queue_details(&self.name)) => described?.queue.config,
+            () = &mut interrupt => return Ok(false),
+            config = Box::pin(self.config()) => config?,
         };
         let lease_ms = config.get(QueueConfig::LEASE_MS).and_then(|millis| millis.parse().ok());
         let lease_ms: u32 = lease_ms.unwrap_or(limits::QUEUE_LEASE_MS_DEFAULT);
-        let order = config.get(QueueConfig::ORDER).map(String::as_str);
+        let is_configured =
+            |order: &QueueOrder| config.get(QueueConfig::ORDER).is_some_and(|name| name == order.as_str());
+        let order = [QueueOrder::Partition, QueueOrder::Key].into_iter().find(is_configured);
+        let time_limit = time_limit.unwrap_or(Duration::MAX);
         let worker = Worker {
             queue: self.clone(),
-            handler,
+            caller: Caller { handler, time_limit, invocation, order, locks: BTreeMap::new() },
             concurrency,
             // A larger lease would contain messages that must wait for its first one.
-            receive_max: if order == Some(QueueOrder::Partition.as_str()) { 1 } else { concurrency },
+            receive_max: if order == Some(QueueOrder::Partition) { 1 } else { concurrency },
             lease: lease.unwrap_or(Duration::from_millis(lease_ms.into()).max(LEASE_MIN)),
-            time_limit: time_limit.unwrap_or(Duration::MAX),
             backoff: retry
                 .map(|retry| Backoff { first: retry.backoff_min, max: retry.backoff_max.min(DELAY_MAX) }),
-            deadline,
             seems_empty: false,
             tasks: JoinSet::new(),
             running: BTreeMap::new(),
             outcomes: Vec::new(),
-            unacknowledged: Vec::new(),
+            unsent: Settlement::default(),
+            leased_until: Instant::now(),
+            abandon_at: None,
             is_renewal_due: false,
             stopping: CancellationToken::new(),
             error: None,
         };
-        worker.run(stop).await
+        worker.run(stop, interrupt).await
+    }
+
+    async fn config(&self) -> Result<BTreeMap<String, String>, RequestError> {
+        loop {
+            match self.client.admin().queue_details(&self.name).await {
+                Ok(details) => return Ok(details.queue.config),
+                Err(error) => self.client.outlast(error).await?,
+            }
+        }
     }
 }
 
@@ -191,21 +214,23 @@ where
 
 struct Worker {
     queue: Queue,
-    handler: Arc<Handler>,
+    caller: Caller,
     concurrency: u32,
     receive_max: u32,
     lease: Duration,
-    time_limit: Duration,
     backoff: Option<Backoff>,
-    deadline: Option<Instant>,
     /// Whether the latest receive has found nothing so far, and no settlement has ended since its start.
     seems_empty: bool,
     tasks: JoinSet<HandlerResult>,
     running: BTreeMap<task::Id, Running>,
     /// The results of handlers that are not sent yet.
     outcomes: Vec<(ReceivedMessage, HandlerResult)>,
-    /// The receipts of a [failed receive](Received::Unacknowledged).
-    unacknowledged: Vec<String>,
+    /// The outcomes of requests that have failed.
+    unsent: Settlement,
+    /// When the last lease ends, as far as the worker knows.
+    leased_until: Instant,
+    /// When an interrupted worker ends at the latest.
+    abandon_at: Option<Instant>,
     is_renewal_due: bool,
     stopping: CancellationToken,
     /// The result of the worker.
@@ -213,7 +238,11 @@ struct Worker {
 }
 
 impl Worker {
-    async fn run(mut self, mut stop: BoxFuture<'static, ()>) -> Result<bool, RequestError> {
+    async fn run(
+        mut self,
+        mut stop: BoxFuture<'static, ()>,
+        mut interrupt: BoxFuture<'static, ()>,
+    ) -> Result<bool, RequestError> {
         let mut renewals = tokio::time::interval(self.lease / RENEWALS_PER_LEASE);
         renewals.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut receiving, mut settling) = (None, None);
@@ -228,6 +257,15 @@ impl Worker {
             tokio::select! {
                 biased;
                 () = &mut stop, if !self.stopping.is_cancelled() => self.stopping.cancel(),
+                () = &mut interrupt, if self.abandon_at.is_none() => {
+                    self.abandon_at = Some(Instant::now() + CLEANUP_TIMEOUT);
+                    self.stopping.cancel();
+                    self.running.values().for_each(Running::cancel);
+                }
+                Some(()) = OptionFuture::from(self.abandon_at.map(tokio::time::sleep_until)) => {
+                    tracing::warn!(queue = self.queue.name, "interrupted worker leaves messages leased");
+                    return Ok(false);
+                }
                 _ = renewals.tick() => self.is_renewal_due = !self.running.is_empty(),
                 Some(joined) = self.tasks.join_next_with_id() => {
                     self.finish(joined);
@@ -240,8 +278,9 @@ impl Worker {
                     // An outcome can make a message deliverable.
                     self.seems_empty = false;
                     match result {
-                        Ok(results) => self.apply_renewals(results),
-                        Err(error) => self.fail("settle", error),
+                        Ok(Settled::Results(results)) => self.apply_renewals(results),
+                        Ok(Settled::Unsent(settlement, error)) => self.keep(settlement, error),
+                        Err(error) => self.fail(error),
                     }
                 }
                 Some(result) = OptionFuture::from(receiving.as_mut()) => {
@@ -249,8 +288,8 @@ impl Worker {
                     self.seems_empty &= matches!(&result, Ok(Received::Messages(messages)) if messages.is_empty());
                     match result {
                         Ok(Received::Messages(messages)) => messages.into_iter().for_each(|message| self.start(message)),
-                        Ok(Received::Unacknowledged(receipts)) => self.unacknowledged = receipts,
-                        Err(error) => self.fail("receive", error),
+                        Ok(Received::Unacknowledged(receipts)) => self.unsent.ack.extend(receipts),
+                        Err(error) => self.fail(error),
                     }
                 }
             }
@@ -276,7 +315,7 @@ impl Worker {
     fn next_receive_with_acks(&mut self) -> Option<Request<Received>> {
         let max = self.free_places(0);
         let are_acks = self.outcomes.iter().all(|(_, result)| matches!(result, Ok(Outcome::Ack)));
-        if max == 0 || self.outcomes.is_empty() || !are_acks || !self.unacknowledged.is_empty() {
+        if max == 0 || self.outcomes.is_empty() || !are_acks || !self.unsent.is_empty() {
             return None;
         }
         self.seems_empty = true;
@@ -293,14 +332,15 @@ impl Worker {
     }
 
     fn next_receive(&mut self) -> Option<Request<Received>> {
-        let max = self.free_places(self.outcomes.len() + self.unacknowledged.len());
-        if max == 0 || (self.deadline.is_some() && self.seems_empty) {
+        let max = self.free_places(self.outcomes.len() + self.unsent.len());
+        let is_invocation = self.caller.invocation.is_some();
+        if max == 0 || (is_invocation && self.seems_empty) {
             return None;
         }
         self.seems_empty = true;
-        let wait = if self.deadline.is_some() { Duration::ZERO } else { RECEIVE_WAIT };
+        let wait = if is_invocation { Duration::ZERO } else { RECEIVE_WAIT };
         let receive = self.queue.receive().max(max).wait(wait).lease(self.lease);
-        let stopping = self.stopping.clone();
+        let (client, stopping) = (self.queue.client.clone(), self.stopping.clone());
         Some(Box::pin(async move {
             let abandoned = async {
                 stopping.cancelled().await;
@@ -310,12 +350,8 @@ impl Worker {
                 received = receive.send() => match received {
                     Ok(received) => Ok(Received::Messages(received.messages)),
                     Err(error) => {
-                        // The client does not wait after its last attempt, which can be the only one.
-                        if error.retryable() {
-                            let pause = tokio::time::timeout(RECEIVE_WAIT, stopping.cancelled());
-                            pause.await.ok();
-                        }
-                        Err(error)
+                        stopping.run_until_cancelled(client.outlast(error.clone())).await;
+                        if error.retryable() { Ok(Received::Unacknowledged(Vec::new())) } else { Err(error) }
                     }
                 },
                 () = abandoned => Ok(Received::Messages(Vec::new())),
@@ -325,23 +361,21 @@ impl Worker {
 
     fn start(&mut self, message: ReceivedMessage) {
         let position = ReceivedMessage { key: None, value: None, headers: Vec::new(), ..message.clone() };
-        let (handler, limit) = (Arc::clone(&self.handler), self.time_limit);
-        let deadline =
-            self.deadline.filter(|deadline| deadline.saturating_duration_since(Instant::now()) < limit);
+        if self.abandon_at.is_some() {
+            return self.outcomes.push((position, Ok(Outcome::Postpone(Duration::ZERO))));
+        }
+        self.leased_until = Instant::now() + self.lease;
         let lease = HeldLease::new(message.receipt.clone());
-        // The call is part of the task, because a handler can also panic before it returns its future.
-        let task = self.tasks.spawn(async move {
-            if let Some(deadline) = deadline {
-                return call_until(deadline, &*handler, message).await;
-            }
-            let result = tokio::time::timeout(limit, handler(message)).await;
-            result.unwrap_or_else(|_| Err(format!("handler exceeded its time limit of {limit:?}").into()))
-        });
+        let task = self.tasks.spawn(self.caller.call(message));
         self.running.insert(task.id(), Running::new(position, lease, task));
     }
 
     fn finish(&mut self, joined: Result<(task::Id, HandlerResult), JoinError>) {
-        let (id, result) = joined.unwrap_or_else(|error| (error.id(), Err(error.to_string().into())));
+        let (id, result) = match joined {
+            Ok(joined) => joined,
+            Err(error) if error.is_cancelled() => (error.id(), Ok(Outcome::Postpone(Duration::ZERO))),
+            Err(error) => (error.id(), Err(error.to_string().into())),
+        };
         let running = self.running.remove(&id).expect("each task has a message");
         if let Some(message) = running.finish(&self.queue.name, self.lease) {
             self.outcomes.push((message, result));
@@ -355,13 +389,14 @@ impl Worker {
         for running in self.running.values_mut() {
             if let Some(result) = running.receipt().and_then(|receipt| results.get(receipt)) {
                 running.renewed(&self.queue.name, self.lease, *result);
+                self.leased_until = Instant::now() + self.lease;
             }
         }
     }
 
-    fn next_settlement(&mut self) -> Option<Request<Vec<ReceiptResult>>> {
-        let mut settle =
-            self.unacknowledged.drain(..).fold(self.queue.settle().lease(self.lease), Settle::ack);
+    fn next_settlement(&mut self) -> Option<Request<Settled>> {
+        let request = std::mem::take(&mut self.unsent);
+        let mut settle = Settle { queue: self.queue.clone(), request }.lease(self.lease);
         for (message, result) in self.outcomes.drain(..) {
             settle = settle.result(message, result, self.backoff);
         }
@@ -371,61 +406,32 @@ impl Worker {
         if settle.request.is_empty() {
             return None;
         }
-        let (queue, timeout) = (self.queue.name.clone(), self.settlement_timeout());
-        let acknowledged = settle.request.ack.len();
+        let timeout = self.settlement_timeout();
         Some(Box::pin(async move {
-            let results = send_to_any_version(settle, timeout).await?.results;
-            warn_of_lost_leases(&queue, results.get(..acknowledged).unwrap_or_default());
-            Ok(results)
+            match settler::send(settle.clone(), timeout).await {
+                Ok(results) => Ok(Settled::Results(results)),
+                Err(error) => {
+                    settle.queue.client.outlast(error.clone()).await?;
+                    Ok(Settled::Unsent(settle.request, error))
+                }
+            }
         }))
     }
 
-    /// Stops the worker unless the failure is temporary. Messages that were not settled are delivered again.
-    fn fail(&mut self, request: &str, error: RequestError) {
-        if error.retryable() && !self.stopping.is_cancelled() {
-            let (queue, error) = (self.queue.name.as_str(), &error as &dyn Error);
-            tracing::warn!(queue, request, error, "request failed, continuing");
-        } else {
-            self.error.get_or_insert(error);
-            self.stopping.cancel();
+    /// Prepares the repeat of a settlement. An outcome also applies after its lease, unless another worker has the message.
+    fn keep(&mut self, settlement: Settlement, error: RequestError) {
+        if self.stopping.is_cancelled() && Instant::now() > self.leased_until {
+            return self.fail(error);
         }
+        self.is_renewal_due |= !settlement.renew.is_empty();
+        self.unsent.add_outcomes(settlement);
     }
-}
 
-/// Postpones the message unless its handler ends before the deadline.
-async fn call_until(deadline: Instant, handler: &Handler, message: ReceivedMessage) -> HandlerResult {
-    let (topic, partition, offset) = (message.topic.clone(), message.partition, message.offset);
-    if Instant::now() < deadline {
-        if let Ok(result) = tokio::time::timeout_at(deadline, handler(message)).await {
-            return result;
-        }
-        let advice = "if this repeats, raise the timeout of the function or set a time limit";
-        tracing::warn!(%topic, %partition, %offset, advice, "handler unfinished, giving its message back");
+    /// Stops the worker. Messages that were not settled are delivered again.
+    fn fail(&mut self, error: RequestError) {
+        self.error.get_or_insert(error);
+        self.stopping.cancel();
     }
-    Ok(Outcome::Postpone(Duration::ZERO))
-}
-
-fn warn_of_lost_leases(queue: &str, acks: &[ReceiptResult]) {
-    let messages = acks.iter().filter(|ack| ack.result == SettleResult::LeaseLost).count();
-    if messages > 0 {
-        tracing::warn!(queue, messages, "leases ended before the acknowledgement, messages may be repeated");
-    }
-}
-
-async fn send_to_any_version(mut settle: Settle, timeout: Duration) -> Result<SettleResponse, RequestError> {
-    match settle.send_with_attempt_timeout(timeout).await {
-        Err(error) if REFUSALS.iter().any(|code| error.is(*code)) => {}
-        result => return result,
-    }
-    if !settle.request.postpone.is_empty() {
-        let queue = settle.queue.name.as_str();
-        tracing::warn!(
-            queue,
-            "the cluster cannot postpone messages before its upgrade, so their deliveries count"
-        );
-    }
-    settle.request.reduce_to_version_0_3();
-    settle.send_with_attempt_timeout(timeout).await
 }
 
 #[cfg(unix)]

@@ -42,11 +42,11 @@ const KEY_BYTES_MAX: usize = 4_096;
 /// clones remember how far they have read, so keep them for keys that are used often.
 ///
 /// **Added partitions** move most keys, and their records stay behind. A handle keeps the partition of its first request,
-/// and fails with `stale_routing` once the key has moved, or with `topic_recreated`. A new handle sees only the new
-/// partition, unless it [names the old one](Self::in_partition).
+/// and fails with `stale_routing` once the key has moved, or with `topic_recreated`. So does a new handle if the key has
+/// records only in a former partition, unless it [names that one](Self::in_partition).
 #[derive(Debug, Clone)]
 pub struct Key {
-    client: Client,
+    pub(super) client: Client,
     topic: String,
     bytes: Bytes,
     pub(super) named_partition: Option<PartitionIndex>,
@@ -58,6 +58,7 @@ pub struct Key {
 struct Memory {
     partition: Option<TopicPartition>,
     checkpoint: Option<Checkpoint>,
+    has_not_moved: bool,
 }
 
 /// The offset of the last record of the key before `end`.
@@ -142,8 +143,20 @@ impl Key {
                 scanned = scanner.scan(None).await?;
             }
         }
+        if scanned.last.is_none() {
+            self.check_not_moved(scanner).await?;
+        }
         self.remember(Checkpoint::from(&scanned));
         Ok(scanned)
+    }
+
+    /// For a key without records in its partition. Once is enough, because the handle notices later moves.
+    pub(super) async fn check_not_moved(&self, scanner: &Scanner) -> Result<(), RequestError> {
+        if self.named_partition.is_none() && !self.memory().has_not_moved {
+            Box::pin(scanner.check_not_moved()).await?;
+            self.memory().has_not_moved = true;
+        }
+        Ok(())
     }
 
     pub(super) fn remember(&self, checkpoint: Checkpoint) {

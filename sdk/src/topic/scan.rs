@@ -75,7 +75,7 @@ enum EncodedName {
 
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
-struct Base64(Bytes);
+pub(super) struct Base64(pub(super) Bytes);
 
 impl Scanner {
     /// Reads from an offset, or from the log start, to the current end of the partition. If that offset is no longer in the

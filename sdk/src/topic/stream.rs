@@ -12,8 +12,9 @@ use super::scan::Scanner;
 use crate::consumer::ConsumedRecord;
 use crate::error::RequestError;
 
-/// The wait of one request. A follower notices only after this time that its key has moved.
-const FOLLOW_WAIT: Duration = Duration::from_secs(10);
+/// The wait of one request. A follower notices only after this time that its key has moved. Some proxies end a request
+/// after 10 s.
+const FOLLOW_WAIT: Duration = Duration::from_secs(8);
 
 struct Cursor {
     key: Key,
@@ -25,6 +26,8 @@ struct Cursor {
     /// The high watermark of the first response.
     end: Option<Offset>,
     is_done: bool,
+    /// Whether it began at the log start, and has found no record.
+    is_empty: bool,
 }
 
 impl Key {
@@ -54,7 +57,7 @@ impl Key {
         self.stream(Some(offset), false)
     }
 
-    /// Like [`records`](Self::records), and then waits for new ones.
+    /// Like [`records`](Self::records), and then waits for new ones, also during outages.
     pub fn follow(&self) -> BoxStream<'static, Result<ConsumedRecord, RequestError>> {
         self.stream(None, true)
     }
@@ -70,12 +73,18 @@ impl Key {
         follows: bool,
     ) -> BoxStream<'static, Result<ConsumedRecord, RequestError>> {
         let next = after.map(|offset| Offset(offset.0.saturating_add(1)));
-        let cursor = Cursor { key: self.clone(), follows, scanner: None, next, end: None, is_done: false };
+        let (key, is_empty) = (self.clone(), after.is_none());
+        let cursor = Cursor { key, follows, scanner: None, next, end: None, is_done: false, is_empty };
         let pages = stream::try_unfold(cursor, |mut cursor| async move {
             if cursor.is_done {
                 return Ok::<_, RequestError>(None);
             }
-            let records = cursor.read().await?;
+            let records = match cursor.read().await {
+                Err(error) if cursor.follows => {
+                    cursor.key.client.outlast(error).await.map(|()| Vec::new())?
+                }
+                records => records?,
+            };
             Ok(Some((stream::iter(records).map(Ok), cursor)))
         });
         pages.try_flatten().boxed()
@@ -90,10 +99,14 @@ impl Cursor {
         };
         let started = Instant::now();
         let page = scanner.page(self.next, if self.follows { FOLLOW_WAIT } else { Duration::ZERO }).await?;
+        self.is_empty &= page.records.is_empty();
+        let end = page.high_watermark.min(*self.end.get_or_insert(page.high_watermark));
+        if self.is_empty && page.next_offset >= end {
+            self.key.check_not_moved(&scanner).await?;
+        }
         self.next = Some(page.next_offset);
         if !self.follows {
-            self.is_done =
-                page.next_offset >= page.high_watermark.min(*self.end.get_or_insert(page.high_watermark));
+            self.is_done = page.next_offset >= end;
         } else if page.records.is_empty() {
             // Prevents a busy loop if the server does not wait.
             if started.elapsed() < FOLLOW_WAIT / 2 {

@@ -108,7 +108,7 @@ impl ApiResponse {
     }
 
     /// Frontends add it to their responses, but a gateway may remove it.
-    fn has_request_id(&self) -> bool {
+    pub(super) fn has_request_id(&self) -> bool {
         self.headers.contains_key(header::REQUEST_ID)
     }
 
@@ -126,6 +126,7 @@ impl ApiResponse {
                 "redirect to {location}, which is not followed: change the endpoint"
             ));
         }
+        let header = self.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
         let mut document = match serde_json::from_slice::<ProblemDocument>(&self.body) {
             Ok(document) => document,
             // A gateway throttles before it forwards a request, so this means the same as the error of a frontend.
@@ -139,10 +140,16 @@ impl ApiResponse {
             }
             Err(_) => match serde_json::from_slice::<RegistryError>(&self.body) {
                 Ok(error) if !request.is_main_api() => error.into_document(self.status),
+                // Only a refusal can carry the delay.
+                _ if self.status == StatusCode::SERVICE_UNAVAILABLE && header.is_some() => {
+                    let detail = format!("a gateway asks to wait: {}", quoted(&self.body));
+                    let document =
+                        ProblemDocument::from_problem(&Problem::new(ErrorCode::Unavailable, detail), None);
+                    ProblemDocument { side_effects: SideEffects::Possible, ..document }
+                }
                 _ => return self.foreign_error(),
             },
         };
-        let header = self.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
         let retry_after_seconds: Option<u64> = header.or(document.facts.retry_after_seconds);
         document.status = self.status.as_u16();
         RequestError::Refused {

@@ -105,6 +105,12 @@ impl Signer {
         if self.sign == Sign::Aws {
             return Err(RequestError::invalid(SigningFailed(reason)));
         }
+        // LocalStack accepts such requests, so the first sign could otherwise be a refusal in production.
+        tracing::warn!(
+            endpoint = self.endpoint,
+            reason,
+            "cannot sign requests, which AWS refuses if it requires IAM"
+        );
         *self.suspended() = Some(reason.clone());
         Ok(Some(reason))
     }

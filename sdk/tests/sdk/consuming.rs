@@ -35,7 +35,7 @@ async fn filled(partitions: u32, records: u64) -> (Log, Server) {
             producer.try_flush().await.unwrap();
         }
     }
-    producer.close().await;
+    producer.try_close().await.unwrap();
     (log, server)
 }
 
@@ -198,7 +198,8 @@ async fn a_failed_partition_can_be_read_again() {
         .build()
         .unwrap();
     let start = Start::Offset(Offset(5));
-    let mut consumer = client.consumer("t").start(start).wait(Duration::ZERO).build().await.unwrap();
+    let mut consumer =
+        client.consumer("t").start(start).wait(Duration::ZERO).stop_at_outage(true).build().await.unwrap();
     let error = in_time(consumer.next()).await.unwrap().unwrap_err();
     assert!(error.retryable() && error.partition() == FIRST, "{error:?}");
     UNAVAILABLE.store(false, Ordering::SeqCst);

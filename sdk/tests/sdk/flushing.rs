@@ -39,6 +39,5 @@ async fn each_clone_reports_a_failure_once_even_if_its_delivery_was_dropped() {
     assert_eq!(log.values(0), ["stored"]);
 
     drop(producer.send(Record::new("refused")).await.unwrap());
-    in_time(producer.close()).await;
-    in_time(producer.try_flush()).await.unwrap_err();
+    in_time(producer.try_close()).await.unwrap_err();
 }

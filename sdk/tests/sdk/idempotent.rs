@@ -277,7 +277,7 @@ async fn a_producer_fences_earlier_ones_with_the_same_id() {
     assert_eq!(error.side_effects(), SideEffects::None);
     let closed = in_time(old.send(Record::new("d"))).await.unwrap_err();
     assert!(is(&closed, ErrorCode::Fenced), "{closed:?}");
-    in_time(old.close()).await;
+    in_time(old.try_close()).await.unwrap_err();
     in_time(in_time(new.send(Record::new("e"))).await.unwrap()).await.unwrap();
     assert_eq!(log.values(0), ["a", "b", "e"]);
     let paths: Vec<String> = server.received().into_iter().map(|received| received.path).collect();
@@ -381,7 +381,7 @@ async fn send_with_faults(seed: u64, adds_partitions: bool) -> (Log, Vec<Option<
             log.change(|state| state.partitions.extend([Default::default(), Default::default()]));
         }
     }
-    in_time(producer.close()).await;
+    in_time(producer.try_close()).await.ok();
     let mut positions = Vec::new();
     for delivery in deliveries {
         positions.push(match in_time(delivery).await {

@@ -148,7 +148,7 @@ async fn send_waits_for_memory_until_its_timeout() {
         in_time(delivery).await.unwrap();
     }
     let last = in_time(producer.send(record())).await.unwrap();
-    in_time(producer.close()).await;
+    in_time(producer.try_close()).await.unwrap();
     assert_eq!(in_time(last).await.unwrap().offset, Offset(2));
     assert!(matches!(producer.send(record()).await, Err(ProduceError::Closed)));
 }
@@ -304,7 +304,7 @@ async fn records_without_a_key_fill_one_batch_after_another() {
     let client = client_builder([&server]).random(random).build().unwrap();
     let producer = client.producer("t").linger(MINUTE).batch_bytes(1_000).build().await.unwrap();
     in_time(send_all(&producer, (0..400).map(|number| Record::new(format!("{number:010}"))))).await;
-    in_time(producer.close()).await;
+    in_time(producer.try_close()).await.unwrap();
     for partition in 0..4 {
         let count = log.values(partition).len();
         assert!((50..200).contains(&count), "partition {partition} has {count} of 400");
@@ -335,7 +335,7 @@ async fn an_expired_record_fails_without_side_effects() {
         let error = in_time(delivery).await.unwrap_err();
         assert!(error.retryable() && error.side_effects() == SideEffects::None, "{error:?}");
     }
-    in_time(producer.close()).await;
+    in_time(producer.try_close()).await.unwrap_err();
 }
 
 /// A server that refuses requests with this method during these seconds, and a client for it.

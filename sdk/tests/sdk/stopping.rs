@@ -49,7 +49,7 @@ async fn exactly_the_records_before_a_refused_one_are_stored() {
             }
             tokio::task::yield_now().await;
         }
-        in_time(producer.close()).await;
+        in_time(producer.try_close()).await.unwrap_err();
         for (number, delivery) in deliveries.into_iter().enumerate() {
             let result = in_time(delivery).await;
             assert_eq!(result.is_ok(), number < bad, "{number} of {bad}: {result:?}");

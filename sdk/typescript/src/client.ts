@@ -5,9 +5,9 @@ import {
   type AtomicOptions,
   type InTopic,
 } from './append.js';
+import { defaultFetch } from './default-fetch.js';
 import { Group } from './group.js';
 import type { JobIds } from './job-id.js';
-import { defaultFetch } from './loopback.js';
 import { checkNames } from './options.js';
 import { Queue } from './queue.js';
 import type { NewRecord, ValueFormat } from './record.js';
@@ -35,7 +35,7 @@ export interface CarnaxOptions {
   sign?: Sign | undefined;
   /** The time for one request with all its retries, in milliseconds. Default: 30,000. */
   timeoutMs?: number | undefined;
-  /** Replaces the global `fetch`. */
+  /** Replaces the global `fetch`, and the authorities in the file that the environment variable `CARNAX_CA_FILE` names. */
   fetch?: typeof fetch | undefined;
 }
 
@@ -50,12 +50,15 @@ export class Carnax {
     const endpoint = options.endpoint ?? (environment('CARNAX_ENDPOINT')?.split(',') || 'http://127.0.0.1:8080');
     const endpoints = (typeof endpoint === 'string' ? [endpoint] : endpoint).map(validEndpoint);
     if (endpoints.length === 0) throw new TypeError('no endpoint configured');
+    const needsCa = !options.fetch && endpoints.some(url => url.startsWith('https:'));
+    const caFile = needsCa ? environment('CARNAX_CA_FILE') : undefined;
+    const ca = caFile && nodeFiles('CARNAX_CA_FILE', 'fetch').readFileSync(caFile, 'utf8');
     this.#transport = new Transport({
       endpoints,
       token: options.token ?? environment('CARNAX_TOKEN') ?? tokenFile(environment('CARNAX_TOKEN_FILE')),
       sign: validSign(options.sign ?? environment('CARNAX_SIGN')),
       timeoutMs,
-      fetch: options.fetch ?? defaultFetch,
+      fetch: options.fetch ?? ((url, init) => defaultFetch(url, init, ca)),
     });
   }
 
@@ -117,13 +120,18 @@ interface Files {
   statSync: (path: string) => { isFile: () => boolean };
 }
 
-/** The token in a file, which is read again at most once a second. A pipe is read only once. */
-function tokenFile(path: string | undefined): (() => string) | undefined {
-  if (path === undefined) return undefined;
+function nodeFiles(variable: string, option: string): Files {
   // An import would break bundles for browsers.
   const { process } = globalThis as { process?: { getBuiltinModule?: (name: string) => unknown } };
   const files = process?.getBuiltinModule?.('node:fs') as Files | undefined;
-  if (!files) throw new TypeError('CARNAX_TOKEN_FILE needs Node.js 20.16 or later: set the option token');
+  if (!files) throw new TypeError(`${variable} needs Node.js 20.16 or later: set the option ${option}`);
+  return files;
+}
+
+/** The token in a file, which is read again at most once a second. A pipe is read only once. */
+function tokenFile(path: string | undefined): (() => string) | undefined {
+  if (path === undefined) return undefined;
+  const files = nodeFiles('CARNAX_TOKEN_FILE', 'token');
   let token = files.readFileSync(path, 'utf8');
   let read = Date.now();
   return () => {

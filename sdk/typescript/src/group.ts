@@ -45,7 +45,7 @@ export class Group {
 
   /**
    * Joins the group and processes the partitions that the cluster assigns, until the signal is aborted. For workers that
-   * run all the time. Rejects if the handler throws, or if the cluster cannot be reached for `timeoutMs`.
+   * run all the time. It outlasts outages, and rejects if the handler throws or the cluster refuses it.
    */
   run<T = unknown>(topics: readonly string[], handler: GroupHandler<T>, options: RunOptions): Promise<void> {
     checkNames('the options of run', options, ['onDeleted', 'signal']);

@@ -5,8 +5,10 @@ import { encodeBase64 } from './base64.js';
 import { CarnaxError, withSideEffects } from './error.js';
 import { jobId, type JobIds, withIds } from './job-id.js';
 import { KeyBackoff } from './key/backoff.js';
+import { checkNotMoved } from './key/growth.js';
 import { type KeyAddress, KeyPartition } from './key/partition.js';
 import { checkNames } from './options.js';
+import { callOnce, persistent } from './persist.js';
 import { encodeRecord, type NewRecord, type StoredRecord, type ValueFormat } from './record.js';
 import { backoffMs } from './retry.js';
 import type { Transport } from './transport.js';
@@ -36,11 +38,12 @@ interface Attempt<T> {
   idempotencyKey: string;
 }
 
-/** The records with one key. If added partitions move the key while a handle is in use, the error is `stale_routing`. */
+/** The records with one key. If added partitions have moved the key away from its records, the error is `stale_routing`. */
 export class Key<T> {
   readonly #address: KeyAddress;
   #checked: Checked<T> | undefined;
   #unresolved: Attempt<T> | undefined;
+  #hasNotMoved = false;
 
   /** @internal */
   constructor(transport: Transport, topic: string, format: ValueFormat, key: string | Uint8Array) {
@@ -52,6 +55,7 @@ export class Key<T> {
     const signal = signalOf('latest', options);
     const partition = await this.#locate(signal);
     const { newest, end } = await partition.latest(signal);
+    if (!newest) await this.#checkNotMoved(partition, signal);
     this.#checked = { partition, last: newest?.offset, end };
     return newest;
   }
@@ -61,7 +65,7 @@ export class Key<T> {
     return this.#read(checkOffset(since), false, signalOf('records', options));
   }
 
-  /** Like {@link records}, and then waits for new ones. */
+  /** Like {@link records}, and then waits for new ones, also during outages. */
   follow(since?: number | null, options: KeyOptions = {}): AsyncGenerator<StoredRecord<T>, void, undefined> {
     return this.#read(checkOffset(since), true, signalOf('follow', options));
   }
@@ -94,6 +98,7 @@ export class Key<T> {
     const backoff = new KeyBackoff(transport, topicId, index);
     if (backoff.firstDelayMs > 0) await sleep(backoff.firstDelayMs, signal);
     let checked = await this.#check(first, signal);
+    if (checked.last === undefined) await this.#checkNotMoved(checked.partition, signal);
     const deadline = Date.now() + transport.timeoutMs;
     let [partitionEnd, polls] = [0, 0];
     for (;;) {
@@ -125,19 +130,30 @@ export class Key<T> {
     follow: boolean,
     signal: Signal,
   ): AsyncGenerator<StoredRecord<T>, void, undefined> {
-    const partition = await this.#locate(signal);
+    const { transport } = this.#address;
+    const call = follow ? persistent(transport, signal) : callOnce;
+    const partition = await call(() => this.#locate(signal));
     let [last, offset] = [since, since === undefined ? undefined : since + 1];
     for (;;) {
-      const page = await partition.page(offset, { waitMs: follow ? this.#address.transport.pollMs : 0, signal });
+      const page = await call(() => partition.page(offset, { waitMs: follow ? transport.pollMs : 0, signal }));
       [last, offset] = [page.records.at(-1)?.offset ?? last, page.nextOffset];
+      if (last === undefined && page.caughtUp) await call(() => this.#checkNotMoved(partition, signal));
       this.#checked = { partition, last, end: offset };
       for (const record of page.records) {
         signal?.throwIfAborted();
         yield record;
       }
       if (page.caughtUp && !follow) return;
-      if (follow && page.records.length === 0) checkSame(partition, await KeyPartition.locate(this.#address, signal));
+      if (follow && page.records.length === 0) {
+        checkSame(partition, await call(() => KeyPartition.locate(this.#address, signal)));
+      }
     }
+  }
+
+  /** Once is enough, because the handle notices later moves. */
+  async #checkNotMoved(empty: KeyPartition<T>, signal: Signal): Promise<void> {
+    if (!this.#hasNotMoved) await checkNotMoved(this.#address, empty, signal);
+    this.#hasNotMoved = true;
   }
 
   /** A read of a topic that was created again starts anew. One of a key that has moved would miss its history. */

@@ -16,6 +16,7 @@ export async function findOffsets(
   const response = await transport.send<{ topic_id: string; offsets: { partition: number; offset: number }[] }>({
     method: 'GET',
     path: `/topics/${encodeURIComponent(topic)}/offsets?at=${at}`,
+    expectedField: 'offsets',
     signal,
   });
   return { topicId: response.topic_id, offsets: response.offsets.map(({ offset }) => offset) };

@@ -1,6 +1,6 @@
 /** The partition of a key, as Carnax and Kafka's Java clients choose it. */
-export function partitionOf(key: string, partitionCount: number): number {
-  return (murmur2(new TextEncoder().encode(key)) & 0x7fff_ffff) % partitionCount;
+export function partitionOf(key: string | Uint8Array, partitionCount: number): number {
+  return (murmur2(typeof key === 'string' ? new TextEncoder().encode(key) : key) & 0x7fff_ffff) % partitionCount;
 }
 
 /** MurmurHash2 (32 bits, little-endian) with the seed of Kafka's clients, as a signed number. */

@@ -1,5 +1,6 @@
 import { settling } from './held.js';
 import { checkNames } from './options.js';
+import { persistent } from './persist.js';
 import { type DeclareOptions, declareQueue, ownTopics, type QueueOptions } from './queue/declare.js';
 import { enqueue, type Enqueued, type EnqueueOptions } from './queue/enqueue.js';
 import { type LambdaHandler, lambdaHandler } from './queue/invocation.js';
@@ -273,8 +274,8 @@ export class Queue<T> {
    * Returns the handler of a Lambda function, which calls `handler` for each message as {@link work} does.
    *
    * An invocation ends when the queue has nothing to deliver, and takes no messages in the last quarter of its time. Shortly
-   * before its timeout, it aborts the signals of unfinished jobs and gives them back; these deliveries do not count. If messages
-   * may remain, it returns a wake-up to SQS.
+   * before its timeout, it aborts the signals of unfinished jobs. Those that had half of its time have failed; the others
+   * are given back, and do not count. If messages may remain, it returns a wake-up to SQS.
    */
   handler(handler: MessageHandler<T>, options: Omit<WorkOptions<T>, 'signal'> = {}): LambdaHandler {
     checkNames('the options of handler', options, ['concurrency', 'leaseMs', 'timeLimitMs', 'retryDelayMs', 'onError']);
@@ -284,7 +285,8 @@ export class Queue<T> {
 
   async #work(handler: MessageHandler<T>, options: WorkOptions<T>, invocation?: Invocation): Promise<boolean> {
     const { signal } = options;
-    const description = await this.describe({ signal }).catch((error: unknown) => {
+    const call = persistent(this.#transport, signal, options.onError);
+    const description = await call(() => this.describe({ signal })).catch((error: unknown) => {
       // An abort is the normal end, also during the start.
       if (!signal?.aborted) throw error;
     });

@@ -10,6 +10,7 @@ import {
 import { checkOtherPartitions, keyReader } from './key-reader.js';
 import { findOffsets, type TopicOffsets } from './offsets.js';
 import { partitionOf } from './partitioner.js';
+import { callOnce, persistent } from './persist.js';
 import { decodeRecord, encodingOf, type StoredRecord, type ValueFormat } from './record.js';
 import type { Transport } from './transport.js';
 
@@ -35,7 +36,7 @@ export interface ReadOptions {
    * finds them only in another partition, it is `conflict`.
    */
   key?: string | undefined;
-  /** Whether to wait for new records at the end. Default: false. */
+  /** Whether to wait for new records at the end, also during outages. Default: false. */
   follow?: boolean | undefined;
   signal?: AbortSignal | undefined;
 }
@@ -58,14 +59,15 @@ export async function* readTopic<T>(
   options: ReadOptions,
 ): AsyncGenerator<ReadRecord<T>, void, undefined> {
   const { from = 'earliest', follow = false, key, signal } = options;
-  const place = await startOffsets(transport, topic, from, signal);
+  const call = follow ? persistent(transport, signal) : callOnce;
+  const place = await call(() => startOffsets(transport, topic, from, signal));
   const countAtStart = place.offsets.length;
-  if (typeof from === 'object' && 'cursor' in from) await addPartitions(transport, topic, place, signal);
+  if (typeof from === 'object' && 'cursor' in from) await call(() => addPartitions(transport, topic, place, signal));
   const selected = selectedPartition(options, countAtStart, place.offsets.length);
   if (typeof from === 'object' && 'offset' in from) setOffset(place, selected, from.offset);
   const isFromStart = from === 'earliest' || (typeof from === 'object' && 'cursor' in from && !from.cursor);
   if (key !== undefined && options.partition === undefined && isFromStart && place.offsets.length > 1) {
-    await checkOtherPartitions(transport, topic, key, signal);
+    await call(() => checkOtherPartitions(transport, topic, key, signal));
   }
   const ends = follow ? undefined : (await findOffsets(transport, topic, 'latest', signal)).offsets;
   if (ends && typeof from === 'object' && 'offset' in from && from.offset > (ends[selected ?? 0] ?? 0)) {
@@ -85,7 +87,7 @@ export async function* readTopic<T>(
     for (let first = 0; first < positions.length; first += FETCH_PARTITIONS_MAX) {
       const some = positions.slice(first, first + FETCH_PARTITIONS_MAX);
       const request = { waitMs, recordsMax: REQUEST_RECORDS_MAX, encoding: encodingOf(format), signal };
-      const fetched = await fetchRecords(transport, some, key, request);
+      const fetched = await call(() => fetchRecords(transport, some, key, request));
       for (const { partition, records, next_offset } of fetched) {
         const end = ends?.[partition] ?? Infinity;
         const cursorAt = cursors(place, partition);
@@ -98,7 +100,7 @@ export async function* readTopic<T>(
       }
     }
     if (follow && Date.now() - refreshed > PARTITIONS_REFRESH_MS) {
-      await addPartitions(transport, topic, place, signal);
+      await call(() => addPartitions(transport, topic, place, signal));
       selectedPartition(options, countAtStart, place.offsets.length);
       refreshed = Date.now();
     }

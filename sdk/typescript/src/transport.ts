@@ -18,6 +18,12 @@ const NOT_CONNECTED = [
   'ENETUNREACH',
   'UND_ERR_CONNECT_TIMEOUT',
 ];
+/** Errors of Node.js for a certificate that it does not trust, and for a response that is not TLS. */
+const UNTRUSTED = /^(CERT_|UNABLE_TO_(GET_ISSUER|VERIFY)|ERR_TLS_CERT_ALTNAME_INVALID)|SELF_SIGNED_CERT/;
+const NOT_TLS = /^ERR_SSL_(WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG)/;
+const REQUEST_ID = 'carnax-request-id';
+/** Some proxies end a request after 10 s. */
+const POLL_MS = 8_000;
 
 export interface TransportOptions {
   endpoints: readonly string[];
@@ -65,8 +71,12 @@ interface Exchanged {
 export class Transport {
   /** How far the clock of this machine is behind that of the cluster, once an idempotency key has expired because of it. */
   clockLagMs = 0;
+  /** Whether any server has responded. */
+  hasResponse = false;
   readonly #options: TransportOptions;
   readonly #signers = new Map<string, Signer>();
+  /** The endpoints whose gateways pass request ids on. A response of these without one is not from Carnax. */
+  readonly #withRequestIds = new Set<string>();
   #endpoint = 0;
   /** Whether a request has succeeded. Until then, a response that is not from Carnax suggests a wrong address. */
   #hasSucceeded = false;
@@ -87,7 +97,7 @@ export class Transport {
 
   /** The longest useful time for a long poll, so that there is time for another attempt. */
   get pollMs(): number {
-    return Math.min(15_000, Math.floor(this.#options.timeoutMs / 2));
+    return Math.min(POLL_MS, Math.floor(this.#options.timeoutMs / 2));
   }
 
   /**
@@ -122,14 +132,17 @@ export class Transport {
       if (error.sideEffects === 'possible') sideEffects = 'possible';
       if (error.code === 'timeout') timeouts += 1;
       let delay = Math.max(backoffMs(attempt, Math.random()), retryAfterMs(error));
+      let mayHelp = error.retryable;
       if (isEndpointFailure(error)) {
         // Concurrent requests may have changed the endpoint already.
         if (this.#endpoint === endpoint) this.#endpoint = (endpoint + 1) % endpoints.length;
         failedEndpoints += 1;
-        if (failedEndpoints % endpoints.length !== 0) delay = 0;
+        // Another endpoint may also have a certificate that is trusted.
+        if (failedEndpoints % endpoints.length !== 0)
+          [delay, mayHelp] = [0, mayHelp || error.code === 'connection_failed'];
       }
       const mayRepeat = request.retry !== false && (request.isIdempotent !== false || sideEffects === 'none');
-      if (!mayRepeat || !error.retryable || Date.now() + delay + ATTEMPT_TIME_MIN_MS > deadline) {
+      if (!mayRepeat || !mayHelp || Date.now() + delay + ATTEMPT_TIME_MIN_MS > deadline) {
         // The deadline has shortened the last attempt, so the error before it says more.
         const isCutOff = error.code === 'timeout' && timeoutMs === remaining;
         throw withSideEffects((isCutOff ? previous : undefined) ?? error, sideEffects);
@@ -172,6 +185,7 @@ export class Transport {
     };
     return withTimeout(timeoutMs, request.signal, async signal => {
       let exchanged = await exchange(signal);
+      this.hasResponse = true;
       if (exchanged.response.status === 401 && exchanged.isSigned && signer.suspend()) {
         const second = await exchange(signal);
         if (second.refusal === undefined) exchanged = second;
@@ -180,6 +194,10 @@ export class Transport {
       if (refusal !== undefined) {
         const properties = { code: 'invalid_response', status: response.status, retryable: this.#hasSucceeded };
         throw new CarnaxError(`unexpected response from ${endpoint}, status 403: ${refusal}`, properties);
+      }
+      if (response.headers.has(REQUEST_ID)) this.#withRequestIds.add(endpoint);
+      else if (response.ok && this.#withRequestIds.has(endpoint)) {
+        throw foreignError(endpoint, response.status, this.#hasSucceeded, `: the header ${REQUEST_ID} is missing`);
       }
       const body = readResponse(endpoint, response, text, request, this.#hasSucceeded);
       this.#hasSucceeded = true;
@@ -214,6 +232,12 @@ function connectionError(endpoint: string, timeoutMs: number, isTimeout: boolean
     return new CarnaxError(`no response from ${endpoint} within ${timeoutMs} ms`, properties);
   }
   const { code } = ((cause as Error | undefined)?.cause ?? {}) as { code?: unknown };
+  const final = { code: 'connection_failed', cause };
+  if (UNTRUSTED.test(String(code))) {
+    const advice = 'a private authority needs CARNAX_CA_FILE';
+    return new CarnaxError(`the certificate of ${endpoint} is not trusted: ${String(code)}; ${advice}`, final);
+  }
+  if (NOT_TLS.test(String(code))) return new CarnaxError(`${endpoint} does not use TLS: use http`, final);
   const sideEffects = NOT_CONNECTED.includes(String(code)) ? 'none' : 'possible';
   const reason = typeof code === 'string' ? ` (${code})` : '';
   const properties = { code: 'connection_failed', retryable: true, sideEffects, cause } as const;
@@ -244,7 +268,7 @@ function readResponse(
   const error =
     (response.ok ? undefined : errorFromProblem(body, status)) ?? foreignError(endpoint, status, hasSucceeded);
   const seconds = Number(response.headers.get('retry-after') ?? 0);
-  if (seconds > 0 && error.code !== 'invalid_response') retryAfter.set(error, seconds * 1_000);
+  if (seconds > 0) retryAfter.set(error, seconds * 1_000);
   throw error;
 }
 
@@ -263,7 +287,7 @@ function redirectError(endpoint: string, response: Response, hasSucceeded: boole
 }
 
 /** The error of a response that is not from Carnax, but from a gateway or another server. */
-function foreignError(endpoint: string, status: number, hasSucceeded: boolean): CarnaxError {
+function foreignError(endpoint: string, status: number, hasSucceeded: boolean, cause = ''): CarnaxError {
   // Gateways check their limits before they forward a request.
   if (status === 429) {
     return new CarnaxError(`throttled by ${endpoint}`, { code: 'too_many_requests', status, retryable: true });
@@ -271,7 +295,7 @@ function foreignError(endpoint: string, status: number, hasSucceeded: boolean): 
   if (status === 413) return new CarnaxError(`request too large for ${endpoint}`, { code: 'too_large', status });
   // Web servers answer an unknown method with 501.
   const retryable = hasSucceeded || status === 408 || (status >= 500 && status !== 501);
-  const advice = retryable ? '' : ': not from Carnax, check the endpoint';
+  const advice = retryable ? cause : ': not from Carnax, check the endpoint';
   return new CarnaxError(`unexpected response from ${endpoint}, status ${status}${advice}`, {
     code: 'invalid_response',
     status,
@@ -283,8 +307,9 @@ function foreignError(endpoint: string, status: number, hasSucceeded: boolean): 
 /** The delays that servers requested. */
 const retryAfter = new WeakMap<CarnaxError, number>();
 
-function retryAfterMs(error: CarnaxError): number {
-  return retryAfter.get(error) ?? 0;
+export function retryAfterMs(error: CarnaxError): number {
+  // `withSideEffects` keeps the original as the cause.
+  return retryAfter.get(error) ?? (error.cause instanceof CarnaxError ? retryAfterMs(error.cause) : 0);
 }
 
 function isEndpointFailure({ code, status, retryable }: CarnaxError): boolean {

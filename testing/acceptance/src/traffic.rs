@@ -159,7 +159,7 @@ async fn send(
         }
     }
     drop(sender);
-    producer.close().await;
+    producer.try_close().await.ok();
     Ok(())
 }
 

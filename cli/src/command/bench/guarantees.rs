@@ -97,7 +97,7 @@ async fn produce(
     })
     .await;
     for producer in open_producers {
-        producer.close().await;
+        producer.try_close().await.ok();
     }
     measurement
 }

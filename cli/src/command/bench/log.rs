@@ -74,7 +74,8 @@ impl LogBench {
     /// Sends each record after a consumer received the previous one.
     pub(super) async fn end_to_end(&self, options: &BenchOptions) -> anyhow::Result<Measurement> {
         let producer = self.client.producer(&self.topic).linger(Duration::ZERO).build().await?;
-        let mut consumer = self.client.consumer(&self.topic).start(Start::Latest).build().await?;
+        let mut consumer =
+            self.client.consumer(&self.topic).stop_at_outage(true).start(Start::Latest).build().await?;
         let value = Bytes::from(incompressible_bytes(options.record_bytes, 2));
         let mut measurement = Measurement::default();
         let started = Instant::now();
@@ -89,7 +90,7 @@ impl LogBench {
             ensure!(is_same, "received a record that this benchmark did not send");
         }
         measurement.elapsed = started.elapsed();
-        producer.close().await;
+        producer.try_close().await?;
         Ok(measurement)
     }
 

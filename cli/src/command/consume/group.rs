@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use carnax::{Client, GroupConsumer, GroupPartition, OffsetReset, Start};
+use carnax::{Client, GroupConsumer, GroupError, GroupPartition, OffsetReset, Start};
 
 use super::writer::RecordWriter;
 use super::{Limits, POLL_WAIT};
@@ -70,7 +70,13 @@ impl GroupReader<'_> {
                     limits.remaining -= 1;
                 }
                 writer.flush()?;
-                consumer.commit().await?;
+                match consumer.commit().await {
+                    // The next commit includes these records, or the group reads them again.
+                    Err(error)
+                        if limits.ends.is_none()
+                            && (error.retryable() || matches!(error, GroupError::Lost)) => {}
+                    result => result?,
+                }
             }
             if !consumer.assignment().is_empty() {
                 waits_since = None;

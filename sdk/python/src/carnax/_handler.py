@@ -8,36 +8,53 @@ import queue
 import threading
 import time
 from collections.abc import Callable
+from typing import Any
 
+from carnax._invocation import Invocation
 from carnax._leases import LOG, Message, Postpone, delivery
 
 Handler = Callable[[Message], object]
-DEADLINE_ADVICE = "if this repeats, raise the timeout of the function or set a time limit"
+# How long a job waits for a handler with its key, and how long it is then postponed.
+ORDER_WAIT_SECONDS = 1.0
+ORDER_POLL_SECONDS = 0.01
 
 
 class HandlerRunner:
     """Unlike those of a ThreadPoolExecutor, a thread that hangs is replaced, and does not keep the program from ending."""
 
-    def __init__(self, handler: Handler, time_limit: float | None, deadline: float = math.inf) -> None:
-        """At the deadline, a time of the monotonic clock, handlers are cancelled and their messages postponed."""
-        self._handler, self._time_limit, self._deadline = handler, time_limit or math.inf, deadline
+    def __init__(self, handler: Handler, time_limit: float | None, invocation: Invocation | None = None) -> None:
+        self._handler, self._time_limit = handler, time_limit or math.inf
+        self._deadline, self._ample_seconds = (invocation.deadline, invocation.ample_seconds) if invocation else (math.inf, math.inf)
+        # The setting of the queue.
+        self.order = "none"
+        # The keys or partitions whose handlers have not ended. The cluster delivers the next job once a lease has ended.
+        self._busy: set[object] = set()
         self._threads: list[threading.Thread] = []
         self._calls: queue.SimpleQueue[tuple[Message, concurrent.futures.Future[object]] | None] = queue.SimpleQueue()
         self._idle_threads = threading.Semaphore(0)
         # By receipt: the calls that `run` waits for, and those of them that are in a coroutine of the handler.
         self._current: dict[str, asyncio.Task[BaseException | None]] = {}
         self._awaiting: set[str] = set()
+        self._in_threads: dict[asyncio.Task[Any] | None, concurrent.futures.Future[object]] = {}
         # Also those that have exceeded the time limit, until they end.
         self.tasks: set[asyncio.Task[BaseException | None]] = set()
 
     async def run(self, message: Message) -> BaseException | None:
         """Returns what the handler has raised."""
+        key, patience = self._order_key(message), time.monotonic() + ORDER_WAIT_SECONDS
+        while key in self._busy:
+            if time.monotonic() > patience:
+                LOG.warning("%s is postponed: the handler of the previous job has not ended", delivery(message))
+                return Postpone(ORDER_WAIT_SECONDS)
+            await asyncio.sleep(ORDER_POLL_SECONDS)
         remaining = self._deadline - time.monotonic()
-        if remaining <= 0:
+        if remaining <= 0 or message.cancelled.is_set():
             return Postpone(0)
         task = self._current[message.receipt] = asyncio.create_task(self._call(message))
         self.tasks.add(task)
-        task.add_done_callback(self.tasks.discard)
+        if key:
+            self._busy.add(key)
+        task.add_done_callback(lambda task: self._forget(task, key))
         try:
             seconds = min(self._time_limit, remaining)
             await asyncio.wait([task], timeout=None if seconds == math.inf else seconds)
@@ -45,7 +62,9 @@ class HandlerRunner:
                 return task.result()
             if self._time_limit <= remaining:
                 return TimeoutError(f"handler exceeded its time limit of {self._time_limit:g} s")
-            LOG.warning("%s is unfinished after %.1f s, giving it back; %s", delivery(message), remaining, DEADLINE_ADVICE)
+            if remaining >= self._ample_seconds:
+                return TimeoutError(f"handler is unfinished after {remaining:.1f} s: raise the timeout of the function")
+            LOG.warning("%s is unfinished after %.1f s, giving it back", delivery(message), remaining)
             return Postpone(0)
         finally:
             del self._current[message.receipt]
@@ -72,6 +91,19 @@ class HandlerRunner:
         for thread in self._threads:
             thread.join()
 
+    def _order_key(self, message: Message) -> object:
+        if self.order == "partition":
+            return (message.topic, message.partition)
+        return (message.topic, message.partition, message.key) if self.order == "key" and message.key is not None else None
+
+    def _forget(self, task: asyncio.Task[BaseException | None], key: object) -> None:
+        self.tasks.discard(task)
+        # The thread of a task that was cancelled may still run.
+        if thread := self._in_threads.pop(task, None):
+            thread.add_done_callback(lambda _: self._busy.discard(key))
+        else:
+            self._busy.discard(key)
+
     async def _call(self, message: Message) -> BaseException | None:
         # A cancellation of this wait does not end the thread, so it is not a result of the handler.
         result = None if inspect.iscoroutinefunction(self._handler) else await self._in_thread(message)
@@ -96,6 +128,7 @@ class HandlerRunner:
             self._threads[-1].start()
         future: concurrent.futures.Future[object] = concurrent.futures.Future()
         future.set_running_or_notify_cancel()
+        self._in_threads[asyncio.current_task()] = future
         self._calls.put((message, future))
         return asyncio.wrap_future(future)
 

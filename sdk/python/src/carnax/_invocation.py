@@ -22,7 +22,9 @@ class Invocation:
         now, seconds = time.monotonic(), context.get_remaining_time_in_millis() / 1_000
         self._last_receive = now + seconds * 3 / 4
         self.deadline = now + seconds - min(seconds / 8, RESERVE_SECONDS_MAX)
-        """When unfinished messages are given back."""
+        """When unfinished handlers are cancelled."""
+        self.ample_seconds = seconds / 2
+        """A handler that had this much time has then failed: another invocation would hardly give it more."""
 
     def is_set(self) -> bool:
         return time.monotonic() >= self._last_receive

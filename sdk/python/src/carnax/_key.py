@@ -5,6 +5,7 @@ ended, and starts again if it does not. docs/dev/design/key-reads.md has the rea
 """
 
 import dataclasses
+import functools
 import time
 import uuid
 from collections.abc import AsyncIterator, Iterable
@@ -13,7 +14,9 @@ from carnax._append import AppendedPartition, AppendResult
 from carnax._error import CarnaxError
 from carnax._job import job_id
 from carnax._key_backoff import KeyBackoff
+from carnax._key_growth import check_not_moved
 from carnax._key_partition import KeyPartition
+from carnax._persist import persist
 from carnax._reader import POLL_SECONDS
 from carnax._record import Record, StoredRecord, encode
 from carnax._transport import BACKOFF_SECONDS_MAX, BACKOFF_SECONDS_MIN, Request, Transport
@@ -46,7 +49,7 @@ class Attempt:
 
 
 class AsyncKey:
-    """The records with one key, from `AsyncTopic.key`. If added partitions move the key while a handle is in use, the error is `stale_routing`."""
+    """The records with one key, from `AsyncTopic.key`. If added partitions have moved the key away from its records, the error is `stale_routing`."""
 
     def __init__(self, transport: Transport, topic: str, key: str | bytes) -> None:
         if not isinstance(key, str | bytes):
@@ -54,11 +57,14 @@ class AsyncKey:
         self._transport, self._topic, self._key = transport, topic, to_bytes(key)
         self._checked: Checked | None = None
         self._unresolved: Attempt | None = None
+        self._has_not_moved = False
 
     async def latest(self) -> StoredRecord | None:
         """The newest record, which can be a tombstone. None if the key has no records."""
         partition = await self._locate()
         newest, end = await partition.latest()
+        if not newest:
+            await self._check_not_moved(partition)
         self._checked = Checked(partition, newest.offset if newest else None, end)
         return newest
 
@@ -67,7 +73,7 @@ class AsyncKey:
         return self._read(check_offset(since), follow=False)
 
     def follow(self, since: int | None = None) -> AsyncIterator[StoredRecord]:
-        """Like `records`, and then waits for new ones."""
+        """Like `records`, and then waits for new ones, also during outages."""
         return self._read(check_offset(since), follow=True)
 
     async def append_if_unchanged(self, records: Record | Iterable[Record], since: int | None) -> AppendResult:
@@ -89,6 +95,8 @@ class AsyncKey:
         backoff = KeyBackoff(self._transport, partition.topic_id, partition.index)
         await self._transport.sleep(backoff.first_delay)
         checked = await self._check(checked)
+        if checked.last is None:
+            await self._check_not_moved(partition)
         deadline = time.monotonic() + self._transport.settings.timeout
         partition_end, poll = 0, BACKOFF_SECONDS_MIN
         while True:
@@ -107,18 +115,27 @@ class AsyncKey:
             checked = await self._check(checked)
 
     async def _read(self, last: int | None, follow: bool) -> AsyncIterator[StoredRecord]:
-        partition = await self._locate()
+        transport = self._transport
+        partition = await persist(transport, self._locate, follow)
         offset = None if last is None else last + 1
         while True:
-            page = await partition.page(offset, POLL_SECONDS if follow else 0)
+            page = await persist(transport, functools.partial(partition.page, offset, POLL_SECONDS if follow else 0), follow)
             last, offset = page.records[-1].offset if page.records else last, page.next_offset
+            if last is None and page.caught_up:
+                await persist(transport, lambda: self._check_not_moved(partition), follow)
             self._checked = Checked(partition, last, offset)
             for record in page.records:
                 yield record
             if page.caught_up and not follow:
                 return
             if follow and not page.records:
-                check_same(partition, await KeyPartition.locate(self._transport, self._topic, self._key))
+                check_same(partition, await persist(transport, lambda: KeyPartition.locate(transport, self._topic, self._key)))
+
+    async def _check_not_moved(self, empty: KeyPartition) -> None:
+        """Once is enough, because the handle notices later moves."""
+        if not self._has_not_moved:
+            await check_not_moved(empty)
+            self._has_not_moved = True
 
     async def _locate(self) -> KeyPartition:
         """A read of a topic that was created again starts anew. One of a key that has moved would miss its history."""

@@ -35,7 +35,7 @@ class KeyPartition:
     @classmethod
     async def locate(cls, transport: Transport, topic: str, key: bytes) -> Self:
         """Asks the server, which reads no records for this."""
-        found = await transport.send(Request("GET", key_path(topic, key, at="latest")))
+        found = await transport.send(Request("GET", key_path(topic, key, at="latest"), expected_field="topic_id"))
         return cls(transport, topic, key, found["topic_id"], found["partition"], range(found["log_start_offset"], found["high_watermark"]))
 
     async def page(self, offset: int | None, wait: float = 0, bytes_max: int | None = None) -> Page:

@@ -18,6 +18,7 @@ from carnax._transport import ATTEMPT_SECONDS, Request, Transport, present
 
 LOG = logging.getLogger("carnax")
 DELAY_SECONDS_MAX = 12 * 3_600
+RECEIPTS_MAX = 1_000
 TEST_RECEIPT = "test-message"
 # The first four add up to ten minutes, and the last one repeats.
 DEFAULT_DELAYS_MS = [15_000, 45_000, 135_000, 405_000, 600_000]
@@ -121,6 +122,13 @@ class Settlement:
         self.reject += other.reject
         self.postpone += other.postpone
 
+    def halves(self) -> list["Settlement"]:
+        halves = [Settlement(), Settlement()]
+        entries = ((name, entry) for name, entries in vars(self).items() for entry in entries)
+        for number, (name, entry) in enumerate(entries):
+            getattr(halves[number % 2], name).append(entry)
+        return halves
+
     def body(self) -> dict[str, Any]:
         return {name: entries for name, entries in vars(self).items() if entries}
 
@@ -144,16 +152,29 @@ class Leases:
         ]
 
     async def settle(self, settlement: Settlement, lease: float | None, attempt_seconds: float = ATTEMPT_SECONDS) -> set[str]:
-        """Returns the receipts whose leases were lost."""
+        """Returns the receipts whose leases were lost. A settlement that is too large for the cluster or a gateway is divided."""
+
+        async def send_halves() -> set[str]:
+            first, second = settlement.halves()
+            lost = await self.settle(first, lease, attempt_seconds)
+            try:
+                return lost | await self.settle(second, lease, attempt_seconds)
+            except CarnaxError as error:
+                error.side_effects = True
+                raise
 
         async def send(body: dict[str, Any]) -> Any:
             body |= present(lease_ms=millis(lease))
             seconds = min(attempt_seconds, ATTEMPT_SECONDS)
             return await self._transport.send(Request("POST", f"{self._path}/settle", body, attempt_seconds=seconds, expected_field="results"))
 
+        if len(settlement) > RECEIPTS_MAX:
+            return await send_halves()
         try:
             response = await send(settlement.body())
         except CarnaxError as error:
+            if error.code == "too_large" and len(settlement) > 1:
+                return await send_halves()
             if error.code not in ("too_large", "malformed", "invalid_value", "feature_level_too_low"):
                 raise
             response = await send(settlement.body_of_version_0_3())

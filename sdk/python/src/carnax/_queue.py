@@ -13,11 +13,12 @@ from carnax._handler import Handler, HandlerRunner
 from carnax._invocation import Context, Invocation, LambdaHandler, invocation_response
 from carnax._job import JobOrId, JobStatus, change_jobs, find_job, ids_of, job_status, send_to_new_route
 from carnax._leases import Leases, Message, Settlement, settling
+from carnax._persist import persist
 from carnax._record import Record, StoredRecord, decode, to_millis
 from carnax._sigterm import SIGTERM
 from carnax._topic import AsyncTopic
 from carnax._transport import AsyncTransport, Request, Transport, quoted
-from carnax._worker import Event, Worker
+from carnax._worker import Event, Worker, unless_stopped
 
 CONCURRENCY_MAX = 1_000
 LEASE_SECONDS_MIN, LEASE_SECONDS_MAX = 1, 12 * 3_600
@@ -226,14 +227,14 @@ class AsyncQueue:
         """Returns the handler of a Lambda function, which calls `function` for each message as `work` does.
 
         An invocation ends when the queue has nothing to deliver, and takes no messages in the last quarter of its time. Shortly before its
-        timeout, it cancels the unfinished calls and gives their messages back; these deliveries do not count. If messages may remain, it
-        returns a wake-up to SQS.
+        timeout, it cancels the unfinished calls. Those that had half of its time have failed; the others are given back, and do not count.
+        If messages may remain, it returns a wake-up to SQS.
         """
         check_options(concurrency, time_limit, lease)
 
         def invoke(event: object, context: Context) -> dict[str, Any]:
             invocation = Invocation(context)
-            runner = HandlerRunner(function, time_limit, invocation.deadline)
+            runner = HandlerRunner(function, time_limit, invocation)
             try:
                 is_empty = asyncio.run(self._work(runner, concurrency, lease, invocation, until_empty=True))
             finally:
@@ -244,18 +245,20 @@ class AsyncQueue:
         return invoke
 
     async def _work(self, runner: HandlerRunner, concurrency: int, lease: float | None, stop: Event | None, *, until_empty: bool) -> bool:
-        config = (await self.describe()).config
-        lease = lease or int(config["lease.ms"]) / 1_000
-        # A larger lease would contain messages that must wait for its first one.
-        receive_max = 1 if config["order"] == "partition" else concurrency
         async with contextlib.AsyncExitStack() as cleanup:
             cleanup.callback(runner.close)
             # Renewals must not wait for connections that handlers use.
             transport = AsyncTransport(self._transport.settings)
             cleanup.push_async_callback(transport.close)
+            stop = stop or cleanup.enter_context(SIGTERM.event())
+            describe = Request("GET", self._path, expected_field="config")
+            if not (queue := await unless_stopped(stop, persist(transport, lambda: transport.send(describe)))):
+                return False
+            runner.order, lease = queue["config"]["order"], lease or int(queue["config"]["lease.ms"]) / 1_000
+            # A larger lease would contain messages that must wait for its first one.
+            receive_max = 1 if runner.order == "partition" else concurrency
             leases = Leases(transport, self._path)
-            worker = Worker(leases, runner, concurrency=concurrency, receive_max=receive_max, lease=lease, until_empty=until_empty)
-            return await worker.run(stop or cleanup.enter_context(SIGTERM.event()))
+            return await Worker(leases, runner, concurrency=concurrency, receive_max=receive_max, lease=lease, until_empty=until_empty).run(stop)
 
     async def receive(self, count: int = 1, *, wait: float = 0, lease: float | None = None) -> list[Message]:
         """Leases at most `count` messages, and waits up to 30 s for the first. For functions that run briefly; others use `work`."""

@@ -1,5 +1,6 @@
 """Reads the partitions of a topic, each in the order of its offsets."""
 
+import functools
 import math
 import time
 from collections.abc import AsyncIterator, Mapping
@@ -7,12 +8,14 @@ from datetime import datetime
 from typing import Any, Literal
 
 from carnax._error import CarnaxError
+from carnax._persist import persist
 from carnax._record import StoredRecord, decode, to_millis
 from carnax._transport import Request, Transport, quoted
 
 FETCH_PARTITIONS_MAX = 1_000
 FETCH_RECORDS_MAX = 10_000
-POLL_SECONDS = 15.0
+# Some proxies end a request after 10 s.
+POLL_SECONDS = 8.0
 # With several requests for one round, none may hold up the others.
 SHORT_POLL_SECONDS = 0.1
 NEW_PARTITIONS_SECONDS = 60.0
@@ -28,30 +31,35 @@ class Reader:
         self._next: dict[int, int] = {}
 
     async def read(self, start: Start, follow: bool) -> AsyncIterator[StoredRecord]:
+        async def offsets(at: str) -> dict[int, int]:
+            return await persist(self._transport, lambda: self._offsets(at), follow)
+
         if isinstance(start, Mapping):
             # Partitions become text when a program keeps its offsets as JSON.
             given = {int(partition): offset for partition, offset in start.items() if self._partition in (None, int(partition))}
-            self._next = await self._offsets("earliest") | given
+            self._next = await offsets("earliest") | given
         else:
-            self._next = await self._offsets(start if isinstance(start, str) else str(to_millis(start)))
-        ends = {} if follow else await self._offsets("latest")
+            self._next = await offsets(start if isinstance(start, str) else str(to_millis(start)))
+        ends = {} if follow else await offsets("latest")
         refreshed = time.monotonic()
         # The first round has all partitions, so that the server checks their offsets.
         partitions = list(self._next)
         while partitions:
             poll = POLL_SECONDS if len(partitions) <= FETCH_PARTITIONS_MAX else SHORT_POLL_SECONDS
             for first in range(0, len(partitions), FETCH_PARTITIONS_MAX):
-                for record in await self._fetch(partitions[first : first + FETCH_PARTITIONS_MAX], poll if follow else 0):
+                fetch = functools.partial(self._fetch, partitions[first : first + FETCH_PARTITIONS_MAX], poll if follow else 0)
+                for record in await persist(self._transport, fetch, follow):
                     if record.offset < ends.get(record.partition, math.inf):
                         yield record
             if follow and time.monotonic() - refreshed > NEW_PARTITIONS_SECONDS:
-                self._next = await self._offsets("earliest") | self._next
+                self._next = await offsets("earliest") | self._next
                 refreshed = time.monotonic()
             partitions = [partition for partition, offset in self._next.items() if offset < ends.get(partition, math.inf)]
 
     async def _offsets(self, at: str) -> dict[int, int]:
         headers = {"carnax-topic-id": self._topic_id} if self._topic_id else {}
-        response = await self._transport.send(Request("GET", f"/topics/{quoted(self._topic)}/offsets?at={quoted(at)}", headers=headers))
+        path = f"/topics/{quoted(self._topic)}/offsets?at={quoted(at)}"
+        response = await self._transport.send(Request("GET", path, headers=headers, expected_field="offsets"))
         self._topic_id = self._topic_id or response["topic_id"]
         offsets = {entry["partition"]: entry["offset"] for entry in response["offsets"]}
         # The fetch reports a partition that does not exist.

@@ -71,7 +71,7 @@ class AsyncTopic:
         return int(response["high_watermark"])
 
     def read(self, start: Start = "earliest", *, partition: int | None = None, follow: bool = False) -> AsyncIterator[StoredRecord]:
-        """Reads each partition in order, up to the end that it has when reading begins. With `follow`, waits for new records.
+        """Reads each partition in order, up to the end that it has when reading begins. With `follow`, waits for new records, also during outages.
 
         `start` is "earliest", "latest", a time, or the next offset of each partition. Other partitions then start at the earliest one.
         """

@@ -18,14 +18,17 @@ from typing import Any, ClassVar, Self, TypeVar
 
 import httpx
 
+from carnax._deadline import seconds_of, send_in_time
 from carnax._error import CarnaxError
 from carnax._loopback import is_local, needs_loopback, send_to_loopback
-from carnax._response import connection_error, foreign_error, is_endpoint_failure, read_response
+from carnax._response import REQUEST_ID, connection_error, foreign_error, is_endpoint_failure, read_response
 from carnax._signer import Sign, Signer, sign_setting
 
 # Another endpoint may respond where one hangs.
 ATTEMPT_SECONDS = 10.0
 ATTEMPT_SECONDS_MIN = 0.1
+# An attempt also has the time to send its body at 2 Mbit/s.
+UPLOAD_BYTES_PER_SECOND = 250_000
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.05, 2.0
 POOL = httpx.Limits(max_connections=100, max_keepalive_connections=20)
 POOL_OF_POLLS = httpx.Limits(max_connections=10_000, max_keepalive_connections=20)
@@ -75,11 +78,14 @@ class Settings:
         self.timeout = timeout
         # Whether a request has succeeded. Until then, a response that is not from Carnax suggests a wrong address.
         self.has_succeeded = False
+        self.has_response = False
+        # The endpoints whose gateways pass request ids on. A response of these without one is not from Carnax.
+        self.with_request_ids: set[str] = set()
         # How far the clock of this machine is behind that of the cluster, once an idempotency key has expired because of it.
         self.clock_lag_ms = 0
         # Loading the authorities is slow.
         has_https = any(url.startswith("https:") for url in self._endpoints)
-        self.tls = tls or (ssl.create_default_context() if has_https else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        self.tls = tls or (default_tls() if has_https else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
 
     @property
     def endpoints(self) -> list[str]:
@@ -108,6 +114,14 @@ class Settings:
                 raise
             detail = f"cannot get the access token: {type(error).__name__}: {error}"
             raise CarnaxError({"code": "token_failed", "detail": detail, "retryable": True, "side_effects": "none"}) from error
+
+
+def default_tls() -> ssl.SSLContext:
+    path = os.environ.get("CARNAX_CA_FILE", "").strip() or None
+    try:
+        return ssl.create_default_context(cafile=path)
+    except OSError as error:
+        raise ValueError(f"invalid CARNAX_CA_FILE: {path}: {error}") from error
 
 
 @dataclasses.dataclass(frozen=True)
@@ -149,20 +163,26 @@ class Transport(abc.ABC):
         """Returns the JSON body of the response. A request that is cancelled may still take effect."""
         endpoints = self.settings.endpoints
         deadline = time.monotonic() + self.settings.timeout + request.wait
-        backoff, attempt_seconds = BACKOFF_SECONDS_MIN, request.attempt_seconds
-        side_effects = False
+        content = None if request.body is None else to_json(request.body).encode()
+        backoff, attempt_seconds = BACKOFF_SECONDS_MIN, request.attempt_seconds + len(content or b"") / UPLOAD_BYTES_PER_SECOND
+        side_effects, failed_endpoints = False, 0
         previous: CarnaxError | None = None
         while True:
             current = self._current % len(endpoints)
             seconds = min(attempt_seconds + request.wait, max(deadline - time.monotonic(), ATTEMPT_SECONDS_MIN))
             try:
-                return await self._attempt(endpoints[current], request, seconds)
+                return await self._attempt(endpoints[current], request, content, seconds)
             except CarnaxError as error:
                 error.side_effects = side_effects = side_effects or error.side_effects
                 delay = max(backoff * random.uniform(0.5, 1), error.facts.get("retry_after_seconds", 0))
+                may_help = error.retryable
                 if is_endpoint_failure(error):
                     self._current = (current + 1) % len(endpoints)
-                may_repeat = request.retry and error.retryable and (request.is_idempotent or not side_effects)
+                    failed_endpoints += 1
+                    # Another endpoint may also have a certificate that is trusted.
+                    if failed_endpoints % len(endpoints):
+                        delay, may_help = 0, may_help or error.code == "connection_failed"
+                may_repeat = request.retry and may_help and (request.is_idempotent or not side_effects)
                 if not may_repeat or time.monotonic() + delay + ATTEMPT_SECONDS_MIN > deadline:
                     # The deadline has shortened the last attempt, so the error before it says more.
                     if previous and error.code == "timeout" and seconds < attempt_seconds + request.wait:
@@ -175,12 +195,11 @@ class Transport(abc.ABC):
             await self.sleep(delay)
             backoff = min(2 * backoff, BACKOFF_SECONDS_MAX)
 
-    async def _attempt(self, endpoint: str, request: Request, seconds: float) -> Any:
+    async def _attempt(self, endpoint: str, request: Request, content: bytes | None, seconds: float) -> Any:
         headers = {"accept": "application/json", "content-type": "application/json", **request.headers, **request.attempt_headers()}
         if token := self.settings.token_for_request():
             headers["authorization"] = f"Bearer {token}"
         url = f"{endpoint}/v1{request.path}"
-        content = None if request.body is None else to_json(request.body)
         timeout = {"timeout": httpx.Timeout(seconds).as_dict()}
         signer = self.settings.signer(endpoint)
 
@@ -195,6 +214,7 @@ class Transport(abc.ABC):
                 raise connection_error(endpoint, error) from error
 
         response, unsigned = await exchange()
+        self.settings.has_response = True
         if response.status_code == 401 and not unsigned and signer.suspend():
             second, reason = await exchange()
             response = response if signer.refusal(second, reason) else second
@@ -203,6 +223,10 @@ class Transport(abc.ABC):
             retryable = self.settings.has_succeeded
             raise CarnaxError({"code": "invalid_response", "detail": detail, "status": 403, "retryable": retryable, "side_effects": "none"})
         body = read_response(response, request.expected_field)
+        if REQUEST_ID in response.headers:
+            self.settings.with_request_ids.add(endpoint)
+        elif endpoint in self.settings.with_request_ids:
+            body = None
         if body is None:
             raise foreign_error(endpoint, response, self.settings.has_succeeded)
         self.settings.has_succeeded = True
@@ -220,7 +244,8 @@ class Transport(abc.ABC):
     async def call_blocking(self, function: Callable[[], Result]) -> Result: ...
 
     @abc.abstractmethod
-    async def exchange(self, request: httpx.Request) -> httpx.Response: ...
+    async def exchange(self, request: httpx.Request) -> httpx.Response:
+        """The whole response must arrive within the timeout of the request."""
 
     @abc.abstractmethod
     async def sleep(self, seconds: float) -> None: ...
@@ -244,7 +269,12 @@ class AsyncTransport(Transport):
                 self._pools.pop(ended, None)
             lifetime = open_pool(self.settings.tls, self._limits)
             self._pools[owner] = (await anext(lifetime), lifetime)
-        return await self._pools[owner][0].send(request)
+        try:
+            # The timeouts of httpx come first, because they tell whether anything was sent.
+            async with asyncio.timeout(seconds_of(request) + ATTEMPT_SECONDS_MIN):
+                return await self._pools[owner][0].send(request)
+        except TimeoutError as error:
+            raise httpx.ReadTimeout("timed out") from error
 
     async def call_blocking(self, function: Callable[[], Result]) -> Result:
         return await asyncio.to_thread(function)
@@ -278,7 +308,7 @@ class BlockingTransport(Transport):
         # After a fork, two processes would read each other's responses from the same connection.
         if self._process != os.getpid() or self._http.is_closed:
             self._http, self._process = httpx.Client(verify=self.settings.tls, limits=self._limits), os.getpid()
-        return self._http.send(request)
+        return send_in_time(self._http, request)
 
     async def call_blocking(self, function: Callable[[], Result]) -> Result:
         return function()

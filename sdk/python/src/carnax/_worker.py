@@ -2,17 +2,21 @@
 
 At most one receive and one settlement are in flight, so both carry more messages as the load grows. A message occupies one of the
 `concurrency` places until its outcome is sent, and a receive asks only for the free places. Acknowledgements travel in a receive that
-starts anyway, so a worker with a backlog needs one request for each job.
+starts anyway, so a worker with a backlog needs one request for each job. Outcomes that could not be sent occupy places again,
+so an outage does not let them accumulate.
 """
 
 import asyncio
+import math
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Coroutine
 from typing import Any, Protocol
 
 from carnax._error import CarnaxError
 from carnax._handler import HandlerRunner
 from carnax._leases import HELD, LOG, Lease, Leases, Message, Postpone, Settlement, delivery, verdict, warn_of_repeats
+from carnax._persist import report_failure
+from carnax._transport import Result
 
 # Short, because a worker that stops completes its last receive: a cancelled one could lease messages for no handler.
 RECEIVE_WAIT_SECONDS = 2.0
@@ -42,13 +46,15 @@ class Worker:
         self._seems_empty = False
         self._running: dict[asyncio.Task[BaseException | None], Lease] = {}
         self._unsent = Settlement()
-        # Whether it has the acknowledgements of a receive that has failed.
+        # Whether it has the outcomes of a request that has failed.
         self._must_settle = False
         # A frontend that hangs must not use up the leases.
         self._attempt_seconds = max(lease / RENEWALS_PER_LEASE, 1)
         self._receiving: asyncio.Task[None] | None = None
         self._settling: asyncio.Task[None] | None = None
         self._renewed = time.monotonic()
+        # When the last lease ends, as far as the worker knows.
+        self._leased_until = 0.0
         self._stopped: float | None = None
         self._error: Exception | None = None
 
@@ -144,14 +150,14 @@ class Worker:
 
     def _start(self, messages: list[Message]) -> None:
         for message in messages:
-            self._seems_empty = False
+            self._seems_empty, self._leased_until = False, time.monotonic() + self._lease
             self._running[asyncio.create_task(self._handler.run(message))] = HELD[message.receipt] = Lease(message)
 
     def _next_receive(self) -> asyncio.Task[None] | None:
         if self._until_empty and self._seems_empty:
             return None
         free = min(self._concurrency - len(self._running) - len(self._unsent), self._receive_max)
-        return asyncio.create_task(self._receive(free)) if free and not self._stopped else None
+        return asyncio.create_task(self._receive(free)) if free > 0 and not self._stopped else None
 
     async def _receive(self, count: int) -> None:
         self._seems_empty = True
@@ -159,9 +165,10 @@ class Worker:
             self._start(await self._leases.receive(count, 0 if self._until_empty else RECEIVE_WAIT_SECONDS, self._lease))
         except Exception as error:
             self._seems_empty = False
-            self._fail(error)
-            # The transport does not wait after its last attempt, which can be the only one.
-            await asyncio.sleep(0 if self._stopped else RECEIVE_WAIT_SECONDS)
+            if not (isinstance(error, CarnaxError) and error.retryable):
+                self._fail(error)
+            elif not self._stopped:
+                await asyncio.sleep(report_failure(error))
 
     def _next_settlement(self) -> asyncio.Task[None] | None:
         settlement, self._unsent, self._must_settle = self._unsent, Settlement(), False
@@ -174,7 +181,7 @@ class Worker:
         try:
             lost = await self._leases.settle(settlement, self._lease, attempt_seconds=self._attempt_seconds)
         except Exception as error:
-            self._fail(error)
+            await self._keep(settlement, error)
         except asyncio.CancelledError:
             self._unsent.add_outcomes_of(settlement)
             raise
@@ -183,6 +190,7 @@ class Worker:
             for lease in filter(None, map(HELD.get, settlement.renew)):
                 if lease.message.receipt not in lost:
                     lease.renewed = time.monotonic()
+                    self._leased_until = lease.renewed + self._lease
                 elif not lease.own_settlements:
                     cause = LEASE_ADVICE if time.monotonic() - lease.renewed > self._lease else EARLY_END
                     LOG.warning("%s has lost its lease, cancelling its handler; %s", delivery(lease.message), cause)
@@ -191,16 +199,34 @@ class Worker:
         # An outcome can make a message deliverable.
         self._seems_empty = False
 
+    async def _keep(self, settlement: Settlement, error: Exception) -> None:
+        """Prepares the repeat of a settlement that has failed. An outcome also applies after its lease, unless another worker has the message."""
+        if not (isinstance(error, CarnaxError) and error.retryable) or (self._stopped and time.monotonic() > self._leased_until):
+            return self._fail(error)
+        self._unsent.add_outcomes_of(settlement)
+        self._must_settle = True
+        if settlement.renew:
+            self._renewed = -math.inf
+        await asyncio.sleep(report_failure(error))
+
     def _fail(self, error: Exception) -> None:
-        """Stops the worker unless the failure is temporary. Messages that were not settled are delivered again."""
-        if isinstance(error, CarnaxError) and error.retryable and not self._stopped:
-            LOG.warning("request of a worker failed, continuing: %s", error)
-        else:
-            self._error = self._error or error
-            self._stop()
+        """Stops the worker. Messages that were not settled are delivered again."""
+        self._error = self._error or error
+        self._stop()
 
     def _stop(self) -> None:
         self._stopped = self._stopped or time.monotonic()
+
+
+async def unless_stopped(stop: Event, call: Coroutine[Any, Any, Result]) -> Result | None:
+    task = asyncio.create_task(call)
+    try:
+        while not (await asyncio.wait([task], timeout=TICK_SECONDS))[0]:
+            if stop.is_set():
+                return None
+        return task.result()
+    finally:
+        task.cancel()
 
 
 async def wait_for_cleanup(tasks: Collection[asyncio.Task[Any]]) -> None:

@@ -3,6 +3,7 @@ import { type DeletedListener, FETCH_PARTITIONS_MAX, fetchPartitions, type Posit
 import { type GroupHandler, groupRecords, HANDLER_RECORDS_MAX } from './batch.js';
 import { commitOwned, groupOffsets, groupPosition, type OffsetCommit } from './offsets.js';
 import { type AssignedTopic, GroupSession } from './session.js';
+import { persistent } from '../persist.js';
 import type { Transport } from '../transport.js';
 import { sleep } from '../wait.js';
 
@@ -17,7 +18,10 @@ export async function runMember<T>(
 ): Promise<void> {
   while (!signal.aborted) {
     try {
-      const session = await GroupSession.join(transport, groupPath, topics, signal);
+      const session = await persistent(
+        transport,
+        signal,
+      )(() => GroupSession.join(transport, groupPath, topics, signal));
       try {
         await new MemberRun(transport, groupPath, session, handler, onDeleted, signal).run();
       } finally {
@@ -63,7 +67,8 @@ class MemberRun<T> {
         if (position) positions.set(key, position);
       }
       if ([...keys].every(key => positions.has(key))) continue;
-      for (const offset of await groupOffsets(this.transport, this.groupPath, topic, this.signal)) {
+      const call = persistent(this.transport, this.signal);
+      for (const offset of await call(() => groupOffsets(this.transport, this.groupPath, topic, this.signal))) {
         const key = `${offset.topic_id}/${offset.partition}`;
         if (keys.has(key) && !positions.has(key)) positions.set(key, groupPosition(offset));
       }
@@ -108,12 +113,8 @@ class MemberRun<T> {
       const waitMs = all.length > some.length ? 100 : this.transport.pollMs;
       const positions = some.map(([, position]) => position);
       if (positions.length > 0) {
-        return await fetchPartitions(this.transport, positions, {
-          waitMs,
-          recordsMax: HANDLER_RECORDS_MAX,
-          onDeleted: this.onDeleted,
-          signal: stop.signal,
-        });
+        const options = { waitMs, recordsMax: HANDLER_RECORDS_MAX, onDeleted: this.onDeleted, signal: stop.signal };
+        return await persistent(this.transport, stop.signal)(() => fetchPartitions(this.transport, positions, options));
       }
       await sleep(waitMs, stop.signal);
       return [];
@@ -128,7 +129,8 @@ class MemberRun<T> {
 
   async #commit(commits: OffsetCommit[]): Promise<OffsetCommit[]> {
     try {
-      return await commitOwned(commits, offsets => this.#sendCommit(offsets));
+      const call = persistent(this.transport, this.signal);
+      return await commitOwned(commits, offsets => call(() => this.#sendCommit(offsets)));
     } catch (error) {
       if (!(error instanceof CarnaxError) || error.code !== 'unknown_member') throw error;
       // The records are delivered again, perhaps to another member.

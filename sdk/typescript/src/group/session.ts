@@ -59,6 +59,7 @@ export class GroupSession {
       method: 'POST',
       path: `${groupPath}/members`,
       body,
+      expectedField: 'epoch',
       signal,
     });
     return new GroupSession(transport, `${groupPath}/members/${member}`, member, sent, response);

@@ -34,13 +34,16 @@ interface PageOptions {
   signal: AbortSignal | undefined;
 }
 
-interface ApiPage {
-  records: ApiRecord[];
+interface Place {
   topic_id: string;
   partition: number;
-  next_offset: number;
   log_start_offset: number;
   high_watermark: number;
+}
+
+interface ApiPage extends Place {
+  records: ApiRecord[];
+  next_offset: number;
   caught_up: boolean;
 }
 
@@ -57,7 +60,7 @@ export class KeyPartition<T> {
   readonly start: number;
   readonly end: number;
 
-  private constructor(address: KeyAddress, found: ApiPage) {
+  private constructor(address: KeyAddress, found: Place) {
     this.#address = address;
     this.topic = address.topic;
     this.topicId = found.topic_id;
@@ -69,7 +72,18 @@ export class KeyPartition<T> {
   /** Asks the server, which reads no records for this. */
   static async locate<T>(address: KeyAddress, signal: AbortSignal | undefined): Promise<KeyPartition<T>> {
     const path = keyPath(address, { at: 'latest' });
-    return new KeyPartition(address, await address.transport.send<ApiPage>({ method: 'GET', path, signal }));
+    const request = { method: 'GET', path, expectedField: 'topic_id', signal } as const;
+    return new KeyPartition(address, await address.transport.send<ApiPage>(request));
+  }
+
+  /** The same key in another partition, whose offsets are unknown. */
+  other(partition: number): KeyPartition<T> {
+    return new KeyPartition(this.#address, {
+      topic_id: this.topicId,
+      partition,
+      log_start_offset: 0,
+      high_watermark: 0,
+    });
   }
 
   /** Without an offset, reads from the log start. */

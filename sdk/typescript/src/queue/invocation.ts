@@ -17,7 +17,7 @@ export function lambdaHandler(work: (invocation: Invocation, stop: AbortSignal) 
   return async (event, context) => {
     const ms = context.getRemainingTimeInMillis();
     const deadline = performance.now() + ms - Math.min(ms / 8, RESERVE_MS_MAX);
-    const [invocation, stop] = [{ deadline, calls: new Set<Promise<void>>() }, new AbortController()];
+    const [invocation, stop] = [{ deadline, ampleMs: ms / 2, calls: new Set<Promise<void>>() }, new AbortController()];
     const lastReceive = setTimeout(stop.abort.bind(stop), (ms * 3) / 4);
     try {
       return response(event, await work(invocation, stop.signal));

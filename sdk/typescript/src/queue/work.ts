@@ -1,26 +1,28 @@
 import { CarnaxError } from '../error.js';
 import { HELD, type Lease } from '../held.js';
+import { isTemporary, pauseAfterMs } from '../persist.js';
 import { sleep } from '../wait.js';
 import { callCarnaxHandler, errorText } from './failure.js';
-import { defaultDelayMs, DELAY_MAX_MS, forVersion03, invalidDelay, type Outcome, settlementOf } from './outcome.js';
-import type { Message, QueueRequests, Settlement, SettleResult } from './requests.js';
-import { onSigterm } from './sigterm.js';
+import { BusyKeys, ORDER_WAIT_MS } from './order.js';
+import { defaultDelayMs, DELAY_MAX_MS, invalidDelay, type Outcome } from './outcome.js';
+import type { Message, QueueRequests, SettleResult } from './requests.js';
+import { settle } from './settle.js';
+import { onSignals } from './signals.js';
 
 /** Short, because a worker that stops completes its last receive: an aborted one could lease messages for no handler. */
 const RECEIVE_WAIT_MS = 2_000;
 /** How long a worker that stops waits for its last receive, which is repeated while no frontend responds. */
 const LAST_RECEIVE_MS = 5_000;
+/** How long an interrupted worker waits for its handlers, and then for its last settlement. */
+const CLEANUP_MS = 5_000;
 const CONCURRENCY_MAX = 1_000;
 const [LEASE_MIN_MS, LEASE_MAX_MS] = [1_000, 43_200_000];
 /** One renewal can fail without an effect. */
 const RENEWALS_PER_LEASE = 3;
 const TIMER_MAX_MS = 2 ** 31 - 1;
-/** The errors of a server that is too old for a settlement. */
-const REFUSALS = ['too_large', 'malformed', 'invalid_value', 'feature_level_too_low'];
 const LEASE_ADVICE = 'if a handler blocks the event loop, move that work to a thread or raise lease.ms';
 /** Why a lease ends before its time. */
 const EARLY_END = 'the job was cancelled, or settled by another process';
-const DEADLINE_ADVICE = 'if this repeats, raise the timeout of the function or set a time limit';
 
 /** A message that a handler processes. */
 export interface WorkedMessage<T> extends Message<T> {
@@ -49,14 +51,16 @@ export interface WorkOptions<T> {
   retryDelayMs?: ((deliveries: number) => number) | undefined;
   /** Called when a handler has thrown or a lease is lost, and without a message when a request has failed. Default: a warning on the console. */
   onError?: ((error: unknown, message?: Message<T>) => void) | undefined;
-  /** Stops the worker after the messages that it processes. Default: SIGTERM does. */
+  /** Stops the worker after the messages that it processes. Default: SIGTERM does, and Ctrl-C gives them back. */
   signal?: AbortSignal | undefined;
 }
 
 /** What a worker in a Lambda function knows. It does not wait for messages, and ends at an empty queue. */
 export interface Invocation {
-  /** When unfinished messages are given back, on the clock of `performance.now`. */
+  /** When unfinished handlers are aborted, on the clock of `performance.now`. */
   deadline: number;
+  /** A handler that had this much time has then failed: another invocation would hardly give it more. */
+  ampleMs: number;
   /** The calls of the handler that have not ended, also beyond their time limit. */
   calls: Set<Promise<void>>;
 }
@@ -86,7 +90,8 @@ export function work<T>(
   const { concurrency = 1, leaseMs = Number(config['lease.ms']) } = options;
   // A larger lease would contain messages that must wait for its first one.
   const receiveMax = config['order'] === 'partition' ? 1 : concurrency;
-  return new Worker(requests, handler, { ...options, concurrency, leaseMs, receiveMax, invocation }).run();
+  const busyKeys = new BusyKeys(config['order']);
+  return new Worker(requests, handler, { ...options, concurrency, leaseMs, receiveMax, busyKeys, invocation }).run();
 }
 
 interface Running<T> extends Lease {
@@ -99,13 +104,15 @@ type Settings<T> = WorkOptions<T> & {
   concurrency: number;
   leaseMs: number;
   receiveMax: number;
+  busyKeys: BusyKeys;
   invocation: Invocation | undefined;
 };
 
 /**
  * At most one receive and one settlement are in flight, so both carry more messages as the load grows. A message occupies a
  * place until its outcome is sent, and a receive asks only for the free places. Acknowledgements travel in a receive that starts
- * anyway, so a worker with a backlog needs one request for each job.
+ * anyway, so a worker with a backlog needs one request for each job. Outcomes that could not be sent occupy places again, so an
+ * outage does not let them accumulate.
  */
 class Worker<T> {
   readonly #requests: QueueRequests<T>;
@@ -115,14 +122,18 @@ class Worker<T> {
   readonly #running = new Map<string, Running<T>>();
   readonly #outcomes: Outcome[] = [];
   readonly #lastReceive = new AbortController();
-  #lastReceiveTimer: ReturnType<typeof setTimeout> | undefined;
+  readonly #lastSettlement = new AbortController();
+  readonly #timers: ReturnType<typeof setTimeout>[] = [];
+  /** When the last lease ends, as far as the worker knows. */
+  #leasedUntil = 0;
+  #isInterrupted = false;
   #isReceiving = true;
   #isStopping = false;
   #isRenewalDue = false;
   #isSettling = false;
   /** Whether the latest receive has found nothing so far, and no settlement has ended since its start. */
   #seemsEmpty = false;
-  /** Whether the outcomes have the acknowledgements of a receive that has failed. */
+  /** Whether the outcomes have some of a request that has failed. */
   #mustSettle = false;
   #failure: { error: unknown } | undefined;
   /** The loops that wait for a change. That of receives sees it first, and can take the acknowledgements. */
@@ -142,28 +153,45 @@ class Worker<T> {
     }, leaseMs / RENEWALS_PER_LEASE);
     signal?.addEventListener('abort', this.#stop);
     if (signal?.aborted) this.#stop();
-    const endSigterm = signal ? undefined : onSigterm(this.#stop);
+    const endSignals = signal ? undefined : onSignals({ stop: this.#stop, interrupt: this.#interrupt });
     await Promise.all([this.#receiveAll(), this.#settleAll()]);
-    endSigterm?.();
+    endSignals?.();
     signal?.removeEventListener('abort', this.#stop);
     clearInterval(renewals);
-    clearTimeout(this.#lastReceiveTimer);
+    this.#timers.forEach(clearTimeout);
     if (this.#failure) throw this.#failure.error;
     return !this.#isStopping;
   }
 
   readonly #stop = (): void => {
+    if (!this.#isStopping) this.#abortAfter(LAST_RECEIVE_MS, this.#lastReceive);
     this.#isStopping = true;
-    this.#lastReceiveTimer ??= setTimeout(() => {
-      this.#lastReceive.abort();
-    }, LAST_RECEIVE_MS);
     this.#notify();
   };
+
+  /** The messages of handlers that do not end in time stay leased. */
+  readonly #interrupt = (): void => {
+    this.#isInterrupted = true;
+    this.#lastReceive.abort();
+    for (const { controller } of this.#running.values()) controller.abort();
+    this.#abortAfter(2 * CLEANUP_MS, this.#lastSettlement);
+    const abandon = (): void => {
+      for (const running of this.#running.values()) running.isLost = true;
+      this.#running.clear();
+      this.#notify();
+    };
+    this.#timers.push(setTimeout(abandon, CLEANUP_MS));
+    this.#stop();
+  };
+
+  #abortAfter(ms: number, controller: AbortController): void {
+    this.#timers.push(setTimeout(controller.abort.bind(controller), ms));
+  }
 
   async #receiveAll(): Promise<void> {
     const { concurrency, receiveMax, leaseMs, invocation } = this.#settings;
     const { signal } = this.#lastReceive;
-    const pauseMs = Math.min(RECEIVE_WAIT_MS, this.#requests.pollMs);
+    const waitMs = invocation ? 0 : Math.min(RECEIVE_WAIT_MS, this.#requests.pollMs);
     while (!this.#isStopping) {
       if (this.#hasOnlyAcks()) {
         await this.#receiveWithAcks();
@@ -178,11 +206,12 @@ class Worker<T> {
       }
       this.#seemsEmpty = true;
       try {
-        const { messages } = await this.#requests.receive({ max, waitMs: invocation ? 0 : pauseMs, leaseMs, signal });
+        const { messages } = await this.#requests.receive({ max, waitMs, leaseMs, signal });
         for (const message of messages) void this.#handle(message);
       } catch (error) {
         this.#seemsEmpty = false;
-        if (!signal.aborted && this.#canContinue(error)) await sleep(pauseMs);
+        if (isTemporary(error)) await this.#pause(error, signal);
+        else if (!signal.aborted) this.#fail(error);
       }
     }
     this.#isReceiving = false;
@@ -221,6 +250,7 @@ class Worker<T> {
   async #handle(message: Message<T>): Promise<void> {
     const { receipt } = message;
     this.#seemsEmpty = false;
+    this.#leasedUntil = performance.now() + this.#settings.leaseMs;
     const chosen: { outcome: Outcome } = { outcome: { receipt, kind: 'ack' } };
     const reject = (reason?: unknown): void => {
       chosen.outcome = { receipt, kind: 'reject', error: reason === undefined ? undefined : errorText(reason) };
@@ -235,14 +265,17 @@ class Worker<T> {
     HELD.set(receipt, running);
     try {
       const job = { ...message, reject, postpone, signal: controller.signal };
-      if (!(await this.#call(job, controller))) chosen.outcome = { receipt, kind: 'postpone', delayMs: 0 };
+      const delayMs = await this.#call(job, controller);
+      if (delayMs !== undefined) chosen.outcome = { receipt, kind: 'postpone', delayMs };
     } catch (error) {
-      if (!running.isLost) {
+      if (!running.isLost && !this.#isInterrupted) {
         this.#report(error, message);
         if (chosen.outcome.kind === 'reject') chosen.outcome.error ??= errorText(error);
         else chosen.outcome = this.#release(message, errorText(error));
       }
     }
+    // A handler that was told to end may return early, so that is no success.
+    if (this.#isInterrupted) chosen.outcome = { receipt, kind: 'postpone', delayMs: 0 };
     this.#running.delete(receipt);
     HELD.delete(receipt);
     if (!running.isLost) {
@@ -252,24 +285,36 @@ class Worker<T> {
     this.#notify();
   }
 
-  /** Returns false at the deadline of an invocation, and rejects at the time limit, even if the handler ignores its signal. */
-  async #call(job: Job<T>, controller: AbortController): Promise<boolean> {
-    const { timeLimitMs = Infinity, invocation } = this.#settings;
+  /** Returns a delay if the job is to be postponed. Rejects at the time limit, even if the handler ignores its signal. */
+  async #call(job: Job<T>, controller: AbortController): Promise<number | undefined> {
+    const { timeLimitMs = Infinity, invocation, busyKeys } = this.#settings;
+    const freeKey = await busyKeys.take(job);
+    if (!freeKey) {
+      this.#report(new Error('job postponed: the handler of the previous job has not ended'), job);
+      return ORDER_WAIT_MS;
+    }
     const remainingMs = Math.floor((invocation?.deadline ?? Infinity) - performance.now());
-    if (remainingMs <= 0) return false;
+    if (remainingMs <= 0 || job.signal.aborted || this.#isInterrupted) {
+      freeKey();
+      return 0;
+    }
     const timer = startTimer(Math.min(timeLimitMs, remainingMs));
-    const call: Promise<void> = callCarnaxHandler(this.#handler, job).finally(() => invocation?.calls.delete(call));
+    const call: Promise<void> = callCarnaxHandler(this.#handler, job).finally(() => {
+      invocation?.calls.delete(call);
+      freeKey();
+    });
     invocation?.calls.add(call);
-    if (await Promise.race([timer.expired, call.then(() => true)]).finally(timer.cancel)) return true;
-    const isFailure = timeLimitMs <= remainingMs;
-    const text = isFailure
+    if (await Promise.race([timer.expired, call.then(() => true)]).finally(timer.cancel)) return undefined;
+
+    const [isAtLimit, hadAmpleTime] = [timeLimitMs <= remainingMs, remainingMs >= (invocation?.ampleMs ?? Infinity)];
+    const text = isAtLimit
       ? `handler exceeded its time limit of ${timeLimitMs} ms`
-      : `handler is unfinished after ${remainingMs} ms, giving its message back; ${DEADLINE_ADVICE}`;
+      : `handler is unfinished after ${remainingMs} ms${hadAmpleTime ? ': raise the timeout of the function' : ', giving its message back'}`;
     const error = new DOMException(text, 'TimeoutError');
     controller.abort(error);
-    if (isFailure) throw error;
+    if (isAtLimit || hadAmpleTime) throw error;
     this.#report(error, job);
-    return false;
+    return 0;
   }
 
   /** The acknowledgement would not show this loss if another worker has finished the message. */
@@ -290,8 +335,10 @@ class Worker<T> {
     for (const { receipt, result } of results) {
       const running = this.#running.get(receipt);
       if (!running) continue;
-      if (result === 'done') running.renewed = performance.now();
-      else if (running.ownSettlements === 0) {
+      if (result === 'done') {
+        running.renewed = performance.now();
+        this.#leasedUntil = running.renewed + this.#settings.leaseMs;
+      } else if (running.ownSettlements === 0) {
         const cause = performance.now() - running.renewed > this.#settings.leaseMs ? LEASE_ADVICE : EARLY_END;
         const error = leaseLost(`lease ended while its handler ran, aborting its signal; ${cause}`);
         running.isLost = true;
@@ -316,10 +363,12 @@ class Worker<T> {
   }
 
   async #settleAll(): Promise<void> {
-    const { leaseMs } = this.#settings;
+    const [{ leaseMs }, { signal }] = [this.#settings, this.#lastSettlement];
+    const report = this.#report.bind(this);
+    const settler = { requests: this.#requests, leaseMs, attemptMs: this.#attemptMs, signal, report };
     while (this.#isReceiving || this.#running.size > 0 || this.#outcomes.length > 0) {
       const renew = this.#isRenewalDue
-        ? [...this.#running].flatMap(([receipt, { isLost }]) => (isLost ? [] : receipt))
+        ? [...this.#running].flatMap(([receipt, { isLost }]) => (isLost ? [] : { receipt, kind: 'renew' as const }))
         : [];
       const outcomes = this.#outcomes.splice(0);
       this.#isRenewalDue = this.#mustSettle = false;
@@ -330,13 +379,20 @@ class Worker<T> {
       this.#isSettling = true;
       this.#notify();
       try {
-        const settlement = { ...settlementOf(outcomes), renew, leaseMs };
-        const results = await this.#settle(settlement);
-        this.#checkAcks(settlement.ack ?? [], results);
+        const results = await settle(settler, [...renew, ...outcomes]);
+        this.#checkAcks(
+          outcomes.flatMap(({ receipt, kind }) => (kind === 'ack' ? receipt : [])),
+          results,
+        );
         this.#checkRenewals(results);
       } catch (error) {
-        // The messages are delivered again.
-        this.#canContinue(error);
+        // An outcome also applies after its lease, unless another worker has the message.
+        if (isTemporary(error) && !(this.#isStopping && performance.now() > this.#leasedUntil)) {
+          this.#outcomes.push(...outcomes);
+          this.#mustSettle = true;
+          this.#isRenewalDue ||= renew.length > 0;
+          await this.#pause(error, signal);
+        } else this.#fail(error);
       }
       // An outcome can make a message deliverable.
       this.#isSettling = this.#seemsEmpty = false;
@@ -344,26 +400,9 @@ class Worker<T> {
     }
   }
 
-  async #settle(settlement: Settlement): Promise<SettleResult[]> {
-    const attemptMs = this.#attemptMs;
-    try {
-      return await this.#requests.settle(settlement, attemptMs);
-    } catch (error) {
-      if (!(error instanceof CarnaxError && REFUSALS.includes(error.code))) throw error;
-      const results = await this.#requests.settle(forVersion03(settlement), attemptMs);
-      if (settlement.postpone?.length) {
-        this.#report(new Error('the cluster cannot postpone messages before its upgrade, so their deliveries count'));
-      }
-      return results;
-    }
-  }
-
-  /** Reports a temporary error, or stops the worker. */
-  #canContinue(error: unknown): boolean {
-    const isTemporary = error instanceof CarnaxError && error.retryable && !this.#isStopping;
-    if (isTemporary) this.#report(error);
-    else this.#fail(error);
-    return isTemporary;
+  async #pause(error: CarnaxError, signal: AbortSignal): Promise<void> {
+    this.#report(error);
+    await sleep(pauseAfterMs(error), signal).catch(() => undefined);
   }
 
   #report(error: unknown, message?: Message<T>): void {

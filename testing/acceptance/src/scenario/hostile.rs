@@ -220,7 +220,7 @@ async fn measure_during<T>(client: &Client, work: impl Future<Output = Result<T>
         Ok(())
     })
     .await?;
-    producer.close().await;
+    producer.try_close().await?;
     latencies.sort_unstable();
     let max = latencies.last().copied().context("no records")?;
     let latency = Latency { count: latencies.len(), median: latencies[latencies.len() / 2], max };

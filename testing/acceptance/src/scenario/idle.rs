@@ -114,7 +114,7 @@ async fn append_and_expire(client: &Client) -> Result<()> {
         for record in 0..APPENDS {
             producer.send(Record::new(record.to_string())).await?.await?;
         }
-        producer.close().await;
+        producer.try_close().await?;
     }
     wait::until("all records have expired", async || {
         let partitions = client.admin().topic_details(EXPIRING).await?.partition_offsets;
@@ -135,7 +135,7 @@ async fn append_and_flush(cluster: &mut ProcessCluster, client: &Client) -> Resu
         Ok(stored().await.filter(|bytes| *bytes > 0.0))
     })
     .await?;
-    producer.close().await;
+    producer.try_close().await.ok();
     alter_settings(client, &[("inline.bytes", "0")]).await?;
     wait::until("all records are in the object store", async || {
         Ok(stored().await.filter(|bytes| *bytes == 0.0))

@@ -4,10 +4,10 @@ import dataclasses
 import re
 import secrets
 import string
-import struct
 import urllib.parse
 from typing import Self
 
+from carnax._partitioner import murmur2, partition_of
 from carnax._transport import Request, Transport, quoted
 
 
@@ -26,7 +26,7 @@ class StreamId:
         """Chooses a new key. Its records can only follow the present end of its partition, so readers begin there."""
         response = await transport.send(Request("GET", f"/topics/{quoted(topic)}/offsets?at=latest"))
         key = f"{name}/{secrets.token_hex(6)}"
-        end = response["offsets"][(murmur2(key.encode()) & 0x7FFF_FFFF) % len(response["offsets"])]
+        end = response["offsets"][partition_of(key.encode(), len(response["offsets"]))]
         return cls(topic, response["topic_id"], end["partition"], end["offset"], key)
 
     @classmethod
@@ -48,7 +48,8 @@ class StreamId:
     def path(self, **parameters: str | int) -> str:
         """Reads the key from its beginning, unless the parameters have another offset."""
         query = {"key": self.key, "partition": self.partition, "offset": self.offset, "topic_id": self.topic_id} | parameters
-        return f"/topics/{quoted(self.topic)}/records?{urllib.parse.urlencode(query)}"
+        # In a signature for AWS, a plus is ambiguous.
+        return f"/topics/{quoted(self.topic)}/records?{urllib.parse.urlencode(query, quote_via=urllib.parse.quote)}"
 
     def start(self) -> "Cursor":
         return Cursor(self.offset, 0, base36(murmur2(self.key.encode())))
@@ -74,23 +75,6 @@ class Cursor:
 
     def __str__(self) -> str:
         return f"{self.offset}.{self.chunk}.{self.tag}"
-
-
-def murmur2(data: bytes) -> int:
-    """MurmurHash2 (32 bits, little-endian) with the seed of Kafka's clients."""
-
-    def multiplied(number: int) -> int:
-        return number * 0x5BD1_E995 & 0xFFFF_FFFF
-
-    words_end = len(data) - len(data) % 4
-    state = 0x9747_B28C ^ len(data)
-    for (word,) in struct.iter_unpack("<I", data[:words_end]):
-        mixed = multiplied(word)
-        state = multiplied(state) ^ multiplied(mixed ^ mixed >> 24)
-    if rest := data[words_end:]:
-        state = multiplied(state ^ int.from_bytes(rest, "little"))
-    state = multiplied(state ^ state >> 13)
-    return state ^ state >> 15
 
 
 def base36(number: int) -> str:

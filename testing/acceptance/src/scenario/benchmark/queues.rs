@@ -58,7 +58,7 @@ async fn fill(client: &Client, name: &str, messages: u32) -> Result<()> {
         // `drain` notices a record that is not stored.
         drop(producer.send(record.clone()).await?);
     }
-    producer.close().await;
+    producer.try_close().await?;
     Ok(())
 }
 

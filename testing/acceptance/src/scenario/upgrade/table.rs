@@ -39,7 +39,7 @@ pub(super) async fn write(client: &Client, is_stopped: &watch::Receiver<bool>) -
         ensure!(other.is_none(), "offset assigned twice: {stored:?}");
         tokio::time::sleep(INTERVAL).await;
     }
-    producer.close().await;
+    producer.try_close().await?;
     Ok(changes)
 }
 

@@ -1,32 +1,44 @@
-// Reaches the function URLs of LocalStack, whose names many resolvers do not know.
+// What the global `fetch` cannot do: trust a private authority, and reach the function URLs of LocalStack, whose names many
+// resolvers do not know.
 
 /** Inside the containers of LocalStack, this name has another address. */
 const LOCALSTACK = '.localhost.localstack.cloud';
 
-/** The `fetch` of a client that has none of its own. */
-export async function defaultFetch(url: string, init: RequestInit): Promise<Response> {
+/**
+ * The `fetch` of a client that has none of its own.
+ *
+ * @param ca The certificates that replace the authorities of Node.js.
+ */
+export async function defaultFetch(url: string, init: RequestInit, ca: string | undefined): Promise<Response> {
   const { hostname } = new URL(url);
   const isLocal = hostname.includes('.lambda-url.') && ['.localhost', LOCALSTACK].some(end => hostname.endsWith(end));
   // An import would break bundles for browsers, which resolve such names themselves.
   const { process } = globalThis as { process?: Partial<NodeJS.Process> };
   // Looked up for each request, so that tools that replace the global function later also see these requests.
-  if (!isLocal || !process?.getBuiltinModule) return globalThis.fetch(url, init);
-  if (!hostname.endsWith(LOCALSTACK)) return fetchFromLoopback(url, init);
-  return globalThis.fetch(url, init).catch((error: unknown) => {
+  const send = (): Promise<Response> =>
+    ca !== undefined && url.startsWith('https:') ? fetchWithNode(url, init, { ca }) : globalThis.fetch(url, init);
+  // `fetch` cannot keep the header `Host` with another address.
+  const sendToLoopback = (): Promise<Response> =>
+    fetchWithNode(url, init, { ca, hostname: '127.0.0.1', servername: hostname });
+  if (!isLocal || !process?.getBuiltinModule) return send();
+  if (!hostname.endsWith(LOCALSTACK)) return sendToLoopback();
+  return send().catch((error: unknown) => {
     const { code } = ((error as Error).cause ?? {}) as { code?: unknown };
     if (code !== 'ENOTFOUND' && code !== 'EAI_AGAIN') throw error;
-    return fetchFromLoopback(url, init);
+    return sendToLoopback();
   });
 }
 
-/** `fetch` cannot keep the header `Host` with another address. */
-function fetchFromLoopback(url: string, { method, headers, body, signal }: RequestInit): Promise<Response> {
-  const { protocol, host, hostname } = new URL(url);
+function fetchWithNode(
+  url: string,
+  { method, headers, body, signal }: RequestInit,
+  connection: { ca: string | undefined; hostname?: string; servername?: string },
+): Promise<Response> {
+  const { protocol, host } = new URL(url);
   const { request } = process.getBuiltinModule(protocol === 'https:' ? 'node:https' : 'node:http') as Http;
   const options = {
     method,
-    hostname: '127.0.0.1',
-    servername: hostname,
+    ...connection,
     headers: { ...(headers as Record<string, string>), host },
     signal: signal ?? undefined,
   };
