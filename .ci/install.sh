@@ -68,14 +68,14 @@ install_debian() {
   has kcat || packages+=(kcat)
   has nft || packages+=(nftables)
   has xz || packages+=(xz-utils)
-  ((${#packages[@]})) || ! has prometheus promtool || return 0
+  ((${#packages[@]})) || ! has prometheus promtool nginx || return 0
   "${as_root[@]}" apt-get update --quiet=2
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install --quiet=2 --yes --no-install-recommends "${packages[@]}"
   # Only unpacked: the installation would start a server.
   rm -rf "$tools/debian"
   mkdir "$tools/debian"
-  (cd "$tools/debian" && apt-get download --quiet=2 prometheus && dpkg-deb --extract ./*.deb .)
-  ln --symbolic --force "$tools"/debian/usr/bin/prom* "$tools/bin/"
+  (cd "$tools/debian" && apt-get download --quiet=2 prometheus nginx && for package in ./*.deb; do dpkg-deb --extract "$package" .; done)
+  ln --symbolic --force "$tools"/debian/usr/{bin/prom*,sbin/nginx} "$tools/bin/"
 }
 
 install_node() {

@@ -153,7 +153,7 @@ async fn produce(client: &Client, numbers: std::ops::Range<usize>) -> Result<()>
     for delivery in deliveries {
         delivery.await?;
     }
-    producer.close().await;
+    producer.try_close().await?;
     Ok(())
 }
 

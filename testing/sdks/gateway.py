@@ -3,7 +3,6 @@
 It uses no library of AWS, so that it is independent of all clients.
 """
 
-import collections
 import contextlib
 import datetime
 import hashlib
@@ -29,16 +28,6 @@ class Signed(NamedTuple):
     target: str
 
 
-class Page(NamedTuple):
-    """A response of the gateway itself."""
-
-    status: int
-    body: bytes = b"<html>Try again later</html>"
-    content_type: str = "text/html"
-    is_forwarded: bool = False
-    """Whether the frontend gets the request first."""
-
-
 def credentials(key: str) -> dict[str, str]:
     """As on AWS, a key that starts with AKIA has no session."""
     session = "" if key.startswith("AKIA") else f"session/of+{key}="
@@ -56,12 +45,6 @@ class Gateway(http.server.ThreadingHTTPServer):
         # The numbers of signed requests, and of requests for credentials after the first, that still have to fail.
         self.failures = self.credential_failures = 0
         self.issued = 0
-        # The responses to the next requests whose paths have these endings.
-        self.pages: dict[str, list[Page]] = collections.defaultdict(list)
-
-    def take_page(self, target: str) -> Page | None:
-        path = target.partition("?")[0]
-        return next((pages.pop(0) for ending, pages in self.pages.copy().items() if pages and path.endswith(ending)), None)
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Workers are killed during their requests."""
@@ -99,10 +82,7 @@ class Exchange(http.server.BaseHTTPRequestHandler):
         elif gateway.failures:
             gateway.failures -= 1
             return self.respond(503, b"{}")
-        page = gateway.take_page(self.path)
-        if page and page.is_forwarded:
-            self.forward(body)
-        self.respond(*(page[:3] if page else self.forward(body)))
+        self.respond(*self.forward(body))
 
     do_GET = do_PUT = do_POST = do_DELETE = serve
 
@@ -155,8 +135,6 @@ class Exchange(http.server.BaseHTTPRequestHandler):
         self.send_header("content-type", content_type)
         self.send_header("content-length", str(len(body)))
         self.send_header("connection", "close")
-        if status == 302:
-            self.send_header("location", "/login")
         self.end_headers()
         self.wfile.write(body)
 

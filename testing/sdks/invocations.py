@@ -1,6 +1,8 @@
 """What `queue.handler` of every SDK must do. A driver invokes it as Lambda would, with two wake-ups."""
 
 import json
+import re
+import time
 from collections.abc import Callable
 
 from harness.process import Process
@@ -11,6 +13,7 @@ from sdk import Sdk
 AMPLE_MS = 900_000
 # On a slow machine, an invocation can end before it has started a job.
 SHORT_MS = [4_000, 16_000, 64_000]
+LATE_MS = 16_000
 
 
 def returned_wakeups(invocation: Process) -> list[str]:
@@ -19,9 +22,8 @@ def returned_wakeups(invocation: Process) -> list[str]:
     return [failure["itemIdentifier"] for failure in response["batchItemFailures"]]
 
 
-def starts_jobs(sdk: Sdk, invocation: Process) -> bool:
-    wait_for("a job or the response", lambda: sdk.starts() or "batchItemFailures" in invocation.log.read_text())
-    return bool(sdk.starts())
+def starts_jobs(invocation: Process) -> bool:
+    return wait_for("a job or the response", lambda: re.search("started|batchItemFailures", invocation.log.read_text()))[0] == "started"
 
 
 def an_invocation_ends_at_an_empty_queue(sdk: Sdk) -> None:
@@ -35,17 +37,35 @@ def an_invocation_ends_at_an_empty_queue(sdk: Sdk) -> None:
     assert len(sdk.starts()) == 16
 
 
-def unfinished_jobs_are_given_back_without_using_an_attempt(sdk: Sdk) -> None:
+def a_job_that_is_too_long_for_an_invocation_uses_an_attempt(sdk: Sdk) -> None:
     sdk.configure({"deliveries.max": 1, "lease.ms": AMPLE_MS})
-    sdk.add("wait", count=3)
-    invocation = next(invocation for invocation in map(sdk.invoke, SHORT_MS) if starts_jobs(sdk, invocation))
-    wait_for("the end of their leases", lambda: sdk.has(leased=0))
-    # A thread of Python ends only now.
-    sdk.obstacle.unlink()
+    # Nothing ends a Rust handler that blocks its thread.
+    sdk.add("wait" if sdk.language == "rust" else "hang", count=2)
+    for timeout_ms in SHORT_MS:
+        invocation = sdk.invoke(timeout_ms)
+        if starts_jobs(invocation):
+            wait_for("the end of their leases", lambda: sdk.has(leased=0))
+        # It waits for handlers that hang, until Lambda ends it.
+        invocation.kill()
+        if sdk.has(kept=2):
+            break
+    errors = [error for _, _, error in sdk.run("list", "dead")]
+    assert len(errors) == 2 and all("timeout of the function" in error for error in errors), errors
+
+
+def a_job_that_starts_late_is_given_back_without_using_an_attempt(sdk: Sdk) -> None:
+    # The first job keeps the invocation alive, and each of its renewals is followed by a receive.
+    sdk.configure({"deliveries.max": 1, "lease.ms": 3_000})
+    sdk.add("wait")
+    invocation = sdk.invoke(LATE_MS)
+    if starts_jobs(invocation):
+        time.sleep(LATE_MS * 3 / 8 / 1_000)
+        sdk.add("wait")
     assert returned_wakeups(invocation) == ["second"]
-    assert sdk.has(backlog=3, acknowledged=0, kept=0), sdk.call("GET")
+    assert sdk.has(leased=0) and sdk.call("GET")["backlog"], sdk.call("GET")
+    sdk.obstacle.unlink()
     assert returned_wakeups(sdk.invoke(AMPLE_MS)) == []
-    assert sdk.has(acknowledged=3) and [start.deliveries for start in sdk.starts()] == [1] * 5, sdk.starts()
+    assert sdk.has(backlog=0) and {start.deliveries for start in sdk.starts()} == {1}, sdk.starts()
 
 
 def an_invocation_fails_without_its_queue(sdk: Sdk) -> None:
@@ -56,6 +76,7 @@ def an_invocation_fails_without_its_queue(sdk: Sdk) -> None:
 
 INVOCATIONS: list[Callable[[Sdk], None]] = [
     an_invocation_ends_at_an_empty_queue,
-    unfinished_jobs_are_given_back_without_using_an_attempt,
+    a_job_that_is_too_long_for_an_invocation_uses_an_attempt,
+    a_job_that_starts_late_is_given_back_without_using_an_attempt,
     an_invocation_fails_without_its_queue,
 ]

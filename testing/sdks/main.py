@@ -4,12 +4,10 @@ import argparse
 import concurrent.futures
 import contextlib
 import pathlib
-import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
 
-import error_pages
 import examples
 import invocations
 import proxies
@@ -17,7 +15,7 @@ import scenarios
 import signed_curl
 import signing
 from harness.servers import on_folder
-from sdk import Sdk
+from sdk import Sdk, drivers
 
 HERE = pathlib.Path(__file__).resolve().parent
 LISTS: dict[str, Sequence[Callable[[Sdk], None]]] = {
@@ -25,7 +23,7 @@ LISTS: dict[str, Sequence[Callable[[Sdk], None]]] = {
     "long": scenarios.LONG,
     "released": scenarios.RELEASED,
     "lambda": [examples.the_example_stores_a_result_for_each_job, *invocations.INVOCATIONS, *signing.SIGNING],
-    "gateways": [*error_pages.ERROR_PAGES, *proxies.PROXIES, signed_curl.the_tutorial_signs_with_curl],
+    "gateways": [*proxies.PROXIES, signed_curl.the_tutorial_signs_with_curl],
     "without-aws": signing.WITHOUT_LIBRARIES,
 }
 CONCURRENT_SCENARIOS = 9
@@ -63,18 +61,13 @@ def main() -> None:
     parser.add_argument("--typescript", type=pathlib.Path, default=HERE / "../../sdk/typescript/dist", help="the folder of its build")
     parser.add_argument("--only", action="append", choices=["rust", "typescript", "python", "cli"], help="a client (default: all)")
     options = parser.parse_args()
-    drivers = {
-        "rust": [options.rust_driver],
-        "typescript": ["node", str(options.typescript / "test/driver.js")],
-        "python": [sys.executable, str(HERE / "driver.py")],
-        "cli": [sys.executable, str(HERE / "cli_driver.py"), str(options.servers.resolve() / "carnax")],
-    }
+    commands = drivers(options.servers.resolve(), options.rust_driver, options.typescript)
     with on_folder(options.servers.resolve(), 1) as cluster, concurrent.futures.ThreadPoolExecutor(CONCURRENT_SCENARIOS) as pool:
         runs = [
             pool.submit(passes, scenario, Sdk(cluster, driver, f"{language}.{scenario.__name__}"))
             for scenario in LISTS[options.list]
-            for language, driver in drivers.items()
-            if language in (options.only or drivers) and language in clients_of(scenario)
+            for language, driver in commands.items()
+            if language in (options.only or commands) and language in clients_of(scenario)
         ]
         assert runs, "no scenario is selected"
         assert all(run.result() for run in runs), "a scenario has failed"

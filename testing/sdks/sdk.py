@@ -7,11 +7,17 @@
 | schedule      | a time in ms             | appends a job without a value, which succeeds                           |
 | pause, resume |                          | returns whether the queue is then paused                                |
 | list          | dead or scheduled        | returns the offset, due time and error of each message                  |
-| read          | a key                    | returns its first value; only in TypeScript                             |
+| read          | a key                    | returns its first value; only in TypeScript and the command line        |
 | redrive       | all or others            | sends all back, or all but the first; returns the sent and skipped ones |
+| serve         | some of `PARTS`          | runs a worker and followers, which print "followed PART OFFSET"         |
+| accounts      | a number of keys         | returns what `latest`, `records` and a first append do for each key     |
+| calls         | a name for other objects | makes the public calls that its input names, as calls.py describes      |
 
-A job succeeds unless its file `obstacle` exists. Then it takes its `action`: `wait` for the removal, `fail` or `reject` with its `text`,
-`postpone` by `delay_ms`, or `store` its offset with the acknowledgement in the topic `text`, and fail afterwards.
+A job succeeds unless its file `obstacle` exists. Then it takes its `action`: `wait` for the removal or its cancellation, `hang` until the
+removal, `fail` or `reject` with its `text`, `postpone` by `delay_ms`, or `store` its offset with the acknowledgement in the topic `text`, and
+fail afterwards.
+
+The variables `TIMEOUT_MS` and `CONCURRENCY` replace the defaults. With `FLAKY_TOKEN`, the token comes from a function that often fails.
 """
 
 import json
@@ -19,6 +25,7 @@ import os
 import pathlib
 import re
 import subprocess
+import sys
 import time
 from typing import Any, NamedTuple
 
@@ -26,7 +33,25 @@ from harness.process import Process
 from harness.servers import Cluster
 from harness.waiting import DEADLINE_SECONDS, wait_for
 
+HERE = pathlib.Path(__file__).resolve().parent
 EVENT = {"Records": [{"messageId": "first", "body": "{}"}, {"messageId": "second", "body": "{}"}]}
+# What `serve` can run in each client. The follower of a key reads `KEY`.
+PARTS = {
+    "rust": ["worker", "topic", "key", "group"],
+    "typescript": ["worker", "topic", "key", "group"],
+    "python": ["worker", "topic", "key"],
+    "cli": ["topic", "group"],
+}
+KEY = "key"
+
+
+def drivers(programs: pathlib.Path, rust: str, typescript: pathlib.Path) -> dict[str, list[str]]:
+    return {
+        "rust": [rust],
+        "typescript": ["node", str(typescript / "test/driver.js")],
+        "python": [sys.executable, str(HERE / "driver.py")],
+        "cli": [sys.executable, str(HERE / "cli_driver.py"), str(programs / "carnax")],
+    }
 
 
 class Start(NamedTuple):
@@ -38,9 +63,12 @@ class Start(NamedTuple):
 class Sdk:
     def __init__(self, cluster: Cluster, driver: list[str], name: str) -> None:
         self.cluster, self.driver, self.name = cluster, driver, name
+        self.language = name.partition(".")[0]
         self.frontend = cluster.frontends[0]
         self.settings = {"PATH": os.environ["PATH"], "CARNAX_ENDPOINT": f"http://{self.frontend.http_address}"}
         self.settings |= {"AWS_EC2_METADATA_DISABLED": "true", "EVENT": json.dumps(EVENT)}
+        # The Python client of an earlier release can replace the installed one.
+        self.settings["PYTHONPATH"] = os.environ.get("PYTHONPATH", "")
         self.workers: list[Process] = []
         self.obstacle = cluster.folder / f"{name}.obstacle"
         self.obstacle.touch()
@@ -55,9 +83,9 @@ class Sdk:
     def configure(self, config: dict[str, object]) -> None:
         self.call("PUT", "", {"topics": [self.name], "config": config})
 
-    def add(self, action: str, count: int = 1, text: str = "injected", delay_ms: int = 0) -> None:
+    def add(self, action: str, count: int = 1, text: str = "injected", delay_ms: int = 0, key: str | None = None) -> None:
         job = {"action": action, "obstacle": "" if action == "succeed" else str(self.obstacle), "text": text, "delay_ms": delay_ms}
-        self.frontend.call("POST", f"/v1/topics/{self.name}/records?encoding=json", {"records": [{"value": job}] * count})
+        self.frontend.call("POST", f"/v1/topics/{self.name}/records?encoding=json", {"records": [{"key": key, "value": job}] * count})
 
     def run(self, command: str, argument: object = "") -> Any:
         result = self.attempt(command, argument)
@@ -73,6 +101,9 @@ class Sdk:
 
     def invoke(self, timeout_ms: int) -> Process:
         return self._start("invoke", str(timeout_ms))
+
+    def serve(self, parts: list[str]) -> Process:
+        return self._start("serve", ",".join(parts))
 
     def _start(self, command: str, argument: str) -> Process:
         worker = Process(f"{self.name}-{len(self.workers)}", pathlib.Path(self.driver[0]), self.cluster.folder)

@@ -35,7 +35,7 @@ def bodies_names_and_queries_are_signed(sdk: Sdk) -> None:
         assert sdk.call("GET")["backlog"] == 1
         sdk.run("list", "dead")
         # Only this client has queries with arbitrary text.
-        if sdk.name.startswith("typescript."):
+        if sdk.language == "typescript":
             sdk.frontend.call("POST", f"/v1/topics/{sdk.name}/records", {"records": [{"key": ODD_NAME, "value": "7"}]})
             assert sdk.run("read", ODD_NAME) == 7
         assert "queue_not_found" in sdk.attempt("pause", "", ODD_NAME).stderr

@@ -105,7 +105,7 @@ def test_released_programs(case: str) -> None:
     run("testing/released/programs.sh", RELEASES[case])
 
 
-@cases("short", "lambda", "gateways", "previous", "python", "streams", "released", "package", long=["long"])
+@cases("short", "lambda", "gateways", "behavior", "previous", "python", "streams", "released", "package", long=["long", "long-behavior", "sdks-0.5"])
 def test_sdks(case: str) -> None:
     """Runs the same scenarios with all SDKs, and tests the Python package."""
     run("testing/sdks/run.sh", case)

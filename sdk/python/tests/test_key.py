@@ -99,7 +99,7 @@ class KeyTest(DevCase):
         starts = []
 
         async def observe(request: httpx.Request, send: Send) -> httpx.Response:
-            if request.method == "GET" and request.url.params.get("at") != "latest":
+            if request.url.path.endswith("/records") and request.url.params.get("at") != "latest":
                 self.assertEqual(request.url.params["partition"], "0")
                 starts.append(int(request.url.params.get("offset", 0)))
             return await send()
