@@ -77,6 +77,8 @@ class Calls:
             "Queue.discard": lambda: queue.discard(self.id),
             "Queue.cancel": lambda: queue.cancel(self.id),
             "Queue.cancel_many": lambda: queue.cancel_many([self.id]),
+            "Queue.enqueue": lambda: nothing(queue.enqueue("found", delay=3_600, once=f"{odd} once")),
+            "Queue.find": lambda: self.field(queue.find(f"{odd} once"), "state"),
             "Queue.purge": queue.purge,
             "Queue.reset": lambda: queue.reset("latest"),
             "Queue.work": self.work,

@@ -80,6 +80,8 @@ function queueCalls(carnax: Carnax, name: string, odd: string): Calls {
     'Queue.discard': () => queue.discard(id),
     'Queue.cancel': () => queue.cancel(id),
     'Queue.cancelMany': () => queue.cancelMany([id]),
+    'Queue.enqueue': () => queue.enqueue('found', { delayMs: HOUR_MS, once: `${odd} once` }).then(nothing),
+    'Queue.find': async () => (await queue.find(`${odd} once`))?.state,
     'Queue.purge': () => queue.purge(),
     'Queue.reset': () => queue.reset('latest'),
     'Queue.work': async () => {
