@@ -255,7 +255,8 @@ fn tombstones_stay_while_deletions_are_paused() {
     fixture.finish_compaction(&round, 3).unwrap();
     let paused_at = fixture.cluster.now.to_string();
     fixture.cluster.now += 60 * 60 * 1_000;
-    for (pause, removable_until) in [(Some(paused_at.as_str()), None), (None, Some(Offset(3)))] {
+    // The last record always stays.
+    for (pause, removable_until) in [(Some(paused_at.as_str()), None), (None, Some(Offset(2)))] {
         fixture.cluster.apply(alter_settings(&[("delete.paused.at.ms", pause)])).unwrap();
         assert_eq!(fixture.compaction().map(|round| round.tombstones_until), removable_until);
     }
