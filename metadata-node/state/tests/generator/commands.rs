@@ -12,7 +12,7 @@ mod tables;
 mod topics;
 mod transactions;
 
-use carnax_metadata_state::Command;
+use carnax_metadata_state::{Command, FeatureLevel};
 
 use crate::draw::{Draw, parse};
 use crate::random::Random;
@@ -172,6 +172,13 @@ impl Mix {
             cluster::set_fence(draw).filter(|_| draw.state.fence().is_closed && draw.chance(50))
         {
             return opening;
+        }
+        // By chance alone, the steps from a death to a redrive would rarely follow each other.
+        if draw.level >= FeatureLevel::V0_6
+            && draw.uses(Feature::Queues, 40)
+            && let Some(command) = queues::copy_step(draw)
+        {
+            return proposed(draw, command);
         }
         loop {
             let point = draw.within(1..=self.0.last().unwrap().0);

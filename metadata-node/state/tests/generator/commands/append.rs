@@ -126,7 +126,7 @@ fn unit(draw: &Draw) -> Option<UnitCommit> {
 }
 
 /// The dead letters of leased dead messages, or the records that leased letters are sent back as.
-fn copying_unit(draw: &Draw) -> Option<UnitCommit> {
+pub(super) fn copying_unit(draw: &Draw) -> Option<UnitCommit> {
     let ids = |range: MessageRange| {
         (range.from.0..range.to.0).map(move |offset| MessageId::new(range.on, Offset(offset)))
     };

@@ -16,8 +16,10 @@ use carnax_rpc::{
     SettleAction, SettleMessages, Settlement, TakeDeadLetters,
 };
 
+use super::append;
 use crate::clients::Leased;
 use crate::draw::{Draw, parse};
+use crate::identity::job_at;
 
 /// Name, level and values.
 const CONFIG: &[(&str, u32, &[&str])] = &[
@@ -244,11 +246,20 @@ pub(crate) fn redrive(draw: &Draw) -> Option<Command> {
     Some(Command::RedriveMessages(RedriveMessages { queue, ranges }))
 }
 
-/// The next step of a redrive of the queue `q`: creating its second queue, or claiming a letter there.
+/// The next step that copies a job to the dead-letter topic, or back.
+pub(crate) fn copy_step(draw: &Draw) -> Option<Command> {
+    if append::copying_unit(draw).is_some() {
+        return append::commit(draw);
+    }
+    lease_dead_letters(draw).or_else(|| redrive_letter(draw))
+}
+
+/// Creates the second queue of the queue `q`, or claims a letter there.
 fn redrive_letter(draw: &Draw) -> Option<Command> {
     let (queue, topic) = (parse("q.redrive"), letter_topic(draw, parse("q"))?);
     let letters = draw.clients.letters.keys().filter(|letter| {
         draw.ledger.partitions.get(&letter.on).is_some_and(|records| records.topic == topic)
+            && matches!(job_at(draw.ledger, &queue, **letter), None | Some(Job::New | Job::Running))
     });
     let MessageId { on, offset, .. } = *draw.pick(letters)?;
     if !draw.ledger.queues.get(&queue).is_some_and(|jobs| jobs.partitions.contains_key(&on)) {
@@ -266,11 +277,6 @@ fn redrive_letter(draw: &Draw) -> Option<Command> {
 }
 
 pub(crate) fn claim(draw: &Draw) -> Option<Command> {
-    if draw.level >= FeatureLevel::V0_6
-        && let Some(command) = redrive_letter(draw).filter(|_| draw.chance(90))
-    {
-        return Some(command);
-    }
     let is_ordered =
         |queue: &QueueDescription| queue.config.get("order").is_some_and(|order| order == "partition");
     let queue =
