@@ -115,7 +115,8 @@ def difference(caller: Caller, name: str, usual: dict[str, Any], has_succeeded: 
         if reaches_frontend(faults[-1]):
             return None
         outcome = caller.call(name)
-    elif name in NOT_REPEATED and "error" not in outcome:
+    # A command can end at a refused read before its change.
+    elif name in NOT_REPEATED and not (trial.sdk.language == "cli" and "error" in outcome):
         return f"{name} was repeated after {faults}"
     is_same = all(outcome.get(field) == usual.get(field) for field in ["result", "error"])
     return None if is_same else f"{name} after {faults}: {outcome} instead of {usual}"

@@ -62,7 +62,8 @@ COMMANDS = {
     "schema list": "",
     "schema get": "ODD",
     "schema delete": "ODD",
-    "schema import": "ENDPOINT/missing",
+    # Requests to the source are not signed.
+    "schema import": "http://127.0.0.1:PORT/missing",
     "login": "--no-browser --port 0",
     "whoami": "",
     "token create": "--grant read:topic/TOPIC",
@@ -96,7 +97,8 @@ TEMPORARY = 3
 
 
 def main(program: str, topic: str, odd: str) -> None:
-    names = {"TOPIC": topic, "ODD": odd, "ENDPOINT": os.environ["CARNAX_ENDPOINT"], "JOB": ""}
+    endpoint = os.environ["CARNAX_ENDPOINT"]
+    names = {"TOPIC": topic, "ODD": odd, "ENDPOINT": endpoint, "PORT": endpoint.rpartition(":")[2], "JOB": ""}
     print(json.dumps(list(COMMANDS)), flush=True)
     for command in map(str.strip, sys.stdin):
         arguments = [re.sub("|".join(names), lambda match: names[match[0]], word) for word in shlex.split(COMMANDS[command])]

@@ -41,7 +41,8 @@ def public_calls(language: str, programs: pathlib.Path, typescript: pathlib.Path
             return {f"{name}.{member}" for name in TYPESCRIPT_CLASSES for member in method.findall(bodies[name])}
         case "rust":
             listing = (ROOT / "sdk/public-api.txt").read_text()
-            calls = re.findall(r"^\+?carnax::(?:\w+::)*?(\w+)::(\w+) \| (?:async fn|fn.*(?:BoxStream|BoxFuture|impl Future))", listing, re.MULTILINE)
+            waits = r"async fn|fn.*-> (?:impl Future|[\w:]*Box(?:Stream|Future))"
+            calls = re.findall(rf"^\+?carnax::(?:\w+::)*?(\w+)::(\w+) \| (?:{waits})", listing, re.MULTILINE)
             # The application implements this trait.
             return {f"{name}.{member}" for name, member in calls if name not in ("RebalanceListener", "Connector")}
         case _:

@@ -41,6 +41,8 @@ pub(crate) fn of_queues_and_groups<'a>(admin: &'a Admin, names: &'a Names) -> Ve
         "Admin.discard_jobs" => admin.discard_jobs(odd, &[&id().await?]).await,
         "Admin.redrive_jobs" => admin.redrive_jobs(odd, &[&id().await?]).await,
         "Admin.redrive" => admin.redrive(odd, None).await,
+        "Admin.redrive_all" => admin.redrive_all(odd, None).await,
+        "Admin.find_job" => admin.find_job(odd, odd, None).await,
         "Admin.dry_run" => admin.dry_run(Destruction::PurgeQueue(odd)).await,
         "Admin.purge_queue" => admin.purge_queue(odd).await,
         "Admin.reset_queue" => admin.reset_queue(odd, QueuePosition::Latest).await,

@@ -120,9 +120,11 @@ async fn serve(state: watch::Sender<State>, order: &'static str, request: Receiv
             return;
         }
         let message = |(receipt, deliveries): (&str, u32)| {
+            // An ordered queue leases one message of a partition at a time.
+            let partition = receipt.as_bytes()[0];
             json!({
-                "receipt": receipt, "deliveries": deliveries, "topic": "t", "partition": 0, "offset": 0, "timestamp": 0,
-                "key": null, "value": "/wA=", "headers": [],
+                "receipt": receipt, "deliveries": deliveries, "topic": "t", "partition": partition, "offset": 0,
+                "timestamp": 0, "key": null, "value": "/wA=", "headers": [],
             })
         };
         let count = max.min(state.messages.len());

@@ -185,7 +185,7 @@ async fn a_handle_fails_when_its_key_moves_or_its_topic_is_replaced() {
     for error in [moved.unwrap_err(), moving.latest().await.unwrap_err()] {
         assert!(error.is(ErrorCode::StaleRouting) && !error.retryable(), "{error:?}");
     }
-    assert_eq!(latest(&topic.key(moves)).await, None);
+    assert!(topic.key(moves).latest().await.unwrap_err().is(ErrorCode::StaleRouting));
     let old = moving.in_partition(FIRST);
     put(&old, 2, Some(since)).await.unwrap();
     assert_eq!(numbers(&old).await, [1, 2]);
