@@ -7,6 +7,7 @@ more than a cluster, such as those of mirrors, ask for a missing object: the ref
 
 import collections
 import contextlib
+import http
 import json
 import pathlib
 import select
@@ -111,12 +112,14 @@ def difference(caller: Caller, name: str, usual: dict[str, Any], has_succeeded: 
     outcome = caller.call(name)
     faults = [fault for _, fault in trial.gateway.requests if fault]
     trial.inject([])
+    # AWS refuses a request before it forwards it.
+    is_refused_by_aws = not trial.sdk.settings["CARNAX_TOKEN"] and getattr(faults[-1], "status", None) == http.HTTPStatus.FORBIDDEN
+    ends_at_its_read = trial.sdk.language == "cli" and "error" in outcome
     if name in NOT_REPEATED and outcome.get("is_unknown"):
         if reaches_frontend(faults[-1]):
             return None
         outcome = caller.call(name)
-    # A command can end at a refused read before its change.
-    elif name in NOT_REPEATED and not (trial.sdk.language == "cli" and "error" in outcome):
+    elif name in NOT_REPEATED and not (is_refused_by_aws or ends_at_its_read):
         return f"{name} was repeated after {faults}"
     is_same = all(outcome.get(field) == usual.get(field) for field in ["result", "error"])
     return None if is_same else f"{name} after {faults}: {outcome} instead of {usual}"

@@ -65,9 +65,8 @@ check_old_clients() {
   cp sdk/typescript/test/{driver,calls}.ts "$old/sdk/typescript/test"
   ln --symbolic "$PWD/sdk/typescript/node_modules" "$old/sdk/typescript/"
   sdk/typescript/node_modules/.bin/tsc --project "$old/sdk/typescript" --noCheck
-  install_client aws "$old/sdk/python[aws]"
-  behavior --must-fail --only python --only typescript --typescript "$old/sdk/typescript/dist" --scenarios "$faults"
-  rm -r "$scratch/aws"
+  PYTHONPATH=$old/sdk/python/src:$PYTHONPATH behavior --must-fail --only python --only typescript \
+    --typescript "$old/sdk/typescript/dist" --scenarios "$faults"
 }
 
 # Signatures and Lambda handlers, and then the packages without the libraries of AWS.
