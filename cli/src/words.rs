@@ -64,6 +64,8 @@ pub(crate) fn setting(name: &str, value: &str) -> String {
 fn with_unit(name: &str, value: &str) -> Option<String> {
     let value = value.parse::<u64>().ok().filter(|value| *value > 0)?;
     let units: &[_] = match name {
+        // These are times since 1970.
+        _ if name.ends_with(".at.ms") || name.ends_with(".until.ms") => return None,
         _ if name.ends_with(".ms") => &MILLIS,
         _ if name.contains(".bytes") => &BYTES,
         _ => return None,
@@ -110,9 +112,12 @@ mod tests {
             assert_eq!(quantity::whole_millis::<u64>(shown).unwrap().to_string(), value);
         }
         assert_eq!(with_unit("retention.bytes", "2147483648").as_deref(), Some("2GiB"));
-        for (name, value) in
-            [("retention.ms", "-1"), ("max.message.bytes", "1048588"), ("slices.max", "1000")]
-        {
+        for (name, value) in [
+            ("retention.ms", "-1"),
+            ("max.message.bytes", "1048588"),
+            ("slices.max", "1000"),
+            ("a.at.ms", "1000"),
+        ] {
             assert_eq!(with_unit(name, value), None);
         }
     }

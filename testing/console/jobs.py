@@ -1,5 +1,6 @@
 """The lists of a queue, the actions on its jobs, its counts, the search, and the form that appends a job."""
 
+import json
 import time
 from typing import Any
 
@@ -51,6 +52,7 @@ def run(server: Server, page: Page) -> None:
     redrive_and_discard(Queue(server, "kept"), page)
     server.call("PUT", "/v1/topics/letters", {"partitions": 1})
     redrive_and_discard_letters(Queue(server, "copied", {"dead.letter.topic": "letters"}), page)
+    search_texts(Queue(server, "texts"), page)
     purge_and_reset(Queue(server, "bulk"), page)
     refuse_restricted_token(Queue(server, "guarded"), page)
     shorten_retention(Queue(server, "short"), page)
@@ -173,10 +175,24 @@ def redrive_and_discard_letters(queue: Queue, page: Page) -> None:
     page.expect("dl > :first-child dd", "dead")
     page.click("Redrive")
     page.expect(".success", "1 job was sent back.")
+    # The queue that records the redrive has the other letters as waiting jobs.
+    page.open("jobs?q=value of d")
+    page.expect_part(".scan .state", "Search finished.")
+    page.expect("tr:has([href*=copied]) [data-title=Queue]", "copied")
     queue.expect_counts(page, waiting=1, dead=3)
     page.click("Dead", "Select all", "Discard…", "Discard 3 jobs")
     page.expect(".success", "3 jobs were discarded.")
     queue.expect_counts(page, waiting=1)
+
+
+def search_texts(queue: Queue, page: Page) -> None:
+    due = days_ahead(1)
+    for key, value in [("escaped", json.dumps({"name": "Müller"})), ("cyrillic", "Иванов"), ("number", str(due)[-9:])]:
+        queue.append(key, value=value, deliver_at=due)
+    page.open(f"queues/{queue.name}")
+    for text, key in [("müller", "escaped"), ("иванов", "cyrillic"), (str(due)[-9:], "number")]:
+        look_up(page, text)
+        page.expect_column("Key", key)
 
 
 def purge_and_reset(queue: Queue, page: Page) -> None:
@@ -209,16 +225,26 @@ def purge_and_reset(queue: Queue, page: Page) -> None:
 
 def refuse_restricted_token(queue: Queue, page: Page) -> None:
     (id,) = queue.append("a")
-    grants = [{"operations": ["read"], "topics": {"name": queue.name}}, {"operations": ["describe"], "groups": {"prefix": "gu"}}]
+    own = Queue(queue.server, "own")
+    (own_id,) = own.append("a")
+    grants = [{"operations": ["read"], "topics": {"name": it.name}} for it in [queue, own]]
+    grants += [{"operations": ["describe"], "groups": {"prefix": "gu"}}, {"operations": ["group"], "groups": {"name": own.name}}]
     page.sign_in(queue.server.call("POST", "/v1/tokens", {"grants": grants})["token"])
     page.click("Queues")
-    page.expect_column("Queue", queue.name)
+    page.expect_column("Queue", queue.name, own.name)
     page.click(queue.name, "Waiting")
     select(page, id)
     page.click("Cancel…", "Cancel this job")
     page.expect_part("dialog .problem", "status 403")
     assert queue.states(id) == ["waiting"]
     page.click("Close")
+
+    page.open("jobs?q=a")
+    page.expect_part(".scan .state", "Search finished.")
+    page.click("Select all", "Cancel…", "Cancel 2 jobs")
+    page.expect(".outcome .notice p", "1 of 2 jobs were cancelled in time.")
+    page.expect_part(".outcome li", f"The request for {queue.name} has failed")
+    assert queue.states(id) + own.states(own_id) == ["waiting", "cancelled"]
     page.sign_in(TOKEN)
 
 

@@ -148,15 +148,34 @@ const named = ([job, other]) => (other ? null : h("p", { class: "subject" }, job
 async function apply(jobs, { route, body, wanted, done }) {
   /** @type {{ id: string, state: string }[]} */
   const results = [];
-  for (const [queue, own] of byQueue(jobs)) {
+  const failures = await inEachQueue(byQueue(jobs), async (queue, own) => {
     const ids = own.map(({ id, letter_id }) => letter_id ?? id);
     results.push(...(await call("POST", path(["queues", queue, route], null), { body: { ...body, ids } })).results);
-  }
+  });
   const others = results.filter(({ state }) => !wanted.includes(state));
-  const notes = others.map(({ id, state }) => `${id} is ${spaced(state)}. ${MEANINGS[state] ?? ""}`);
-  if (others.length === 0) return { text: `${jobsWere(results.length)} ${done}.`, notes };
+  const notes = [...failures, ...others.map(({ id, state }) => `${id} is ${spaced(state)}. ${MEANINGS[state] ?? ""}`)];
+  if (notes.length === 0) return { text: `${jobsWere(jobs.length)} ${done}.`, notes };
   const worked = results.length - others.length;
-  return { text: results.length === 1 ? `The job was not ${done}.` : `${count(worked)} of ${jobsWere(results.length)} ${done}.`, notes };
+  return { text: jobs.length === 1 ? `The job was not ${done}.` : `${count(worked)} of ${jobsWere(jobs.length)} ${done}.`, notes };
+}
+
+/**
+ * With several queues, a failure becomes a note, so that the result still shows what has happened in the others.
+ * @template Part
+ * @param {[string, Part][]} parts with their queues
+ * @param {(queue: string, part: Part) => Promise<void>} change
+ * @returns {Promise<string[]>}
+ */
+async function inEachQueue(parts, change) {
+  /** @type {string[]} */
+  const notes = [];
+  for (const [queue, part] of parts) {
+    await change(queue, part).catch((error) => {
+      if (parts.length === 1) throw error;
+      notes.push(`The request for ${queue} has failed: ${error.message}`);
+    });
+  }
+  return notes;
 }
 
 /**
@@ -218,15 +237,16 @@ function redrive(jobs, signal) {
  * @returns {Promise<Report>}
  */
 async function sendBack(selections, signal, progress) {
+  /** @type {string[]} */
   const notes = [];
   let sent = 0;
-  for (const [queue, selection] of selections) {
+  const failures = await inEachQueue(selections, async (queue, selection) => {
     for (let more = true, after; more; ) {
       const result = await call("POST", path(["queues", queue, "redrive"], null), { body: { ...selection, after }, headers: {}, signal });
       [sent, more, after] = [sent + result.redriven, result.more, result.next_after];
       for (const it of result.skipped) notes.push(`Skipped ${it.topic}/${it.partition} at ${it.offset}: ${it.reason}`);
       progress(`${jobsWere(sent)} sent back so far.`);
     }
-  }
-  return { text: `${jobsWere(sent)} sent back.`, notes };
+  });
+  return { text: `${jobsWere(sent)} sent back.`, notes: [...failures, ...notes] };
 }

@@ -28,8 +28,9 @@ const attempt = (job) => (isRetry(job) ? h("span", { class: "retry" }, `retry ${
  */
 function lastError({ error, reason }) {
   if (!error) return reason ? h("span", { class: "none" }, REASONS[reason] ?? spaced(reason)) : "";
-  // Python names the exception in the last line.
-  return excerpt(error, error.startsWith("Traceback (") ? error.trimEnd().lastIndexOf("\n") + 1 : 0);
+  // Python names the exception in the last line. If that is indented, the server has cut the text.
+  const last = error.trimEnd().lastIndexOf("\n") + 1;
+  return excerpt(error, error.startsWith("Traceback (") && error[last] !== " " ? last : 0);
 }
 
 /** @type {(job: Job, text?: string) => HTMLElement | string} */

@@ -44,7 +44,23 @@ export const countsOf = ({ counts, backlog, waiting, scheduled = 0, leased, dead
 export const statusOf = ({ status, paused }) => status ?? (paused ? "paused" : "unknown");
 
 /**
+ * Carnax records the redrives of a queue in a second one, whose waiting jobs are the dead letters. Returns the name of the first.
+ * @type {(name: string) => string | undefined}
+ */
+export const redrivenQueue = (name) => /^(.+)\.redrive$/s.exec(name)?.[1];
+
+/**
+ * @param {Queue[]} queues
+ * @param {Set<string>} earlier the names on previous pages, to which these are added
+ * @returns {Queue[]}
+ */
+export function withoutRedriveQueues(queues, earlier) {
+  for (const { name } of queues) earlier.add(name);
+  return queues.filter(({ name }) => !earlier.has(redrivenQueue(name) ?? ""));
+}
+
+/**
  * Whether jobs wait, and none is delivered. An empty queue without workers is normal, for example with Lambda functions.
  * @type {(queue: Queue) => boolean}
  */
-export const isStalled = (queue) => ["paused", "no_workers"].includes(statusOf(queue)) && countsOf(queue).waiting > 0;
+export const isStalled = (queue) => ["paused", "no_workers"].includes(statusOf(queue)) && countsOf(queue).waiting > 0 && !redrivenQueue(queue.name);

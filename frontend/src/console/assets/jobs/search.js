@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { count, counted } from "../format.js";
 import { encode, memorySize } from "../record.js";
 import { searchColumns } from "./columns.js";
-import { countsOf } from "./counts.js";
+import { countsOf, withoutRedriveQueues } from "./counts.js";
 import { keyOf, readJob, readPage } from "./job.js";
 import { Scan } from "./scan.js";
 import { QueueHead, searchForm } from "./sections.js";
@@ -14,6 +14,8 @@ import { JobTable } from "./table.js";
 const ID = /^[0-9A-Z]{26}-\d+-\d+$/i;
 /** Names a job too, but can also be a key or a text. */
 const POSITION = /^[\w.-]+\/\d+\/\d+$/;
+const JSON_ESCAPE = /\\(u[0-9a-fA-F]{4}|["\\/bfnrt])/g;
+const UTF8 = new TextDecoder();
 const PAGE_SIZE = 1_000;
 /** The limits of the exact matches that are shown, and again of the others. */
 const SHOWN_MAX = 200;
@@ -83,6 +85,8 @@ class Search {
   #partial = new Matches();
   /** @type {Set<string>} */
   #refused = new Set();
+  /** @type {Set<string>} */
+  #queues = new Set();
   #text;
   #key;
   #part;
@@ -95,7 +99,7 @@ class Search {
   constructor(text, signal) {
     this.#text = text;
     this.#key = encode(text);
-    this.#part = atob(this.#key).toLowerCase();
+    this.#part = text.toLowerCase();
     this.#signal = signal;
   }
 
@@ -131,7 +135,7 @@ class Search {
   /** @type {(after: string | null) => Step} */
   allQueues = (after) => async () => {
     const { queues, next_after } = await get(["queues"], { after }, this.#signal);
-    return [...this.#plan(queues), ...(next_after ? [this.allQueues(next_after)] : [])];
+    return [...this.#plan(withoutRedriveQueues(queues, this.#queues)), ...(next_after ? [this.allQueues(next_after)] : [])];
   };
 
   /**
@@ -177,13 +181,26 @@ class Search {
   };
 
   /**
-   * Compares bytes, so it also finds the strings in Avro and Protobuf. The case of ASCII letters is ignored.
+   * The headers of Carnax have times and offsets, in which many numbers would be found.
    * @param {Job} job
    */
   #compare(job) {
     if (job.key === this.#key) return this.#exact.add(job);
-    const fields = [job.key, job.value, job.error && encode(job.error), ...job.headers.map(([, value]) => value)];
-    const contains = fields.some((field) => field && atob(field).toLowerCase().includes(this.#part));
+    const headers = job.headers.filter(([name]) => !String(name).startsWith("carnax-")).map(([, value]) => value);
+    const texts = [job.error, ...[job.key, job.value, ...headers].flatMap((field) => (field ? readings(field) : []))];
+    const contains = texts.some((text) => text?.toLowerCase().includes(this.#part));
     if (contains && !this.#exact.jobs.has(keyOf(job))) this.#partial.add(job);
   }
+}
+
+/**
+ * The bytes of a field as text, which includes the strings in Avro and Protobuf. Many libraries escape characters in JSON, so a
+ * second text has these restored.
+ * @param {string} base64
+ * @returns {string[]}
+ */
+function readings(base64) {
+  const raw = atob(base64);
+  const text = /[\x80-\xff]/.test(raw) ? UTF8.decode(Uint8Array.from(raw, (byte) => byte.charCodeAt(0))) : raw;
+  return text.includes("\\") ? [text, text.replace(JSON_ESCAPE, (escape) => JSON.parse(`"${escape}"`))] : [text];
 }

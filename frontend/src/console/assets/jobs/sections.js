@@ -4,7 +4,7 @@ import { get } from "../api.js";
 import { h, pageHref, repeat } from "../dom.js";
 import { count, counted } from "../format.js";
 import { flag, flagIf } from "../values/words.js";
-import { STATES, countsOf, isStalled, statusOf } from "./counts.js";
+import { STATES, countsOf, isStalled, redrivenQueue, statusOf } from "./counts.js";
 
 const REFRESH_INTERVAL = 2_000;
 /** The limit of a once key. */
@@ -54,6 +54,9 @@ export class QueueHead {
     const lists = STATES.map(({ state, title }) => link(listHref(name, { state }), state, title, " ", this.#badges.get(state)));
     const tabs = h("nav", { class: "sections", "aria-label": "Queue" }, link(pageHref("queues", name), "summary", "Summary"), lists);
     main.append(h("div", { class: "beside-heading" }, searchForm(name, query.get("q") ?? "")), tabs, this.#warning);
+    const source = redrivenQueue(name);
+    const purpose = "uses a queue with this name to record its redrives. It needs no worker, and cancelling a job here discards a dead letter.";
+    if (source) main.append(h("p", { class: "hint" }, h("a", { href: pageHref("queues", source) }, source), ` ${purpose}`));
   }
 
   /** @param {import("./counts.js").Queue} queue */

@@ -4,7 +4,7 @@ import { get } from "../api.js";
 import { h, pageHref } from "../dom.js";
 import { count, counted } from "../format.js";
 import { groupState } from "../groups.js";
-import { countsOf, isStalled, statusOf } from "../jobs/counts.js";
+import { countsOf, isStalled, withoutRedriveQueues } from "../jobs/counts.js";
 import { flag } from "../values/words.js";
 import { QUEUE_COLUMNS } from "../views/queues.js";
 import { TABLE_COLUMNS, isInDoubt } from "../views/tables.js";
@@ -23,7 +23,10 @@ const finding = (number, [one, many], otherwise) => (number > 0 ? flag(counted(n
 const needsAttention = (queue) => isStalled(queue) || countsOf(queue).dead > 0;
 
 /** @type {(queue: Queue) => number} */
-const urgency = (queue) => 4 * Number(isStalled(queue)) + 2 * Number(countsOf(queue).dead > 0) + Number(statusOf(queue) !== "running");
+const urgency = (queue) => 2 * Number(isStalled(queue)) + Number(countsOf(queue).dead > 0);
+
+/** @type {(a: Queue, b: Queue) => number} */
+const byUrgency = (a, b) => urgency(b) - urgency(a) || countsOf(b).dead - countsOf(a).dead || countsOf(b).waiting - countsOf(a).waiting;
 
 /** @type {(signal: AbortSignal) => HTMLElement} */
 export const queuePanel = (signal) =>
@@ -34,7 +37,7 @@ export const queuePanel = (signal) =>
     name: (queue) => queue.name,
     empty: "There are no queues.",
     pagesMax: 2,
-    rank: (queues) => queues.sort((a, b) => urgency(b) - urgency(a) || countsOf(b).dead - countsOf(a).dead || countsOf(b).waiting - countsOf(a).waiting),
+    rank: (queues) => withoutRedriveQueues(queues, new Set()).sort(byUrgency),
     summary: (queues) => finding(queues.filter(needsAttention).length, ["needs attention", "need attention"], "No stalled or dead jobs"),
   }, signal);
 

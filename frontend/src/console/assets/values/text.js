@@ -1,8 +1,8 @@
 // Shows the characters that could hide or reorder the text around them.
 
 const MARKS_MAX = 5_000;
-/** Control and formatting characters and separators, except line feeds and tabs. */
-const HIDDEN = /((?![\n\t])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}])/u;
+/** Control and formatting characters and separators, except line feeds, tabs, and the joiners in emoji and in scripts such as Persian. */
+const HIDDEN = /((?![\n\t])(?!(?<=[^\p{ASCII}])[\u200C\u200D][^\p{ASCII}])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}])/u;
 
 /** @type {(character: string) => string} */
 const codePoint = (character) => `U+${(character.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, "0")}`;

@@ -50,7 +50,7 @@ export const moment = (millis) => (millis ? h("span", { title: time(millis) }, r
 export const fullMoment = (millis) => `${time(millis)} (${relative(millis)})`;
 
 /** @type {(name: string) => [number, string][] | null} */
-const unitsOf = (name) => (name.endsWith(".ms") ? MILLIS : name.includes(".bytes") ? BYTES : null);
+const unitsOf = (name) => (/(?<!\.at|\.until)\.ms$/.test(name) ? MILLIS : name.includes(".bytes") ? BYTES : null);
 
 /**
  * The value of a setting for reading, such as `7 days`.
