@@ -22,13 +22,21 @@ pub(crate) struct Route {
     pub(crate) append_bytes_max: Option<NonZeroUsize>,
 }
 
+/// Whether a topic once had fewer partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Growth {
+    Grown,
+    Unchanged,
+    Unknown,
+}
+
 /// Routes can be outdated. Requests therefore carry the topic id and the partition count, so that the server can reject
 /// them.
 #[derive(Debug, Default)]
 pub(crate) struct RouteCache {
     routes: Mutex<BTreeMap<TopicName, Route>>,
-    /// By topic id and partition count: whether the topic once had fewer partitions.
-    growth: Mutex<BTreeMap<(TopicId, u32), bool>>,
+    /// By topic id and partition count.
+    growth: Mutex<BTreeMap<(TopicId, u32), Growth>>,
 }
 
 impl RouteCache {
@@ -40,12 +48,12 @@ impl RouteCache {
         insert(&self.routes, topic, route);
     }
 
-    pub(crate) fn has_grown(&self, route: &Route) -> Option<bool> {
+    pub(crate) fn growth(&self, route: &Route) -> Option<Growth> {
         get(&self.growth, &(route.topic_id, route.partition_count))
     }
 
-    pub(crate) fn set_has_grown(&self, route: &Route, has_grown: bool) {
-        insert(&self.growth, (route.topic_id, route.partition_count), has_grown);
+    pub(crate) fn set_growth(&self, route: &Route, growth: Growth) {
+        insert(&self.growth, (route.topic_id, route.partition_count), growth);
     }
 }
 

@@ -46,7 +46,7 @@ ROWS: dict[str, dict[Scenario, list[str]]] = {
     "final refusal": {situations.a_refusal_by_carnax_ends_everything: ALL},
     "wrong address": {situations.a_wrong_address_ends_everything: ALL},
     "untrusted certificate": {situations.a_certificate_must_be_trusted: ALL},
-    "moved key": {handlers.a_key_that_has_moved_is_not_empty: SDKS},
+    "moved key": {handlers.a_key_that_has_moved_is_not_empty: SDKS, handlers.a_key_that_has_moved_is_found_behind_other_records: SDKS},
     "handler that does not end": {
         handlers.a_cancelled_handler_holds_up_its_key: SDKS,
         handlers.a_handler_beyond_its_time_limit_holds_up_its_key: SCRIPTS,

@@ -1,12 +1,15 @@
 """The scenarios for handlers and keys, in which the gateway plays hardly any part."""
 
+import secrets
 import signal
 
 from harness.waiting import DEADLINE_SECONDS
-from sdk import KEY
+from sdk import KEY, Sdk
 from trial import LONG_LEASE_MS, Trial
 
-ACCOUNTS = 20
+ACCOUNTS = 8
+# What `latest`, `records` and a first append do.
+FOUND, REFUSED = "found found condition_failed", "stale_routing stale_routing stale_routing"
 
 
 def outcomes_fit_into_small_limits(trial: Trial) -> None:
@@ -70,8 +73,34 @@ def check_order(trial: Trial) -> None:
 def a_key_that_has_moved_is_not_empty(trial: Trial) -> None:
     sdk, path = trial.sdk, f"/v1/topics/{trial.sdk.name}"
     sdk.frontend.call("PATCH", path, {"partitions": 4})
-    sdk.frontend.call("POST", f"{path}/records", {"records": [{"key": f"account-{number}", "value": "1"} for number in range(ACCOUNTS)]})
+    append_to_accounts(sdk, "1")
     sdk.frontend.call("PATCH", path, {"partitions": 8})
-    outcomes = [" ".join(account) for account in sdk.run("accounts", ACCOUNTS + 5)]
-    assert set(outcomes[:ACCOUNTS]) == {"found found condition_failed", "stale_routing stale_routing stale_routing"}, outcomes
-    assert set(outcomes[ACCOUNTS:]) == {"empty empty stored"}, outcomes
+    assert outcomes(sdk) == {FOUND, REFUSED}
+
+    # The newest record is right, but the history is in two partitions.
+    append_to_accounts(sdk, "2")
+    assert outcomes(sdk, 0) == {FOUND, "found stale_routing condition_failed"}
+    for partition in range(4):
+        append_to_accounts(sdk, None, partition=partition)
+    assert outcomes(sdk, 0) == {FOUND}
+
+
+def a_key_that_has_moved_is_found_behind_other_records(trial: Trial) -> None:
+    sdk, path = trial.sdk, f"/v1/topics/{trial.sdk.name}"
+    for _ in range(4):
+        sdk.frontend.call("POST", f"{path}/records", {"records": [{"value": secrets.token_hex(300_000)}]})
+    append_to_accounts(sdk, "1")
+    sdk.frontend.call("PATCH", path, {"partitions": 2})
+    assert outcomes(sdk) == {FOUND, REFUSED}
+
+
+def append_to_accounts(sdk: Sdk, value: str | None, **place: int) -> None:
+    records = [{"topic": sdk.name, "key": f"account-{number}", "value": value, **place} for number in range(ACCOUNTS)]
+    sdk.frontend.call("POST", "/v1/append", {"records": records})
+
+
+def outcomes(sdk: Sdk, new_accounts: int = 3) -> set[str]:
+    """Those of the accounts that have records. New ones must work as usual."""
+    results = [" ".join(account) for account in sdk.run("accounts", ACCOUNTS + new_accounts)]
+    assert results[ACCOUNTS:] == ["empty empty stored"] * new_accounts, results
+    return set(results[:ACCOUNTS])

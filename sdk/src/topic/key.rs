@@ -42,8 +42,8 @@ const KEY_BYTES_MAX: usize = 4_096;
 /// clones remember how far they have read, so keep them for keys that are used often.
 ///
 /// **Added partitions** move most keys, and their records stay behind. A handle keeps the partition of its first request,
-/// and fails with `stale_routing` once the key has moved, or with `topic_recreated`. So does a new handle if the key has
-/// records only in a former partition, unless it [names that one](Self::in_partition).
+/// and fails with `stale_routing` once the key has moved, or with `topic_recreated`. So does a new handle that would miss
+/// records in a former partition, unless it [names its partition](Self::in_partition).
 #[derive(Debug, Clone)]
 pub struct Key {
     pub(super) client: Client,
@@ -144,17 +144,21 @@ impl Key {
             }
         }
         if scanned.last.is_none() {
-            self.check_not_moved(scanner).await?;
+            self.check_not_moved(scanner, true).await?;
         }
         self.remember(Checkpoint::from(&scanned));
         Ok(scanned)
     }
 
-    /// For a key without records in its partition. Once is enough, because the handle notices later moves.
-    pub(super) async fn check_not_moved(&self, scanner: &Scanner) -> Result<(), RequestError> {
+    /// Once is enough, because the handle notices later moves.
+    pub(super) async fn check_not_moved(
+        &self,
+        scanner: &Scanner,
+        is_empty: bool,
+    ) -> Result<(), RequestError> {
         if self.named_partition.is_none() && !self.memory().has_not_moved {
-            Box::pin(scanner.check_not_moved()).await?;
-            self.memory().has_not_moved = true;
+            let has_not_moved = Box::pin(scanner.check_not_moved(is_empty)).await?;
+            self.memory().has_not_moved = has_not_moved;
         }
         Ok(())
     }

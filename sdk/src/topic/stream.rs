@@ -97,12 +97,15 @@ impl Cursor {
             Some(scanner) => scanner,
             None => self.key.scanner().await?,
         };
+        if self.next.is_none() {
+            self.key.check_not_moved(&scanner, false).await?;
+        }
         let started = Instant::now();
         let page = scanner.page(self.next, if self.follows { FOLLOW_WAIT } else { Duration::ZERO }).await?;
         self.is_empty &= page.records.is_empty();
         let end = page.high_watermark.min(*self.end.get_or_insert(page.high_watermark));
         if self.is_empty && page.next_offset >= end {
-            self.key.check_not_moved(&scanner).await?;
+            self.key.check_not_moved(&scanner, true).await?;
         }
         self.next = Some(page.next_offset);
         if !self.follows {

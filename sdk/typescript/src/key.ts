@@ -133,6 +133,7 @@ export class Key<T> {
     const { transport } = this.#address;
     const call = follow ? persistent(transport, signal) : callOnce;
     const partition = await call(() => this.#locate(signal));
+    if (since === undefined) await call(() => this.#checkNotMoved(partition, signal, false));
     let [last, offset] = [since, since === undefined ? undefined : since + 1];
     for (;;) {
       const page = await call(() => partition.page(offset, { waitMs: follow ? transport.pollMs : 0, signal }));
@@ -151,9 +152,8 @@ export class Key<T> {
   }
 
   /** Once is enough, because the handle notices later moves. */
-  async #checkNotMoved(empty: KeyPartition<T>, signal: Signal): Promise<void> {
-    if (!this.#hasNotMoved) await checkNotMoved(this.#address, empty, signal);
-    this.#hasNotMoved = true;
+  async #checkNotMoved(partition: KeyPartition<T>, signal: Signal, isEmpty = true): Promise<void> {
+    this.#hasNotMoved ||= await checkNotMoved(this.#address, partition, isEmpty, signal);
   }
 
   /** A read of a topic that was created again starts anew. One of a key that has moved would miss its history. */

@@ -117,6 +117,8 @@ class AsyncKey:
     async def _read(self, last: int | None, follow: bool) -> AsyncIterator[StoredRecord]:
         transport = self._transport
         partition = await persist(transport, self._locate, follow)
+        if last is None:
+            await persist(transport, lambda: self._check_not_moved(partition, is_empty=False), follow)
         offset = None if last is None else last + 1
         while True:
             page = await persist(transport, functools.partial(partition.page, offset, POLL_SECONDS if follow else 0), follow)
@@ -131,11 +133,9 @@ class AsyncKey:
             if follow and not page.records:
                 check_same(partition, await persist(transport, lambda: KeyPartition.locate(transport, self._topic, self._key)))
 
-    async def _check_not_moved(self, empty: KeyPartition) -> None:
+    async def _check_not_moved(self, partition: KeyPartition, is_empty: bool = True) -> None:
         """Once is enough, because the handle notices later moves."""
-        if not self._has_not_moved:
-            await check_not_moved(empty)
-            self._has_not_moved = True
+        self._has_not_moved = self._has_not_moved or await check_not_moved(partition, is_empty)
 
     async def _locate(self) -> KeyPartition:
         """A read of a topic that was created again starts anew. One of a key that has moved would miss its history."""

@@ -3,6 +3,7 @@
 import base64
 import dataclasses
 import weakref
+from typing import Literal
 
 from carnax._error import CarnaxError
 from carnax._key_partition import KeyPartition
@@ -10,44 +11,44 @@ from carnax._partitioner import partition_of
 from carnax._reader import FETCH_PARTITIONS_MAX, FETCH_RECORDS_MAX, check_partitions
 from carnax._transport import Request, Transport, quoted
 
-SAMPLE_BYTES, SAMPLE_REQUESTS_MAX = 1024 * 1024, 8
+SAMPLE_BYTES = 1024 * 1024
+# Added partitions move at least half of all keys, so this many hardly all stay.
+SAMPLE_KEYS_MIN = 8
 CACHED_TOPICS_MAX = 1_000
 
-# By client, and then by topic id and partition count: whether the topic has grown.
-samples: weakref.WeakKeyDictionary[Transport, dict[tuple[str, int], bool]] = weakref.WeakKeyDictionary()
+Growth = Literal["grown", "unchanged", "unknown"]
+# By client, and then by topic id and partition count.
+samples: weakref.WeakKeyDictionary[Transport, dict[tuple[str, int], Growth]] = weakref.WeakKeyDictionary()
 
 
-async def check_not_moved(empty: KeyPartition) -> None:
-    """For a key without records in its partition. Fails if it has some where a lower partition count would put it."""
-    transport = empty.transport
-    count = len((await transport.send(Request("GET", f"/topics/{quoted(empty.topic)}/offsets?at=earliest")))["offsets"])
+async def check_not_moved(current: KeyPartition, is_empty: bool) -> bool:
+    """Fails if the key has a value where a lower partition count would put it. Returns False if it has left that open."""
+    transport = current.transport
+    count = len((await transport.send(Request("GET", f"/topics/{quoted(current.topic)}/offsets?at=earliest")))["offsets"])
     known = samples.setdefault(transport, {})
-    if (has_grown := known.get((empty.topic_id, count))) is None:
+    if not (growth := known.get((current.topic_id, count))):
         if len(known) >= CACHED_TOPICS_MAX:
             known.clear()
-        has_grown = known[empty.topic_id, count] = count > 1 and await has_misplaced_keys(empty, count)
-    if not has_grown:
-        return
-    for index in sorted({partition_of(empty.key, former) for former in range(1, count)} - {empty.index}):
-        if (await dataclasses.replace(empty, index=index).newest_from(None))[0]:
-            detail = f"partitions were added, and the key has moved from partition {index}, which has its records, to {empty.index}"
-            raise CarnaxError({"code": "stale_routing", "detail": detail, "side_effects": "none", "partition": empty.index})
+        growth = known[current.topic_id, count] = await find_growth(current, count) if count > 1 else "unchanged"
+    if growth == "unchanged" or (growth == "unknown" and not is_empty):
+        return growth == "unchanged"
+    for index in sorted({partition_of(current.key, former) for former in range(1, count)} - {current.index}):
+        newest, _ = await dataclasses.replace(current, index=index).newest_from(None)
+        if newest and newest.data is not None:
+            detail = f"partitions were added, and the key has moved from partition {index}, which has its records, to {current.index}"
+            raise CarnaxError({"code": "stale_routing", "detail": detail, "side_effects": "none", "partition": current.index})
+    return True
 
 
-async def has_misplaced_keys(empty: KeyPartition, count: int) -> bool:
-    """Looks at the oldest records of each partition."""
-    unread = list(range(count))
-    for _ in range(SAMPLE_REQUESTS_MAX):
-        indexes, unread = unread[:FETCH_PARTITIONS_MAX], unread[FETCH_PARTITIONS_MAX:]
-        if not indexes:
-            break
-        positions = [{"topic": empty.topic, "topic_id": empty.topic_id, "partition": index, "at": "earliest"} for index in indexes]
+async def find_growth(current: KeyPartition, count: int) -> Growth:
+    """Looks at the oldest records of all partitions, and then at more of the first one, which has always existed."""
+    for partitions in [min(count, FETCH_PARTITIONS_MAX), 1]:
+        positions = [{"topic": current.topic, "topic_id": current.topic_id, "partition": index, "at": "earliest"} for index in range(partitions)]
         body = {"partitions": positions, "max_bytes": SAMPLE_BYTES, "max_records": FETCH_RECORDS_MAX}
-        response = await empty.transport.send(Request("POST", "/fetch?encoding=base64", body, check=check_partitions))
-        for index, result in zip(indexes, response["partitions"], strict=True):
-            keys = {record["key"] for record in result.get("records", [])} - {None}
-            if any(partition_of(base64.b64decode(key), count) != index for key in keys):
-                return True
-            if not result.get("records") and not result.get("caught_up"):
-                unread.append(index)
-    return False
+        results = (await current.transport.send(Request("POST", "/fetch?encoding=base64", body, check=check_partitions)))["partitions"]
+        keys = [{record["key"] for record in result.get("records", [])} - {None} for result in results]
+        if any(partition_of(base64.b64decode(key), count) != index for index in range(partitions) for key in keys[index]):
+            return "grown"
+        if len(keys[0]) >= SAMPLE_KEYS_MIN or (partitions == count and all(result.get("caught_up") for result in results)):
+            return "unchanged"
+    return "unknown"

@@ -8,61 +8,70 @@ import type { Transport } from '../transport.js';
 import type { KeyAddress, KeyPartition } from './partition.js';
 
 const SAMPLE = { max_bytes: 1024 * 1024, max_records: 10_000 };
-const SAMPLE_REQUESTS_MAX = 8;
+/** Added partitions move at least half of all keys, so this many hardly all stay. */
+const SAMPLE_KEYS_MIN = 8;
 const CACHED_TOPICS_MAX = 1_000;
 
 interface Sample {
-  partitions: { partition: number; records: { key: string | null }[]; caught_up: boolean; error?: unknown }[];
+  partitions: { records: { key: string | null }[]; caught_up: boolean; error?: unknown }[];
 }
 
-/** By client, and then by topic id and partition count: whether the topic has grown. */
-const samples = new WeakMap<Transport, Map<string, boolean>>();
+type Growth = 'grown' | 'unchanged' | 'unknown';
 
-/** For a key without records in its partition. Fails if it has some where a lower partition count would put it. */
+/** By client, and then by topic id and partition count. */
+const samples = new WeakMap<Transport, Map<string, Growth>>();
+
+/** Fails if the key has a value where a lower partition count would put it. Returns false if it has left that open. */
 export async function checkNotMoved(
   { transport, topic, keyBase64 }: KeyAddress,
-  empty: KeyPartition<unknown>,
+  current: KeyPartition<unknown>,
+  isEmpty: boolean,
   signal: AbortSignal | undefined,
-): Promise<void> {
+): Promise<boolean> {
   const count = (await findOffsets(transport, topic, 'earliest', signal)).offsets.length;
-  const [known, name] = [samples.get(transport) ?? new Map<string, boolean>(), `${empty.topicId}/${count}`];
-  const hasGrown = known.get(name) ?? (count > 1 && (await hasMisplacedKeys(transport, empty, count, signal)));
+  const [known, name] = [samples.get(transport) ?? new Map<string, Growth>(), `${current.topicId}/${count}`];
+  const growth = known.get(name) ?? (count > 1 ? await findGrowth(transport, current, count, signal) : 'unchanged');
   if (known.size >= CACHED_TOPICS_MAX) known.clear();
-  samples.set(transport, known.set(name, hasGrown));
-  if (!hasGrown) return;
+  samples.set(transport, known.set(name, growth));
+  if (growth === 'unchanged' || (growth === 'unknown' && !isEmpty)) return growth === 'unchanged';
 
   const key = decodeBase64(keyBase64);
   const former = new Set(Array.from({ length: count - 1 }, (_, index) => partitionOf(key, index + 1)));
-  former.delete(empty.index);
+  former.delete(current.index);
   for (const index of former) {
-    if (!(await empty.other(index).newestFrom(undefined, signal)).newest) continue;
-    const message = `partitions were added, and the key has moved from partition ${index}, which has its records, to ${empty.index}`;
-    throw new CarnaxError(message, { code: 'stale_routing', facts: { partition: empty.index } });
+    const { newest } = await current.other(index).newestFrom(undefined, signal);
+    if (!newest || newest.value === null) continue;
+    const message = `partitions were added, and the key has moved from partition ${index}, which has its records, to ${current.index}`;
+    throw new CarnaxError(message, { code: 'stale_routing', facts: { partition: current.index } });
   }
+  return true;
 }
 
-/** Looks at the oldest records of each partition. */
-async function hasMisplacedKeys(
+/** Looks at the oldest records of all partitions, and then at more of the first one, which has always existed. */
+async function findGrowth(
   transport: Transport,
   { topic, topicId }: KeyPartition<unknown>,
   count: number,
   signal: AbortSignal | undefined,
-): Promise<boolean> {
-  const unread = Array.from({ length: count }, (_, index) => index);
-  for (let requests = 0; requests < SAMPLE_REQUESTS_MAX && unread.length > 0; requests++) {
-    const indexes = unread.splice(0, FETCH_PARTITIONS_MAX);
-    const partitions = indexes.map(partition => ({ topic, topic_id: topicId, partition, at: 'earliest' }));
-    const sample = await transport.send<Sample>({
+): Promise<Growth> {
+  for (const length of [Math.min(count, FETCH_PARTITIONS_MAX), 1]) {
+    const positions = Array.from({ length }, (_, partition) => ({
+      topic,
+      topic_id: topicId,
+      partition,
+      at: 'earliest',
+    }));
+    const { partitions } = await transport.send<Sample>({
       method: 'POST',
       path: '/fetch?encoding=base64',
-      body: JSON.stringify({ partitions, ...SAMPLE }),
+      body: JSON.stringify({ partitions: positions, ...SAMPLE }),
       check: body => errorFromProblem((body as Sample).partitions.find(({ error }) => error)?.error),
       signal,
     });
-    for (const { partition, records, caught_up } of sample.partitions) {
-      if (records.some(({ key }) => key !== null && partitionOf(decodeBase64(key), count) !== partition)) return true;
-      if (records.length === 0 && !caught_up) unread.push(partition);
-    }
+    const keys = partitions.map(({ records }) => [...new Set(records.flatMap(({ key }) => key ?? []))]);
+    if (keys.some((some, index) => some.some(key => partitionOf(decodeBase64(key), count) !== index))) return 'grown';
+    const isComplete = length === count && partitions.every(({ caught_up }) => caught_up);
+    if (isComplete || (keys[0] ?? []).length >= SAMPLE_KEYS_MIN) return 'unchanged';
   }
-  return false;
+  return 'unknown';
 }
