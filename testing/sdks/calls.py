@@ -88,7 +88,7 @@ def every_call_has_its_usual_result(trial: Trial) -> None:
     assert all(outcome["error"] and sdk.language in ("rust", "cli") for outcome in failed.values()), failed
     print(f"{sdk.name}: {len(made)} calls, of which Carnax refuses {len(failed)}", flush=True)
 
-    for method in ["token", "iam"]:
+    for method in ["token", "iam"] if trial.is_long else ["iam"]:
         trial.log_in(method)
         with calling(trial, method) as caller:
             differences = [text for number, name in enumerate(caller.names) if (text := difference(caller, name, usual[name], number > 0))]
