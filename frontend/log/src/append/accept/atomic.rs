@@ -1,5 +1,7 @@
 //! Atomic appends to any number of topics and partitions, with conditions, group offsets and acknowledgements.
 
+mod check;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -8,7 +10,6 @@ use carnax_core::http::{AppendCondition, AppendGroupOffsets, AppendPart};
 use carnax_core::id::{MessageId, PartitionIndex, TopicId, TopicPartition};
 use carnax_core::limits;
 use carnax_core::name::GroupName;
-use carnax_core::offset::Offset;
 use carnax_core::partitioner::partition_of;
 use carnax_core::problem::Problem;
 use carnax_core::segment::PartitionBatches;
@@ -20,6 +21,7 @@ use carnax_frontend_base::metadata_client::topics::{Topic, TopicsByName, resolve
 use carnax_rpc::acl::{Operation, Resource};
 use carnax_rpc::{Condition, ConditionKind, GroupOffset, GroupOffsets, Routing, UnitCommit, UnitSettlement};
 
+use self::check::{check_conditions, check_group};
 use super::batches::{SentBatches, ValidBatches, read_batches};
 use super::deduplication::Deduplication;
 use super::route::{RETRIES_ONLY, check_partition_count, check_record, too_many_partitions};
@@ -437,62 +439,6 @@ fn resolve_partition(
 /// checked.
 fn check_partition(topic: &Topic, id: TopicId, partition: PartitionIndex) -> Result<(), Problem> {
     if id == topic.id { topic.check_partition(partition) } else { Ok(()) }
-}
-
-fn check_conditions(conditions: &[AppendCondition]) -> Result<(), Problem> {
-    let mut count = 0;
-    for condition in conditions {
-        let AppendCondition { topic, partition, expected_next_offset, fencing_token, .. } = condition;
-        let kinds = usize::from(expected_next_offset.is_some()) + usize::from(fencing_token.is_some());
-        let problem = match expected_next_offset {
-            _ if kinds == 0 => invalid("condition without expected_next_offset or fencing_token"),
-            Some(offset) if *offset > Offset::MAX => offset_too_large("expected_next_offset", *offset),
-            _ => {
-                count += kinds;
-                continue;
-            }
-        };
-        return Err(in_partition(problem, topic, *partition));
-    }
-    check_count("conditions", count, limits::UNIT_CONDITIONS_MAX)
-}
-
-fn check_group(group: &AppendGroupOffsets) -> Result<(), Problem> {
-    if group.offsets.is_empty() {
-        return Err(invalid("group without offsets"));
-    }
-    check_count("group offsets", group.offsets.len(), limits::GROUP_COMMIT_OFFSETS_MAX)?;
-    let mut seen = BTreeSet::new();
-    for offset in &group.offsets {
-        let at_partition = |problem| in_partition(problem, &offset.topic, offset.partition);
-        if let Some(from) = offset.from.filter(|from| *from > Offset::MAX) {
-            return Err(at_partition(offset_too_large("from", from)));
-        }
-        if offset.to > Offset::MAX {
-            return Err(at_partition(offset_too_large("to", offset.to)));
-        }
-        if !seen.insert((&offset.topic, offset.partition)) {
-            return Err(at_partition(invalid("duplicate group offset for a partition")));
-        }
-    }
-    match (&group.member, group.epoch) {
-        (Some(_), None) => Err(invalid("member requires epoch")),
-        (None, Some(_)) => Err(invalid("epoch requires member")),
-        (Some(_), Some(_)) | (None, None) => Ok(()),
-    }
-}
-
-fn check_count(items: &str, count: usize, max: usize) -> Result<(), Problem> {
-    if count <= max {
-        return Ok(());
-    }
-    let problem = Problem::new(ErrorCode::TooLarge, format!("too many {items}: {count}, limit {max}"));
-    Err(problem.with(|facts| facts.limit = Some(max as u64)))
-}
-
-fn offset_too_large(name: &str, offset: Offset) -> Problem {
-    invalid(&format!("{name} too large: {offset}, maximum {}", Offset::MAX))
-        .with(|facts| facts.limit = Some(Offset::MAX.0))
 }
 
 fn in_partition(problem: Problem, topic: &TopicName, partition: PartitionIndex) -> Problem {
