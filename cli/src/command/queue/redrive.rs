@@ -17,7 +17,9 @@ use carnax_core::id::MessageId;
 use carnax_core::json_record::ParsedRecord;
 use carnax_core::limits;
 use carnax_core::metadata::{QueueConfig, QueueOrder};
+use carnax_core::record::DELIVER_AT_HEADER;
 use carnax_core::topic::TopicName;
+use carnax_rpc::schedule::delivery_time;
 use clap::Args;
 use serde::Serialize;
 
@@ -125,7 +127,7 @@ impl Redrive {
                 }
             }
             counts.add_redriven(&admin.redrive_jobs(&self.queue, &ids).await?);
-            counts.add_redriven(&admin.redrive(&self.queue, Some(&positions)).await?);
+            counts.add_redriven(&redrive_positions(&admin, &self.queue, &positions).await?);
         }
         out.document(&counts, |counts| {
             format!("sent back {} of {}\n", counted(counts.sent, "dead letter"), self.queue)
@@ -182,7 +184,12 @@ impl Redrive {
     }
 
     fn letter(&self, letter: ReceivedMessage, sources: &[TopicName]) -> Letter {
-        let ReceivedMessage { receipt, topic, partition, offset, key, value, headers, .. } = letter;
+        let ReceivedMessage { receipt, topic, partition, offset, timestamp, key, value, mut headers, .. } =
+            letter;
+        // The job was moved to an earlier time, and must not wait for this one again.
+        if delivery_time(&headers).is_ok_and(|time| time > Some(timestamp)) {
+            headers.retain(|header| header.key != DELIVER_AT_HEADER);
+        }
         let is_added = |header: &Header| header.key.starts_with(dead_letter_header::PREFIX.as_bytes());
         let (added, headers): (Vec<_>, Vec<_>) = headers.into_iter().partition(is_added);
         // The last header with a name counts, because a message can be the dead letter of another queue.
@@ -240,6 +247,19 @@ impl Counts {
                 message(&format!("warning: dead letter {position} was not sent: {reason}"));
             }
         }
+    }
+}
+
+/// As ids, the positions of jobs also lead to their dead letters. Servers before version 0.6 refuse that form.
+async fn redrive_positions(
+    admin: &Admin,
+    queue: &str,
+    positions: &[MessagePosition],
+) -> anyhow::Result<Redriven> {
+    let names: Vec<String> = positions.iter().map(position_name).collect();
+    match admin.redrive_jobs(queue, &names.iter().map(String::as_str).collect::<Vec<_>>()).await {
+        Err(error) if !error.retryable() => Ok(admin.redrive(queue, Some(positions)).await?),
+        result => Ok(result?),
     }
 }
 

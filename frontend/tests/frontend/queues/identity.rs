@@ -114,6 +114,40 @@ async fn a_once_key_finds_its_job_until_that_is_given_up_or_finished() {
 }
 
 #[tokio::test]
+async fn a_job_that_ran_early_is_due_after_its_redrive_and_is_given_up_with_its_letter_topic() {
+    let frontend = start_with_queue(json!({"dead.letter.topic": "dead"})).await;
+    let probe = frontend.post("/v1/topics/dead/records", json!({"records": [{"value": "a"}]})).await.ok();
+    let later = probe["results"][0]["append_time"].as_i64().unwrap() + 30 * 86_400_000;
+    let records = json!({"records": [{"value": "a", "deliver_at": later}]});
+    frontend.post("/v1/topics/jobs/records?once=a", records).await.ok();
+    let ids = json!({"ids": ["jobs/0/0"]});
+    frontend.post(&format!("{WORK}/reschedule"), ids.clone()).await.ok();
+    kill_all(&frontend).await;
+    assert_eq!(frontend.post(&format!("{WORK}/redrive"), ids).await.ok()["redriven"], 1);
+    assert_eq!(kill_all(&frontend).await.len(), 1);
+
+    assert!(!enqueue(&frontend, "jobs", "a").await);
+    put(&frontend, "work", json!({"topics": ["jobs"]})).await.ok();
+    assert!(enqueue(&frontend, "jobs", "a").await);
+}
+
+#[tokio::test]
+async fn a_letter_that_a_redrive_skips_beside_another_frees_its_key() {
+    let frontend = start_with_queue(json!({"dead.letter.topic": "dead"})).await;
+    let config = json!({"config": {"max.message.bytes": "2000"}}).to_string();
+    frontend.call("PATCH", "/v1/topics/dead", &[], config).await.ok();
+    frontend
+        .post("/v1/topics/jobs/records?once=large", json!({"records": [{"value": "x".repeat(6_000)}]}))
+        .await
+        .ok();
+    assert!(enqueue(&frontend, "jobs", "small").await);
+    kill_all(&frontend).await;
+    let response = frontend.post(&format!("{WORK}/redrive"), json!({"all": true})).await.ok();
+    assert_eq!((&response["redriven"], &response["skipped"][0]["incomplete"]), (&json!(1), &json!(true)));
+    assert!(enqueue(&frontend, "jobs", "large").await && !enqueue(&frontend, "jobs", "small").await);
+}
+
+#[tokio::test]
 async fn bad_lookups_missing_grants_and_level_14_are_refused() {
     let frontend = start_with_queue(json!({})).await;
     for query in

@@ -41,18 +41,16 @@ impl Queues {
         let Some(letter) = place.letter else {
             return (place, queue.status(topics, &self.marks, now, place.record));
         };
-        let without_letter = Place { letter: None, ..place };
-        if queue.letter_topic(topics) != Some(letter.on.topic) {
-            return (without_letter, Some(MessageStatus::DeadLettered));
-        }
-        let is_listed = partition_of(topics, letter.on).is_some_and(|log| {
+        let log =
+            partition_of(topics, letter.on).filter(|_| queue.letter_topic(topics) == Some(letter.on.topic));
+        let is_listed = log.is_some_and(|log| {
             let is_unfinished = || self.unfinished_letters(topics, name, range_of(letter)).next().is_some();
             letter.offset >= log.stable_offset() || (letter.offset >= log.log_start && is_unfinished())
         });
         if is_listed {
             (place, Some(MessageStatus::DeadLettered))
         } else {
-            (without_letter, Some(MessageStatus::Discarded))
+            (Place { letter: None, ..place }, Some(MessageStatus::Discarded))
         }
     }
 

@@ -11,12 +11,13 @@ use carnax_core::id::{MessageId, PartitionIndex, TopicPartition};
 use carnax_core::json_record::ParsedRecord;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
-use carnax_core::record::Record;
+use carnax_core::record::{DELIVER_AT_HEADER, Record};
 use carnax_core::topic::TopicName;
 use carnax_frontend_base::access::memory::{reserve, reserve_more};
 use carnax_frontend_base::cpu_bound::run_blocking;
 use carnax_frontend_base::metadata_client::topics::TopicsByName;
 use carnax_rpc::acl::{Operation, Resource};
+use carnax_rpc::schedule::delivery_time;
 use carnax_rpc::{ListedRange, MessagePosition, MessageRange, QueueDescription, UnitSettlement, level};
 
 use super::{Fate, Redrive};
@@ -71,29 +72,33 @@ impl LetterRedrive<'_> {
     ) -> Result<Vec<(MessagePosition, Fate)>, Problem> {
         let letters: Vec<_> =
             run_blocking(|| entries.iter().map(|entry| (entry, self.original(entry, topics))).collect());
-        let mut ranges: Vec<MessageRange> = Vec::new();
-        for (Entry { range, .. }, _) in
-            letters.iter().filter(|(_, original)| self.finishes_skipped || original.is_ok())
-        {
-            match ranges.last_mut() {
-                Some(last) if (last.on, last.to) == (range.on, range.from) => last.to = range.to,
-                _ => ranges.push(*range),
-            }
-        }
-        let claimed = progress.claim(ranges).await?;
+        let wanted = letters.iter().filter(|(_, original)| self.finishes_skipped || original.is_ok());
+        let claimed = progress.claim(joined(wanted.map(|(entry, _)| entry.range))).await?;
         let (mut records, mut fates) = (Vec::new(), Vec::new());
+        let (mut sent, mut skipped) = (Vec::new(), Vec::new());
         for (entry, original) in letters {
+            let is_claimed = containing(&claimed, entry.range).is_some();
             let fate = match original {
-                Ok(record) if containing(&claimed, entry.range).is_some() => {
+                Ok(record) if is_claimed => {
                     records.push((record, self.dead_message(entry)));
+                    sent.push(entry.range);
                     Fate::Sent
                 }
                 Ok(_) => Fate::NotDead,
-                Err(fate) => fate,
+                Err(fate) => {
+                    skipped.extend(is_claimed.then_some(entry.range));
+                    fate
+                }
             };
             fates.push((entry.position.clone(), fate));
         }
-        self.commit(progress, claimed, records).await?;
+        if !records.is_empty() {
+            self.commit(progress, joined(sent), records).await?;
+        }
+        // In the append, their jobs would count as sent to an unknown place, and keep their once keys.
+        if !skipped.is_empty() {
+            progress.finish(&joined(skipped)).await?;
+        }
         Ok(fates)
     }
 
@@ -104,9 +109,6 @@ impl LetterRedrive<'_> {
         records: Vec<(AtomicRecord, Option<MessageId>)>,
     ) -> Result<(), Problem> {
         let Redrive { accept, append_memory, .. } = self.redrive;
-        if records.is_empty() {
-            return progress.finish(&claimed).await.map(drop);
-        }
         let (records, originals): (Vec<_>, Vec<_>) = records.into_iter().unzip();
         let bytes: usize = records.iter().map(|atomic| atomic.record.bytes()).sum();
         let settlement = UnitSettlement {
@@ -173,7 +175,11 @@ impl LetterRedrive<'_> {
         let destination = self.redrive.to.map_or(origin, TopicName::as_str);
         let topic = topics.values().find(|topic| topic.name.as_str() == destination);
         let topic = topic.ok_or_else(|| refused("its origin is not a topic of the queue"))?;
-        let Record { key, value, mut headers, .. } = record.clone();
+        let Record { key, value, mut headers, timestamp, .. } = record.clone();
+        // The job was moved to an earlier time, and must not wait for this one again.
+        if delivery_time(&headers).is_ok_and(|time| time > Some(timestamp)) {
+            headers.retain(|header| header.key != DELIVER_AT_HEADER);
+        }
         headers.retain(|header| !header.key.starts_with(dead_letter_header::PREFIX.as_bytes()));
         let partition =
             entry.letter_header(dead_letter_header::PARTITION).filter(|_| self.redrive.to.is_none());
@@ -184,4 +190,16 @@ impl LetterRedrive<'_> {
         check_unrouted(topic, &record).map_err(|problem| Fate::Refused(problem.described().detail))?;
         Ok(AtomicRecord { topic: topic.name.clone(), topic_id: Some(topic.id), record })
     }
+}
+
+/// Joins adjacent ranges.
+fn joined(parts: impl IntoIterator<Item = MessageRange>) -> Vec<MessageRange> {
+    let mut ranges: Vec<MessageRange> = Vec::new();
+    for range in parts {
+        match ranges.last_mut() {
+            Some(last) if (last.on, last.to) == (range.on, range.from) => last.to = range.to,
+            _ => ranges.push(range),
+        }
+    }
+    ranges
 }
