@@ -7,6 +7,7 @@
 // | `jobs` | finds, shows, cancels, moves and discards single jobs |
 // | `message` | the contents of a message as Rust values |
 // | `requests` | the two requests of a worker: receive and settle |
+// | `abandoned` | receives whose messages no worker has got |
 // | `options` | the settings of a worker |
 // | `outcome` | what a handler returns, and how its message is then settled |
 // | `settlement` | the body of a settlement |
@@ -17,6 +18,7 @@
 // | `worker` | the loop that calls a handler for each message |
 // | `lambda` | a worker for each invocation of a Lambda function |
 
+mod abandoned;
 mod caller;
 mod declare;
 mod enqueue;

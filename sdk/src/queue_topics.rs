@@ -13,9 +13,10 @@ const AGE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct QueueTopics(Mutex<BTreeMap<String, (String, Instant)>>);
 
 impl QueueTopics {
-    pub(crate) fn get(&self, queue: &str) -> Option<String> {
+    /// The last topic that was found, and whether that was recently.
+    pub(crate) fn get(&self, queue: &str) -> Option<(String, bool)> {
         let topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        topics.get(queue).filter(|(_, found)| found.elapsed() < AGE_MAX).map(|(topic, _)| topic.clone())
+        topics.get(queue).map(|(topic, found)| (topic.clone(), found.elapsed() < AGE_MAX))
     }
 
     pub(crate) fn insert(&self, queue: &str, topic: &str) {

@@ -147,7 +147,7 @@ impl RetryingTransport {
             let endpoint = endpoints.select(Instant::now());
             let remaining = operation.deadline.saturating_duration_since(Instant::now());
             let timeout = operation.attempt_timeout.min(remaining);
-            let result = self.transport.attempt(endpoint, &request.numbered(attempts - 1), timeout).await;
+            let result = self.transport.attempt(endpoint, &request.numbered(), timeout).await;
             self.first_contact.report(result.as_ref().map(|_| ()));
             (self.on_attempt)(result.as_ref().map(|_| ()));
             let error = match result {

@@ -32,7 +32,7 @@ pub use connector::{Connection, Connector, TcpConnector};
 pub(crate) use endpoint::{Endpoint, Endpoints};
 pub(crate) use pool::PooledConnector;
 pub(crate) use proxy::Proxies;
-pub(crate) use request::{ApiRequest, ApiResponse, header_value, parse, percent_encoded};
+pub(crate) use request::{ApiRequest, ApiResponse, NumberedCall, header_value, parse, percent_encoded};
 pub use signer::Sign;
 use signer::{Signer, Unsigned};
 pub(crate) use tls::Tls;

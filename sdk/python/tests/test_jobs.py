@@ -62,17 +62,26 @@ class JobTest(DevCase):
         self.assertTrue(queue.run_now(later))
         self.assertEqual([(job.id, job.key, job.value) for job in queue.receive(2, wait=10)], [(later.id, "ada", {"to": "ada"})])
         self.assertRaises(ValueError, queue.enqueue, 1, math.nan)
+        self.assertRaises(ValueError, queue.enqueue, 1, once=17)
+        self.assertEqual(len(queue.redrive([later]).skipped), 1)
         self.assertRaises(ValueError, queue.enqueue, 1, 1, deliver_at=1)
 
         other = self.carnax.queue("two-topics")
-        other.declare(["alone", self.name])
-        other.declare()
-        self.assertRaisesRegex(ValueError, "has 2 topics", other.enqueue, 1)
+        other.declare(["alone"])
+        with unittest.mock.patch("carnax._enqueue.TOPIC_CACHE_SECONDS", 0):
+            other.enqueue(1)
+            other.declare([self.name])
+            other.declare()
+            self.assertEqual(other.enqueue(2).id[:26], later.id[:26])
+        with Carnax(self.carnax._inner._transport.endpoint) as new_client:
+            self.assertRaisesRegex(ValueError, "has 2 topics", new_client.queue("two-topics").enqueue, 1)
         self.assertEqual(other.job(other.enqueue(1, topic=self.name)).state, "waiting")
 
     def test_a_lost_response_to_a_receive_uses_no_attempt(self) -> None:
         self.queue.create([self.name], {"deliveries.max": 1})
         self.topic.append(Record(number) for number in range(8))
+        with unittest.mock.patch("carnax._transport.read_response", side_effect=KeyboardInterrupt):
+            self.assertRaises(KeyboardInterrupt, self.queue.receive, 8)
         with observed(lost_responses=2):
             received = self.queue.receive(8)
         self.assertEqual([(job.value, job.deliveries) for job in received], [(number, 1) for number in range(8)])

@@ -50,21 +50,20 @@ impl Queue {
         Enqueue { queue: self.clone(), record, once: None, once_for: None, topic: None }
     }
 
-    /// The only topic of the queue, or else the one with its name.
+    /// The only topic of the queue, or else the one with its name, or else the one that the client has used so far.
     async fn default_topic(&self) -> Result<String, RequestError> {
-        if let Some(topic) = self.client.queue_topics().get(&self.name) {
-            return Ok(topic);
+        let (former, is_recent) = self.client.queue_topics().get(&self.name).unwrap_or_default();
+        if is_recent {
+            return Ok(former);
         }
         let topics = self.client.admin().queue_details(&self.name).await?.queue.topics;
-        let topic = topics.iter().find(|topic| topic.as_str() == self.name || topics.len() == 1).ok_or_else(
-            || {
-                RequestError::invalid(format!(
-                    "queue {} has {} topics: choose one with `topic`",
-                    self.name,
-                    topics.len()
-                ))
-            },
-        )?;
+        let named = |name: &str| topics.iter().find(|topic| topic.as_str() == name || topics.len() == 1);
+        let Some(topic) = named(&self.name).or_else(|| named(&former)) else {
+            let (name, count) = (&self.name, topics.len());
+            return Err(RequestError::invalid(format!(
+                "queue {name} has {count} topics: choose one with `topic`"
+            )));
+        };
         self.client.queue_topics().insert(&self.name, topic.as_str());
         Ok(topic.to_string())
     }

@@ -6,6 +6,7 @@ use carnax_core::http::{ReceiveRequest, ReceiveResponse, SettleResponse};
 use carnax_core::limits;
 use http::Method;
 
+use super::abandoned::AbandonedCalls;
 use super::settlement::{Entry, Rejection, Settlement};
 use crate::admin::queue::{MESSAGES_RESPONSE_BYTES_MAX, queue_request};
 use crate::client::Client;
@@ -34,6 +35,7 @@ use crate::retry::Operation;
 pub struct Queue {
     pub(super) client: Client,
     pub(super) name: String,
+    abandoned: AbandonedCalls,
 }
 
 /// A request that leases messages.
@@ -55,7 +57,7 @@ pub struct Settle {
 impl Client {
     /// Returns the queue with this name, which [`Queue::declare`] creates.
     pub fn queue(&self, name: impl Into<String>) -> Queue {
-        Queue { client: self.clone(), name: name.into() }
+        Queue { client: self.clone(), name: name.into(), abandoned: AbandonedCalls::default() }
     }
 }
 
@@ -104,25 +106,28 @@ impl Receive {
 
     /// Sends the request, and repeats it until the operation timeout of the client has passed.
     ///
-    /// A retry gives back the messages of a lost response. If the last attempt fails or the future is dropped, messages may be
-    /// leased that no worker has. They are delivered again when their leases end, and the lost delivery counts.
+    /// A retry gives back the messages of a lost response. If the last attempt fails or the future is dropped, the next
+    /// receive through this [`Queue`] or a clone does so. If their leases end first, the lost delivery counts.
     ///
     /// # Errors
     /// `queue_not_found`; `too_many_requests` at a limit of the queue; any other [`RequestError`]. The acknowledgements
     /// may have been applied, and can be repeated.
     pub async fn send(self) -> Result<ReceiveResponse, RequestError> {
-        let Queue { client, name } = &self.queue;
+        let Queue { client, name, .. } = &self.queue;
         let mut request =
             queue_request(Method::POST, name, "/receive?encoding=base64")?.json(&self.request)?;
         request.response_bytes_max = MESSAGES_RESPONSE_BYTES_MAX;
-        request.call = Some(client.unique_id());
+        let open = self.queue.abandoned.continue_or_begin(client);
+        request.call.clone_from(&open.call);
         let wait = Duration::from_millis(self.request.wait_ms.unwrap_or(0));
         let mut operation = client.operation(true);
         operation.attempt_timeout += wait;
         operation.deadline += wait;
         // The acknowledgements can apply although the receive is refused.
         OwnSettlement::begin(&self.request.ack);
-        client.execute(&request, operation).await?.json()
+        let received = client.execute(&request, operation).await?.json()?;
+        open.end();
+        Ok(received)
     }
 }
 
@@ -200,7 +205,7 @@ impl Settle {
         &self,
         timeout: Duration,
     ) -> Result<SettleResponse, RequestError> {
-        let Queue { client, name } = &self.queue;
+        let Queue { client, name, .. } = &self.queue;
         let request = queue_request(Method::POST, name, "/settle")?.json(&self.request)?;
         if self.request.is_empty() {
             return Ok(SettleResponse { results: Vec::new() });

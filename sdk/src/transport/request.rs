@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,8 +29,21 @@ pub(crate) struct ApiRequest {
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     pub(crate) body: Bytes,
     pub(crate) response_bytes_max: usize,
-    /// A unique id, if the server is to know which attempts belong together.
-    pub(crate) call: Option<String>,
+    /// Set if the server is to know which attempts belong together.
+    pub(crate) call: Option<Arc<NumberedCall>>,
+}
+
+/// A unique id, and the number of attempts that were made under it.
+#[derive(Debug)]
+pub(crate) struct NumberedCall {
+    id: String,
+    attempts: AtomicU32,
+}
+
+impl NumberedCall {
+    pub(crate) fn new(id: String) -> Self {
+        Self { id, attempts: AtomicU32::new(0) }
+    }
 }
 
 impl ApiRequest {
@@ -49,10 +63,11 @@ impl ApiRequest {
         Ok(self.header(CONTENT_TYPE, HeaderValue::from_static(content_type::JSON)))
     }
 
-    /// The request of the attempt with this number, counted from 0.
-    pub(crate) fn numbered(&self, attempt: u32) -> Cow<'_, Self> {
+    /// The request of the next attempt.
+    pub(crate) fn numbered(&self) -> Cow<'_, Self> {
         let Some(call) = &self.call else { return Cow::Borrowed(self) };
-        let value = header_value(format_args!("{call}/{attempt}"));
+        let value =
+            header_value(format_args!("{}/{}", call.id, call.attempts.fetch_add(1, Ordering::Relaxed)));
         Cow::Owned(self.clone().header(HeaderName::from_static("carnax-attempt"), value))
     }
 

@@ -55,7 +55,7 @@ async fn the_attempts_of_each_receive_are_numbered() {
     let requests = AtomicUsize::new(0);
     let server = Server::start(move |_: Received| {
         let empty = json!({"messages": [], "lease_ms": 1_000, "results": []}).to_string();
-        let is_lost = requests.fetch_add(1, Ordering::SeqCst) == 0;
+        let is_lost = [0, 2].contains(&requests.fetch_add(1, Ordering::SeqCst));
         std::future::ready(if is_lost {
             Reply::Disconnect
         } else {
@@ -64,15 +64,24 @@ async fn the_attempts_of_each_receive_are_numbered() {
     })
     .await;
     let queue = client(&server).queue("q");
-    for _ in 0..2 {
-        in_time(queue.receive().send()).await.unwrap();
+    in_time(queue.receive().send()).await.unwrap();
+    let arrival = async {
+        while server.received().len() < 3 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = in_time(arrival) => {}
+        _ = queue.receive().send() => panic!("the receive was to be dropped before its retry"),
     }
+    in_time(queue.receive().send()).await.unwrap();
     let received = server.received();
     let attempts =
         received.iter().map(|request| request.header("carnax-attempt").unwrap().split_once('/').unwrap());
     let (calls, numbers): (Vec<_>, Vec<_>) = attempts.unzip();
-    assert_eq!(numbers, ["0", "1", "0"]);
-    assert!(calls[0] == calls[1] && calls[1] != calls[2], "{calls:?}");
+    assert_eq!(numbers, ["0", "1", "0", "1"]);
+    assert!(calls[0] == calls[1] && calls[1] != calls[2] && calls[2] == calls[3], "{calls:?}");
 }
 
 #[tokio::test]

@@ -242,7 +242,7 @@ export class Queue<T> {
   }
 
   /** Sends all dead messages back, or up to 1,000: messages from `messages('dead')`, or ids. */
-  async redrive(chosen?: readonly Position[] | readonly string[]): Promise<Redriven> {
+  async redrive(chosen?: readonly Position[] | readonly JobOrId[]): Promise<Redriven> {
     type Page = Redriven & { more: boolean; next_after?: string };
     const selected = chosen ? selection(chosen) : { all: true };
     const total: Redriven = { redriven: 0, skipped: [] };
@@ -316,9 +316,9 @@ export class Queue<T> {
 }
 
 /** Positions where possible, because older servers know no ids. */
-function selection(chosen: readonly (Position | string)[]): object {
+function selection(chosen: readonly (Position | JobOrId)[]): object {
   if (typeof chosen === 'string') throw new TypeError('invalid messages: expected an array');
-  const positions = chosen.filter(message => typeof message !== 'string');
+  const positions = chosen.filter((message): message is Position => typeof message !== 'string' && 'offset' in message);
   if (positions.length < chosen.length) return { ids: (chosen as readonly JobOrId[]).map(idOf) };
   return { messages: positions.map(({ topic, partition, offset }) => ({ topic, partition, offset })) };
 }

@@ -130,6 +130,8 @@ test('a queue needs no topic from its user', async () => {
   const [job] = await queue.receive({ waitMs: 10_000 });
   assert.deepEqual([job?.id, job?.key, job?.value], [later.id, 'a', 'ada']);
   await assert.rejects(queue.enqueue('ada', { delayMs: NaN }), TypeError);
+  await assert.rejects(queue.enqueue('ada', 5_000 as never), TypeError);
+  assert.equal((await queue.redrive([later])).skipped.length, 1);
   await assert.rejects(queue.enqueue('ada', { delay: 1 } as object), TypeError);
 
   const other = carnax.queue<number>('two-topics');

@@ -28,9 +28,12 @@ impl Attempt {
         self.lease_of(self.number)
     }
 
-    /// The leases of the attempts before it, latest first.
+    /// The leases of the attempts before it. Of too many, the first ones precede an outage, and the last ones follow it.
     pub(super) fn earlier_leases(&self) -> Vec<LeaseId> {
-        (0..self.number).rev().take(RETURNED_LEASES_MAX).map(|number| self.lease_of(number)).collect()
+        let mut earlier = 0..self.number;
+        let first: Vec<u32> = earlier.by_ref().take(RETURNED_LEASES_MAX / 2).collect();
+        let numbers = first.into_iter().chain(earlier.rev().take(RETURNED_LEASES_MAX / 2));
+        numbers.map(|number| self.lease_of(number)).collect()
     }
 
     fn lease_of(&self, number: u32) -> LeaseId {

@@ -35,13 +35,14 @@ def delivery_time(delay: float | timedelta | None, deliver_at: datetime | int | 
 
 
 async def topic_of(transport: Transport, name: str, path: str) -> str:
-    """The only topic of a queue, or else the one with its name."""
+    """The only topic of a queue, or else the one with its name, or else the one that the client has used so far."""
     known, key = TOPICS.setdefault(transport, {}), (transport.endpoint, name)
     topic, found_at = known.get(key, ("", -math.inf))
     if time.monotonic() - found_at < TOPIC_CACHE_SECONDS:
         return topic
     topics = (await transport.send(Request("GET", path, expected_field="topics")))["topics"]
-    topic = topics[0] if len(topics) == 1 else name
+    if len(topics) == 1 or name in topics:
+        topic = topics[0] if len(topics) == 1 else name
     if topic not in topics:
         raise ValueError(f"queue {name} has {len(topics)} topics: choose one with topic=")
     known[key] = (topic, time.monotonic())

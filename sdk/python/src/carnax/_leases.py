@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import itertools
 import logging
+import os
 import random
 import threading
 import time
@@ -140,11 +141,21 @@ class Settlement:
 class Leases:
     def __init__(self, transport: Transport, path: str) -> None:
         self._transport, self._path = transport, path
+        # Receives that have failed or were cancelled. The next one continues their numbers, and so gives back their messages.
+        self._abandoned: list[Callable[[], dict[str, str]]] = []
 
     async def receive(self, count: int, wait: float, lease: float | None, ack: list[str] | None = None) -> list[Message]:
         body = present(max=count, wait_ms=millis(wait), lease_ms=millis(lease), ack=ack)
         path = f"{self._path}/receive?encoding=base64"
-        response = await self._transport.send(Request("POST", path, body, wait=wait, expected_field="messages", attempt_headers=numbered_attempts()))
+        try:
+            attempts = self._abandoned.pop()
+        except IndexError:
+            attempts = numbered_attempts()
+        try:
+            response = await self._transport.send(Request("POST", path, body, wait=wait, expected_field="messages", attempt_headers=attempts))
+        except BaseException:
+            self._abandoned.append(attempts)
+            raise
         warn_of_repeats(lost_receipts(response) if ack else set())
         return [
             Message(**decode(message), deliveries=message["deliveries"], receipt=message["receipt"], id=message.get("id"))
@@ -186,7 +197,8 @@ class Leases:
 def numbered_attempts() -> Callable[[], dict[str, str]]:
     """With these headers, a retry gives back the messages of a lost response, and their deliveries do not count."""
     call, numbers = uuid.uuid4(), itertools.count()
-    return lambda: {"carnax-attempt": f"{call}/{next(numbers)}"}
+    # After a fork, two processes must not continue the same call.
+    return lambda: {"carnax-attempt": f"{call}-{os.getpid()}/{next(numbers)}"}
 
 
 def lost_receipts(response: Any) -> set[str]:

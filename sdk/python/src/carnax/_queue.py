@@ -115,6 +115,8 @@ class AsyncQueue:
 
         The job goes to `topic`: by default the only topic of the queue, or else the one with its name.
         """
+        if not isinstance(once, str | None):
+            raise ValueError(f"invalid once: {once!r}, expected a string")
         record = Record(value, key=key, deliver_at=delivery_time(delay, deliver_at))
         name = await topic_of(self._transport, self._name, self._path) if topic is None else topic
         result = await AsyncTopic(self._transport, name).append(record, once=once, once_for=once_for)
@@ -194,7 +196,7 @@ class AsyncQueue:
                 return
             after = f"&after={quoted(page['next_after'])}"
 
-    async def redrive(self, messages: Iterable[StoredRecord] | Iterable[str] | None = None) -> Redriven:
+    async def redrive(self, messages: Iterable[StoredRecord] | Iterable[JobOrId] | None = None) -> Redriven:
         """Sends all dead messages back, or up to 1,000: messages from `messages("dead")`, or ids."""
         body: dict[str, Any] = {"all": True} if messages is None else selection(messages)
         if not any(body.values()):
@@ -275,10 +277,10 @@ class AsyncQueue:
         return [message for message in messages if message.receipt in lost]
 
 
-def selection(messages: Iterable[StoredRecord] | Iterable[str]) -> dict[str, Any]:
+def selection(messages: Iterable[StoredRecord] | Iterable[JobOrId]) -> dict[str, Any]:
     """Positions where possible, because older servers know no ids."""
     chosen: Any = messages if isinstance(messages, str) else list(messages)
-    if any(isinstance(message, str) for message in chosen):
+    if not all(hasattr(message, "offset") for message in chosen):
         return {"ids": ids_of(chosen)}
     return {"messages": [{"topic": message.topic, "partition": message.partition, "offset": message.offset} for message in chosen]}
 

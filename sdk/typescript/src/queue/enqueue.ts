@@ -36,6 +36,7 @@ export async function enqueue(
   value: unknown,
   options: EnqueueOptions,
 ): Promise<Enqueued> {
+  if (typeof options !== 'object') throw new TypeError('invalid options: expected an object, such as { delayMs }');
   checkMisplaced(options, ['delay'], 'in delayMs, as milliseconds');
   checkAppendNames('the options of enqueue', options, [
     'delayMs',
@@ -60,6 +61,7 @@ function deliveryTime({ delayMs, deliverAt }: EnqueueOptions): number | Date | u
   return delayMs > 0 ? Math.ceil(Date.now() + delayMs) : undefined;
 }
 
+/** The only topic of a queue, or else the one with its name, or else the one that the client has used so far. */
 async function topicOf(transport: Transport, queue: string, signal: AbortSignal | undefined): Promise<string> {
   const known = TOPICS.get(transport) ?? new Map<string, { topic: string; foundAt: number }>();
   TOPICS.set(transport, known);
@@ -72,7 +74,8 @@ async function topicOf(transport: Transport, queue: string, signal: AbortSignal 
     expectedField: 'topics',
     signal,
   });
-  const topic = topics.find(name => name === queue || topics.length === 1);
+  const topic =
+    topics.find(name => name === queue || topics.length === 1) ?? topics.find(name => name === cached?.topic);
   if (topic === undefined) throw new TypeError(`queue ${queue} has ${topics.length} topics: choose one with topic`);
   known.set(queue, { topic, foundAt: performance.now() });
   return topic;

@@ -66,6 +66,8 @@ type ApiMessage = ApiRecord & Pick<Message<unknown>, 'id' | 'topic' | 'partition
 export class QueueRequests<T> {
   readonly #transport: Transport;
   readonly #path: string;
+  /** Receives that have failed or were aborted. The next one continues their numbers, and so gives back their messages. */
+  readonly #abandoned: { id: string; attempts: number }[] = [];
 
   constructor(transport: Transport, path: string) {
     this.#transport = transport;
@@ -79,16 +81,19 @@ export class QueueRequests<T> {
 
   /** The attempts are numbered, so a retry gives back the messages of a lost response, and their deliveries do not count. */
   async receive({ max, waitMs = 0, leaseMs, ack, signal }: ReceiveOptions): Promise<Received<T>> {
-    const call = crypto.randomUUID();
-    let attempts = 0;
-    const response = await this.#transport.send<{ messages: ApiMessage[]; results?: SettleResult[] }>({
+    const call = this.#abandoned.pop() ?? { id: crypto.randomUUID(), attempts: 0 };
+    const sent = this.#transport.send<{ messages: ApiMessage[]; results?: SettleResult[] }>({
       method: 'POST',
       path: `${this.#path}/receive?encoding=json`,
       body: JSON.stringify({ max, wait_ms: waitMs, lease_ms: leaseMs, ack }),
-      attemptHeaders: () => ({ 'carnax-attempt': `${call}/${attempts++}` }),
+      attemptHeaders: () => ({ 'carnax-attempt': `${call.id}/${call.attempts++}` }),
       expectedField: 'messages',
       waitMs,
       signal,
+    });
+    const response = await sent.catch((error: unknown) => {
+      this.#abandoned.push(call);
+      throw error;
     });
     const messages = response.messages.map(message => {
       const { id, topic, partition, receipt, deliveries } = message;
