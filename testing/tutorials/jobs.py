@@ -19,7 +19,7 @@ PYTHON = ["env", f"PYTHONPATH={ROOT / 'sdk/python/src'}", sys.executable]
 FIRST_JOB_LINES_MAX = 10
 MANIFEST = """
 package = { edition = "2024" }
-bin = [{ name = "first", path = "first.rs" }]
+bin = [{ name = "first", path = "main.rs" }]
 dependencies = { anyhow = "1", carnax = "*", tokio = "1" }
 """
 
@@ -66,7 +66,7 @@ def check_first_jobs(cluster: Cluster, programs: pathlib.Path) -> None:
 
     (folder / "Cargo.toml").write_text(MANIFEST)
     cargo.build("--release --target host", folder, programs)
-    check_first_job(cluster, "first.rs", ["target/host/release/first"])
+    check_first_job(cluster, "main.rs", ["target/host/release/first"])
 
 
 def check_recurring_job(cluster: Cluster) -> None:
