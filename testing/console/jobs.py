@@ -5,6 +5,7 @@ import time
 from typing import Any
 
 from harness.servers import TOKEN, Server
+from harness.waiting import wait_for
 from page import Page
 
 DAY_MS = 86_400_000
@@ -53,6 +54,7 @@ def run(server: Server, page: Page) -> None:
     server.call("PUT", "/v1/topics/letters", {"partitions": 1})
     redrive_and_discard_letters(Queue(server, "copied", {"dead.letter.topic": "letters"}), page)
     search_texts(Queue(server, "texts"), page)
+    list_after_erasure(Queue(server, "erased"), page)
     purge_and_reset(Queue(server, "bulk"), page)
     refuse_restricted_token(Queue(server, "guarded"), page)
     shorten_retention(Queue(server, "short"), page)
@@ -193,6 +195,15 @@ def search_texts(queue: Queue, page: Page) -> None:
     for text, key in [("müller", "escaped"), ("иванов", "cyrillic"), (str(due)[-9:], "number")]:
         look_up(page, text)
         page.expect_column("Key", key)
+
+
+def list_after_erasure(queue: Queue, page: Page) -> None:
+    queue.append(*["gone"] * 60, deliver_at=days_ahead(1))
+    queue.append("stays", deliver_at=days_ahead(2))
+    queue.server.call("POST", f"/v1/topics/{queue.name}/erasures", {"keys": ["gone"]})
+    wait_for("erasure", lambda: len(queue.server.call("GET", f"{queue.path}/messages?state=scheduled")["messages"]) == 1)
+    page.open(f"queues/{queue.name}/messages?state=scheduled")
+    page.expect_column("Key", "stays")
 
 
 def purge_and_reset(queue: Queue, page: Page) -> None:

@@ -72,7 +72,11 @@ const soonestStep = (page, found, wanted, query) => async () => {
     const { jobs, after } = await readPage(page.name, { state: "scheduled", max: SCAN_PAGE_SIZE, ...query }, page.signal);
     found.jobs = [...found.jobs, ...jobs].sort((a, b) => (a.due_at ?? 0) - (b.due_at ?? 0)).slice(0, wanted);
     Object.assign(found, { read: found.read + jobs.length, requests: found.requests + 1 });
-    return after ? [soonestStep(page, found, wanted, { ...query, after })] : [];
+    if (after) return [soonestStep(page, found, wanted, { ...query, after })];
+    if (!query.soonest || found.jobs.length === wanted) return [];
+    // Erased and compacted jobs count among the soonest, so there may be later ones.
+    Object.assign(found, { jobs: [], read: 0 });
+    return [soonestStep(page, found, wanted, {})];
   } catch (error) {
     // During an upgrade, an older frontend refuses the parameter.
     if (!query.soonest || ![400, 422].includes(/** @type {{ status: number }} */ (error).status)) throw error;
