@@ -146,7 +146,7 @@ const CROWDED_EVENTS: [&str; 7] = [
 ];
 
 /// Seeds with wide merge rounds.
-const WIDE: [u64; 2] = [21_170_379, 21_000_168];
+const WIDE: [u64; 2] = [21_170_379, 21_000_215];
 /// Events that must occur in the seeds above.
 const WIDE_EVENTS: [&str; 6] = [
     "wide plans across aborts",
