@@ -50,7 +50,7 @@ async fn jobs_keep_their_ids_through_letters_in_several_partitions_and_another_t
     put(&frontend, "work", json!({"topics": ["jobs", "retries"], "config": {"dead.letter.topic": "dead"}}))
         .await
         .ok();
-    let record = |index: u32| json!({"key": (index % 4 > 0).then(|| index.to_string()), "value": index.to_string(), "partition": index % 5});
+    let record = |index: u32| json!({"key": (!index.is_multiple_of(4)).then(|| index.to_string()), "value": index.to_string(), "partition": index % 5});
     frontend
         .post("/v1/topics/jobs/records", json!({"records": (0..40).map(record).collect::<Value>()}))
         .await
