@@ -88,7 +88,9 @@ check_python() {
   # The TypeScript examples have used the same name.
   "$programs/carnax" topic delete orders </dev/null
   python3 readme.py | diff <(echo 1041 hat) -
-  python3 "$root/testing/tutorials/main.py" "$programs" "$(find docs -name job-queue.md)"
+  # Versions up to 0.5 print the plural after a count of 1.
+  sed -E 's/\b1 (dead letter|record)s\b/1 \1/' "$(find docs -name job-queue.md)" >tutorial.md
+  python3 "$root/testing/tutorials/main.py" "$programs" tutorial.md
 }
 
 check_release() {
