@@ -268,7 +268,7 @@ def test_resume() -> None:
 @pytest.mark.alone
 @cases("--test exchange --test share --client librdkafka", "--test holes --test frontends --client kafka", long=["--long"])
 def test_kafka(case: str) -> None:
-    """Tests a cluster with librdkafka, and holes and changing frontends with three other libraries; with --long, with all clients, Connect and Debezium."""
+    """Tests librdkafka, and three other libraries with holes and changing frontends; with --long, all clients, Connect and Debezium."""
     run("testing/kafka/run.sh", *case.split())
 
 
