@@ -70,6 +70,7 @@ class Page:
 
     def save_picture(self, name: str) -> None:
         if self.pictures:
+            self.pictures.mkdir(parents=True, exist_ok=True)
             (self.pictures / f"{re.sub(r'[^a-z0-9]+', '-', name)}.png").write_bytes(base64.b64decode(self.browser.call("GET", "/screenshot")))
 
     def run(self, script: str, *arguments: object) -> Any:
