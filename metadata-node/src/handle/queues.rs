@@ -160,6 +160,7 @@ impl Handle {
                 return Ok(answer::received(&view.state, &request, MessagesSettled::default(), now));
             }
         }
+        self.counted(self.check_time_for_leases())?;
         if let Err(limit) = self.take_quota(&request.queue) {
             return self.refuse_receive(request, limit).await;
         }

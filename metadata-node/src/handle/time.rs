@@ -113,6 +113,18 @@ impl Handle {
         self.wait_for_time().await
     }
 
+    /// Refuses leases while a restored cluster has no majority of its intended voters. Its log time is still that of the backup,
+    /// so the step to the present would end them while their workers run.
+    pub(super) fn check_time_for_leases(&self) -> Result<(), Problem> {
+        if self.stamper().with(|clock, _| clock.ahead().is_some())
+            || answer::status(&self.raft().state().state).appends_open
+        {
+            return Ok(());
+        }
+        let detail = "the restored cluster does not know the time yet: start its other metadata nodes";
+        Err(Problem::new(ErrorCode::Unavailable, detail))
+    }
+
     /// Waits while the log time of this leader may be about to jump, as after a sleep. Records would otherwise get a time from
     /// before the jump, and expire early.
     pub(super) async fn wait_for_time(&self) -> Result<(), Problem> {
