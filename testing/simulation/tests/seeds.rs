@@ -208,9 +208,9 @@ const BUGS: [Bug; 40] = [
     bug("skip-from-check", "exactly once", 2_000_034),
     bug("give-before-release", "groups", 2_000_006),
     // With debug assertions, openraft finds this bug itself.
-    bug("skip-fsync", "", 2_000_001),
+    bug("skip-fsync", "", 2_000_013),
     Bug { first_seed: 12_000_110, ..bug_with("answer-without-quorum", "P3", "isolated-node") },
-    bug("retire-too-much", "retention", 10_000_014),
+    bug("retire-too-much", "retention", 10_000_017),
     bug("reuse-offsets", "P", 2_000_056),
     bug("skip-conditions", "P4", 2_000_011),
     bug("accept-gaps", "P", 2_000_010),
@@ -234,7 +234,7 @@ const BUGS: [Bug; 40] = [
     bug("take-unknown-for-failure", "P", 2_000_054),
     bug("merge-twice", "the state", 7_000_007),
     bug("deletes-one-grace-early", "P8", 2_000_046),
-    bug("compaction-loses-newest", "P", 2_000_001),
+    bug("compaction-loses-newest", "P", 2_000_006),
     // In transactions.
     bug_in_pipeline("read-past-stable", "isolation", 13_000_000),
     bug_in_pipeline("ignore-transaction-number", "transactions", 13_000_004),
@@ -251,7 +251,7 @@ const BUGS: [Bug; 40] = [
     bug_in_pipeline("snapshot-forgets-runs", "the state: after entry", 13_000_004),
     // In tables.
     Bug { first_seed: 14_000_001, ..bug_with("retain-past-export", "T1", "tables") },
-    Bug { first_seed: 14_000_001, ..bug_with("share-older-export", "T2", "tables") },
+    Bug { first_seed: 14_000_012, ..bug_with("share-older-export", "T2", "tables") },
     Bug { first_seed: 14_000_102, ..bug_with("sweep-young-files", "T4", "tables") },
     // Where features meet.
     Bug { first_seed: 15_000_016, ..bug_with("keep-dead-bytes", "erasure", "erasure") },
@@ -259,7 +259,7 @@ const BUGS: [Bug; 40] = [
     Bug { first_seed: 15_000_119, ..bug_with("queues-share-one-limit", "limits", "full-queues") },
     Bug { first_seed: 15_000_024, ..bug_with("rebuild-from-expired-records", "T1: table", "expiring-keys") },
     Bug { first_seed: 17_000_160, ..bug_with("trust-forwarded-writes", "mirrors", "mirrors") },
-    Bug { first_seed: 17_000_019, ..bug_with("skip-conditions", "mirrors", "mirrors") },
+    Bug { first_seed: 17_000_024, ..bug_with("skip-conditions", "mirrors", "mirrors") },
 ];
 
 /// Runs `test` for every item on [`THREADS`] threads.
