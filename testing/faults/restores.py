@@ -4,6 +4,7 @@ import argparse
 import pathlib
 import shutil
 import subprocess
+import urllib.error
 
 from harness import servers
 from harness.servers import Cluster
@@ -112,12 +113,38 @@ def check_deletion(cluster: Cluster) -> None:
     print("The running cluster was left alone, missing objects were named, and consumers passed the gap.")
 
 
+def check_leases(cluster: Cluster) -> None:
+    """The first node alone has the time of the backup. A lease from it would end when the second one joins."""
+    frontend, (first, *others) = cluster.frontends[0], cluster.nodes
+    cluster.carnax("topic", "create", "late", "--partitions", "1")
+    cluster.carnax("queue", "create", "late", "--topic", "late")
+    wait_for("append", lambda: frontend.call("POST", "/v1/topics/late/records", {"records": [{"value": "late-value"}]}))
+    wait_for_backup(cluster)
+    lose_disks(cluster)
+    restore(cluster, first.name)
+    first.start()
+
+    def is_refused() -> bool:
+        try:
+            messages = frontend.call("POST", "/v1/queues/late/receive", {})["messages"]
+        except urllib.error.HTTPError as error:
+            return b"does not know the time" in error.read()
+        raise RuntimeError(f"leased before the time is known: {messages}")
+
+    wait_for("refusal of a lease", is_refused)
+    for node in others:
+        node.start()
+    [message] = wait_for("lease", lambda: frontend.call("POST", "/v1/queues/late/receive", {})["messages"])
+    assert (message["value"], message["deliveries"]) == ("late-value", 1), message
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=pathlib.Path, help="folder with the programs, such as target/debug")
     with servers.on_folder(parser.parse_args().programs, 1, "--roles", "serve") as cluster:
         check(cluster)
         check_deletion(cluster)
+        check_leases(cluster)
 
 
 if __name__ == "__main__":
