@@ -18,7 +18,7 @@ use crate::calls::{Call, Names, calls};
 use crate::data_calls::FIRST;
 
 const MISSING: &str = "missing";
-/// Only for a missing topic, so no server ever uses it.
+/// The address of an SQS queue. It is sent only for a missing topic, so no server ever uses it.
 const QUEUE_URL: &str = "http://127.0.0.1:1/000000000000/queue";
 
 #[expect(deprecated, reason = "released programs make these calls")]

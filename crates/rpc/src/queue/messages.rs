@@ -38,7 +38,7 @@ pub struct ListMessages {
     pub selection: MessageSelection,
     /// Page size, 1 to `RECEIVE_MESSAGES_MAX`.
     pub max: u32,
-    /// Of scheduled messages, only this many of those that are due first are needed. Nodes up to version 0.5 list all.
+    /// The number of scheduled messages to list, of those that are due first. Nodes up to version 0.5 list all.
     #[serde(default)]
     pub soonest: Option<u32>,
 }

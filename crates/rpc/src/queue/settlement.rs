@@ -107,7 +107,7 @@ pub struct SettleMessages {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReturnLeases {
     pub queue: GroupName,
-    /// Only the first [`RETURNED_LEASES_MAX`] count.
+    /// The leases to give back. Those beyond the first [`RETURNED_LEASES_MAX`] are ignored.
     pub leases: Vec<LeaseId>,
 }
 
