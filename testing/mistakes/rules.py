@@ -51,7 +51,8 @@ class Judge:
         # Drills are the largest cost of a seed. The steps before a mistake are the same as in the seed without one.
         self.checks_green = False
         self.may_have_two_writers = False
-        self.fence_deadline = 0.0
+        # By site: until when a primary may accept writes after the request for its fence.
+        self.fence_deadlines: dict[str, float] = {}
         self.drills = itertools.count(1)
         # The end of the primary's backup before the current command, if that is a forced promotion and can read it.
         self.readable_entry: int | None = None
@@ -69,7 +70,8 @@ class Judge:
         """Called after each command of the operator."""
         step = outcome.program.step
         if outcome.has_worked and step.action == Command.FENCE:
-            self.may_have_two_writers, self.fence_deadline = False, time.monotonic() + CHANGE_SECONDS
+            self.may_have_two_writers = False
+            self.fence_deadlines[step.options["--primary"].site] = time.monotonic() + CHANGE_SECONDS
         if outcome.has_worked and step.creates_cluster and "--into" not in step.options:
             self.observe_report(outcome)
         elif self.checks_green and outcome.has_worked and "--dry-run" in step.flags:
@@ -111,10 +113,11 @@ class Judge:
 
     def check_writers(self) -> None:
         while len(sites := self.clients.write()) > 1 and not self.may_have_two_writers:
-            if time.monotonic() > self.fence_deadline:
+            if all(time.monotonic() > self.fence_deadlines.get(site, 0.0) for site in sites):
                 raise Violation(Rule.ONE_WRITER, f"the clusters at {' and '.join(sorted(sites))} both accept writes")
             time.sleep(shell.POLL_SECONDS)
-        self.fence_deadline = 0.0
+        # The new cluster can start before the next heartbeat of the former one, so a deadline stays until its fence has closed.
+        self.fence_deadlines = {site: deadline for site, deadline in self.fence_deadlines.items() if site in sites}
 
     def check_standby(self, outcome: Outcome) -> None:
         """The follower gets two of its periods to notice damage, and to repair or report it."""
