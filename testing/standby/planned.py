@@ -12,8 +12,8 @@ import clients
 import differences
 import regions
 import view
-from balancer import is_ready
 from buckets import Bucket
+from harness.balancer import is_ready
 from harness.waiting import wait_for
 from load import Load
 from regions import Regions, Site, Standby

@@ -8,8 +8,8 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from balancer import Balancer
 from buckets import Bucket
+from harness.balancer import Balancer
 from harness.network import Loopback
 from harness.servers import NODE_PORT, Cluster, Server
 from harness.waiting import DEADLINE_SECONDS, wait_for
