@@ -160,12 +160,17 @@ class Cluster:
             server.start()
         self.wait_until_healthy()
 
-    def take_store_requests(self) -> dict[str, int]:
-        """The requests of all servers that the store has answered since the previous call, by operation."""
+    def take_store_statistics(self) -> dict[str, dict[str, float]]:
+        """The requests of all servers that the store has answered since the previous call, by operation and column."""
         start = self.store.log.stat().st_size
         self.store.running().send_signal(signal.SIGUSR1)
         table = wait_for("statistics of the store", lambda: re.search(r"(?s).*delete.*\n", self.store.log.read_text()[start:]))
-        return {operation: int(count) for operation, count in re.findall(r"^(\w+) +(\d+)", table[0], re.MULTILINE)}
+        heading, *rows = table[0].splitlines()[-6:]
+        columns = re.split(" {2,}", heading.strip())
+        return {operation: dict(zip(columns, map(float, cells), strict=True)) for operation, *cells in map(str.split, rows)}
+
+    def take_store_requests(self) -> dict[str, int]:
+        return {operation: int(row["requests"]) for operation, row in self.take_store_statistics().items()}
 
     def wait_until_healthy(self) -> None:
         for server in self.servers:

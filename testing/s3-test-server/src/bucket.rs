@@ -32,6 +32,8 @@ pub(crate) struct Shared {
 struct State {
     objects: BTreeMap<String, Stored>,
     requests: BTreeMap<Operation, u64>,
+    /// Bytes of objects that were received or sent.
+    bytes: BTreeMap<Operation, u64>,
     script: BTreeMap<Operation, VecDeque<Fault>>,
     latency: Latency,
     paired: PairedPuts,
@@ -96,6 +98,14 @@ impl Shared {
 
     pub(crate) fn take_response_times(&self, operation: Operation) -> ResponseTimes {
         ResponseTimes::new(self.state().response_times.remove(&operation).unwrap_or_default())
+    }
+
+    pub(crate) fn take_bytes(&self, operation: Operation) -> u64 {
+        self.state().bytes.remove(&operation).unwrap_or(0)
+    }
+
+    fn count_bytes(&self, operation: Operation, bytes: &Bytes) {
+        *self.state().bytes.entry(operation).or_default() += bytes.len() as u64;
     }
 
     pub(crate) fn refuse_puts(&self, parts: Vec<String>) {
@@ -250,6 +260,7 @@ impl S3 for Bucket {
         let number = self.shared.state().paired.number_of(&input.key);
         let (fault, write) = self.before_execution(Operation::Put, &input.bucket, number).await?;
         let bytes = collect(input.body).await?;
+        self.shared.count_bytes(Operation::Put, &bytes);
         self.shared.check_headers(&request.headers)?;
         // Base64, as in the request header.
         let checksum = BASE64_STANDARD.encode(crc32c::crc32c(&bytes).to_be_bytes());
@@ -308,6 +319,7 @@ impl S3 for Bucket {
                 (stored.bytes.slice(start..end), Some(content_range))
             }
         };
+        self.shared.count_bytes(Operation::Get, &bytes);
         let output = GetObjectOutput {
             content_length: i64::try_from(bytes.len()).ok(),
             content_range,

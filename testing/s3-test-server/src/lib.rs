@@ -186,6 +186,11 @@ impl S3TestServer {
         self.shared.take_response_times(operation)
     }
 
+    /// Returns the bytes of objects that an operation has received or sent since the previous call.
+    pub fn take_bytes(&self, operation: Operation) -> u64 {
+        self.shared.take_bytes(operation)
+    }
+
     /// Number of received requests of an operation.
     pub fn requests(&self, operation: Operation) -> u64 {
         self.shared.requests(operation)

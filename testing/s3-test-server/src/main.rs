@@ -12,8 +12,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Serve an S3 bucket from memory, for tests and measurements.
 ///
-/// Prints the environment variables for clients. On SIGUSR1 and at the end, prints the number of requests and their
-/// response times since the previous report.
+/// Prints the environment variables for clients. On SIGUSR1 and at the end, prints the number of requests, their
+/// response times and their bytes since the previous report.
 #[derive(Debug, Parser)]
 #[command(name = "carnax-s3-test-server", after_help = "Example: carnax-s3-test-server --latency s3")]
 struct Arguments {
@@ -75,12 +75,13 @@ async fn main() -> std::io::Result<()> {
 }
 
 fn print_statistics(server: &S3TestServer) {
-    println!("{:<8}{:>10}{:>10}{:>10}{:>10}{:>10}", "", "requests", "p50 ms", "p99 ms", "p99.9 ms", "max ms");
+    println!("          requests    p50 ms    p99 ms  p99.9 ms    max ms           bytes");
     for operation in Operation::ALL {
         let times = server.take_response_times(operation);
         let [p50, p99, p999, max] =
             [500, 990, 999, 1_000].map(|part| times.permille(part).as_secs_f64() * 1_000.0);
         let name = format!("{operation:?}").to_lowercase();
-        println!("{name:<8}{:>10}{p50:>10.1}{p99:>10.1}{p999:>10.1}{max:>10.1}", times.count());
+        let (requests, bytes) = (times.count(), server.take_bytes(operation));
+        println!("{name:<8}{requests:>10}{p50:>10.1}{p99:>10.1}{p999:>10.1}{max:>10.1}{bytes:>16}");
     }
 }
