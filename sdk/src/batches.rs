@@ -6,7 +6,8 @@ use bytes::Bytes;
 use carnax_core::record::{BatchBuilder, Compression, NewRecord, RecordRefused};
 
 /// The records of one partition, in batches of at most `batch_bytes` before compression. A larger record gets its own
-/// batch of at most `batch_bytes_max`. The result can be appended with [`Raw`](crate::Raw).
+/// batch of at most `batch_bytes_max`. Records with a delivery time get small batches, because queues read them one by one.
+/// The result can be appended with [`Raw`](crate::Raw).
 #[derive(Debug)]
 pub struct Batches {
     batch_bytes: usize,
@@ -23,7 +24,7 @@ impl Batches {
             batch_bytes,
             batch_bytes_max,
             compression,
-            current: BatchBuilder::new(batch_bytes),
+            current: BatchBuilder::new(batch_bytes).isolating_scheduled(),
             complete: Vec::new(),
         }
     }
@@ -50,7 +51,8 @@ impl Batches {
     }
 
     fn complete_current(&mut self) {
-        let current = mem::replace(&mut self.current, BatchBuilder::new(self.batch_bytes));
+        let next = BatchBuilder::new(self.batch_bytes).isolating_scheduled();
+        let current = mem::replace(&mut self.current, next);
         if !current.is_empty() {
             self.complete.push(current.build(self.compression));
         }
@@ -63,5 +65,29 @@ impl Batches {
             [only] => only.clone(),
             several => several.concat().into(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carnax_core::record::{Batch, DELIVER_AT_HEADER, Header};
+    use carnax_core::time::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn only_scheduled_records_get_small_batches() {
+        let scheduled = [Header { key: DELIVER_AT_HEADER.into(), value: Some("1800000000000".into()) }];
+        let mut batches = Batches::new(1 << 20, 1 << 20, Compression::None);
+        for index in 0..300 {
+            let headers = if (100..130).contains(&index) { &scheduled[..] } else { &[] };
+            let value = vec![0; if index == 115 { 50_000 } else { 1_000 }];
+            batches
+                .push(&NewRecord { timestamp: Timestamp::EPOCH, key: None, value: Some(&value), headers })
+                .unwrap();
+        }
+        let counts: Vec<u32> =
+            Batch::parse_all(batches.finish()).unwrap().iter().map(Batch::record_count).collect();
+        assert_eq!(counts, [100, 15, 1, 15, 169]);
     }
 }

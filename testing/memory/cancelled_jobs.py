@@ -2,6 +2,7 @@
 
 import argparse
 import pathlib
+import random
 import re
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ from harness.servers import Cluster
 
 ADDED_MB_MAX = 20
 BATCH = 1_000
-# The jobs become due within this time, in their order. In a random order, each delivery would read another batch.
+# The jobs become due within this time, in a random order.
 SPREAD_MS = 10_000
 
 
@@ -30,7 +31,8 @@ def run(cluster: Cluster, jobs: int, delay_seconds: int) -> None:
     due = int(time.time() + delay_seconds) * 1_000
 
     def schedule(first: int) -> list[str]:
-        records = [{"value": str(job), "deliver_at": due + job * SPREAD_MS // jobs} for job in range(first, min(jobs, first + BATCH))]
+        draw = random.Random(first)
+        records = [{"value": str(job), "deliver_at": due + draw.randrange(SPREAD_MS)} for job in range(first, min(jobs, first + BATCH))]
         ids: list[str] = call("POST", "/v1/topics/jobs/records", {"records": records}, {"carnax-ids": "true"})["ids"]
         return ids
 
@@ -66,6 +68,8 @@ def run(cluster: Cluster, jobs: int, delay_seconds: int) -> None:
     queue = call("GET", "/v1/queues/work")
     assert queue["cancelled"] == jobs // 2, queue
     assert not any(queue["counts"].values()), queue
+    returned = cluster.frontends[0].metric("carnax_frontend_queue_returned_messages_total", must_exist=True)
+    assert returned <= len(done) / 100, f"{returned:.0f} jobs were given back"
     assert added <= ADDED_MB_MAX, f"{added:.1f} MB"
 
 

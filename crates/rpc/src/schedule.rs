@@ -24,6 +24,8 @@ pub const PARTITION_BLOCKS_MAX: u64 = 20_000;
 /// Blocks of all partitions.
 pub const BLOCKS_MAX: u64 = 100_000;
 
+/// The times that a refill keeps. More than an append does: a block is needed again only once its first jobs have run.
+const REFILLED_TIMES_MIN: usize = 128;
 /// A refill keeps further times if they are this close, so that a burst needs few reads.
 const BURST: Duration = Duration::from_secs(10);
 const BURST_TIMES_MAX: usize = 256;
@@ -64,7 +66,7 @@ impl UnreadBlock {
         let mut found = ScheduleBlock::new(self.block.base(), times, bytes);
         let soon = self.now.max(found.earliest()).saturating_add(BURST);
         let burst = found.known().partition_point(|record| record.time <= soon);
-        found.keep_times(found.capacity().max(burst.min(BURST_TIMES_MAX)));
+        found.keep_times(found.capacity().max(burst.clamp(REFILLED_TIMES_MIN, BURST_TIMES_MAX)));
         RefillSchedule { queue, on: self.on, read: self.block, found }
     }
 }

@@ -33,6 +33,7 @@ pub mod read_ahead;
 pub mod record_writer;
 pub mod resolve;
 pub mod respond;
+pub(crate) mod selected;
 mod shares;
 mod target;
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! receive ──▶ lease     apply the settlements and lease messages; a long poll waits here, and reads keys ahead
-//!         ──▶ read      read their records through the fetch engine
+//!         ──▶ read      read their records through the fetch engine, without the others of their batches
 //!         ──▶ deliver   the caller writes its response, charges it, and keeps the leases of what it contains
 //! ```
 //!
@@ -14,6 +14,7 @@
 
 mod attempt;
 mod combine;
+mod cursors;
 mod leases;
 pub mod page;
 mod progress;
@@ -51,6 +52,7 @@ use crate::fetch::Fetch;
 use crate::fetch::memory::MemoryPermit;
 pub use attempt::Attempt;
 use combine::Combiner;
+use cursors::Cursors;
 pub use leases::Leases;
 use read::LeasedRecords;
 use refill::Refills;
@@ -64,6 +66,7 @@ pub struct QueueEngine {
     scopes: Scopes,
     waiters: Waiters,
     refills: Refills,
+    cursors: Cursors,
     /// The calls that continue after their client has gone.
     tasks: TaskTracker,
     /// Notified after a settlement that can make messages dead.
@@ -129,6 +132,7 @@ impl QueueEngine {
             components,
             waiters: Waiters::default(),
             refills: Refills::default(),
+            cursors: Cursors::default(),
             tasks,
             dead_letters: Notify::new(),
         }

@@ -9,6 +9,7 @@ mod identity;
 mod leases;
 mod ordering;
 mod reading;
+mod scattered;
 mod scheduling;
 mod single;
 mod waiting;

@@ -199,7 +199,6 @@ impl Handle {
         Ok(MessagesReceived {
             settled,
             leased: Vec::new(),
-            lower_priority_from: None,
             jobs: JobIds::default(),
             lease_ms: empty.lease_ms,
             read_ahead: Vec::new(),

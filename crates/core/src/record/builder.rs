@@ -11,8 +11,11 @@ use super::compression::Compression;
 use super::header::{
     Attributes, BATCH_HEADER_BYTES, BatchHeader, CRC_AT, CRC_COVERS_FROM, LENGTH_END, MAGIC,
 };
-use super::records::Header;
+use super::records::{DELIVER_AT_HEADER, Header};
 use super::varint;
+
+/// The size of a batch with scheduled records, unless it has only one record.
+const SCHEDULED_BATCH_BYTES: usize = 16 * 1024;
 
 /// A record to append to a batch.
 #[derive(Debug, Clone, Copy)]
@@ -75,6 +78,9 @@ pub fn gap_batch(offsets: u32) -> Batch {
 pub struct BatchBuilder {
     bytes_max: usize,
     headers_max: usize,
+    isolates_scheduled: bool,
+    /// Whether it isolates scheduled records, and has one.
+    has_scheduled: bool,
     /// The records, after space for the header.
     bytes: Vec<u8>,
     count: u32,
@@ -100,12 +106,21 @@ impl BatchBuilder {
         Self {
             bytes_max,
             headers_max: usize::MAX,
+            isolates_scheduled: false,
+            has_scheduled: false,
             bytes: Vec::new(),
             count: 0,
             next_delta: 0,
             base_timestamp: Timestamp::EPOCH,
             max_timestamp: Timestamp::MIN,
         }
+    }
+
+    /// Makes a batch with a delivery time full at 16 KiB. Queues read such records one by one, each with its whole batch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn isolating_scheduled(self) -> Self {
+        Self { isolates_scheduled: true, ..self }
     }
 
     /// Appends a record.
@@ -138,7 +153,14 @@ impl BatchBuilder {
         let offset_delta = i64::from(offset_delta);
         let body = body_bytes(record, timestamp_delta, offset_delta);
         let length = varint::length(signed(body)) + body;
-        if self.batch_bytes() + length > self.bytes_max || self.count == limits::BATCH_RECORDS_MAX {
+        let has_scheduled = self.has_scheduled
+            || (self.isolates_scheduled
+                && record.headers.iter().any(|header| header.key == DELIVER_AT_HEADER));
+        let bytes_max = match has_scheduled && !self.is_empty() {
+            true => self.bytes_max.min(SCHEDULED_BATCH_BYTES),
+            false => self.bytes_max,
+        };
+        if self.batch_bytes() + length > bytes_max || self.count == limits::BATCH_RECORDS_MAX {
             return Err(self.rejection(record));
         }
         if self.bytes.is_empty() {
@@ -148,6 +170,7 @@ impl BatchBuilder {
         }
         write_record(&mut self.bytes, record, body, timestamp_delta, offset_delta);
         self.count += 1;
+        self.has_scheduled = has_scheduled;
         self.next_delta = next_delta;
         self.base_timestamp = base;
         self.max_timestamp = self.max_timestamp.max(record.timestamp);

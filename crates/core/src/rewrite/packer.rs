@@ -121,7 +121,7 @@ impl Packer {
         let delta =
             u32::try_from(offset.since(self.next)).expect("a batch is ended before it spans too much");
         let new = || OpenBatch {
-            builder: BatchBuilder::for_stored(bytes_max),
+            builder: BatchBuilder::for_stored(bytes_max).isolating_scheduled(),
             compression,
             is_oversized: bytes_max > PACKED_BATCH_BYTES,
         };

@@ -110,7 +110,6 @@ mod tests {
             settled: MessagesSettled::default(),
             jobs: crate::JobIds::default(),
             leased: vec![LeasedRange { messages, deliveries: 1 }],
-            lower_priority_from: None,
             lease_ms: 1,
             read_ahead: Vec::new(),
             due_in_ms: None,

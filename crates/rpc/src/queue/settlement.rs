@@ -65,9 +65,6 @@ pub struct MessagesReceived {
     pub settled: MessagesSettled,
     /// The leased messages, in order of priorities, partitions and offsets.
     pub leased: Vec<LeasedRange>,
-    /// The index at which the second priority begins in [`leased`](Self::leased), if it has several.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lower_priority_from: Option<usize>,
     /// The jobs of the leased messages that were sent back from dead letters.
     #[serde(default, skip_serializing_if = "JobIds::is_empty")]
     pub jobs: JobIds,

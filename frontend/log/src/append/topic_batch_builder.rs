@@ -32,7 +32,7 @@ pub(crate) struct TopicBatchBuilder {
     partitions: BTreeMap<PartitionIndex, PartitionBatchBuilder>,
     /// Records without a partition are not assigned to new partitions beyond this number.
     partitions_max: usize,
-    /// The partition for records without one, until its batch is full.
+    /// The partition for records without one, until it has got the bytes of a full batch.
     sticky: Option<PartitionIndex>,
 }
 
@@ -51,6 +51,8 @@ struct PartitionBatchBuilder {
     complete: Vec<Bytes>,
     current: BatchBuilder,
     records: u32,
+    /// The bytes that were added since its last turn ended. Batches of scheduled records are much smaller than a turn.
+    turn_bytes: u64,
 }
 
 impl RoutedRecord {
@@ -104,11 +106,16 @@ impl TopicBatchBuilder {
         let builder = self.partition(topic, partition);
         let batches_before = builder.complete.len();
         let bytes = builder.push(record, topic.message_bytes_max);
-        let batch_completed = builder.complete.len() > batches_before;
+        builder.turn_bytes += bytes;
+        let ends_turn =
+            builder.complete.len() > batches_before && builder.turn_bytes > topic.message_bytes_max as u64;
+        if ends_turn {
+            builder.turn_bytes = bytes;
+        }
         let start = builder.records;
         builder.records += 1;
         if record.partition.is_none() {
-            self.sticky = (!batch_completed).then_some(partition);
+            self.sticky = (!ends_turn).then_some(partition);
         }
         AddedRecord { partition, start, bytes }
     }
@@ -143,7 +150,8 @@ impl TopicBatchBuilder {
 
 impl PartitionBatchBuilder {
     fn new(bytes_max: usize) -> Self {
-        Self { complete: Vec::new(), current: BatchBuilder::new(bytes_max), records: 0 }
+        let current = BatchBuilder::new(bytes_max).isolating_scheduled();
+        Self { complete: Vec::new(), current, records: 0, turn_bytes: 0 }
     }
 
     /// Adds a record and returns the increase in batch size. If the current batch is full, starts a new one.
@@ -152,7 +160,8 @@ impl PartitionBatchBuilder {
         match record.push_to(&mut self.current) {
             Ok(()) => (self.current.batch_bytes() - before) as u64,
             Err(RecordRefused::Full) => {
-                let full = std::mem::replace(&mut self.current, BatchBuilder::new(bytes_max));
+                let next = BatchBuilder::new(bytes_max).isolating_scheduled();
+                let full = std::mem::replace(&mut self.current, next);
                 self.complete.push(full.build(Compression::None));
                 record.push_to(&mut self.current).expect("validated: each record fits into an empty batch");
                 self.current.batch_bytes() as u64

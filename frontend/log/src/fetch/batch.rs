@@ -6,7 +6,7 @@ use bytes::Bytes;
 use carnax_core::record::{BATCH_HEADER_BYTES, Batch, BatchError, BatchHeader, Compression, varint};
 use carnax_core::time::Timestamp;
 
-use crate::read_cache::Buffers;
+use crate::read_cache::{Buffers, SHARED_BYTES_MIN};
 
 /// Positions of the fields of the header that depend on the number of records. Each has four bytes.
 const LENGTH_AT: usize = 8;
@@ -74,28 +74,47 @@ impl StoredBatch {
         batch.ok_or(BatchError::Truncated { needed: BATCH_HEADER_BYTES, available })
     }
 
-    /// Returns the records at these positions as a batch, without copying or decoding any record. It is only for reading
-    /// them, because its checksum is wrong.
+    /// A batch that shares only buffers of which it uses much.
+    pub(super) fn detached(&self) -> Self {
+        let length = self.bytes.len();
+        let copy = || Buffers::from_iter([self.bytes.copy_first(length).freeze()]);
+        Self {
+            header: self.header,
+            bytes: if length < SHARED_BYTES_MIN { copy() } else { self.bytes.clone() },
+        }
+    }
+
+    /// Returns the records at these ascending positions as a batch, without copying or decoding any record. It is only for
+    /// reading them, because its checksum is wrong.
     ///
     /// Returns `None` if the batch is compressed, has offsets without records, or has an invalid record length.
-    pub(super) fn excerpt(&self, records: Range<u32>) -> Option<Self> {
-        let count = self.record_count();
+    pub(super) fn excerpt(&self, ranges: impl Iterator<Item = Range<u32>>) -> Option<Self> {
         let is_plain = self.header.attributes.compression() == Some(Compression::None);
-        if !is_plain || count != self.header.offset_count() || records.is_empty() || records.end > count {
+        if !is_plain || self.record_count() != self.header.offset_count() {
             return None;
         }
-        let count = records.end - records.start;
-        let start = self.skip_records(BATCH_HEADER_BYTES, records.start)?;
-        let length = self.skip_records(start, count)? - start;
+        let (mut records, mut count) = (Buffers::default(), 0_u32);
+        let (mut position, mut passed) = (BATCH_HEADER_BYTES, 0);
+        for range in ranges {
+            if range.is_empty() || range.end > self.record_count() {
+                return None;
+            }
+            let start = self.skip_records(position, range.start.checked_sub(passed)?)?;
+            (position, passed) = (self.skip_records(start, range.end - range.start)?, range.end);
+            records.extend(self.bytes.slice(start, position - start));
+            count += range.end - range.start;
+        }
+
         let mut header = self.bytes.copy_first(BATCH_HEADER_BYTES);
-        let batch_length = u32::try_from(BATCH_HEADER_BYTES + length - (LENGTH_AT + 4)).ok()?;
-        for (at, value) in
-            [(LENGTH_AT, batch_length), (LAST_OFFSET_DELTA_AT, count - 1), (RECORD_COUNT_AT, count)]
-        {
+        let batch_length = u32::try_from(BATCH_HEADER_BYTES + records.len() - (LENGTH_AT + 4)).ok()?;
+        for (at, value) in [
+            (LENGTH_AT, batch_length),
+            (LAST_OFFSET_DELTA_AT, count.checked_sub(1)?),
+            (RECORD_COUNT_AT, count),
+        ] {
             header[at..at + 4].copy_from_slice(&value.to_be_bytes());
         }
-        let mut bytes: Buffers =
-            std::iter::once(header.freeze()).chain(self.bytes.slice(start, length)).collect();
+        let mut bytes: Buffers = std::iter::once(header.freeze()).chain(records).collect();
         Self::parse_next(&mut bytes).ok()?
     }
 
@@ -127,6 +146,8 @@ impl StoredBatch {
 
 #[cfg(test)]
 mod tests {
+    use std::iter::once;
+
     use carnax_core::record::{BatchBuilder, NewRecord};
 
     use super::*;
@@ -155,24 +176,29 @@ mod tests {
             let batch = batch(Compression::None, part_bytes);
             let all = contents(&batch);
             for (start, end) in [(0, 1), (0, 20), (5, 6), (6, 15), (19, 20)] {
-                let excerpt = batch.excerpt(start..end).unwrap();
+                let excerpt = batch.excerpt(once(start..end)).unwrap();
                 assert_eq!(contents(&excerpt), all[start as usize..end as usize]);
                 assert_eq!(excerpt.header().offset_count(), end - start);
             }
-            assert!(batch.excerpt(3..3).is_none() && batch.excerpt(19..21).is_none());
+            let scattered = batch.excerpt([1..3, 3..4, 17..18].into_iter()).unwrap();
+            assert_eq!(contents(&scattered), [&all[1..4], &all[17..18]].concat());
+            assert!(batch.excerpt(once(3..3)).is_none() && batch.excerpt(once(19..21)).is_none());
         }
     }
 
     #[test]
     fn compressed_batches_and_invalid_lengths_have_no_excerpt() {
-        assert!(batch(Compression::Zstd, 100).excerpt(1..2).is_none());
+        assert!(batch(Compression::Zstd, 100).excerpt(once(1..2)).is_none());
         let valid = batch(Compression::None, 100).bytes().to_bytes();
         for length in [[0x01, 0, 0, 0], [0xfe, 0xff, 0xff, 0x7f], [0x80; 4]] {
             let mut bytes = valid.to_vec();
             bytes[BATCH_HEADER_BYTES..BATCH_HEADER_BYTES + 4].copy_from_slice(&length);
-            let mut bytes: Buffers = std::iter::once(Bytes::from(bytes)).collect();
+            let mut bytes: Buffers = once(Bytes::from(bytes)).collect();
             let damaged = StoredBatch::parse_next(&mut bytes).unwrap().unwrap();
-            assert!(damaged.excerpt(0..1).is_none() && damaged.excerpt(1..2).is_none(), "{length:?}");
+            assert!(
+                damaged.excerpt(once(0..1)).is_none() && damaged.excerpt(once(1..2)).is_none(),
+                "{length:?}"
+            );
         }
     }
 }

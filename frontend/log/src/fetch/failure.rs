@@ -1,7 +1,7 @@
 //! Errors while reading planned bytes.
 
 use carnax_core::error_code::ErrorCode;
-use carnax_core::id::TopicPartition;
+use carnax_core::id::{PartitionIndex, TopicPartition};
 use carnax_core::object_key::PageKey;
 use carnax_core::offset::Offset;
 use carnax_core::problem::Problem;
@@ -57,6 +57,18 @@ impl From<ReadError> for ReadFailure {
 /// Whether an object does not exist, for example because it was deleted after the plan was made.
 pub(super) fn is_not_found(failure: &ReadFailure) -> bool {
     matches!(failure, ReadFailure::Missing(ReadError::Store(ObjectStoreError::NotFound { .. })))
+}
+
+/// The error for an object that is still missing after a new plan. A reader can continue at `next_offset`.
+pub(super) fn lost_object(
+    error: ReadError,
+    partition: PartitionIndex,
+    next_offset: Option<Offset>,
+) -> Problem {
+    ReadFailure::Missing(error).into_problem().with(|facts| {
+        facts.partition = Some(partition);
+        facts.next_offset = next_offset;
+    })
 }
 
 /// The error for a damaged batch with the offsets `from..to`.

@@ -1,4 +1,4 @@
-//! Fetches for queues, whose leases come with their plans.
+//! Fetches for the keys of ordered queues, whose ranges come with their plans.
 
 use carnax_core::problem::Problem;
 use carnax_rpc::FetchPlan;
@@ -8,7 +8,7 @@ use super::{Fetch, FetchRequest, ResponseSize, Results};
 
 impl Fetch {
     /// Reads about `max_bytes` without waiting, and counts nothing for quotas and usage. Only the requests without a plan
-    /// are planned. A partition can occur several times.
+    /// are planned.
     ///
     /// # Errors
     /// Errors that concern all requests: a failed metadata query, or no memory.

@@ -28,8 +28,8 @@ use crate::read_cache::{BLOCK_BYTES, Buffers, CachedObject, ReadError, ReaderKin
 const CONCURRENT_SLICES: usize = 4;
 /// Slices up to this size are read as a whole.
 const SMALL_SLICE_BYTES: u64 = BLOCK_BYTES;
-/// Bytes at the end of an object that are read to find its footer.
-const TAIL_BYTES: u64 = 64 * 1024;
+/// Maximum number of different missing objects for which a partition is planned again.
+pub(super) const MISSING_OBJECTS_MAX: usize = 4;
 
 /// The batches read from a slice or a plan.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub(super) struct SliceRead {
 
 impl SliceRead {
     /// No batches up to an offset.
-    fn until(next_offset: Offset) -> Self {
+    pub(super) fn until(next_offset: Offset) -> Self {
         Self { batches: Vec::new(), next_offset, damage: None }
     }
 
@@ -226,7 +226,7 @@ impl Fetch {
     }
 
     /// Reads bytes of the object of a slice.
-    async fn read_bytes(
+    pub(super) async fn read_bytes(
         &self,
         slice: &PlannedSlice,
         range: ByteRange,
@@ -238,12 +238,16 @@ impl Fetch {
         self.cache.read(CachedObject::of(slice), range, reader.expected_in(slice), reader.kind).await
     }
 
-    async fn footer(&self, slice: &PlannedSlice, reader: Reader) -> Result<Arc<Footer>, FooterFailure> {
+    pub(super) async fn footer(
+        &self,
+        slice: &PlannedSlice,
+        reader: Reader,
+    ) -> Result<Arc<Footer>, FooterFailure> {
         if let Some(footer) = self.cache.footers.get(&slice.segment) {
             return Ok(footer);
         }
         let size = slice.segment_size;
-        let mut tail_bytes = TAIL_BYTES.min(size);
+        let mut tail_bytes = reader.tail_bytes(size).min(size);
         loop {
             let range = ByteRange { start: size - tail_bytes, length: tail_bytes };
             let tail = self.read_bytes(slice, range, reader).await?;
@@ -273,25 +277,40 @@ pub(super) fn append_time(slice: &PlannedSlice, log_append_time: bool) -> Option
 }
 
 #[derive(Debug, thiserror::Error)]
-enum FooterFailure {
+pub(super) enum FooterFailure {
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error(transparent)]
     Footer(#[from] SegmentError),
 }
 
-/// Splits a whole slice by the lengths in the batch headers. Returns the batches from an offset on, up to `max_bytes`, but
-/// at least one; `None` if one of them or any length is damaged.
+/// Splits a whole slice. Returns the batches from an offset on, up to `max_bytes`, but at least one.
 fn split(bytes: &Buffers, slice: &PlannedSlice, from: Offset, max_bytes: u64) -> Option<SliceRead> {
+    let mut total = 0;
+    split_where(bytes, slice, |fetched| {
+        if fetched.end_offset() <= from {
+            return false;
+        }
+        let is_first = total == 0;
+        total += fetched.batch.bytes().len() as u64;
+        is_first || total <= max_bytes
+    })
+}
+
+/// Splits a whole slice by the lengths in the batch headers. Returns the wanted batches; `None` if one of them or any length
+/// is damaged.
+pub(super) fn split_where(
+    bytes: &Buffers,
+    slice: &PlannedSlice,
+    mut is_wanted: impl FnMut(&FetchedBatch) -> bool,
+) -> Option<SliceRead> {
     let mut rest = bytes.clone();
     let mut offset = slice.base_offset;
     let mut read = SliceRead::until(slice.end_offset);
-    let mut bytes = 0;
     while let Some(batch) = StoredBatch::parse_next(&mut rest).ok()? {
         let fetched = FetchedBatch { base_offset: offset, batch, append_time: None };
         offset = fetched.end_offset();
-        bytes += if offset > from { fetched.batch.bytes().len() as u64 } else { 0 };
-        if offset > from && (bytes <= max_bytes || read.batches.is_empty()) {
+        if is_wanted(&fetched) {
             fetched.batch.verify_checksum().ok()?;
             read.next_offset = offset;
             read.batches.push(fetched);
@@ -342,7 +361,12 @@ fn locate(
 }
 
 /// Extracts located batches from bytes that start at position `start` of the object. Stops at the first damaged batch.
-fn extract(bytes: &Buffers, start: u64, located: &[LocatedBatch], on: TopicPartition) -> SliceRead {
+pub(super) fn extract(
+    bytes: &Buffers,
+    start: u64,
+    located: &[LocatedBatch],
+    on: TopicPartition,
+) -> SliceRead {
     let mut read = SliceRead::until(Offset::ZERO);
     for location in located {
         let base_offset = location.base_offset;
@@ -383,7 +407,7 @@ fn extract_batch(bytes: &Buffers, start: u64, location: &LocatedBatch) -> Result
     }
 }
 
-fn unusable(error: &FooterFailure) -> String {
+pub(super) fn unusable(error: &FooterFailure) -> String {
     format!("unusable segment footer: {error}")
 }
 

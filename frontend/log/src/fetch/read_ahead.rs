@@ -19,6 +19,11 @@ use crate::read_cache::{CachedObject, ReadCache, ReaderKind};
 
 /// Maximum number of positions at which a fetch is recognized as sequential.
 const POSITIONS_MAX: usize = 10_000;
+/// Bytes at the end of an object that are read to find its footer.
+const TAIL_BYTES: u64 = 64 * 1024;
+/// A scattered reader expects a footer of this fraction of its object, as with batches of scheduled records, and some more.
+const SCATTERED_TAIL_FRACTION: u64 = 900;
+const SCATTERED_TAIL_BYTES_MIN: u64 = 4 * 1024;
 
 #[derive(Debug)]
 pub struct ReadAhead {
@@ -52,6 +57,8 @@ pub(super) struct Reader {
 /// What will probably be read soon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Expects {
+    /// Nothing that is near.
+    Nothing,
     Unknown,
     /// The rest of the slice.
     Slice,
@@ -65,19 +72,35 @@ impl Reader {
         Self { kind, expects: Expects::Unknown, is_selective: false }
     }
 
+    /// A reader of single records that are far apart.
+    pub(super) fn scattered(kind: ReaderKind) -> Self {
+        Self { expects: Expects::Nothing, ..Self::random(kind) }
+    }
+
+    /// The bytes at the end of an object that probably have its footer.
+    pub(super) fn tail_bytes(self, object_bytes: u64) -> u64 {
+        match self.expects == Expects::Nothing {
+            true => SCATTERED_TAIL_BYTES_MIN + object_bytes / SCATTERED_TAIL_FRACTION,
+            false => TAIL_BYTES,
+        }
+    }
+
     pub(super) fn selective(self, is_selective: bool) -> Self {
         Self { is_selective, ..self }
     }
 
     /// Whether a slice is read in exact ranges. Blocks need fewer GETs if the slice is nearly its whole object, as after a merge.
     pub(super) fn is_exact_in(self, slice: &PlannedSlice) -> bool {
+        if self.expects == Expects::Nothing {
+            return slice.segment_size > TAIL_BYTES;
+        }
         self.is_selective && slice.segment_size.saturating_sub(slice.bytes.length) > slice.bytes.length / 8
     }
 
     /// The bytes in the object of a slice that will probably be read soon.
     pub(super) fn expected_in(self, slice: &PlannedSlice) -> Option<ByteRange> {
         match self.expects {
-            Expects::Unknown => None,
+            Expects::Nothing | Expects::Unknown => None,
             Expects::Slice => Some(slice.bytes),
             Expects::Object => Some(ByteRange { start: 0, length: slice.segment_size }),
         }

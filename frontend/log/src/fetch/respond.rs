@@ -313,20 +313,6 @@ impl Fetched {
         body
     }
 
-    /// Cuts the batches to the offsets before `end` where that is cheap, so that a few records of a large batch can be
-    /// read without decoding the others. The result is only for [`for_each_record`](Self::for_each_record).
-    pub(crate) fn excerpt(&self, end: Offset) -> Self {
-        let excerpt = |fetched: &FetchedBatch| {
-            let (start, end) = (self.start.max(fetched.base_offset), end.min(fetched.end_offset()));
-            let position = |offset: Offset| u32::try_from(offset.since(fetched.base_offset)).ok();
-            let is_whole = (start, end) == (fetched.base_offset, fetched.end_offset());
-            let records = (!is_whole).then_some(position(start)?..position(end)?)?;
-            Some(FetchedBatch { batch: fetched.batch.excerpt(records)?, base_offset: start, ..*fetched })
-        };
-        let batches = self.batches.iter().map(|fetched| excerpt(fetched).unwrap_or_else(|| fetched.clone()));
-        Self { batches: batches.collect(), filter: self.filter.clone(), memory: None, ..*self }
-    }
-
     /// Calls `take` for up to `max_records` records, until it returns `false`. Returns the start of the next fetch.
     ///
     /// # Errors

@@ -1,9 +1,8 @@
 //! Reads the records of ranges of messages, and finds out what has become of each leased offset.
 
-mod spans;
-
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use carnax_core::error_code::ErrorCode;
 use carnax_core::id::TopicPartition;
@@ -16,12 +15,15 @@ use carnax_core::time::Timestamp;
 use carnax_frontend_base::cpu_bound::{Budget, with_records};
 use carnax_frontend_base::metadata_client::topics::Topic;
 use carnax_rpc::schedule::delivery_time;
-use carnax_rpc::{KeyHashes, LeasedRange, MessageRange, ReadableRange};
+use carnax_rpc::{FetchFrom, FetchPlan, KeyHashes, LeasedRange, MessageRange, ReadableRange};
 use futures::future::BoxFuture;
 
 use crate::fetch::memory::MemoryPermit;
-use crate::fetch::{Fetch, Fetched, FetchedBatch};
-use spans::{Span, spans};
+use crate::fetch::selected::{ReadLimits, Selected, Selection};
+use crate::fetch::{Fetch, FetchRequest, Fetched};
+
+/// After this time, a read returns what it has. A thousand messages can be in as many large batches.
+pub(super) const READ_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Every leased offset is in exactly one of `partitions`, `holes`, `damaged` and `unread`.
 #[derive(Debug, Default)]
@@ -47,7 +49,7 @@ pub struct LeasedRecords {
     pub on: TopicPartition,
     /// Ascending and not empty. Each offset has a record.
     pub ranges: Vec<DeliveredRange>,
-    /// The batches that have these records, ascending.
+    /// The batches that have these records, ascending. Some are copies without the other records.
     pub fetched: Fetched,
 }
 
@@ -68,59 +70,45 @@ pub fn read_leased<'a>(
     max_bytes: u64,
     token: Option<&'a TokenId>,
 ) -> BoxFuture<'a, Result<LeasedRead, Problem>> {
-    Box::pin(async move {
-        let mut spans = spans(leased);
-        let requests = spans.iter_mut().map(|span| span.request(max_bytes, token)).collect();
-        let (results, memory) = fetch.fetch_planned(requests, max_bytes).await?;
-        let mut read = LeasedRead { memory, ..LeasedRead::default() };
-        for (span, result) in spans.into_iter().zip(results) {
-            // In a queue with an order, later messages must not pass those that are missing.
-            if [read.unread.last(), read.damaged.last()]
-                .into_iter()
-                .flatten()
-                .any(|missing| missing.on == span.on)
-            {
-                read.unread.extend(span.ranges.iter().map(|range| span.range(&range.offsets)));
-                continue;
-            }
-            let result =
-                result.and_then(|(fetched, topic)| Ok((recorded(&fetched, span.end())?, fetched, topic)));
-            match result {
-                Ok((recorded, fetched, topic)) => read.add(&span, &recorded, fetched, topic),
-                Err(problem) => read.add_failed(&span, problem),
-            }
-        }
-        Ok(read)
-    })
+    let limits = ReadLimits { max_bytes, time: READ_TIME_MAX, token };
+    Box::pin(read_within(fetch, leased, limits, |_, _| Offset::ZERO..Offset::ZERO))
 }
 
-/// Reads like [`read_leased`], which divides the bytes evenly. If that leaves out messages of the highest priority, these get
-/// the whole response.
-pub(super) async fn read_by_priority(
+/// As [`read_leased`]. `sequential` returns the offsets of a partition that continue an earlier read.
+pub(super) async fn read_within(
     fetch: &Fetch,
     leased: Vec<LeasedRange>,
-    lower_priority_from: Option<usize>,
-    max_bytes: u64,
-    token: Option<&TokenId>,
+    limits: ReadLimits<'_>,
+    sequential: impl Fn(TopicPartition, &[DeliveredRange]) -> Range<Offset>,
 ) -> Result<LeasedRead, Problem> {
-    let Some((urgent, lower)) = lower_priority_from.and_then(|index| leased.split_at_checked(index)) else {
-        return read_leased(fetch, leased, max_bytes, token).await;
-    };
-    let urgent = urgent.to_vec();
-    let lower: Vec<_> = lower.iter().map(|leased| leased.messages.range).collect();
-
-    let all = read_leased(fetch, leased, max_bytes, token).await?;
-    let is_urgent = |range: &MessageRange| urgent.iter().any(|leased| leased.messages.range.on == range.on);
-    // Urgent messages that cannot be read must not stop the others.
-    if all.error.is_some() || !all.unread.first().is_some_and(is_urgent) {
-        return Ok(all);
+    let (mut selections, mut partitions) = (Vec::new(), Vec::new());
+    let mut leased = leased.into_iter().filter(|leased| leased.messages.range.count() > 0).peekable();
+    while let Some(first) = leased.peek() {
+        let (topic, on) = (first.messages.topic.clone(), first.messages.range.on);
+        let (mut ranges, mut plans, mut end) = (Vec::new(), Vec::new(), Offset::ZERO);
+        while let Some(LeasedRange { messages, deliveries }) =
+            leased.next_if(|next| next.messages.range.on == on && next.messages.range.from >= end)
+        {
+            end = messages.range.to;
+            ranges.push(DeliveredRange { offsets: messages.range.from..end, deliveries });
+            plans.extend(messages.plan.filter(has_slices));
+        }
+        let offsets = ranges.iter().map(|range| range.offsets.clone()).collect();
+        selections.push(Selection { topic, on, ranges: offsets, sequential: sequential(on, &ranges), plans });
+        partitions.push((on, ranges));
     }
 
-    // The second read may need its memory.
-    drop(all);
-    let mut read = read_leased(fetch, urgent, max_bytes, token).await?;
-    read.unread.extend(lower);
+    let (results, memory) = fetch.read_selected(selections, limits).await?;
+    let mut read = LeasedRead { memory, ..LeasedRead::default() };
+    for ((on, ranges), selected) in partitions.into_iter().zip(results) {
+        read.add(on, &ranges, selected);
+    }
     Ok(read)
+}
+
+/// To a fetch, a plan without slices means that there is no record up to the high watermark.
+fn has_slices(plan: &FetchPlan) -> bool {
+    !plan.slices.is_empty()
 }
 
 pub(super) type Times = Vec<(TopicPartition, Offset, Timestamp)>;
@@ -137,21 +125,34 @@ pub(super) async fn read_keys(
         return Ok(Default::default());
     }
     let max_bytes = limits::FETCH_BYTES_DEFAULT;
-    let mut spans: Vec<Span> = ranges.into_iter().map(|range| Span::new(range, 0)).collect();
-    let requests = spans.iter_mut().map(|span| span.request(max_bytes, None)).collect();
+    let offsets: Vec<MessageRange> = ranges.iter().map(|readable| readable.range).collect();
+    let request = |ReadableRange { topic, range, plan }| {
+        let request = FetchRequest {
+            max_bytes,
+            max_records: u32::try_from(range.to.since(range.from)).unwrap_or(u32::MAX),
+            ..FetchRequest::new(
+                topic,
+                Some(range.on.topic),
+                range.on.partition,
+                FetchFrom::Offset(range.from),
+            )
+        };
+        (request, plan.filter(has_slices))
+    };
+    let requests = ranges.into_iter().map(request).collect();
     let (results, _memory) = fetch.fetch_planned(requests, max_bytes).await?;
     let (mut keys, mut times, mut error) = (Vec::new(), Times::new(), None);
     let mut left = limits::READ_AHEAD_MAX as u64;
-    for (span, result) in spans.into_iter().zip(results) {
-        let count = u32::try_from(span.end().since(span.start()).min(left)).unwrap_or(u32::MAX);
-        let (records, to) = match result.and_then(|(fetched, _)| hashes(&fetched, span.on, count, &mut times))
+    for (range, result) in offsets.into_iter().zip(results) {
+        let count = u32::try_from(range.to.since(range.from).min(left)).unwrap_or(u32::MAX);
+        let (records, to) = match result
+            .and_then(|(fetched, _)| hashes(&fetched, range.on, count, &mut times))
         {
             Ok(hashes) => hashes,
             // Without keys, the messages are leased and end as dead letters. Otherwise they would stop their partition.
             Err(Problem { code: ErrorCode::DamagedBatch, facts, .. }) if facts.next_offset.is_some() => {
-                let to =
-                    facts.next_offset.unwrap_or(span.end()).min(Offset(span.start().0 + u64::from(count)));
-                ((span.start().0..to.0).map(|offset| (Offset(offset), None)).collect(), to)
+                let to = facts.next_offset.unwrap_or(range.to).min(Offset(range.from.0 + u64::from(count)));
+                ((range.from.0..to.0).map(|offset| (Offset(offset), None)).collect(), to)
             }
             Err(problem) => {
                 error = error.or(is_reported(&problem).then_some(problem));
@@ -159,8 +160,8 @@ pub(super) async fn read_keys(
             }
         };
         left -= records.len() as u64;
-        if to > span.start() {
-            keys.push(KeyHashes { range: MessageRange { on: span.on, from: span.start(), to }, records });
+        if to > range.from {
+            keys.push(KeyHashes { range: MessageRange { to, ..range }, records });
         }
     }
     times.sort_unstable();
@@ -168,40 +169,38 @@ pub(super) async fn read_keys(
 }
 
 impl LeasedRead {
-    fn add(&mut self, span: &Span, recorded: &Recorded, mut fetched: Fetched, topic: Arc<Topic>) {
-        let mut ranges: Vec<DeliveredRange> = Vec::new();
-        let mut position = span.start();
-        for offsets in recorded.ranges.iter().chain([&(recorded.end..recorded.end)]) {
-            if within(&span.ranges, position..offsets.start).next().is_some() {
-                self.holes.push(span.range(&(position..offsets.start)));
-            }
-            ranges.extend(within(&span.ranges, offsets.clone()));
-            position = position.max(offsets.end);
-        }
-        self.unread
-            .extend(within(&span.ranges, position..Offset::MAX).map(|range| span.range(&range.offsets)));
-        let Some(first) = ranges.first() else { return };
-        fetched.start = first.offsets.start;
-        fetched
-            .batches
-            .retain(|batch| within(&ranges, batch.base_offset..batch.end_offset()).next().is_some());
-        match self.partitions.last_mut() {
-            Some(records) if records.on == span.on => records.extend(ranges, fetched),
-            _ => self.partitions.push(LeasedRecords { topic, on: span.on, ranges, fetched }),
-        }
-    }
+    fn add(&mut self, on: TopicPartition, leased: &[DeliveredRange], selected: Selected) {
+        let Selected { records, holes, mut end, failure, .. } = selected;
+        let on_partition = |offsets: Range<Offset>| MessageRange { on, from: offsets.start, to: offsets.end };
+        let messages = |offsets| within(leased, offsets).map(|range| on_partition(range.offsets));
 
-    fn add_failed(&mut self, span: &Span, problem: Problem) {
-        let end = damaged_until(&problem);
-        let ranges =
-            |offsets: Range<Offset>| within(&span.ranges, offsets).map(|range| span.range(&range.offsets));
-        self.damaged.extend(ranges(Offset::ZERO..end));
-        self.unread.extend(ranges(end..Offset::MAX));
-        if end > Offset::ZERO {
-            tracing::warn!(topic = %span.topic, partition = %span.on.partition, %problem, "failed to read leased messages");
+        let (mut ranges, mut position) = (Vec::new(), Offset::ZERO);
+        for hole in holes {
+            ranges.extend(within(leased, position..hole.start));
+            position = hole.end;
+            self.holes.push(on_partition(hole));
         }
-        if self.error.is_none() && is_reported(&problem) {
-            self.error = Some(problem);
+        ranges.extend(within(leased, position..end));
+
+        // If the failure is in the middle of a range, the next receive starts with it, and can report it to its worker.
+        let is_within_range = ranges.last().is_some_and(|last| last.offsets.end == end)
+            && messages(end..Offset::MAX).next().is_some_and(|next| next.from == end);
+        if let Some(problem) = failure.filter(|_| !is_within_range) {
+            let damaged_end = damaged_until(&problem);
+            if damaged_end > end {
+                tracing::warn!(topic_id = %on.topic, partition = %on.partition, %problem, "failed to read leased messages");
+                self.damaged.extend(messages(end..damaged_end));
+                end = damaged_end;
+            }
+            if self.error.is_none() && is_reported(&problem) {
+                self.error = Some(problem);
+            }
+        }
+        self.unread.extend(messages(end..Offset::MAX));
+
+        if let (Some((fetched, topic)), Some(first)) = (records, ranges.first()) {
+            let fetched = Fetched { start: first.offsets.start, ..fetched };
+            self.partitions.push(LeasedRecords { topic, on, ranges, fetched });
         }
     }
 }
@@ -220,7 +219,7 @@ impl LeasedRecords {
         let mut ranges = self.ranges.iter().peekable();
         let mut taken = Offset::ZERO;
         let end = self.ranges.last().map_or(Offset::ZERO, |last| last.offsets.end);
-        self.fetched.excerpt(end).for_each_record(budget, u32::MAX, |offset, record| {
+        self.fetched.for_each_record(budget, u32::MAX, |offset, record| {
             while ranges.next_if(|range| range.offsets.end <= offset).is_some() {}
             let Some(range) = ranges.peek() else { return false };
             if offset < range.offsets.start.max(taken) {
@@ -255,13 +254,6 @@ impl LeasedRecords {
             to: range.offsets.end,
         })
     }
-
-    /// Adds later messages, whose first batch can be the last one of the others.
-    fn extend(&mut self, ranges: Vec<DeliveredRange>, fetched: Fetched) {
-        let end = self.fetched.batches.last().map_or(Offset::ZERO, FetchedBatch::end_offset);
-        self.fetched.batches.extend(fetched.batches.into_iter().filter(|batch| batch.end_offset() > end));
-        self.ranges.extend(ranges);
-    }
 }
 
 /// The offset before which the records of a failed read can never be read; 0 if a later read can succeed.
@@ -278,37 +270,6 @@ fn is_reported(problem: &Problem) -> bool {
         problem.code,
         ErrorCode::OffsetBelowLogStart | ErrorCode::TopicNotFound | ErrorCode::TopicRecreated
     )
-}
-
-/// The offsets that have records, of all that were read.
-struct Recorded {
-    /// Ascending.
-    ranges: Vec<Range<Offset>>,
-    /// The end of what was read.
-    end: Offset,
-}
-
-/// Finds the offsets with records, at least up to the first one at or after `until`.
-fn recorded(fetched: &Fetched, until: Offset) -> Result<Recorded, Problem> {
-    let mut ranges: Vec<Range<Offset>> = Vec::new();
-    let add = |ranges: &mut Vec<Range<Offset>>, offsets: Range<Offset>| match ranges.last_mut() {
-        Some(last) if last.end == offsets.start => last.end = offsets.end,
-        _ => ranges.push(offsets),
-    };
-    let has_no_hole =
-        |fetched: &FetchedBatch| fetched.batch.record_count() == fetched.batch.header().offset_count();
-    if fetched.batches.iter().all(has_no_hole) {
-        fetched.batches.iter().for_each(|batch| add(&mut ranges, batch.base_offset..batch.end_offset()));
-        return Ok(Recorded { ranges, end: fetched.next_offset });
-    }
-    let end = with_records(|budget| {
-        ranges.clear();
-        fetched.for_each_record(budget, u32::MAX, |offset, _| {
-            add(&mut ranges, offset..Offset(offset.0 + 1));
-            offset < until
-        })
-    })?;
-    Ok(Recorded { ranges, end })
 }
 
 type Hashes = Vec<(Offset, Option<u64>)>;

@@ -8,21 +8,24 @@ use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::GroupName;
 use carnax_core::problem::Problem;
-use carnax_frontend_base::access::Caller;
 use carnax_frontend_base::metadata_client::CommandError;
 use carnax_rpc::{
     KeyHashes, LeaseId, LeasedRange, MessageRange, MessagesReceived, ReadableRange, ReceiveMessages,
     ReturnLeases, SettleAction, level,
 };
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
-use super::read::{LeasedRead, Times, read_by_priority, read_keys};
+use super::read::{LeasedRead, READ_TIME_MAX, Times, read_keys, read_within};
 use super::{Attempt, Leases, QueueComponents, QueueEngine, ReceiveOptions, Received, named, uncancelled};
+use crate::fetch::selected::ReadLimits;
 
 /// After this many attempts that only read keys or passed holes, a receive ends if its wait is over. The next one
 /// continues there.
 const ATTEMPTS_MAX: usize = 8;
+/// Reading may take this fraction of a lease. The rest is for the worker.
+const READ_FRACTION: u32 = 4;
 
 /// What follows an attempt to lease.
 #[derive(Debug)]
@@ -142,8 +145,10 @@ impl QueueEngine {
             let next = Next::without_records(&reply, may_retry);
             let refill = self.refill(&queue, reply.unread);
             let settled = settled.get_or_insert(reply.settled);
+            let time = READ_TIME_MAX.min(Duration::from_millis(reply.lease_ms.into()) / READ_FRACTION);
+            let limits = ReadLimits { max_bytes, time, token: caller.account() };
             let (LeasedRead { partitions, memory, .. }, leases) =
-                self.read(reply.leased, reply.lower_priority_from, leases, max_bytes, caller).await?;
+                self.read(reply.leased, leases, limits).await?;
 
             // A lease can yield no record, because its offsets were holes, or because the queue first needs
             // keys or delivery times. Such an attempt is progress, and is repeated without waiting.
@@ -222,17 +227,15 @@ impl QueueEngine {
     async fn read(
         &self,
         leased: Vec<LeasedRange>,
-        lower_priority_from: Option<usize>,
         leases: Leases,
-        max_bytes: u64,
-        caller: &Caller,
+        limits: ReadLimits<'_>,
     ) -> Result<(LeasedRead, Leases), Problem> {
         if leased.is_empty() {
             return Ok((LeasedRead::default(), leases));
         }
-        let fetch = &self.components.fetch;
-        let mut read =
-            read_by_priority(fetch, leased, lower_priority_from, max_bytes, caller.account()).await?;
+        let (fetch, queue) = (&self.components.fetch, &leases.queue);
+        let read = read_within(fetch, leased, limits, |on, ranges| self.cursors.advance(queue, on, ranges));
+        let mut read = read.boxed().await?;
         leases.settle(&[(SettleAction::Skip, &read.holes), (SettleAction::Return, &read.unread)]).await;
         if let Some(problem) = read.error.take().filter(|_| read.partitions.is_empty()) {
             // Damaged messages stay leased, so that they end as dead letters.

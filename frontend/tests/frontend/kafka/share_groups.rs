@@ -270,3 +270,31 @@ async fn a_header_of_a_producer_schedules_its_record() {
     frontend.metadata.advance(Duration::from_secs(10));
     assert_eq!(member.fetch(9, &[]).await, [(1, 1)]);
 }
+
+#[tokio::test]
+async fn a_member_gets_only_its_records_of_a_large_batch() {
+    let (frontend, mut member) = with_records(&["first"]).await;
+    let values: Vec<String> = (1..1_000).map(|offset| format!("{offset:100}")).collect();
+    let large = batch(&values.iter().map(String::as_str).collect::<Vec<_>>(), Compression::None);
+    member.kafka.call(9, &produce("a", large)).await;
+    assert_eq!(member.fetch(1_000, &[]).await.len(), 1_000);
+
+    let request = member.next_fetch(9, &[(7, RELEASE), (8, RELEASE), (900, RELEASE)]);
+    let response = member.kafka.call(1, &request).await;
+    assert_eq!(leased(&response), [(7, 2), (8, 2), (900, 2)]);
+    let [sent] = &Batch::parse_all(response.responses[0].partitions[0].records.clone().unwrap()).unwrap()[..]
+    else {
+        panic!("not one batch: {response:?}");
+    };
+    sent.verify_stored().unwrap();
+    let records = sent.records().unwrap().map(Result::unwrap).map(|record| {
+        (
+            sent.header().base_offset + i64::from(record.offset_delta),
+            record.timestamp.millis(),
+            record.value.unwrap(),
+        )
+    });
+    let expected = [7, 8, 900].map(|offset| (offset, 999 + offset, format!("{offset:100}").into()));
+    assert_eq!(records.collect::<Vec<_>>(), expected);
+    frontend.stop().await;
+}

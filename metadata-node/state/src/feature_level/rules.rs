@@ -135,6 +135,8 @@ impl FeatureLevel {
     pub const DELETION_PAUSE: Self = Self::V0_6;
     /// Urgent jobs have a reserve in the limit of unfinished messages, and do not wait for an overdue schedule.
     pub(crate) const PRIORITY_RESERVE: Self = Self::V0_6;
+    /// A queue without an order promotes an overdue block in ranges, without reading its times.
+    pub(crate) const OVERDUE_RANGES: Self = Self::V0_6;
     /// A job keeps its id through a dead letter and a redrive, and its once key follows its fate.
     pub(crate) const JOB_IDENTITY: Self = Self::V0_6;
 }

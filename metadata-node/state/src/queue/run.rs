@@ -223,6 +223,19 @@ impl Runs {
         runs.take_while(|(partition, due, _)| *partition == on && *due <= now).take(max).count()
     }
 
+    /// The number of messages in these runs, up to `max`.
+    pub(super) fn count_deliverable_messages(&self, on: TopicPartition, now: Timestamp, max: usize) -> usize {
+        let runs = self.deliverable.range((on, Timestamp::MIN, Offset::ZERO)..);
+        let mut messages = 0;
+        for (_, _, from) in runs.take_while(|(partition, due, _)| *partition == on && *due <= now) {
+            messages += self.by_offset[&(on, *from)].to.since(*from);
+            if messages >= max as u64 {
+                break;
+            }
+        }
+        usize::try_from(messages).map_or(max, |messages| messages.min(max))
+    }
+
     /// The run whose last allowed lease ends first.
     pub(crate) fn first_exhausted(&self) -> Option<(MessageRange, &Run)> {
         self.exhausted.get_min().and_then(|(_, on, from)| self.get(*on, *from))

@@ -2,7 +2,8 @@
 //!
 //! When `next` passes [marked](super::marks) offsets, the queue copies their blocks into its schedule. A receive promotes
 //! the messages that are due to runs, in order of time and offset. If the first time of a partition is not known, its
-//! scheduled messages wait until a frontend has read that block from the log.
+//! scheduled messages wait until a frontend has read that block from the log. A queue without an order needs no times for a
+//! block whose messages are all due.
 //!
 //! Design: `docs/dev/design/scheduled-jobs.md`.
 
@@ -98,15 +99,22 @@ impl Queue {
             // Runs that became due later must not keep it from its turn.
             let earlier =
                 self.scheduled_at(on).filter(|_| grant.level >= FeatureLevel::QUEUE_TURNS).unwrap_or(now);
-            wanted -= self.runs.count_deliverable(on, earlier, wanted);
+            wanted -= match grant.level >= FeatureLevel::OVERDUE_RANGES {
+                true => self.runs.count_deliverable_messages(on, earlier, wanted),
+                false => self.runs.count_deliverable(on, earlier, wanted),
+            };
             let room = grant.room.free();
-            while wanted > 0
-                && grant.room.free() > room_min
-                && grant.room.of(on) > 0
-                && let Some(may_be_leased) = self.promote_first(on, now)
-            {
-                grant.room.take(1);
-                wanted -= usize::from(may_be_leased);
+            while wanted > 0 && grant.room.free() > room_min && grant.room.of(on) > 0 {
+                let most = grant.room.of(on).min(grant.room.free() - room_min).min(wanted as u64);
+                if let Some(count) = self.promote_overdue(grant, on, most) {
+                    grant.room.take(count);
+                    wanted -= usize::try_from(count).expect("at most the wanted number");
+                } else if let Some(may_be_leased) = self.promote_first(on, now) {
+                    grant.room.take(1);
+                    wanted -= usize::from(may_be_leased);
+                } else {
+                    break;
+                }
             }
             if grant.room.free() < room {
                 self.refresh(grant.topics, now, on);
@@ -114,7 +122,7 @@ impl Queue {
         }
     }
 
-    /// The first rank at which the runs that wait only for a worker fill the largest receive, or half of the queue.
+    /// The first rank at which the messages that wait only for a worker fill the largest receive, or half of the queue.
     ///
     /// A message that fails or is given back becomes due later than an overdue schedule. If promotion went by time alone, such
     /// runs would grow with each receive until the queue is full.
@@ -130,12 +138,31 @@ impl Queue {
         partitions.sort_by_key(|(_, on)| rank(*on));
 
         for (_, on) in partitions {
-            missing -= self.runs.count_deliverable(on, grant.now, missing);
+            missing -= self.runs.count_deliverable_messages(on, grant.now, missing);
             if missing == 0 {
                 return Some(rank(on));
             }
         }
         None
+    }
+
+    /// From when on a block is promoted in ranges instead of by time. This needs no refill, and lets workers read its records in
+    /// order. A block that knows all its times has few messages, so it would gain little.
+    pub(crate) fn overdue_from(&self, block: &ScheduleBlock, level: FeatureLevel) -> Option<Timestamp> {
+        let applies = level >= FeatureLevel::OVERDUE_RANGES && self.config.order == QueueOrder::None;
+        (applies && block.unknown_from().is_some()).then(|| block.latest())
+    }
+
+    /// Promotes up to `count` adjacent messages of the first block if it is overdue, and returns their number.
+    fn promote_overdue(&mut self, grant: &Grant<'_>, on: TopicPartition, count: u64) -> Option<u64> {
+        let block = self.schedule.by_time(on).next()?;
+        self.overdue_from(block, grant.level).filter(|time| *time <= grant.now)?;
+
+        let Range { start: from, end } = block.ranges(block.base()).next()?;
+        let (to, due) = (end.min(Offset(from.0 + count)), block.earliest());
+        self.schedule.change(on, block.base(), |block| block.remove(from..to));
+        self.runs.insert(on, from, Run { to, deliveries: 0, key: None, lease: None, due, dead: None });
+        Some(to.since(from))
     }
 
     /// Promotes one message if it is due and known. Returns false if it has to wait for its key.

@@ -126,7 +126,8 @@ pub struct ReadableRange {
     pub topic: TopicName,
     pub range: MessageRange,
     /// A plan from the start of the range, with inline bytes and without slices after the range. It can end early, or
-    /// name a manifest page, like any plan. `None` if the reply is full or the records were deleted: plan a fetch.
+    /// name a manifest page, like any plan. `None` if the reply is full, the records were deleted, or the plan of an earlier range of
+    /// the reply has them: use that one, or plan a fetch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<FetchPlan>,
 }

@@ -10,14 +10,12 @@ use carnax_rpc::{FetchFrom, FetchPlan};
 use futures::future::Shared;
 use futures::{FutureExt, StreamExt};
 
-use super::{SliceRead, is_read_whole, needed_slices};
-use crate::fetch::failure::ReadFailure;
+use super::{MISSING_OBJECTS_MAX, SliceRead, is_read_whole, needed_slices};
+use crate::fetch::failure::{ReadFailure, lost_object};
 use crate::fetch::target::Target;
 use crate::fetch::{CONCURRENT_PARTITIONS, Fetch, FetchRequest, Fetched};
 use crate::read_cache::{CachedObject, ReadFuture, ReaderKind, WantedRange};
 
-/// Maximum number of different missing objects for which a partition is planned again.
-const MISSING_OBJECTS_MAX: usize = 4;
 /// The least that is read at once in search of the end of a hole, which can consist of many empty batches.
 const HOLE_READ_BYTES_MIN: u64 = 64 * 1024;
 
@@ -114,10 +112,8 @@ impl Fetch {
                 }
                 // A read fails only before its first batch, so a reader can continue after the first slice.
                 Err(ReadFailure::Missing(error)) if missing.contains(&error.to_string()) => {
-                    return Err(ReadFailure::Missing(error).into_problem().with(|facts| {
-                        facts.partition = Some(request.partition);
-                        facts.next_offset = plan.slices.first().map(|slice| slice.end_offset);
-                    }));
+                    let next_offset = plan.slices.first().map(|slice| slice.end_offset);
+                    return Err(lost_object(error, request.partition, next_offset));
                 }
                 Err(failure) => return Err(failure.into_problem()),
             }

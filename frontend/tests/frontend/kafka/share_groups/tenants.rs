@@ -43,10 +43,9 @@ async fn a_receive_is_charged_the_bytes_that_it_gets() {
         let config = json!({"partitions": 1, "config": {"quota.fetch.bytes.per.second": "1024"}}).to_string();
         frontend.call("PUT", "/v1/topics/a", &[], config).await;
         let mut member = Member::join(&frontend, "m").await;
-        // A member gets the large record with its batch, an HTTP worker as its message.
         let large = "x".repeat(200_000);
         let mut values = vec!["small"; 1_000];
-        values[usize::from(is_member)] = &large;
+        values[0] = &large;
         member.kafka.call(9, &super::produce("a", super::batch(&values, super::Compression::None))).await;
         if is_member {
             assert_eq!(member.fetch(1, &[]).await, [(0, 1)]);

@@ -53,7 +53,6 @@ pub fn received(
     let mut reply = MessagesReceived {
         settled,
         leased: Vec::new(),
-        lower_priority_from: None,
         jobs: JobIds::default(),
         lease_ms: request.lease_ms.unwrap_or(lease_ms),
         read_ahead: Vec::new(),
@@ -68,14 +67,9 @@ pub fn received(
     let mut ranges = ranges_of(queue, request.lease);
     // A frontend gives back the last ranges if they do not fit into its response.
     ranges.sort_by_key(|(range, ..)| rank(range.on));
-    let leased = ranges.into_iter().filter(|(_, _, dead)| dead.is_none());
-    let leased = leased.filter_map(|(range, deliveries, _)| {
-        Some(LeasedRange { messages: planner.plan(range)?, deliveries })
-    });
-    reply.leased = leased.collect();
+    ranges.retain(|(_, _, dead)| dead.is_none());
+    reply.leased = planner.plan_leased(ranges.into_iter().map(|(range, deliveries, _)| (range, deliveries)));
     reply.jobs = queue.copies.job_ids(reply.leased.iter().map(|leased| leased.messages.range));
-    let ranks = || reply.leased.iter().map(|leased| rank(leased.messages.range.on));
-    reply.lower_priority_from = ranks().next().and_then(|first| ranks().position(|rank| rank > first));
     let count: u64 = reply.leased.iter().map(|leased| leased.messages.range.count()).sum();
     if count > 0 {
         reply.due_in_ms = None;
@@ -198,8 +192,15 @@ fn ready_at(state: &State, queue: &Queue, scope: &Scope) -> Option<Timestamp> {
     if takes_new && first_with_new(state, queue, scope).is_some_and(|on| room.of(on) > 0) {
         return Some(Timestamp::MIN);
     }
-    let mut with_room = queue.scheduled_partitions(scope).filter(|(on, _)| room.of(*on) > 0);
-    let scheduled = with_room.find_map(|(_, block)| block.first()).map(|first| first.time);
+    let level = state.feature_level().unwrap_or(FeatureLevel::CURRENT);
+    let mut scheduled = None;
+    for (_, block) in queue.scheduled_partitions(scope).filter(|(on, _)| room.of(*on) > 0) {
+        let known = block.first().map(|first| first.time);
+        scheduled = scheduled.into_iter().chain(known.or_else(|| queue.overdue_from(block, level))).min();
+        if known.is_some() {
+            break;
+        }
+    }
     queue.due_partitions(scope, 1).first().map(|(due, _)| *due).into_iter().chain(scheduled).min()
 }
 
@@ -265,6 +266,27 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
+    /// A range within the last planned slice gets no plan. Scattered messages would repeat the slice, and its inline bytes.
+    fn plan_leased(&mut self, ranges: impl Iterator<Item = (MessageRange, u32)>) -> Vec<LeasedRange> {
+        let mut leased: Vec<LeasedRange> = Vec::new();
+        let mut planned_until = Offset::ZERO;
+        for (range, deliveries) in ranges {
+            let messages = match leased.last().map(|last| &last.messages) {
+                Some(last) if last.range.on == range.on && range.to <= planned_until => {
+                    ReadableRange { topic: last.topic.clone(), range, plan: None }
+                }
+                _ => {
+                    let Some(messages) = self.plan(range) else { continue };
+                    let last = messages.plan.as_ref().and_then(|plan| plan.slices.last());
+                    planned_until = last.map_or(Offset::ZERO, |slice| slice.end_offset);
+                    messages
+                }
+            };
+            leased.push(LeasedRange { messages, deliveries });
+        }
+        leased
+    }
+
     pub(super) fn plan(&mut self, range: MessageRange) -> Option<ReadableRange> {
         let topic = self.state.topics.live(range.on.topic)?.name.clone();
         if self.inline_bytes >= INLINE_BYTES_MAX {

@@ -75,10 +75,14 @@ pub(super) fn unread(
     let rank = queue.ranks();
     partitions.sort_by_key(|on| rank(*on));
 
+    let level = state.feature_level().unwrap_or(FeatureLevel::CURRENT);
+    let needs_times = move |block: &&ScheduleBlock| {
+        block.first().is_none() && queue.overdue_from(block, level).is_none_or(|time| time > now)
+    };
     let blocks = partitions.into_iter().take(SEARCHED_MAX).flat_map(|on| {
         let due =
             queue.schedule.by_time(on).take(SEARCHED_MAX).take_while(move |block| block.earliest() <= until);
-        due.filter(|block| block.first().is_none()).map(move |block| (on, block))
+        due.filter(needs_times).map(move |block| (on, block))
     });
     let unread = |(on, block): (TopicPartition, &ScheduleBlock)| {
         Some(UnreadBlock { topic: state.topics.get(on.topic)?.name.clone(), on, block: block.clone(), now })

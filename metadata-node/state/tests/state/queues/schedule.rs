@@ -214,10 +214,58 @@ fn a_month_of_jobs_is_on_time_across_snapshots_a_restore_and_retention() {
         }
         frontend.workers.wait(1);
     }
-    assert!(frontend.refills <= count / 30, "{} refills", frontend.refills);
+    assert!(frontend.refills <= count / 100, "{} refills", frontend.refills);
     frontend.workers.wait(DAY + 1);
     assert!(frontend.retain());
     assert_eq!(frontend.workers.counts().totals.expired, 0);
+}
+
+#[test]
+fn from_level_15_on_overdue_blocks_are_leased_as_ranges_without_a_refill() {
+    let levels =
+        [(FeatureLevel::V0_5, "none"), (FeatureLevel::V0_6, "partition"), (FeatureLevel::V0_6, "none")];
+    for (level, order) in levels {
+        let mut frontend = Frontend::of_level(level, order);
+        frontend.workers.checks_entries = false;
+        let jobs: Vec<Job> = (0..2_000).map(|seed| job(1 + random(seed, DAY))).collect();
+        jobs.chunks(1_000).for_each(|jobs| frontend.append(jobs));
+        assert!(frontend.receive(1).0.is_empty());
+        frontend.workers.wait(DAY);
+
+        let (mut delivered, mut ranges) = (Vec::new(), 0);
+        while delivered.len() < jobs.len() {
+            let (offsets, reply) = frontend.receive(100);
+            let plans = reply.leased.iter().filter(|leased| leased.messages.plan.is_some()).count();
+            assert!((1..=2).contains(&plans), "each slice is planned once: {plans}");
+            frontend.acknowledge(frontend.request.lease.0, &offsets);
+            ranges += reply.leased.len();
+            delivered.extend(offsets);
+        }
+        delivered.sort_unstable();
+        assert_eq!(delivered, Vec::from_iter(0..2_000));
+        let is_cheap = frontend.refills == 0 && ranges < 100;
+        assert_eq!(is_cheap, (level, order) == levels[2], "{} refills, {ranges} ranges", frontend.refills);
+    }
+}
+
+#[test]
+fn receives_that_are_limited_by_bytes_promote_no_growing_surplus() {
+    let mut frontend = Frontend::new("none");
+    frontend.workers.checks_entries = false;
+    let jobs: Vec<Job> = (0..5_000).map(|seed| job(1 + random(seed, DAY))).collect();
+    jobs.chunks(1_000).for_each(|jobs| frontend.append(jobs));
+    assert!(frontend.receive(1).0.is_empty());
+    frontend.workers.writer.alter_settings(&[("queue.unfinished.max", Some("1000"))]).unwrap();
+    frontend.workers.wait(DAY);
+    frontend.workers.writer.renew_session();
+
+    frontend.request.max_bytes = 100;
+    for _ in 0..30 {
+        assert_eq!(frontend.receive(100).0.len(), 10);
+    }
+    // A new job needs room among the unfinished ones.
+    frontend.append(&[Job { time: None, key: 1 }]);
+    assert!((0..2).any(|_| frontend.receive(100).0.contains(&5_000)));
 }
 
 #[test]

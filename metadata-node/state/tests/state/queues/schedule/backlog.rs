@@ -165,6 +165,16 @@ fn each_urgent_job_is_the_first_of_the_next_response() {
 }
 
 #[test]
+fn urgent_jobs_do_not_wait_behind_200_000_overdue_ones() {
+    for order in ["none", "key"] {
+        let mut backlog = Backlog::new(FeatureLevel::CURRENT, order, 200_000 / u64::from(PARTITIONS));
+        backlog.workers.writer.alter_settings(&[("queue.unfinished.max", None)]).unwrap();
+        backlog.request.max_messages = 1_000;
+        assert_eq!(backlog.prompt_urgent_jobs(RELEASE), 40, "{order}");
+    }
+}
+
+#[test]
 fn from_level_15_on_retries_leave_a_reserve_and_waiting_for_room_needs_no_command() {
     for (level, delayed) in
         [(FeatureLevel::V0_5, UNFINISHED_MAX), (FeatureLevel::V0_6, UNFINISHED_MAX * 9 / 10)]
