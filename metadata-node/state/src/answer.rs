@@ -25,6 +25,7 @@ mod group;
 mod inline;
 mod job;
 mod key_erasure;
+mod lifetimes;
 mod manifest;
 mod merge;
 mod mirror;

@@ -10,6 +10,7 @@ use carnax_core::problem::Problem;
 use carnax_core::time::Timestamp;
 use carnax_rpc::{PagePart, PagePlan, PlanPage, PlannedPage, SourceSlice};
 
+use super::lifetimes::Lifetimes;
 use super::partitions::partitions_from;
 use super::planned;
 use crate::State;
@@ -119,10 +120,8 @@ pub(super) fn has_own_object(state: &State, on: TopicPartition, slice: &Slice) -
 }
 
 /// The slices for the next page of a partition: its oldest ones, if all of them have their own objects.
-pub(super) fn slices_to_page(
-    state: &State,
-    PartitionRef { on, topic, partition }: PartitionRef<'_>,
-) -> Option<Vec<Slice>> {
+pub(super) fn slices_to_page(state: &State, of: PartitionRef<'_>) -> Option<Vec<Slice>> {
+    let PartitionRef { on, topic, partition } = of;
     let oldest = oldest_if_many(state, topic, partition)?;
     if is_erasing(state, on, partition, state.log_time)
         || !oldest.iter().all(|slice| has_own_object(state, on, slice))
@@ -130,6 +129,6 @@ pub(super) fn slices_to_page(
         return None;
     }
     let policy = Policy::of(&topic.typed, &state.settings.typed);
-    let count = policy.fitting_retention(&oldest);
+    let count = policy.fitting_retention(Lifetimes::of(state, of, &oldest).together(&oldest));
     (count >= (oldest.len() / MIN_FRACTION).max(2)).then(|| oldest[..count].to_vec())
 }

@@ -6,13 +6,11 @@
 //! once if its slice has at least 1 MiB, twice from 64 KiB on, three times from 4 KiB on. A round, which
 //! takes small slices before this policy does, can add one rewrite.
 //!
-//! A merged slice is deleted when its last record expires, so its size is limited to an eighth of the retention of the
-//! topic.
+//! Retention removes whole slices, so a merged slice has at most an eighth of `retention.bytes`. The caller limits its time.
 //!
 //! Design: `docs/dev/design/merges.md`.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_rpc::{ClusterSettings, MergePlan, TopicConfig};
@@ -22,7 +20,7 @@ use crate::log::partition::{Slice, Summary};
 /// In a run that fills a large slice, the largest source has at most this fraction of the bytes: 1 / 4.
 const FILLING_FRACTION: u64 = 4;
 /// A merged slice covers at most this fraction of the retention: 1 / 8.
-const RETENTION_FRACTION: u32 = 8;
+pub(crate) const RETENTION_FRACTION: u32 = 8;
 
 /// A merged slice of this size is not merged again.
 pub(crate) fn final_bytes(settings: &ClusterSettings) -> u64 {
@@ -36,8 +34,6 @@ pub(crate) struct Policy {
     pub(crate) slices_min: usize,
     /// Maximum number of bytes in a run.
     pub(crate) bytes_max: u64,
-    /// Maximum difference between the largest timestamps of the slices.
-    pub(crate) span_max: Option<Duration>,
     /// The fraction of `retention.bytes` that a slice may cover.
     retained_bytes_max: Option<u64>,
 }
@@ -48,9 +44,7 @@ impl Policy {
         let retained_bytes = config.retention_bytes.filter(|_| config.cleanup_delete);
         let retained_bytes_max = retained_bytes.map(|bytes| bytes / u64::from(RETENTION_FRACTION));
         let bytes_max = retained_bytes_max.unwrap_or(u64::MAX).min(settings.merge_bytes);
-        let retention = config.retention.filter(|_| config.cleanup_delete);
-        let span_max = retention.map(|retention| retention / RETENTION_FRACTION);
-        Self { slices_min, bytes_max, span_max, retained_bytes_max }
+        Self { slices_min, bytes_max, retained_bytes_max }
     }
 
     /// Whether slices with this summary may contain a run: a quick check, since most partitions usually have none.
@@ -69,10 +63,14 @@ impl Policy {
         self.bytes_max / 4 * 3
     }
 
-    /// The first run to merge, as long as possible.
-    pub(crate) fn find_run(&self, slices: &[Slice]) -> Option<Range<usize>> {
+    /// The first run to merge, as long as possible. `together` returns the first of some slices that may share their expiry.
+    pub(crate) fn find_run(
+        &self,
+        slices: &[Slice],
+        together: impl Fn(&[Slice]) -> &[Slice],
+    ) -> Option<Range<usize>> {
         (0..slices.len()).take_while(|from| self.may_be_enough(&slices[*from..])).find_map(|from| {
-            let length = self.run_from(&slices[from..])?;
+            let length = self.run_from(together(&slices[from..]))?;
             Some(from..from + length)
         })
     }
@@ -82,24 +80,15 @@ impl Policy {
         (self.slices_min as u64 / 2).max(2)
     }
 
-    /// The number of slices, from the first on, that can be deleted together: they cover a small fraction of the
-    /// retention.
+    /// The number of slices, from the first on, that can be deleted together: they have a small fraction of
+    /// `retention.bytes`.
     pub(crate) fn fitting_retention(&self, slices: &[Slice]) -> usize {
-        let Some(first) = slices.first() else { return 0 };
         let mut bytes = 0_u64;
-        let mut earliest = first.max_timestamp;
-        let mut latest = first.max_timestamp;
-        for (count, slice) in slices.iter().enumerate() {
+        let fitting = slices.iter().take_while(|slice| {
             bytes += u64::from(slice.length);
-            earliest = earliest.min(slice.max_timestamp);
-            latest = latest.max(slice.max_timestamp);
-            let fits = self.retained_bytes_max.is_none_or(|max| bytes <= max)
-                && self.span_max.is_none_or(|max| latest.since(earliest) <= max);
-            if !fits {
-                return count;
-            }
-        }
-        slices.len()
+            self.retained_bytes_max.is_none_or(|max| bytes <= max)
+        });
+        fitting.count()
     }
 
     /// The length of the longest run that starts at the first slice.
@@ -114,16 +103,11 @@ impl Policy {
         let Some(first) = slices.first() else { return };
         let mut bytes = 0_u64;
         let mut largest = 0_u64;
-        let mut earliest = first.max_timestamp;
-        let mut latest = first.max_timestamp;
         for (count, slice) in (1..).zip(slices.iter().take(limits::MERGE_PART_SLICES_MAX)) {
             let length = u64::from(slice.length);
             bytes += length;
             largest = largest.max(length);
-            earliest = earliest.min(slice.max_timestamp);
-            latest = latest.max(slice.max_timestamp);
-            let exceeds_span = self.span_max.is_some_and(|span| latest.since(earliest) > span);
-            if !slice.is_small() || !first.can_reach(slice) || bytes > self.bytes_max || exceeds_span {
+            if !slice.is_small() || !first.can_reach(slice) || bytes > self.bytes_max {
                 break;
             }
             let grows = largest.saturating_mul(self.growth()) <= bytes;
@@ -151,12 +135,11 @@ mod tests {
     const MIB: u64 = 1024 * 1024;
 
     fn policy(slices_min: usize) -> Policy {
-        Policy {
-            slices_min,
-            bytes_max: limits::MERGED_BYTES_TARGET,
-            span_max: None,
-            retained_bytes_max: None,
-        }
+        Policy { slices_min, bytes_max: limits::MERGED_BYTES_TARGET, retained_bytes_max: None }
+    }
+
+    fn all(slices: &[Slice]) -> &[Slice] {
+        slices
     }
 
     fn slices(lengths: &[u64]) -> Vec<Slice> {
@@ -174,41 +157,39 @@ mod tests {
 
     #[test]
     fn many_small_slices_are_merged_and_few_are_not() {
-        assert_eq!(policy(4).find_run(&slices(&[100; 3])), None);
-        assert_eq!(policy(4).find_run(&slices(&[100; 4])), Some(0..4));
-        assert_eq!(policy(4).find_run(&slices(&[100; 9])), Some(0..9), "the longest run");
+        assert_eq!(policy(4).find_run(&slices(&[100; 3]), all), None);
+        assert_eq!(policy(4).find_run(&slices(&[100; 4]), all), Some(0..4));
+        assert_eq!(policy(4).find_run(&slices(&[100; 9]), all), Some(0..9), "the longest run");
         let behind_large = slices(&[40 * MIB, 1_000, 1_000, 40 * MIB, 100, 100, 100, 100]);
-        assert_eq!(policy(4).find_run(&behind_large), Some(4..8), "large slices are not merged");
+        assert_eq!(policy(4).find_run(&behind_large, all), Some(4..8), "large slices are not merged");
         let growing = slices(&[4_000, 100, 100, 100, 100, 100]);
-        assert_eq!(policy(4).find_run(&growing), Some(1..6), "the first slice would not grow enough");
+        assert_eq!(policy(4).find_run(&growing, all), Some(1..6), "the first slice would not grow enough");
     }
 
     #[test]
     fn few_slices_that_fill_a_large_one_are_merged() {
-        assert_eq!(policy(32).find_run(&slices(&[8 * MIB; 11])), None);
-        assert_eq!(policy(32).find_run(&slices(&[8 * MIB; 12])), Some(0..12));
-        assert_eq!(policy(32).find_run(&slices(&[8 * MIB; 40])), Some(0..16), "up to the maximum size");
+        assert_eq!(policy(32).find_run(&slices(&[8 * MIB; 11]), all), None);
+        assert_eq!(policy(32).find_run(&slices(&[8 * MIB; 12]), all), Some(0..12));
+        assert_eq!(policy(32).find_run(&slices(&[8 * MIB; 40]), all), Some(0..16), "up to the maximum size");
     }
 
     #[test]
     fn a_large_run_does_not_end_with_much_smaller_slices() {
         let mut lengths = [vec![4 * MIB; 15], vec![100_000; 200]].concat();
-        assert_eq!(policy(32).find_run(&slices(&lengths)), Some(15..215));
+        assert_eq!(policy(32).find_run(&slices(&lengths), all), Some(15..215));
         lengths.push(4 * MIB);
-        assert_eq!(policy(32).find_run(&slices(&lengths)), Some(0..216), "no later run could take them");
+        assert_eq!(policy(32).find_run(&slices(&lengths), all), Some(0..216), "no later run could take them");
     }
 
     #[test]
     fn retention_limits_merged_slices() {
         let four = ClusterSettings { merge_slices: 4, ..ClusterSettings::default() };
         let mut config = TopicConfig { retention_bytes: Some(8_000), ..TopicConfig::default() };
-        assert_eq!(Policy::of(&config, &four).find_run(&slices(&[100; 40])), Some(0..10));
-        config = TopicConfig { retention: Some(Duration::from_millis(48)), ..TopicConfig::default() };
-        assert_eq!(Policy::of(&config, &four).find_run(&slices(&[100; 40])), Some(0..7), "6 ms apart");
+        assert_eq!(Policy::of(&config, &four).find_run(&slices(&[100; 40]), all), Some(0..10));
         config.cleanup_delete = false;
-        assert_eq!(Policy::of(&config, &four).find_run(&slices(&[100; 40])), Some(0..40));
+        assert_eq!(Policy::of(&config, &four).find_run(&slices(&[100; 40]), all), Some(0..40));
         let small = ClusterSettings { merge_bytes: 1_000, ..four };
-        assert_eq!(Policy::of(&config, &small).find_run(&slices(&[100; 40])), Some(0..10));
+        assert_eq!(Policy::of(&config, &small).find_run(&slices(&[100; 40]), all), Some(0..10));
     }
 
     /// How often a slice was merged since it had 1 MiB; `None` below that.
@@ -230,7 +211,7 @@ mod tests {
             for length in lengths {
                 log.extend(slices(&[length]));
                 merges.push(merges_since_large(&[], length));
-                while let Some(run) = policy.find_run(&log) {
+                while let Some(run) = policy.find_run(&log, all) {
                     let bytes = log[run.clone()].iter().map(|slice| u64::from(slice.length)).sum::<u64>();
                     let merged = merges_since_large(&merges[run.clone()], bytes);
                     prop_assert!(merged <= Some(1), "merged {merged:?} times");
@@ -256,7 +237,7 @@ mod tests {
             for length in lengths {
                 appended += length;
                 log.extend(slices(&[length]));
-                while let Some(run) = policy.find_run(&log) {
+                while let Some(run) = policy.find_run(&log, all) {
                     let bytes = log[run.clone()].iter().map(|slice| u64::from(slice.length)).sum::<u64>();
                     merged += bytes;
                     log.splice(run, slices(&[bytes]));

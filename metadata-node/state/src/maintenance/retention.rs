@@ -65,6 +65,12 @@ impl Age {
         }
     }
 
+    /// An upper bound for the age after a merge with earlier slices whose largest timestamp is given. If that is in the
+    /// future, it then counts up to the append of this slice.
+    pub(crate) fn merged_with(self, timestamp: Timestamp) -> Self {
+        Self { latest: self.latest.max(timestamp.min(self.readable)), ..self }
+    }
+
     /// The time after which the records have expired: they are older than the retention, and their [`stay`] is over. Queues,
     /// tables and open transactions can keep them longer.
     pub(crate) fn expiry(self, retention: Duration) -> Timestamp {

@@ -13,3 +13,4 @@ pub(crate) mod page_in;
 pub(crate) mod retention;
 pub(crate) mod rounds;
 pub(crate) mod tables;
+pub(crate) mod timestamps;

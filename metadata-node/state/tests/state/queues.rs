@@ -5,6 +5,7 @@ mod dead_letter_access;
 mod dead_letters;
 mod delivery;
 pub(crate) mod golden;
+mod held;
 mod holes;
 pub(crate) mod identity;
 mod kept;

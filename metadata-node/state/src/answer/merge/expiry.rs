@@ -2,27 +2,23 @@
 //!
 //! A merge pays off if the merged slice outlives the objects that it replaces, which are kept for `delete.grace.ms`.
 //! Records that expire earlier would only be stored twice until then. They are merged nevertheless if memory is scarce.
+//! Records that are held beyond their expiry are expected to stay.
 
 use std::time::Duration;
 
-use carnax_core::id::TopicPartition;
 use carnax_core::offset::Offset;
 use carnax_core::time::Timestamp;
-use carnax_rpc::TopicConfig;
 
 use crate::State;
+use crate::answer::lifetimes::holds;
 use crate::feature_level::FeatureLevel;
 use crate::log::partition::Partition;
+use crate::log::topic::PartitionRef;
 use crate::maintenance::retention::Age;
 
 /// The first offset that is worth merging: retention will remove all records below it within `delete.grace.ms`.
-pub(super) fn first_lasting(
-    state: &State,
-    on: TopicPartition,
-    config: &TopicConfig,
-    partition: &Partition,
-    now: Timestamp,
-) -> Offset {
+pub(super) fn first_lasting(state: &State, of: PartitionRef<'_>, now: Timestamp) -> Offset {
+    let (config, partition) = (&of.topic.typed, of.partition);
     if !config.cleanup_delete || !state.merges_can_wait() {
         return Offset::ZERO;
     }
@@ -37,13 +33,35 @@ pub(super) fn first_lasting(
         let removed = partition.slices.summary().bytes.saturating_add(arriving).saturating_sub(kept);
         partition.slices.first_beyond(removed).map_or(partition.end, |slice| slice.base)
     });
-    let scheduled = state.groups.queues.marks.first_after(on, now.saturating_add(grace));
-    by_age.max(by_bytes).unwrap_or(Offset::ZERO).min(scheduled)
+    let scheduled = state.groups.queues.marks.first_after(of.on, now.saturating_add(grace));
+    by_age.max(by_bytes).unwrap_or(Offset::ZERO).min(scheduled).min(first_held(state, of, now))
+}
+
+/// The first offset that only a hold keeps. A queue or table that keeps up holds records too, but none that have expired.
+fn first_held(state: &State, of: PartitionRef<'_>, now: Timestamp) -> Offset {
+    let (config, partition) = (&of.topic.typed, of.partition);
+    let level = state.feature_level().unwrap_or(FeatureLevel::UNRECORDED);
+    let has_expired = |offset: &Offset| {
+        let age = || Age::at(partition, *offset, &state.segments, level);
+        config.retention.is_some_and(|retention| age().is_some_and(|age| age.expiry(retention) < now))
+            || config.retention_bytes.is_some_and(|kept| partition.slices.bytes_from(*offset) > kept)
+    };
+    if !has_expired(&partition.log_start) {
+        return Offset::MAX;
+    }
+
+    let grace = state.settings.typed.delete_grace;
+    let lasting = holds(state, of, now).into_iter().filter(|(_, wait)| *wait > grace);
+    lasting.map(|(from, _)| from).filter(has_expired).min().unwrap_or(Offset::MAX)
 }
 
 /// About the first offset that has not expired at a time. The tree of slices can be searched only by timestamp.
 fn first_unexpired(state: &State, partition: &Partition, retention: Duration, time: Timestamp) -> Offset {
-    if let Some(first) = partition.slices.first_reaching(time.saturating_sub(retention)) {
+    let oldest = time.saturating_sub(retention);
+    if partition.pages.first_reaching(oldest).is_some() {
+        return Offset::ZERO;
+    }
+    if let Some(first) = partition.slices.first_reaching(oldest) {
         return first.base;
     }
     // Records with old timestamps or none expire by the time of their append.

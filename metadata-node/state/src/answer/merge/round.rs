@@ -134,13 +134,14 @@ impl RoundSegments {
     pub(super) fn slices_of(
         &self,
         state: &State,
-        PartitionRef { on, topic, partition }: PartitionRef<'_>,
+        of: PartitionRef<'_>,
         from: Offset,
         claims: &Claims,
         now: Timestamp,
     ) -> (Vec<Slice>, Offset) {
+        let PartitionRef { on, partition, .. } = of;
         let mut found = Vec::new();
-        let mut next = from.max(first_lasting(state, on, &topic.typed, partition, now));
+        let mut next = from.max(first_lasting(state, of, now));
         let Some(first) = partition.slices.first_small_from(next) else { return (found, next) };
         let is_claimed = claims.of(on);
         let start = self.start();

@@ -8,6 +8,7 @@ use carnax_rpc::{ClusterSettings, JobKind};
 
 use crate::State;
 use crate::answer::compact::compaction_candidate;
+use crate::answer::lifetimes::Lifetimes;
 use crate::answer::timestamp_type::CommonTimestampType;
 use crate::log::partition::Slice;
 use crate::log::segment::SegmentNumber;
@@ -66,6 +67,7 @@ impl<'a> Run<'a> {
 
     fn divide_below(state: &State, of: PartitionRef<'a>, slices: &[Slice], bytes_end: u64) -> Vec<Self> {
         let policy = Policy::of(&of.topic.typed, &state.settings.typed);
+        let lifetimes = Lifetimes::of(state, of, slices);
         let mut runs = Vec::new();
         for mut rest in slices.chunk_by(|a, b| of.partition.can_join(a, b)) {
             while !rest.is_empty() {
@@ -75,7 +77,7 @@ impl<'a> Run<'a> {
                     bytes += u64::from(slice.length);
                     bytes < bytes_end && rest[0].can_reach(slice) && types.accepts(state, of.topic, slice)
                 });
-                let count = fitting.take(policy.fitting_retention(rest)).count();
+                let count = fitting.take(policy.fitting_retention(lifetimes.together(rest))).count();
                 let (run, following) = rest.split_at(count.max(1));
                 runs.push(Self::whole(of, run.to_vec(), false));
                 rest = following;

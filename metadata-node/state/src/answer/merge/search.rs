@@ -1,5 +1,6 @@
 //! Finds the runs that the merge policy selects, among the slices that are not left to rounds.
 
+use std::cell::LazyCell;
 use std::ops::ControlFlow;
 
 use carnax_core::id::TopicPartition;
@@ -12,6 +13,7 @@ use super::run::{Prefix, Run, waits_for_compaction};
 use super::waiting::WaitingRuns;
 use super::{round, window};
 use crate::State;
+use crate::answer::lifetimes::Lifetimes;
 use crate::answer::page;
 use crate::answer::partitions::partitions_from;
 use crate::answer::timestamp_type::CommonTimestampType;
@@ -83,16 +85,16 @@ impl<'a> RunSearch<'a, '_> {
         if !policy.may_find_run(&partition.slices.summary()) {
             return None;
         }
-        let first =
-            partition.slices.first_small_from(first_lasting(state, on, &topic.typed, partition, self.now))?;
+        let first = partition.slices.first_small_from(first_lasting(state, candidate, self.now))?;
         let window = self.window(candidate, first);
+        let lifetimes = LazyCell::new(|| Lifetimes::of(state, candidate, &window));
         let is_taken = self.taken_of(on);
         let available = window.split(|slice| is_taken(slice) || self.is_final(on, slice));
         for mut rest in available.flat_map(|slices| slices.chunk_by(|a, b| partition.can_join(a, b))) {
             while policy.may_be_enough(rest) {
                 let mut types = CommonTimestampType::default();
                 let same = rest.iter().take_while(|slice| types.accepts(state, topic, slice)).count();
-                let Some(found) = policy.find_run(&rest[..same]) else {
+                let Some(found) = policy.find_run(&rest[..same], |slices| lifetimes.together(slices)) else {
                     rest = &rest[same..];
                     continue;
                 };
@@ -152,7 +154,7 @@ impl<'a> RunSearch<'a, '_> {
         let state = self.state;
         let PartitionRef { on, topic, partition } = candidate;
         let oldest = page::oldest_if_many(state, topic, partition)?;
-        let from = first_lasting(state, on, &topic.typed, partition, self.now);
+        let from = first_lasting(state, candidate, self.now);
         let is_taken = self.taken_of(on);
         let mut bytes = 0;
         let mut types = CommonTimestampType::default();

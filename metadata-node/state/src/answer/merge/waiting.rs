@@ -205,7 +205,7 @@ impl WaitingRun {
         if waits_for_compaction(state, candidate, now) {
             return Vec::new();
         }
-        let from = base.max(first_lasting(state, on, &topic.typed, partition, now));
+        let from = base.max(first_lasting(state, candidate, now));
         let is_claimed = claims.of(on);
         let mut slices = partition.slices.some_from(from, self.slices);
         slices.retain(|slice| {
