@@ -40,7 +40,7 @@ struct Shared {
     entropy: Arc<dyn Fn() -> u64 + Send + Sync>,
     /// The number of unique ids that were created.
     unique_ids: AtomicU64,
-    /// How far the wall clock is behind that of the cluster, once an idempotency key has expired because of it.
+    /// How far the wall clock is behind that of the cluster, once an idempotency key or a producer has expired.
     clock_lag_ms: AtomicI64,
     routes: RouteCache,
     queue_topics: QueueTopics,

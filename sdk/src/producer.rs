@@ -60,7 +60,8 @@ pub use error::ProduceError;
 /// **Epochs.** By default, a producer has a random id. With a [`producer_id`](crate::ProducerBuilder::producer_id), it
 /// fences earlier producers with the same id, and later ones fence it: its requests then fail with `fenced`. If a
 /// request expires with an unknown outcome, the producer raises its epoch before it sends anything else, which
-/// determines the outcome.
+/// determines the outcome. The cluster forgets a random id a few minutes after its last append, so a process can start any
+/// number of producers, and need not close them. Their epochs are times in seconds.
 ///
 /// **Without idempotence** ([`idempotent`](crate::ProducerBuilder::idempotent)), a request with an unknown outcome is
 /// repeated and may be stored twice, unless [`retry_unknown_outcomes`](crate::ProducerBuilder::retry_unknown_outcomes)

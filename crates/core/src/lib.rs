@@ -28,6 +28,7 @@ pub mod record;
 pub mod request_hash;
 pub mod rewrite;
 pub mod segment;
+pub mod temporary_producer;
 pub mod time;
 pub mod topic;
 pub mod usage;

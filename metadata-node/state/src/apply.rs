@@ -68,7 +68,7 @@ pub fn due(state: &State, now: Timestamp) -> bool {
         || state.groups.queues.expired_removal(state.deletion_time(now)).is_some()
         || state.sessions.due(now)
         || state.erasure.is_cut_due(settings.erase_delay, now)
-        || state.producers.due(settings.producer_window, now)
+        || state.has_expired_producers(now)
         || state.has_expired_keys(now)
         || state.kafka_producers.due(settings.kafka_producer_window, now)
         || state.transactions.due(settings.transactional_id_window, now)

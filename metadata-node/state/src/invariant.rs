@@ -435,6 +435,7 @@ fn producers_are_valid(state: &State) -> bool {
     watch.all.len() == seen.len()
         && watch.all.iter().all(|(at, id)| seen.get(id) == Some(at))
         && watch.groups.iter().eq(watch.all.iter().filter(|(_, id)| is_message_group(id)))
+        && watch.temporary == producers.iter().filter_map(|(id, known)| known.temporary_entry(id)).collect()
         && seen.values().all(|seen| state.may_keep(*seen, window))
         && producers.iter().all(|(_, producer)| producer.is_valid())
         && slices == producers.slices()

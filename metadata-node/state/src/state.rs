@@ -172,6 +172,11 @@ impl State {
             || self.feature_level().is_some_and(|level| self.keys.due(level, window, now))
     }
 
+    pub(crate) fn has_expired_producers(&self, now: Timestamp) -> bool {
+        let window = self.settings.typed.producer_window;
+        self.feature_level().is_some_and(|level| self.producers.expired(level, window, now).is_some())
+    }
+
     /// Whether the state may contain a row that expires one `window` after its last use.
     pub(crate) fn may_keep(&self, last_used: Timestamp, window: Duration) -> bool {
         last_used <= self.log_time && (self.removes_in_steps() || self.log_time.since(last_used) < window)

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use carnax_core::limits;
 use carnax_core::record::Compression;
+use carnax_core::temporary_producer::{Lifetime, epoch_at};
 use carnax_core::topic::TopicName;
 
 use super::Producer;
@@ -123,7 +124,8 @@ impl ProducerBuilder {
     /// Sets an id that the producer keeps after a restart: up to 512 visible ASCII characters (default: random). Among
     /// several producers with the same id, only the one that was built last can store records.
     ///
-    /// Use a different id for each topic, because the cluster treats all requests with the same id as one producer.
+    /// Use a different id for each topic, because the cluster treats all requests with the same id as one producer. It
+    /// keeps such an id for `producer.window.ms`, and a random one only for minutes.
     #[must_use]
     pub fn producer_id(mut self, id: impl Into<String>) -> Self {
         self.producer_id = Some(id.into());
@@ -223,7 +225,12 @@ impl ProducerBuilder {
                 epoch = Box::pin(self.client.admin().raise_producer_epoch(&id, None)).await?.epoch;
                 Some(parse(&id)?)
             }
-            (true, None) => Some(parse(&self.client.unique_id())?),
+            (true, None) => {
+                // After the last attempt of a request, raising the epoch can take one more timeout.
+                let retry_time = settings.delivery_timeout.saturating_add(settings.request_timeout);
+                epoch = epoch_at(self.client.cluster_time());
+                Some(parse(&Lifetime::for_retries(retry_time).id(&self.client.unique_id()))?)
+            }
             (false, Some(_)) => {
                 return Err(RequestError::invalid("a producer id requires idempotence"));
             }

@@ -5,6 +5,8 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::http::{FencedEpochResponse, ProducerResponse};
 use carnax_core::name::ProducerId;
+use carnax_core::problem::Reason;
+use carnax_core::time::Timestamp;
 use tokio::time::Instant;
 
 use crate::admin::producer::raise_epoch_request;
@@ -16,6 +18,10 @@ pub(super) enum RaiseResult {
     Raised {
         epoch: u32,
         previous: FencedEpochResponse,
+    },
+    /// The cluster has forgotten the temporary producer, and refuses its epoch for good.
+    Expired {
+        cluster_time: Timestamp,
     },
     /// Another producer has raised the epoch.
     Fenced(RequestError),
@@ -42,7 +48,10 @@ impl RaiseEpoch {
                 reason: "result of the previous epoch missing".to_owned(),
             }),
             Err(error) if error.is(ErrorCode::Fenced) => RaiseResult::Fenced(error),
-            Err(error) => RaiseResult::Failed(error),
+            Err(error) => match time_of_expiry(&error) {
+                Some(cluster_time) => RaiseResult::Expired { cluster_time },
+                None => RaiseResult::Failed(error),
+            },
         }
     }
 
@@ -57,4 +66,9 @@ impl RaiseEpoch {
         let request = raise_epoch_request(&self.producer, Some(self.current))?;
         self.client.execute(&request, operation).await?.json()
     }
+}
+
+fn time_of_expiry(error: &RequestError) -> Option<Timestamp> {
+    let millis = error.actual().filter(|_| error.reason() == Some(Reason::ProducerExpired))?;
+    millis.parse().ok().map(Timestamp::from_millis)
 }

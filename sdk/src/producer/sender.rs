@@ -10,6 +10,7 @@ use std::time::Duration;
 use carnax_core::error_code::{ErrorCode, SideEffects};
 use carnax_core::http::{AppendResponse, AppendResult, FencedEpochResponse};
 use carnax_core::limits;
+use carnax_core::temporary_producer::{Lifetime, epoch_at, renewed_epoch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
@@ -120,12 +121,22 @@ impl Sender {
             }
             let Some(draft) = self.shared.lock().take_request(Instant::now()) else { return };
             let Some(request) = Request::prepare(&self.shared, draft).await else { continue };
+            self.renew_epoch();
             let sequence = self.window.push();
             let request = match &self.shared.producer {
                 Some(producer) => request.with_sequence(producer, self.window.epoch(), sequence),
                 None => request,
             };
             self.requests.insert(sequence, request);
+        }
+    }
+
+    /// Replaces an old epoch of a temporary producer, which the cluster may forget before the next request is resolved.
+    fn renew_epoch(&mut self) {
+        if self.shared.producer.as_ref().and_then(Lifetime::of).is_some()
+            && let Some(epoch) = renewed_epoch(self.window.epoch(), self.shared.client.cluster_time())
+        {
+            self.window.renew_epoch(epoch);
         }
     }
 
@@ -297,6 +308,12 @@ impl Sender {
                 self.raise_failures = 0;
                 let resolutions = self.window.epoch_raised(epoch, last_sequence(&previous));
                 self.resolve(resolutions, Some(&previous));
+            }
+            RaiseResult::Expired { cluster_time } => {
+                self.raise_failures = 0;
+                self.shared.client.set_cluster_time(cluster_time);
+                let resolutions = self.window.epoch_expired(epoch_at(cluster_time));
+                self.resolve(resolutions, None);
             }
             RaiseResult::Fenced(error) => {
                 self.fenced = Some(error);

@@ -147,6 +147,14 @@ impl Window {
         !self.recovering && used < self.size && !any_held
     }
 
+    /// Moves to a higher epoch if all requests are resolved. The first request of the new epoch fences their delayed attempts.
+    pub(super) fn renew_epoch(&mut self, epoch: u32) {
+        if self.entries.is_empty() {
+            self.epoch = epoch;
+            self.next_sequence = 0;
+        }
+    }
+
     /// Assigns the next sequence to a new request. Without an id, the number only identifies the request.
     pub(super) fn push(&mut self) -> u64 {
         let sequence = self.next_sequence;
@@ -262,12 +270,21 @@ impl Window {
     /// request, in order.
     pub(super) fn epoch_raised(&mut self, epoch: u32, last: Option<u128>) -> Vec<(u64, Resolution)> {
         let first = self.entries.keys().next().copied().unwrap_or(0);
-        self.epoch = epoch;
-        self.next_sequence = 0;
 
         // All requests before the first remaining one are stored. If the server does not know them, it has
         // lost its state, and `last` proves nothing about the requests with an unknown outcome.
         let state_lost = last.map_or(0, |last| last.saturating_add(1)) < u128::from(first);
+        self.start_epoch(epoch, last, state_lost)
+    }
+
+    /// Starts a new epoch after the server has forgotten the previous one, which it refuses from now on.
+    pub(super) fn epoch_expired(&mut self, epoch: u32) -> Vec<(u64, Resolution)> {
+        self.start_epoch(epoch, None, true)
+    }
+
+    fn start_epoch(&mut self, epoch: u32, last: Option<u128>, state_lost: bool) -> Vec<(u64, Resolution)> {
+        self.epoch = epoch;
+        self.next_sequence = 0;
 
         // The new epoch fences every delayed attempt, and the server accepts sequences in order. So the
         // requests up to `last` are stored, and the others never will be, which makes it safe to send their

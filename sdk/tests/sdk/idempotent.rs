@@ -23,6 +23,10 @@ fn is_append(received: &Received) -> bool {
     received.path.ends_with("/records") && received.method == Method::POST
 }
 
+fn first_epoch(server: &Server) -> u32 {
+    server.received_with(&Method::POST)[0].header("carnax-producer-epoch").unwrap().parse().unwrap()
+}
+
 /// A server where `append` can replace the response to an append.
 async fn start_with(
     log: &Log,
@@ -54,10 +58,11 @@ async fn after_a_lost_response_the_record_is_stored_once() {
     assert_eq!(log.values(0), ["a"]);
     let sent = server.received_with(&Method::POST);
     assert_eq!(sent.len(), 2, "only the append is sent, twice");
+    let epoch = first_epoch(&server).to_string();
     for received in sent {
         assert_eq!(received.header("carnax-producer-id"), producer.id().map(|id| id.as_str()));
         let rest = ["carnax-producer-epoch", "carnax-sequence"].map(|name| received.header(name));
-        assert_eq!(rest, [Some("0"), Some("0")]);
+        assert_eq!(rest, [Some(epoch.as_str()), Some("0")]);
     }
 }
 
@@ -98,7 +103,11 @@ async fn requests_in_flight_can_arrive_in_any_order() {
         assert_eq!(in_time(delivery).await.unwrap().offset, Offset(number));
     }
     assert_eq!(log.values(0), ["0", "1", "2", "3", "4"]);
-    assert_eq!(log.change(|state| state.producers.epochs()), [0], "a gap does not require a new epoch");
+    assert_eq!(
+        log.change(|state| state.producers.epochs()),
+        [first_epoch(&server)],
+        "a gap does not require a new epoch"
+    );
 }
 
 #[tokio::test]
@@ -221,7 +230,7 @@ async fn a_new_epoch_resolves_an_unknown_outcome() {
             let error = response.unwrap_err();
             assert!(error.retryable() && error.side_effects() == SideEffects::None, "{error:?}");
         }
-        assert_eq!(log.change(|state| state.producers.epochs()), [1], "raised once");
+        assert_eq!(log.change(|state| state.producers.epochs()), [first_epoch(&server) + 1], "raised once");
         unreachable.store(false, Ordering::SeqCst);
         let second = in_time(producer.send(to(1, "second"))).await.unwrap();
         assert_eq!(in_time(second).await.unwrap().offset, Offset(u64::from(stored)));

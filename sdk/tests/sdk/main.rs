@@ -25,6 +25,7 @@ mod queues;
 mod reasons;
 mod server;
 mod stopping;
+mod temporary_producers;
 mod tls;
 mod tokens;
 mod values;

@@ -7,11 +7,17 @@ use carnax::{
     AtomicAppendResult, ErrorCode, FencedEpochResponse, KeptReplyResponse, ProducerResponse, Timestamp,
 };
 use carnax_core::limits;
+use carnax_core::problem::{Problem, Reason};
+use carnax_core::temporary_producer::Lifetime;
 
 use crate::server::{Received, Reply};
 
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Producers(BTreeMap<String, Entry>);
+pub(crate) struct Producers {
+    entries: BTreeMap<String, Entry>,
+    /// Without a time, temporary producers do not expire, as in earlier versions.
+    now: Option<Timestamp>,
+}
 
 #[derive(Debug, Default, Clone)]
 struct Entry {
@@ -60,16 +66,28 @@ pub(crate) enum Known {
 
 impl Producers {
     pub(crate) fn forget_all(&mut self) {
-        self.0.clear();
+        self.entries.clear();
+    }
+
+    /// Forgets temporary producers at the deadline of their epoch, which is the earliest that a cluster does.
+    pub(crate) fn set_time(&mut self, now: Timestamp) {
+        self.now = Some(now);
+        self.entries.retain(|id, entry| !has_expired(id, entry.epoch, now));
+    }
+
+    fn expiry(&self, id: &str, epoch: u32) -> Option<Reply> {
+        let now = self.now.filter(|now| !self.entries.contains_key(id) && has_expired(id, epoch, *now))?;
+        let problem = Problem::because(Reason::ProducerExpired);
+        Some(Reply::refusal(&problem.with(|facts| facts.actual = Some(now.millis().to_string()))))
     }
 
     pub(crate) fn epochs(&self) -> Vec<u32> {
-        self.0.values().map(|entry| entry.epoch).collect()
+        self.entries.values().map(|entry| entry.epoch).collect()
     }
 
     /// Checks the epoch, and then for a duplicate.
     pub(crate) fn look_up(&self, stamp: &Stamp, received: &Received) -> Known {
-        let Some(entry) = self.0.get(&stamp.id) else { return Known::New };
+        let Some(entry) = self.entries.get(&stamp.id) else { return Known::New };
         if stamp.epoch < entry.epoch {
             return Known::Rejected(Reply::problem(ErrorCode::Fenced, |facts| {
                 facts.expected = Some(entry.epoch.to_string());
@@ -90,7 +108,10 @@ impl Producers {
 
     /// Checks for a gap, after the checks of the topic and the routing.
     pub(crate) fn gap(&self, stamp: &Stamp) -> Option<Reply> {
-        let entry = self.0.get(&stamp.id);
+        if let Some(expiry) = self.expiry(&stamp.id, stamp.epoch) {
+            return Some(expiry);
+        }
+        let entry = self.entries.get(&stamp.id);
         if entry.is_none() && stamp.sequence != 0 {
             return Some(Reply::problem(ErrorCode::UnknownProducer, |_| {}));
         }
@@ -105,7 +126,7 @@ impl Producers {
     }
 
     pub(crate) fn accept(&mut self, stamp: Stamp, received: &Received, results: Vec<AtomicAppendResult>) {
-        let entry = self.0.entry(stamp.id).or_default();
+        let entry = self.entries.entry(stamp.id).or_default();
         if stamp.epoch > entry.epoch {
             *entry = Entry { epoch: stamp.epoch, ..Entry::default() };
         }
@@ -119,13 +140,16 @@ impl Producers {
     }
 
     pub(crate) fn raise(&mut self, id: &str, from: Option<u32>) -> Reply {
-        match (self.0.get_mut(id), from) {
+        if let Some(expiry) = self.expiry(id, from.unwrap_or(0)) {
+            return expiry;
+        }
+        match (self.entries.get_mut(id), from) {
             (None, None) => {
-                self.0.insert(id.to_owned(), Entry::default());
+                self.entries.insert(id.to_owned(), Entry::default());
             }
             (None, Some(from)) => {
                 let previous = Some(PreviousEpoch { epoch: from, last: None, replies: Vec::new() });
-                self.0.insert(id.to_owned(), Entry { epoch: from + 1, previous, ..Entry::default() });
+                self.entries.insert(id.to_owned(), Entry { epoch: from + 1, previous, ..Entry::default() });
             }
             (Some(entry), from) => {
                 let repeat = from.is_some_and(|from| from + 1 == entry.epoch) && entry.last.is_none();
@@ -144,7 +168,9 @@ impl Producers {
     }
 
     pub(crate) fn describe(&self, id: &str) -> Reply {
-        let Some(entry) = self.0.get(id) else { return Reply::problem(ErrorCode::UnknownProducer, |_| {}) };
+        let Some(entry) = self.entries.get(id) else {
+            return Reply::problem(ErrorCode::UnknownProducer, |_| {});
+        };
         let before = entry.previous.as_ref().map(|previous| FencedEpochResponse {
             epoch: previous.epoch,
             last_sequence: previous.last.map(|last| last.to_string()),
@@ -164,4 +190,8 @@ impl Producers {
             last_seen: Timestamp::EPOCH,
         })
     }
+}
+
+fn has_expired(id: &str, epoch: u32, now: Timestamp) -> bool {
+    Lifetime::of(&id.parse().unwrap()).is_some_and(|lifetime| lifetime.deadline(epoch) <= now)
 }

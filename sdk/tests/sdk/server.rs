@@ -53,8 +53,11 @@ impl Reply {
     }
 
     pub(crate) fn problem(code: ErrorCode, set: impl FnOnce(&mut Facts)) -> Self {
-        let problem = Problem::new(code, "injected by the test").with(set);
-        let document = ProblemDocument::from_problem(&problem, None);
+        Self::refusal(&Problem::new(code, "injected by the test").with(set))
+    }
+
+    pub(crate) fn refusal(problem: &Problem) -> Self {
+        let (code, document) = (problem.code, ProblemDocument::from_problem(problem, None));
         let mut response =
             Response::builder().status(code.status()).header("content-type", "application/problem+json");
         if let Some(seconds) = document.facts.retry_after_seconds {

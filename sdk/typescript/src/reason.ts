@@ -11,6 +11,7 @@ export const REASONS = [
   'deletion_protected',
   'config_follows_mirror',
   'idempotency_key_expired',
+  'producer_expired',
   'batch_too_large',
   'registry_full',
   'transaction_share_used_up',

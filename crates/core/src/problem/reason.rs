@@ -82,6 +82,10 @@ reasons! {
     IdempotencyKeyExpired = "idempotency_key_expired", Conflict,
         "idempotency key expired: its deadline is {expected}, the time of the cluster {actual}; an earlier attempt may have \
          been stored; if there was none, check the clock of the client";
+    /// The cluster does not know the temporary producer, and its epoch is older than its lifetime.
+    ProducerExpired = "producer_expired", UnknownProducer,
+        "temporary producer expired: the deadline of its epoch is {expected}, the time of the cluster {actual}; an earlier \
+         attempt may have been stored; continue with a new epoch";
     /// A record or batch exceeds `max.message.bytes` of the topic.
     BatchTooLarge = "batch_too_large", TooLarge;
     /// The schema registry has reached one of its limits.

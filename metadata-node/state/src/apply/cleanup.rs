@@ -25,7 +25,7 @@ impl State {
         let group_idle_min = self.group_idle_min(level);
         let (settings, now) = (&self.settings.typed, self.log_time);
         let producers = std::iter::from_fn(|| {
-            let expired = self.producers.expire_next(settings.producer_window, now);
+            let expired = self.producers.expire_next(level, settings.producer_window, now);
             expired.or_else(|| self.producers.expire_next_group(settings.producers_max, group_idle_min?, now))
         });
         self.shares.changed.extend(producers.take(budget.left()).map(Holding::Producer));

@@ -28,7 +28,7 @@ impl Apply for command::ExpireSessions {
 
 impl Apply for RaiseProducerEpoch {
     fn apply(&self, state: &mut State, at: Moment) -> Outcome {
-        let raised = state.producers.raise(self, &state.settings.typed, at.time)?;
+        let raised = state.producers.raise(self, &state.settings.typed, at)?;
         state.shares.changed.insert(Holding::Producer(self.producer.clone()));
         Ok(Reply::ProducerEpochRaised(raised))
     }

@@ -240,7 +240,7 @@ impl State {
         }
         let freed = match (&unit.producer, &unit.idempotency) {
             (Some(stamp), _) => {
-                self.producers.check_sequence(stamp, settings)?;
+                self.producers.check_sequence(stamp, settings, at)?;
                 self.producers.freed_by(stamp)
             }
             (None, Some(_)) => {

@@ -13,7 +13,7 @@ pub fn work_of_entries(state: &State) -> [(&'static str, bool); 10] {
         ("reconfigure runs", sweeps().any(|sweep| sweep.cursor.is_some())),
         ("remove stale runs", sweeps().any(|sweep| !sweep.stale.is_empty())),
         ("expire marks", queues.marks.blocks.iter().any(|(_, block)| block.latest() <= now)),
-        ("expire producers", state.producers.due(settings.producer_window, now)),
+        ("expire producers", state.has_expired_producers(now)),
         ("expire idempotency keys", state.has_expired_keys(now)),
         ("expire Kafka producers", state.kafka_producers.due(settings.kafka_producer_window, now)),
         ("expire transactional ids", state.transactions.due(settings.transactional_id_window, now)),

@@ -10,8 +10,8 @@
 //!   last 9  ── raise ──▶ epoch 5, last none, before: epoch 4 ── unit accepted ──▶ epoch 5, last 0
 //! ```
 //!
-//! A producer expires one window of log time after its last change. A message group of SQS may expire earlier: see
-//! `apply/message_group.rs`.
+//! A producer expires one window of log time after its last change. A [temporary one](carnax_core::temporary_producer)
+//! expires earlier, and so may a message group of SQS: see `apply/message_group.rs`.
 //!
 //! Design: `docs/dev/design/deduplication.md`.
 
@@ -21,7 +21,8 @@ use std::time::Duration;
 use carnax_core::error_code::ErrorCode;
 use carnax_core::limits;
 use carnax_core::name::ProducerId;
-use carnax_core::problem::Problem;
+use carnax_core::problem::{Problem, Reason};
+use carnax_core::temporary_producer::Lifetime;
 use carnax_core::time::Timestamp;
 use carnax_rpc::{
     ClusterSettings, FencedEpoch, KeptReply, ProducerDescription, ProducerStamp, RaiseProducerEpoch,
@@ -30,7 +31,9 @@ use carnax_rpc::{
 use imbl::{OrdMap, OrdSet};
 
 use crate::deliberate_bugs::{self, DeliberateBug};
+use crate::feature_level::FeatureLevel;
 use crate::limit_share;
+use crate::log::segment::Moment;
 use crate::producer::message_group::is_message_group;
 use crate::producer::remembered::{Remembered, full};
 
@@ -66,6 +69,8 @@ pub(crate) struct Watch {
     pub(crate) all: OrdSet<(Timestamp, ProducerId)>,
     /// Those that are message groups.
     pub(crate) groups: OrdSet<(Timestamp, ProducerId)>,
+    /// The temporary ones, in the order of their expiry instead.
+    pub(crate) temporary: OrdSet<(Timestamp, ProducerId)>,
 }
 
 impl Producers {
@@ -109,8 +114,12 @@ impl Producers {
         &self,
         stamp: &ProducerStamp,
         settings: &ClusterSettings,
+        at: Moment,
     ) -> Result<(), Problem> {
         let known = self.get(&stamp.producer);
+        if known.is_none() {
+            check_deadline(&stamp.producer, stamp.epoch, at)?;
+        }
         let last = known.filter(|known| known.now.number == stamp.epoch).and_then(|known| known.now.last);
         let expected = last.map_or(Some(0), |last| last.checked_add(1));
         let strict =
@@ -145,22 +154,23 @@ impl Producers {
         let freed = self.freed_by(stamp);
         self.slices = self.slices.saturating_sub(freed).saturating_add(reply.slice_count());
         let Some(producer) = self.by_id.get_mut(&stamp.producer).map(Arc::make_mut) else {
-            self.watch.insert((now, stamp.producer.clone()));
             let mut epoch = Epoch::new(stamp.epoch);
             epoch.push(stamp.sequence, reply);
             let producer = Producer { now: epoch, before: None, last_seen: now };
+            self.watch.insert(&stamp.producer, &producer);
             self.by_id.insert(stamp.producer.clone(), Arc::new(producer));
             return;
         };
-        if stamp.epoch > producer.now.number {
-            producer.now = Epoch::new(stamp.epoch);
+        let is_new_epoch = stamp.epoch > producer.now.number;
+        if is_new_epoch || producer.last_seen != now {
+            self.watch.remove(&stamp.producer, producer);
+            if is_new_epoch {
+                producer.now = Epoch::new(stamp.epoch);
+            }
+            producer.last_seen = now;
+            self.watch.insert(&stamp.producer, producer);
         }
         producer.before = None;
-        if producer.last_seen != now {
-            self.watch.remove(&(producer.last_seen, stamp.producer.clone()));
-            self.watch.insert((now, stamp.producer.clone()));
-            producer.last_seen = now;
-        }
         producer.now.push(stamp.sequence, reply);
     }
 
@@ -169,7 +179,7 @@ impl Producers {
         &mut self,
         request: &RaiseProducerEpoch,
         settings: &ClusterSettings,
-        now: Timestamp,
+        at: Moment,
     ) -> Result<ProducerDescription, Problem> {
         let RaiseProducerEpoch { producer: id, from, .. } = request;
         let known = self.by_id.get(id).map(|producer| producer.now.number);
@@ -187,31 +197,34 @@ impl Producers {
             return Err(Problem::new(ErrorCode::Conflict, detail));
         };
         if known.is_none() {
+            check_deadline(id, from.unwrap_or(0), at)?;
             self.check_room(settings)?;
         }
         let old = self.by_id.remove(id).map(Arc::unwrap_or_clone);
         if let Some(old) = &old {
-            self.watch.remove(&(old.last_seen, id.clone()));
+            self.watch.remove(id, old);
         }
-        self.watch.insert((now, id.clone()));
         self.slices = self.slices.saturating_sub(old.as_ref().map_or(0, Producer::slices));
         let fenced = fenced.map(|fenced| {
             let last = old.map(|old| old.now).filter(|last| last.number == fenced);
             Box::new(last.unwrap_or_else(|| Epoch::new(fenced)))
         });
-        let raised = Producer { now: Epoch::new(number), before: fenced, last_seen: now };
+        let raised = Producer { now: Epoch::new(number), before: fenced, last_seen: at.time };
+        self.watch.insert(id, &raised);
         self.slices = self.slices.saturating_add(raised.slices());
         let description = raised.describe();
         self.by_id.insert(id.clone(), Arc::new(raised));
         Ok(description)
     }
 
-    /// Removes the oldest producer if it has expired.
-    pub(crate) fn expire_next(&mut self, window: Duration, now: Timestamp) -> Option<ProducerId> {
-        if !self.due(window, now) {
-            return None;
-        }
-        self.remove(self.watch.all.get_min()?.clone())
+    /// Removes a producer that has expired.
+    pub(crate) fn expire_next(
+        &mut self,
+        level: FeatureLevel,
+        window: Duration,
+        now: Timestamp,
+    ) -> Option<ProducerId> {
+        self.remove(self.expired(level, window, now)?.clone())
     }
 
     /// Removes the oldest message group if it is idle, and the groups have more producers than are free.
@@ -224,7 +237,7 @@ impl Producers {
         if self.watch.groups.len() as u64 <= max.saturating_sub(self.by_id.len() as u64) {
             return None;
         }
-        self.remove(self.watch.groups.get_min().filter(|(seen, _)| now.since(*seen) >= idle_min)?.clone())
+        self.remove(self.watch.groups.get_min().filter(|(seen, _)| now.since(*seen) >= idle_min)?.1.clone())
     }
 
     /// Whether one more message group fits into the share of all groups.
@@ -232,9 +245,16 @@ impl Producers {
         limit_share::fits(self.watch.groups.len() as u64 + 1, self.by_id.len() as u64 + 1, max)
     }
 
-    /// Whether a producer has expired.
-    pub(crate) fn due(&self, window: Duration, now: Timestamp) -> bool {
-        self.watch.all.get_min().is_some_and(|(seen, _)| now.since(*seen) >= window)
+    /// The next producer to remove.
+    pub(crate) fn expired(
+        &self,
+        level: FeatureLevel,
+        window: Duration,
+        now: Timestamp,
+    ) -> Option<&ProducerId> {
+        let temporary = self.watch.temporary.get_min().filter(|_| level >= FeatureLevel::TEMPORARY_PRODUCERS);
+        let oldest = self.watch.all.get_min().filter(|(seen, _)| now.since(*seen) >= window);
+        temporary.filter(|(expiry, _)| *expiry <= now).or(oldest).map(|(_, id)| id)
     }
 
     /// Adds the next producer from a snapshot; returns whether it is in order.
@@ -243,15 +263,15 @@ impl Producers {
             return false;
         }
         self.slices = self.slices.saturating_add(producer.slices());
-        self.watch.insert((producer.last_seen, id.clone()));
+        self.watch.insert(&id, &producer);
         self.by_id.insert(id, Arc::new(producer));
         true
     }
 
-    fn remove(&mut self, entry: (Timestamp, ProducerId)) -> Option<ProducerId> {
-        self.watch.remove(&entry);
-        let (_, id) = entry;
-        self.slices = self.slices.saturating_sub(self.by_id.remove(&id)?.slices());
+    fn remove(&mut self, id: ProducerId) -> Option<ProducerId> {
+        let producer = self.by_id.remove(&id)?;
+        self.watch.remove(&id, &producer);
+        self.slices = self.slices.saturating_sub(producer.slices());
         Some(id)
     }
 
@@ -265,22 +285,33 @@ impl Producers {
 }
 
 impl Watch {
-    fn insert(&mut self, entry: (Timestamp, ProducerId)) {
-        if is_message_group(&entry.1) {
+    fn insert(&mut self, id: &ProducerId, producer: &Producer) {
+        let entry = (producer.last_seen, id.clone());
+        if is_message_group(id) {
             self.groups.insert(entry.clone());
         }
+        self.temporary.extend(producer.temporary_entry(id));
         self.all.insert(entry);
     }
 
-    fn remove(&mut self, entry: &(Timestamp, ProducerId)) {
-        if is_message_group(&entry.1) {
-            self.groups.remove(entry);
+    fn remove(&mut self, id: &ProducerId, producer: &Producer) {
+        let entry = (producer.last_seen, id.clone());
+        if is_message_group(id) {
+            self.groups.remove(&entry);
         }
-        self.all.remove(entry);
+        if let Some(temporary) = producer.temporary_entry(id) {
+            self.temporary.remove(&temporary);
+        }
+        self.all.remove(&entry);
     }
 }
 
 impl Producer {
+    /// Its entry in [`Watch::temporary`], if it is temporary.
+    pub(crate) fn temporary_entry(&self, id: &ProducerId) -> Option<(Timestamp, ProducerId)> {
+        Some((Lifetime::of(id)?.expiry(self.now.number, self.last_seen), id.clone()))
+    }
+
     pub(crate) fn slices(&self) -> u64 {
         let before = self.before.as_ref().map_or(0, |before| before.slices());
         self.now.slices().saturating_add(before)
@@ -357,6 +388,20 @@ impl Epoch {
 
 pub(crate) fn unknown(id: &ProducerId) -> Problem {
     Problem::new(ErrorCode::UnknownProducer, format_args!("producer {id} does not exist or has expired"))
+}
+
+/// Refuses an unknown temporary producer after the deadline of its epoch: requests of that epoch may have been stored and
+/// forgotten. Lower epochs have earlier deadlines, so a forgotten producer returns only with a higher one.
+fn check_deadline(id: &ProducerId, epoch: u32, at: Moment) -> Result<(), Problem> {
+    match Lifetime::of(id).map(|lifetime| lifetime.deadline(epoch)) {
+        Some(deadline) if at.level >= FeatureLevel::TEMPORARY_PRODUCERS && deadline <= at.time => {
+            Err(Problem::because(Reason::ProducerExpired).with(|facts| {
+                facts.expected = Some(deadline.millis().to_string());
+                facts.actual = Some(at.time.millis().to_string());
+            }))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Part of stored replies: see `apply/unit.rs`.

@@ -17,6 +17,7 @@ class Reason(StrEnum):
     DELETION_PROTECTED = "deletion_protected"
     CONFIG_FOLLOWS_MIRROR = "config_follows_mirror"
     IDEMPOTENCY_KEY_EXPIRED = "idempotency_key_expired"
+    PRODUCER_EXPIRED = "producer_expired"
     BATCH_TOO_LARGE = "batch_too_large"
     REGISTRY_FULL = "registry_full"
     TRANSACTION_SHARE_USED_UP = "transaction_share_used_up"

@@ -5,6 +5,7 @@ use std::time::Duration;
 use carnax_core::id::{CommitNumber, KafkaProducerId, MessageId, TopicPartition};
 use carnax_core::name::ProducerId;
 use carnax_core::offset::{ByteRange, Offset};
+use carnax_core::temporary_producer::{Lifetime, epoch_at};
 use carnax_core::time::Timestamp;
 use carnax_metadata_state::invariant::{Job, Records};
 use carnax_metadata_state::{Command, FeatureLevel, answer};
@@ -187,6 +188,9 @@ fn scheduled(draw: &Draw, records: u32) -> ScheduleBlock {
 }
 
 fn producer(draw: &Draw) -> ProducerId {
+    if draw.level >= FeatureLevel::V0_6 {
+        return draw.name(&["p1", "p2", "p3", "p4", "carnax-temporary-2-a", "carnax-temporary-20-b"]);
+    }
     draw.name(&["p1", "p2", "p3", "p4"])
 }
 
@@ -220,7 +224,9 @@ fn add_stamp(draw: &Draw, unit: &mut UnitCommit, on: TopicPartition, records: &R
             let producer = producer(draw);
             let known =
                 answer::describe_producer(draw.state, &DescribeProducer { producer: producer.clone() });
-            let (epoch, last) = known.map_or((0, None), |known| (known.epoch, known.last_sequence));
+            let first =
+                Lifetime::of(&producer).map_or(0, |_| epoch_at(draw.now).saturating_sub(draw.small(0..=2)));
+            let (epoch, last) = known.map_or((first, None), |known| (known.epoch, known.last_sequence));
             let sequence = last.map_or(0, |last| last + draw.one_of(&[1, 1, 1, 1, 0, 2]));
             let mode = draw.one_of(&[SequenceMode::Contiguous, SequenceMode::Increasing]);
             unit.producer = Some(ProducerStamp { producer, epoch, sequence, mode, body_hash });
